@@ -5,36 +5,16 @@
 
 mod fixture;
 
-use std::{
-    env,
-    error::Error,
-    process::{Command, ExitCode},
-};
+use std::{env, process::ExitCode};
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use lock_conformance::servers::reexecuted;
+use lock_conformance::{groups, servers::reexecuted};
 
 /// Set if this process runs the suite.
 const SUITE: &str = "POLYLOCK_PGBOUNCER";
-/// Chooses the full tier of the suite. Then all groups run.
-const FULL: &str = "POLYLOCK_FULL";
 
 /// The groups that depend on connections most.
 const GROUPS: &[&str] = &["exclusion", "laws", "reconnect", "waiting"];
-const OTHER_GROUPS: &[&str] = &[
-    "cancellation",
-    "fencing",
-    "guarantees",
-    "inspection",
-    "loss",
-    "names",
-    "records",
-    "recovery",
-    "release",
-    "renewal",
-    "runtime",
-    "ttl",
-];
 
 fn main() -> ExitCode {
     // The suite's own children inherit the variable.
@@ -44,22 +24,9 @@ fn main() -> ExitCode {
     if let Some(code) = reexecuted() {
         return code;
     }
-    let others = if env::var_os(FULL).is_some() { OTHER_GROUPS } else { &[] };
-    let groups = GROUPS.iter().chain(others).map(|group| {
-        Trial::test(format!("{group}_through_pgbouncer"), move || suite(group).map_err(Failed::from))
+    let groups = groups::chosen(GROUPS).into_iter().map(|group| {
+        let run = move || groups::run(group, (SUITE, "1"), 3).map_err(Failed::from);
+        Trial::test(format!("{group}_through_pgbouncer"), run)
     });
     libtest_mimic::run(&Arguments::from_args(), groups.collect()).exit_code()
-}
-
-/// Runs the cases of a group.
-fn suite(group: &str) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let mut suite = Command::new(env::current_exe()?);
-    let output = suite.env(SUITE, "1").args([&format!("{group}::"), "--test-threads=3"]).output()?;
-    if output.status.success() {
-        return Ok(());
-    }
-    Err([output.stdout, output.stderr]
-        .map(|text| String::from_utf8_lossy(&text).into_owned())
-        .concat()
-        .into())
 }
