@@ -11,10 +11,10 @@ use groups::trial;
 use lock_conformance::{
     Server, ServerAction,
     servers::{Redis, RedisQuorum as Servers},
-    support::{busy, held, held_eventually},
+    support::{TIMEOUT, busy, held, held_eventually},
 };
 use lock_core::{
-    ErrorKind, Name,
+    Ended, ErrorKind, Locks, Loss, Name, Options,
     backend::{Backend, Claim, Moment, Owner, Release, Renewal, Url},
     guarantees::Fault,
 };
@@ -30,6 +30,7 @@ fn main() -> ExitCode {
     let tests = vec![
         trial!(locks_survive_the_failure_of_two_of_five_servers),
         trial!(without_a_majority_nobody_gets_a_lock),
+        trial!(a_holder_loses_its_lock_when_three_of_five_servers_fail),
         trial!(a_server_that_forgets_its_locks_grants_none_for_a_while),
         trial!(a_clock_that_steps_on_one_server_frees_only_a_bare_majority),
         trial!(a_server_counts_once),
@@ -98,6 +99,24 @@ async fn without_a_majority_nobody_gets_a_lock() {
         assert!(error.is_transient(), "{error:?}");
         assert!(error.to_string().starts_with("only 1 of the 3 servers"), "{error}");
     }
+}
+
+async fn a_holder_loses_its_lock_when_three_of_five_servers_fail() {
+    let servers = Servers::start(5, Redis::DURABLE).unwrap();
+    let ttl = Duration::from_secs(4);
+    let holder = Locks::with_options(connect(&servers, "").await, Options::default().with_ttl(ttl)).unwrap();
+    let (other, second) = (connect(&servers, "").await, claim("a"));
+    let guard = holder.lock("a").unwrap().acquire().await.unwrap();
+    for server in &servers.servers()[..3] {
+        server.act(ServerAction::Kill).unwrap();
+    }
+    // No renewal that is sent from now on may count, although two servers confirm it.
+    tokio::time::sleep(ttl).await;
+    assert!(!guard.is_held());
+    assert_eq!(tokio::time::timeout(TIMEOUT, guard.ended()).await.unwrap(), Ended::Lost(Loss::Expired));
+    assert!(other.acquire(&second).await.unwrap_err().is_transient());
+    servers.servers()[0].act(ServerAction::Start).unwrap();
+    assert!(held_eventually(&other, &second).await.token > guard.fencing_token());
 }
 
 /// Server 2 forgets the lock when it restarts, and server 3 never had it. Together they are a majority.
