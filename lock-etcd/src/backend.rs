@@ -1,6 +1,7 @@
 mod inspection;
 mod position;
 mod records;
+mod release;
 
 use std::{fmt, sync::Arc};
 
@@ -9,8 +10,8 @@ use etcd_client::GetOptions;
 use lock_core::{
     FencingToken, Name, Result,
     backend::{
-        Attempt, Backend, BackgroundThread, Busy, Claim, Connections, Grant, Moment, Notification, Owner,
-        RecordNotification, RecordWrite, Release, Renewal, Shares, Written,
+        Attempt, Backend, BackgroundThread, Busy, Claim, Connections, Grant, Notification, Owner,
+        RecordNotification, RecordWrite, Release, Renewal, Written,
     },
     guarantees::Guarantees,
     state::{LockStatus, Record},
@@ -38,7 +39,7 @@ use crate::{
 
 /// Locks in an etcd cluster.
 ///
-/// A claim is a key with a lease, `<prefix>/<name>/<owner>`. The oldest key of a name holds the lock, and the
+/// A claim is a key with a lease, below `<prefix>/<name>/`. The oldest key of a name holds the lock, and the
 /// revision that created it is the fencing token. The [documentation of the crate](crate) says what is
 /// guaranteed, which permissions the user needs, and what an operator sees on the server.
 ///
@@ -124,10 +125,11 @@ impl Backend for EtcdBackend {
     async fn renew(&self, claim: &Claim) -> Result<Renewal> {
         let keys = self.prefix.keys(claim);
         let known = self.claims.get(claim).filter(|state| state.created.is_some());
-        // A claim that held a part of the lock holds it for as long as its key exists. So the keys of other holders, of
-        // which there may be thousands, are not read.
+        // A claim that held the lock once holds it for as long as its key exists. So the other keys, of which there
+        // may be thousands, are not read.
         let (from, options) = match known {
-            Some(state) if state.is_held && claim.shares != Shares::ALL => (&keys.own, GetOptions::new()),
+            Some(state) if state.is_uncontended => (&keys.uncontended, GetOptions::new()),
+            Some(state) if state.is_held => (&keys.own, GetOptions::new()),
             _ => (&keys.queue, queue::holders(claim.shares)),
         };
         // Both requests are sent at the same time. If both succeed, the claim is held: only an operator could
@@ -145,7 +147,7 @@ impl Backend for EtcdBackend {
         let lease = match known {
             Some(state) if state.created != Some(own.create_revision()) => return Ok(self.lost(claim)),
             Some(state) if state.lease.id != own.lease() => {
-                return Err(error::key_overwritten(&keys.own).into());
+                return Err(error::key_overwritten(own.key()).into());
             }
             Some(state) => {
                 if let Some(lease) = kept {
@@ -226,33 +228,6 @@ impl EtcdBackend {
                 }
             }
         }
-    }
-
-    /// Deletes the claim's key, and ends the use of its lease. Returns `true` if the key existed.
-    async fn delete(&self, claim: &Claim, keys: &Keys) -> Result<bool, Failure> {
-        let answer = self.requests().delete(&keys.own).await?;
-        let existed = answer.deleted() > 0;
-        match self.claims.get(claim) {
-            Some(state) => {
-                if state.in_doubt || state.created.is_none() {
-                    // A request that creates the key may still be under way. It fails if its lease is
-                    // revoked.
-                    self.requests().revoke(state.lease.id).await?;
-                } else if existed {
-                    self.leases.put(state.lease);
-                } else {
-                    self.leases.revoke(state.lease);
-                }
-                self.claims.remove(claim);
-            }
-            None => {
-                if let Some(own) = answer.prev_kvs().first().filter(|own| own.lease() != 0) {
-                    let lease = Lease { id: own.lease(), requested: 1, granted: 1, since: Moment::now() };
-                    self.leases.revoke(lease);
-                }
-            }
-        }
-        Ok(existed)
     }
 
     /// Forgets a claim whose key does not exist, and revokes its lease.

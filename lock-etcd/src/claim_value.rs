@@ -3,17 +3,20 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use lock_core::backend::{Claim, Owner};
+
 use crate::lease::Lease;
 
 /// The first word of every value. It changes when the meaning of the others does.
-const FORMAT: &str = "1";
+const FORMAT: &str = "2";
 const EVICTED: &str = "evicted";
 
-/// The value of a claim's key, for example `1 33 1766000000 web-2:4711`.
+/// The value of a claim's key, for example `2 8c1f… 33 1766000000 web-2:4711`.
 ///
-/// It has no effect on who holds the lock. The key alone decides that, as for `etcdctl lock`.
+/// It has no effect on which key holds the lock. The age of the keys decides that, as for `etcdctl lock`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClaimValue<'a> {
+    pub(crate) owner: Owner,
     /// The length of the claim's lease in seconds.
     lease: u64,
     /// When the claim was made, in seconds since 1970, by the clock of its client.
@@ -25,9 +28,23 @@ pub(crate) struct ClaimValue<'a> {
 
 impl<'a> ClaimValue<'a> {
     /// The value of a claim that is made now.
-    pub(crate) fn new(lease: Lease, label: &'a str) -> Self {
+    pub(crate) fn new(claim: &'a Claim, lease: Lease) -> Self {
         let since = UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs());
-        Self { lease: lease.length().as_secs(), since, label, is_evicted: false }
+        Self {
+            owner: claim.owner,
+            lease: lease.length().as_secs(),
+            since,
+            label: &claim.label,
+            is_evicted: false,
+        }
+    }
+
+    /// Returns two texts between which all values of this owner sort, and no others. A transaction can compare a
+    /// value with a text, but cannot test how it begins.
+    pub(crate) fn bounds(owner: Owner) -> [String; 2] {
+        let owner = owner.to_hex();
+        // `!` is the next character after the space.
+        [" ", "!"].map(|end| [FORMAT, " ", &owner, end].concat())
     }
 
     /// Parses the format of `Display`. Returns `None` for anything else, such as the empty value of
@@ -37,6 +54,7 @@ impl<'a> ClaimValue<'a> {
         if words.next() != Some(FORMAT) {
             return None;
         }
+        let owner = Owner::from_hex(words.next()?)?;
         let (lease, since) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
         let label = words.next()?;
         let is_evicted = match words.next() {
@@ -44,7 +62,7 @@ impl<'a> ClaimValue<'a> {
             Some(EVICTED) => true,
             Some(_) => return None,
         };
-        words.next().is_none().then_some(Self { lease, since, label, is_evicted })
+        words.next().is_none().then_some(Self { owner, lease, since, label, is_evicted })
     }
 
     /// The value after the holder was told to release the lock.
@@ -63,7 +81,7 @@ impl<'a> ClaimValue<'a> {
 
 impl fmt::Display for ClaimValue<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{FORMAT} {} {} {}", self.lease, self.since, self.label)?;
+        write!(f, "{FORMAT} {} {} {} {}", self.owner.to_hex(), self.lease, self.since, self.label)?;
         if self.is_evicted { write!(f, " {EVICTED}") } else { Ok(()) }
     }
 }
@@ -72,17 +90,32 @@ impl fmt::Display for ClaimValue<'_> {
 mod tests {
     use super::*;
 
+    fn value_of(owner: u8) -> ClaimValue<'static> {
+        let owner = Owner::from_bytes([owner; 16]);
+        ClaimValue { owner, lease: 33, since: 1_766_000_000, label: "a:1", is_evicted: false }
+    }
+
     #[test]
     fn only_the_known_format_is_parsed() {
-        let mut value = ClaimValue { lease: 33, since: 1_766_000_000, label: "a:1", is_evicted: false };
-        assert_eq!(value.to_string(), "1 33 1766000000 a:1");
-        assert_eq!(ClaimValue::parse(b"1 33 1766000000 a:1"), Some(value));
-        value.is_evicted = true;
-        assert_eq!(value.to_string(), "1 33 1766000000 a:1 evicted");
-        assert_eq!(ClaimValue::parse(b"1 33 1766000000 a:1 evicted"), Some(value));
-        for other in ["", "1", "33 a:1", "2 33 1766000000 a:1", "1 33 1766000000", "1 33 1766000000 a:1 x"] {
+        let text = "2 07070707070707070707070707070707 33 1766000000 a:1";
+        for (value, text) in
+            [(value_of(7), text.to_owned()), (value_of(7).evicted(), format!("{text} evicted"))]
+        {
+            assert_eq!(value.to_string(), text);
+            assert_eq!(ClaimValue::parse(text.as_bytes()), Some(value));
+            assert_eq!(ClaimValue::parse(format!("{text} x").as_bytes()), None);
+        }
+        for other in ["", "2", "1 33 1766000000 a:1", &text.replacen('2', "3", 1), &text.replace(" a:1", "")]
+        {
             assert_eq!(ClaimValue::parse(other.as_bytes()), None, "{other}");
         }
-        assert_eq!(ClaimValue::parse(b"1 33 1766000000 a:1 evicted x"), None);
+    }
+
+    #[test]
+    fn only_the_values_of_one_owner_are_within_its_bounds() {
+        let [lower, upper] = ClaimValue::bounds(value_of(7).owner);
+        let values =
+            [value_of(6), value_of(7), value_of(7).evicted(), value_of(8)].map(|value| value.to_string());
+        assert_eq!(values.map(|value| lower < value && value < upper), [false, true, true, false]);
     }
 }

@@ -29,7 +29,9 @@ pub(crate) struct ClaimState {
     pub(crate) lease: Lease,
     /// The revision that created the key. `None` while the request to create it is not answered.
     pub(crate) created: Option<i64>,
-    /// Whether a request to create the key was given up. It may still arrive for as long as its lease lives.
+    /// Whether the key is [`Keys::uncontended`](crate::keys::Keys::uncontended).
+    pub(crate) is_uncontended: bool,
+    /// Whether a request that uses the lease was given up. It may still arrive for as long as the lease lives.
     /// So the lease is revoked in the end, and no other claim uses it.
     pub(crate) in_doubt: bool,
     /// When the server was last asked for the claim's position in the queue.
@@ -41,7 +43,14 @@ pub(crate) struct ClaimState {
 impl ClaimState {
     /// The state of a claim whose key is about to be created with this lease.
     pub(crate) fn new(lease: Lease) -> Self {
-        Self { lease, created: None, in_doubt: false, position_read: Moment::now(), is_held: false }
+        Self {
+            lease,
+            created: None,
+            is_uncontended: false,
+            in_doubt: false,
+            position_read: Moment::now(),
+            is_held: false,
+        }
     }
 
     /// How long ago the server was asked for the claim's position.

@@ -139,7 +139,8 @@ pub(crate) fn unexpected_answer() -> Failure {
 }
 
 /// Somebody has written another value to the claim's own key.
-pub(crate) fn key_overwritten(key: &str) -> Failure {
+pub(crate) fn key_overwritten(key: &[u8]) -> Failure {
+    let key = String::from_utf8_lossy(key);
     let text = format!("the etcd key {key:?} is no longer attached to the lease of its claim");
     failure(ErrorKind::ForeignData, text, Outcome::Refused)
 }

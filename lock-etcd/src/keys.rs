@@ -1,7 +1,10 @@
+use etcd_client::KeyValue;
 use lock_core::{
     Error, Name, Result,
     backend::{Claim, Owner, Shares},
 };
+
+use crate::claim_value::ClaimValue;
 
 /// The last part of every prefix. No other part may have this name. So the keys of two prefixes never mix,
 /// even if one prefix begins with the other.
@@ -10,6 +13,9 @@ const LAST_PART: &str = "polylock";
 /// Has the place of a lock's name in the keys of records. No [escaped](escape) name is equal to it, so a record
 /// is in no queue. The permissions for locks include records, because their keys have the same prefix.
 const RECORDS: &str = "%record";
+
+/// The end of [`Keys::uncontended`].
+const UNCONTENDED: &str = "uncontended";
 
 /// The beginning of every key: `polylock`, or `PREFIX/polylock`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,8 +26,27 @@ pub(crate) struct Prefix(String);
 pub(crate) struct Keys {
     /// The prefix of all keys in the queue of the lock, including those of `etcdctl lock`.
     pub(crate) queue: String,
-    /// The key of this claim, which ends with its [id](Claim::id).
+    /// The key of this claim if it has to queue, or shares the lock. It ends with the claim's [id](Claim::id).
     pub(crate) own: String,
+    /// The key of every claim that finds the queue empty and wants the whole lock. Its value names the owner.
+    ///
+    /// A read of the queue passes over all deleted keys until etcd compacts them. So a new key for each claim
+    /// would make every acquire slower than the one before.
+    pub(crate) uncontended: String,
+    pub(crate) owner: Owner,
+}
+
+impl Keys {
+    /// Returns `true` if this key of the queue belongs to the claim. It must have been read with its value.
+    pub(crate) fn matches(&self, key: &KeyValue) -> bool {
+        key.key() == self.own.as_bytes()
+            || self.is_uncontended(key)
+                && ClaimValue::parse(key.value()).is_some_and(|value| value.owner == self.owner)
+    }
+
+    pub(crate) fn is_uncontended(&self, key: &KeyValue) -> bool {
+        key.key() == self.uncontended.as_bytes()
+    }
 }
 
 impl Prefix {
@@ -52,7 +77,12 @@ impl Prefix {
 
     pub(crate) fn keys(&self, claim: &Claim) -> Keys {
         let queue = self.queue(&claim.name);
-        Keys { own: [&queue, &*claim.id()].concat(), queue }
+        Keys {
+            own: [&queue, &*claim.id()].concat(),
+            uncontended: [&queue, UNCONTENDED].concat(),
+            owner: claim.owner,
+            queue,
+        }
     }
 
     /// The key of a record.
@@ -91,16 +121,18 @@ impl Default for Prefix {
     }
 }
 
-/// Returns the owner of the claim with this key, and how much of the lock it wants. `None` if polylock did not create the
-/// key.
-pub(crate) fn claim(key: &[u8]) -> Option<(Owner, Shares)> {
-    let (_, id) = str::from_utf8(key).ok()?.rsplit_once('/')?;
-    Claim::parse_id(id)
+/// Returns `true` if another program has created this key of a queue.
+pub(crate) fn is_foreign(key: &[u8]) -> bool {
+    last_part(key).is_none_or(|id| id != UNCONTENDED && Claim::parse_id(id).is_none())
 }
 
 /// How much of the lock the claim with this key wants. Other programs want all of it.
 pub(crate) fn shares(key: &[u8]) -> Shares {
-    claim(key).map_or(Shares::ALL, |(_, shares)| shares)
+    last_part(key).and_then(Claim::parse_id).map_or(Shares::ALL, |(_, shares)| shares)
+}
+
+fn last_part(key: &[u8]) -> Option<&str> {
+    Some(str::from_utf8(key).ok()?.rsplit_once('/')?.1)
 }
 
 /// Escapes `/`, which ends a name, and `%`. Nothing else, so that names stay readable on the server.
@@ -150,10 +182,16 @@ mod tests {
         for wanted in [Shares::ALL, Shares::ONE, Shares::permit_of(5).unwrap()] {
             let keys =
                 Prefix::default().keys(&Claim::new(name.clone(), owner, Duration::ZERO).sharing(wanted));
-            assert_eq!(claim(keys.own.as_bytes()), Some((owner, wanted)), "{}", keys.own);
+            for (key, wanted) in [(keys.own, wanted), (keys.uncontended, Shares::ALL)] {
+                assert_eq!((is_foreign(key.as_bytes()), shares(key.as_bytes())), (false, wanted), "{key}");
+            }
         }
         for other in ["polylock/a/694d9e03fa2b1c07", "polylock/a/x.1", "polylock/a/"] {
-            assert_eq!((claim(other.as_bytes()), shares(other.as_bytes())), (None, Shares::ALL), "{other}");
+            assert_eq!(
+                (is_foreign(other.as_bytes()), shares(other.as_bytes())),
+                (true, Shares::ALL),
+                "{other}"
+            );
         }
     }
 

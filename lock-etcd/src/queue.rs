@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use etcd_client::{
-    Compare, CompareOp, GetOptions, GetResponse, KeyValue, PutOptions, SortOrder, SortTarget, Txn, TxnOp,
-    TxnOpResponse, TxnResponse,
+    Compare, CompareOp, DeleteOptions, GetOptions, GetResponse, KeyValue, PutOptions, SortOrder, SortTarget,
+    Txn, TxnOp, TxnOpResponse, TxnResponse,
 };
 
 use lock_core::backend::Shares;
@@ -19,6 +19,8 @@ use crate::{
 
 /// The answer to a request that creates the key of a claim.
 pub(crate) enum Enqueued {
+    /// This revision created the uncontended key, so the claim holds the lock.
+    Uncontended(i64),
     /// This revision created the key. Whether there are older keys was not asked.
     Created(i64),
     /// This revision created the key, and it is the oldest.
@@ -32,28 +34,29 @@ pub(crate) enum Enqueued {
     Taken(Option<Duration>),
 }
 
-/// Creates the key unless it exists, and reads the key before it in the same round trip.
+/// Creates the own key of a claim unless the claim has a key, and reads the key before it in the same round trip.
 ///
 /// If the queue is watched, the key before it is not read. That read costs the server more, the more keys
 /// have been created and deleted in the queue.
 pub(crate) fn enqueue(keys: &Keys, value: String, lease: Lease, is_watched: bool) -> Txn {
-    let mut requests = vec![put(keys, value, lease)];
+    let mut requests = vec![put(&keys.own, value, lease)];
     if !is_watched {
         requests.push(TxnOp::get(&*keys.queue, Some(newest_two())));
     }
     Txn::new()
-        .when([Compare::create_revision(&*keys.own, CompareOp::Equal, 0)])
+        .when([
+            Compare::create_revision(&*keys.own, CompareOp::Equal, 0),
+            // A request that was given up may have created this one. The claim would wait behind itself.
+            Compare::lease(&*keys.uncontended, CompareOp::NotEqual, lease.id),
+        ])
         .and_then(requests)
-        .or_else([TxnOp::get(&*keys.own, None)])
+        .or_else(own_and_holder(keys))
 }
 
-/// Creates the key if the queue is empty. Otherwise leaves nothing on the server.
+/// Creates the uncontended key if the queue is empty. Otherwise leaves nothing on the server.
 pub(crate) fn enqueue_if_free(keys: &Keys, value: String, lease: Lease) -> Txn {
     let is_empty = Compare::create_revision(&*keys.queue, CompareOp::Equal, 0).with_prefix();
-    Txn::new()
-        .when([is_empty])
-        .and_then([put(keys, value, lease)])
-        .or_else([TxnOp::get(&*keys.own, None), TxnOp::get(&*keys.queue, Some(holder()))])
+    Txn::new().when([is_empty]).and_then([put(&keys.uncontended, value, lease)]).or_else(own_and_holder(keys))
 }
 
 /// Creates the key of a claim that wants a part of the lock, if that is free: `present` has all keys of the queue.
@@ -75,8 +78,8 @@ pub(crate) fn enqueue_if_it_fits(
     let is_unchanged = Compare::create_revision(&*keys.queue, CompareOp::Less, revision + 1).with_prefix();
     let request = Txn::new()
         .when([Compare::create_revision(&*keys.own, CompareOp::Equal, 0), is_unchanged])
-        .and_then([put(keys, value, lease)])
-        .or_else([TxnOp::get(&*keys.own, None), TxnOp::get(&*keys.queue, Some(holder()))]);
+        .and_then([put(&keys.own, value, lease)])
+        .or_else(own_and_holder(keys));
     Ok(Some(request))
 }
 
@@ -91,25 +94,37 @@ pub(crate) fn enqueued(keys: &Keys, answer: &TxnResponse) -> Result<Enqueued, Fa
             [_own, predecessor] => require_lease(predecessor).map(|()| Enqueued::Behind(revision)),
             _ => Err(error::unexpected_answer()),
         },
-        (false, [TxnOpResponse::Get(own), others @ ..]) => match (own.kvs(), others) {
-            ([own], _) => Ok(Enqueued::Existing(own.clone())),
-            ([], [TxnOpResponse::Get(oldest)]) => {
-                let holder = oldest.kvs().first().filter(|kv| kv.key() != keys.own.as_bytes());
-                holder.map_or(Ok(()), require_lease)?;
-                let value = holder.and_then(|holder| ClaimValue::parse(holder.value()));
-                Ok(Enqueued::Taken(value.map(|value| value.lease_length())))
+        (false, [TxnOpResponse::Get(own), TxnOpResponse::Get(oldest)]) => {
+            if let Some(own) = own.kvs().iter().chain(oldest.kvs()).find(|key| keys.matches(key)) {
+                return Ok(Enqueued::Existing(own.clone()));
             }
-            _ => Err(error::unexpected_answer()),
-        },
+            let holder = oldest.kvs().first();
+            holder.map_or(Ok(()), require_lease)?;
+            let value = holder.and_then(|holder| ClaimValue::parse(holder.value()));
+            Ok(Enqueued::Taken(value.map(|value| value.lease_length())))
+        }
         _ => Err(error::unexpected_answer()),
     }
+}
+
+/// Deletes the key of a claim, whichever it is. Compares the owner, because the request may arrive when another
+/// claim has the uncontended key. The revision would not do: it repeats if the cluster loses its data.
+pub(crate) fn dequeue(keys: &Keys, options: &DeleteOptions) -> Txn {
+    let [lower, upper] = ClaimValue::bounds(keys.owner);
+    Txn::new()
+        .when([
+            Compare::value(&*keys.uncontended, CompareOp::Greater, lower),
+            Compare::value(&*keys.uncontended, CompareOp::Less, upper),
+        ])
+        .and_then([TxnOp::delete(&*keys.uncontended, Some(options.clone()))])
+        .or_else([TxnOp::delete(&*keys.own, Some(options.clone()))])
 }
 
 /// Reads the key that this revision created, and the key before it, or all keys before it if the claim wants a part of
 /// the lock.
 pub(crate) fn own_and_older(created: i64, shares: Shares) -> GetOptions {
-    let options = if shares == Shares::ALL { newest_two() } else { newest_first() };
-    options.with_max_create_revision(created).with_keys_only()
+    let options = if shares == Shares::ALL { newest_two() } else { newest_first().with_keys_only() };
+    options.with_max_create_revision(created)
 }
 
 /// Returns `true` if there is room for all these claims in the lock.
@@ -145,12 +160,12 @@ pub(crate) fn count_holders(keys: &[KeyValue]) -> usize {
 /// Returns the claim's own key, if it holds the lock. The answer has the oldest keys.
 pub(crate) fn held<'a>(keys: &Keys, oldest: &'a GetResponse) -> Option<&'a KeyValue> {
     let holders = &oldest.kvs()[..count_holders(oldest.kvs())];
-    holders.iter().find(|key| key.key() == keys.own.as_bytes())
+    holders.iter().find(|key| keys.matches(key))
 }
 
 /// Returns the claim's own key, if it is the first in the answer.
 pub(crate) fn own<'a>(keys: &Keys, answer: &'a GetResponse) -> Option<&'a KeyValue> {
-    answer.kvs().first().filter(|kv| kv.key() == keys.own.as_bytes())
+    answer.kvs().first().filter(|key| keys.matches(key))
 }
 
 /// The fencing token of the claim with this key, if it holds the lock.
@@ -164,8 +179,12 @@ pub(crate) fn require_lease(key: &KeyValue) -> Result<(), Failure> {
     if key.lease() == 0 { Err(error::key_without_lease(key.key())) } else { Ok(()) }
 }
 
-fn put(keys: &Keys, value: String, lease: Lease) -> TxnOp {
-    TxnOp::put(&*keys.own, value, Some(PutOptions::new().with_lease(lease.id)))
+fn own_and_holder(keys: &Keys) -> [TxnOp; 2] {
+    [TxnOp::get(&*keys.own, None), TxnOp::get(&*keys.queue, Some(holder()))]
+}
+
+fn put(key: &str, value: String, lease: Lease) -> TxnOp {
+    TxnOp::put(key, value, Some(PutOptions::new().with_lease(lease.id)))
 }
 
 fn newest_two() -> GetOptions {

@@ -50,11 +50,11 @@ impl Requests {
         .await
     }
 
-    /// Deletes one key. The answer has the deleted key.
-    pub(crate) async fn delete(&self, key: &str) -> Result<DeleteResponse, Failure> {
+    /// Deletes one key.
+    pub(crate) async fn delete(&self, key: &str, options: &DeleteOptions) -> Result<DeleteResponse, Failure> {
         self.send(|connection| {
             let mut kv = connection.kv.clone();
-            async move { kv.delete(key, Some(DeleteOptions::new().with_prev_key())).await }
+            async move { kv.delete(key, Some(options.clone())).await }
         })
         .await
     }

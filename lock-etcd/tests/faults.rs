@@ -142,7 +142,9 @@ async fn a_full_server_grants_no_lock() {
     assert!(refused.is_transient() && refused.to_string().contains("space"), "{refused}");
     assert!(matches!(backend.renew(&ours).await.unwrap(), Renewal::Kept(_)));
     assert_eq!(held(&backend, &ours).await.token, token);
+    assert_eq!(backend.release(&claim("a")).await.unwrap(), Release::Absent);
     assert_eq!(backend.release(&ours).await.unwrap(), Release::Removed);
+    assert_eq!(keys(&mut admin).await, [""; 0]);
 }
 
 #[tokio::test]
@@ -173,7 +175,7 @@ async fn an_overwritten_key_is_foreign_data_and_can_be_released() {
     let server = Server::start(&[]);
     let (backend, mut admin) = (server.backend().await, server.admin().await);
     let ours = claim("a");
-    held(&backend, &ours).await;
+    support::held_after_waiting(&backend, &ours).await;
     admin.put(lock_etcd_key(&server, &ours), "by hand", None).await.unwrap();
     assert_eq!(backend.renew(&ours).await.unwrap_err().kind(), ErrorKind::ForeignData);
     assert_eq!(backend.release(&ours).await.unwrap(), Release::Removed);

@@ -90,13 +90,13 @@ async fn values_of_an_unknown_format_are_refused() {
     let server = Server::start(&[]);
     let (backend, mut admin) = (server.backend().await, server.admin().await);
     let ours = claim("a");
-    let token = held(&backend, &ours).await.token;
+    let token = support::held_after_waiting(&backend, &ours).await.token;
     let write = RecordWrite::new("", *b"x", RecordVersion::new(token, 1));
     backend.write_record(&ours, &write).await.unwrap();
     let found = keys(&mut admin).await;
     assert_eq!(found.len(), 2);
     for key in found {
-        admin.put(key, "2 7.1 x", Some(PutOptions::new().with_ignore_lease())).await.unwrap();
+        admin.put(key, "9 7.1 x", Some(PutOptions::new().with_ignore_lease())).await.unwrap();
     }
     for answer in [
         backend.status(&ours.name).await.map(drop),

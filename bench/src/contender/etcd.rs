@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use etcd_client::{
-    Client as Driver, Compare, CompareOp, DeleteOptions, GetOptions, KvClient, LockOptions, PutOptions,
-    SortOrder, SortTarget, Txn, TxnOp,
+    Client as Driver, Compare, CompareOp, GetOptions, KvClient, LockOptions, PutOptions, SortOrder,
+    SortTarget, Txn, TxnOp,
 };
 use polylock::{Name, backend::Owner};
 
@@ -69,7 +69,7 @@ impl Client for Session {
         };
         Ok(match self.kind {
             Kind::Raw => {
-                Box::new(Queued { kv, lease, queue: key(format!("{name}-raw"))? + "/", own: String::new() })
+                Box::new(Queued { kv, lease, queue: key(format!("{name}-raw"))? + "/", owner: String::new() })
             }
             Kind::Cheapest => Box::new(Put { kv, lease, key: key(format!("{name}-cheapest"))? }),
             _ => Box::new(Call {
@@ -103,33 +103,46 @@ impl Leases {
     }
 }
 
-/// A new key each time, as claims have: the server goes through those that were deleted until it is
-/// compacted.
+/// Takes a lock whose queue is empty, and compares the owner to release it.
 struct Queued {
     kv: KvClient,
     lease: i64,
     queue: String,
-    own: String,
+    owner: String,
 }
 
 #[async_trait]
 impl Lock for Queued {
     async fn acquire(&mut self) -> Result {
-        self.own = format!("{}{}", self.queue, Owner::random()?.to_hex());
-        let newest = GetOptions::new().with_prefix().with_sort(SortTarget::Create, SortOrder::Descend);
-        let join = Txn::new()
-            .when([Compare::create_revision(&*self.own, CompareOp::Equal, 0)])
-            .and_then([
-                TxnOp::put(&*self.own, "300 host:1234", Some(PutOptions::new().with_lease(self.lease))),
-                TxnOp::get(&*self.queue, Some(newest.with_limit(2))),
-            ])
-            .or_else([TxnOp::get(&*self.own, None)]);
-        held(self.kv.txn(join).await?.succeeded())
+        self.owner = Owner::random()?.to_hex();
+        let Self { kv, lease, queue, owner } = self;
+        let oldest = GetOptions::new().with_prefix().with_sort(SortTarget::Create, SortOrder::Ascend);
+        let value = format!("2 {owner} 300 1766000000 host:1234");
+        let take = Txn::new()
+            .when([Compare::create_revision(&**queue, CompareOp::Equal, 0).with_prefix()])
+            .and_then([TxnOp::put(
+                format!("{queue}uncontended"),
+                value,
+                Some(PutOptions::new().with_lease(*lease)),
+            )])
+            .or_else([
+                TxnOp::get(format!("{queue}{owner}"), None),
+                TxnOp::get(&**queue, Some(oldest.with_limit(1))),
+            ]);
+        held(kv.txn(take).await?.succeeded())
     }
 
     async fn release(&mut self) -> Result {
-        let answer = self.kv.delete(&*self.own, Some(DeleteOptions::new().with_prev_key())).await?;
-        held(answer.deleted() == 1)
+        let Self { kv, queue, owner, .. } = self;
+        let key = format!("{queue}uncontended");
+        let delete = Txn::new()
+            .when([
+                Compare::value(&*key, CompareOp::Greater, format!("2 {owner} ")),
+                Compare::value(&*key, CompareOp::Less, format!("2 {owner}!")),
+            ])
+            .and_then([TxnOp::delete(&*key, None)])
+            .or_else([TxnOp::delete(format!("{queue}{owner}"), None)]);
+        held(kv.txn(delete).await?.succeeded())
     }
 }
 

@@ -57,9 +57,14 @@ impl EtcdBackend {
         loop {
             let answer = self.requests().get(&*queue, queue::in_order()).await?;
             let holders = &answer.kvs()[..queue::count_holders(answer.kvs())];
-            let is_own = |key: &&KeyValue| keys::claim(key.key()).is_some_and(|(holder, _)| holder == owner);
-            let Some(own) = holders.iter().find(is_own) else { return Ok(false) };
-            let value = ClaimValue::parse(own.value()).ok_or_else(|| error::unknown_format(&queue))?;
+            let mut found = None;
+            for key in holders.iter().filter(|key| !keys::is_foreign(key.key())) {
+                let value = ClaimValue::parse(key.value()).ok_or_else(|| error::unknown_format(&queue))?;
+                if value.owner == owner {
+                    found = Some((key, value));
+                }
+            }
+            let Some((own, value)) = found else { return Ok(false) };
             if value.is_evicted {
                 return Ok(true);
             }
@@ -87,14 +92,14 @@ impl EtcdBackend {
 
 /// Other programs end their keys with the id of their lease. That is the label then.
 fn claim_status(queue: &str, key: &KeyValue) -> Result<ClaimStatus, Failure> {
-    let Some((owner, shares)) = keys::claim(key.key()) else {
+    if keys::is_foreign(key.key()) {
         return Ok(ClaimStatus::new(String::from_utf8_lossy(
             key.key().get(queue.len()..).unwrap_or_default(),
         )));
-    };
+    }
     let value = ClaimValue::parse(key.value()).ok_or_else(|| error::unknown_format(queue))?;
     let mut status = ClaimStatus::new(value.label);
-    (status.owner, status.shares) = (Some(owner), shares);
+    (status.owner, status.shares) = (Some(value.owner), keys::shares(key.key()));
     status.since = value.since();
     status.evicted = value.is_evicted;
     Ok(status)

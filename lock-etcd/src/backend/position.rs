@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use etcd_client::KeyValue;
-use lock_core::backend::{Claim, Moment, Shares};
+use lock_core::{
+    ErrorKind,
+    backend::{Claim, Moment, Shares},
+};
 use tokio::try_join;
 
 use super::EtcdBackend;
@@ -43,7 +46,7 @@ impl EtcdBackend {
         loop {
             let position = match self.claims.get(claim) {
                 Some(state @ ClaimState { created: Some(created), .. }) => {
-                    match subscription.filter(|_| !state.is_held) {
+                    match subscription.filter(|_| !state.is_held && !state.is_uncontended) {
                         Some(subscription) => {
                             let subscription = subscription.clone();
                             self.reported_position(claim, keys, created, state, subscription, is_repeated)
@@ -80,48 +83,40 @@ impl EtcdBackend {
         };
         // From here on, a release finds the claim, even if this future is dropped.
         self.claims.set(claim, state);
-        let value = ClaimValue::new(state.lease, &claim.label).to_string();
-        let is_part = claim.shares != Shares::ALL;
-        let request = if claim.queue {
-            queue::enqueue(keys, value, state.lease, is_watched || is_part)
-        } else if is_part {
-            let present = self.requests().get(&keys.queue, queue::all()).await?;
-            match queue::enqueue_if_it_fits(keys, value, state.lease, &present)? {
-                Some(request) => request,
-                None => {
-                    self.return_lease(claim, state).await?;
-                    return Ok(Some(QueuePosition::Absent(None)));
-                }
-            }
-        } else {
-            queue::enqueue_if_free(keys, value, state.lease)
-        };
-        let answer = match self.requests().txn(request).await {
-            Ok(answer) => queue::enqueued(keys, &answer)?,
+        let answer = match self.create_key(claim, keys, state.lease, is_watched).await {
+            Ok(answer) => answer,
             Err(failure) if failure.outcome == Outcome::LeaseExpired => return Ok(self.expired(claim)),
             Err(failure) => {
-                if failure.outcome == Outcome::Refused {
+                // If the claim may have a key, it keeps its lease. Otherwise its next request could find the key and
+                // hold the lock, while the lease is revoked in the background.
+                if failure.outcome == Outcome::Refused
+                    && !state.in_doubt
+                    && failure.error.kind() != ErrorKind::ForeignData
+                {
                     self.forget(claim);
                 }
                 return Err(failure);
             }
         };
-        let set_created = |created| {
-            let state = ClaimState { created: Some(created), ..state };
+        let set_created = |created, is_uncontended| {
+            let state = ClaimState { created: Some(created), is_uncontended, ..state };
             self.claims.set(claim, state);
             state
         };
         match answer {
+            Enqueued::Uncontended(created) => Ok(Some(self.hold(claim, set_created(created, true)))),
             Enqueued::Created(created) if claim.queue => {
-                set_created(created);
+                set_created(created, false);
                 Ok(None)
             }
             Enqueued::Created(created) | Enqueued::First(created) => {
-                Ok(Some(self.hold(claim, set_created(created))))
+                Ok(Some(self.hold(claim, set_created(created, false))))
             }
-            Enqueued::Behind(created) => Ok(Some(QueuePosition::Behind(set_created(created), created))),
+            Enqueued::Behind(created) => {
+                Ok(Some(QueuePosition::Behind(set_created(created, false), created)))
+            }
             Enqueued::Existing(own) if own.lease() == state.lease.id => {
-                set_created(own.create_revision());
+                set_created(own.create_revision(), keys.is_uncontended(&own));
                 Ok(None)
             }
             Enqueued::Existing(own) => {
@@ -130,8 +125,42 @@ impl EtcdBackend {
             }
             Enqueued::Taken(holder) => {
                 self.return_lease(claim, state).await?;
+                Ok(Some(QueuePosition::Absent(holder)))
+            }
+        }
+    }
+
+    /// Chooses the request that creates the claim's key, and sends it.
+    async fn create_key(
+        &self,
+        claim: &Claim,
+        keys: &Keys,
+        lease: Lease,
+        is_watched: bool,
+    ) -> Result<Enqueued, Failure> {
+        let value = || ClaimValue::new(claim, lease).to_string();
+        let send = async |request| queue::enqueued(keys, &self.requests().txn(request).await?);
+        let is_part = claim.shares != Shares::ALL;
+        // A lock that this process waits for is seldom free, so a new claim joins its queue at once.
+        if !(is_part || is_watched && claim.fresh) {
+            match send(queue::enqueue_if_free(keys, value(), lease)).await? {
+                Enqueued::Created(created) => return Ok(Enqueued::Uncontended(created)),
+                Enqueued::Taken(_) if claim.queue => {}
+                answer => return Ok(answer),
+            }
+        }
+        if claim.queue {
+            return send(queue::enqueue(keys, value(), lease, is_watched || is_part)).await;
+        }
+        loop {
+            let present = self.requests().get(&keys.queue, queue::all()).await?;
+            let Some(request) = queue::enqueue_if_it_fits(keys, value(), lease, &present)? else {
+                return Ok(Enqueued::Taken(None));
+            };
+            match send(request).await? {
                 // Another claim was faster, and there may be room beside it.
-                Ok(if is_part { None } else { Some(QueuePosition::Absent(holder)) })
+                Enqueued::Taken(_) => {}
+                answer => return Ok(answer),
             }
         }
     }
@@ -154,7 +183,7 @@ impl EtcdBackend {
         let own = queue::own(keys, &answer).filter(|own| own.create_revision() == created);
         let (Some(own), Some(lease)) = (own, kept) else { return Ok(self.expired(claim)) };
         if own.lease() != lease.id {
-            return Err(error::key_overwritten(&keys.own));
+            return Err(error::key_overwritten(own.key()));
         }
         let Some(state) = self.claims.get(claim) else { return Ok(None) };
         let state = ClaimState { lease, position_read, ..state };
@@ -224,7 +253,7 @@ impl EtcdBackend {
         own: &KeyValue,
     ) -> Result<Option<ClaimState>, Failure> {
         if own.lease() == 0 {
-            return Err(error::key_overwritten(&keys.own));
+            return Err(error::key_overwritten(own.key()));
         }
         let lease = Lease { id: own.lease(), requested: 0, granted: 0, since: Moment::now() };
         let (kept, found) =
@@ -233,8 +262,12 @@ impl EtcdBackend {
         let granted = found.granted_ttl();
         let lease = Lease { requested: granted, granted, ..lease };
         // The other process may have requests under way that use this lease.
-        let state =
-            ClaimState { created: Some(own.create_revision()), in_doubt: true, ..ClaimState::new(lease) };
+        let state = ClaimState {
+            created: Some(own.create_revision()),
+            is_uncontended: keys.is_uncontended(own),
+            in_doubt: true,
+            ..ClaimState::new(lease)
+        };
         self.claims.set(claim, state);
         Ok(Some(state))
     }

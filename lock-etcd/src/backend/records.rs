@@ -72,9 +72,8 @@ impl EtcdBackend {
         let record_key = self.prefix.record(&claim.name, &write.key);
         loop {
             let Found { record, holder } = self.find(&keys.queue, &record_key).await?;
-            let own = holder.filter(|holder| {
-                holder.key() == keys.own.as_bytes() && queue::token(holder) == write.version.token
-            });
+            let own =
+                holder.filter(|holder| keys.matches(holder) && queue::token(holder) == write.version.token);
             let Some(own) = own else { return Ok(Written::NotHeld) };
             let present = match &record {
                 Some(record) => parse(record).ok_or_else(|| error::unknown_format(&record_key))?.0,
@@ -89,7 +88,8 @@ impl EtcdBackend {
             let unchanged = record.map_or(0, |record| record.mod_revision());
             let request = Txn::new()
                 .when([
-                    Compare::create_revision(&*keys.own, CompareOp::Equal, own.create_revision()),
+                    Compare::create_revision(own.key(), CompareOp::Equal, own.create_revision()),
+                    Compare::lease(own.key(), CompareOp::Equal, own.lease()),
                     Compare::mod_revision(&*record_key, CompareOp::Equal, unchanged),
                 ])
                 .and_then([TxnOp::put(

@@ -1,0 +1,78 @@
+//! The key that all claims use which find a lock free, one after another.
+#![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
+
+mod support;
+
+use etcd_client::PutOptions;
+use lock_core::backend::{Backend, Release, Renewal};
+use lock_etcd::{EtcdBackend, EtcdOptions};
+use support::{Relay, Server, TIMEOUT, busy, claim, claim_for, held, keys, soon};
+
+const KEY: &str = "polylock/a/uncontended";
+
+#[tokio::test]
+async fn all_clients_take_a_free_lock_with_the_same_key() {
+    let server = Server::start(&[]);
+    let mut admin = server.admin().await;
+    for waits in [true, false] {
+        let (backend, claim) = (server.backend().await, claim("a").queued(waits));
+        held(&backend, &claim).await;
+        assert_eq!(keys(&mut admin).await, [KEY]);
+        backend.release(&claim).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn an_earlier_holder_neither_renews_nor_deletes_the_key() {
+    let server = Server::start(&[]);
+    let (backend, mut admin) = (server.backend().await, server.admin().await);
+    let [renews, releases, holder] = [(); 3].map(|()| claim_for("a", TIMEOUT));
+    for earlier in [&renews, &releases] {
+        held(&backend, earlier).await;
+        admin.delete(KEY, None).await.unwrap();
+    }
+    held(&backend, &holder).await;
+    assert_eq!(backend.renew(&renews).await.unwrap(), Renewal::Lost);
+    assert_eq!(backend.release(&releases).await.unwrap(), Release::Absent);
+    assert!(matches!(backend.renew(&holder).await.unwrap(), Renewal::Kept(_)));
+}
+
+/// The second client watches the queue, so a new claim would join it without a look at the holder.
+#[tokio::test]
+async fn a_claim_that_another_client_repeats_does_not_wait_behind_itself() {
+    let server = Server::start(&[]);
+    let (first, second) = (server.backend().await, server.backend().await);
+    let ours = claim_for("a", TIMEOUT);
+    let token = held(&first, &ours).await.token;
+    let _waiting = busy(&second, &claim("a")).await;
+    assert_eq!(held(&second, &ours).await.token, token);
+}
+
+/// The claim finds the lock taken. Before it joins the queue, the lock is released, and an earlier request of the
+/// claim takes it.
+#[tokio::test]
+async fn a_claim_whose_earlier_request_arrives_late_does_not_wait_behind_itself() {
+    let server = Server::start(&[]);
+    let (relay, mut admin) = (Relay::to(server.address()).await, server.admin().await);
+    let options = EtcdOptions::new([&relay.address]).unwrap().connect_timeout(TIMEOUT);
+    let (backend, other) = (EtcdBackend::connect(options).await.unwrap(), server.backend().await);
+    let (ours, holder) = (claim_for("a", TIMEOUT * 4), claim("a"));
+    // This shows what the late request writes. The next attempt gets the same lease from the pool.
+    held(&backend, &ours).await;
+    let late = admin.get(KEY, None).await.unwrap().take_kvs().remove(0);
+    backend.release(&ours).await.unwrap();
+    held(&other, &holder).await;
+
+    relay.hold_answers(true);
+    let applied = admin.status().await.unwrap().raft_applied_index();
+    tokio::join!(held(&backend, &ours), async {
+        soon("the first request", async {
+            while admin.status().await.unwrap().raft_applied_index() == applied {}
+        })
+        .await;
+        other.release(&holder).await.unwrap();
+        admin.put(KEY, late.value(), Some(PutOptions::new().with_lease(late.lease()))).await.unwrap();
+        relay.hold_answers(false);
+    });
+    assert_eq!(keys(&mut admin).await, [KEY]);
+}
