@@ -1,7 +1,8 @@
 use crate::record::{Figures, Kind, Measurement, Outcome, Record, Since};
 
-/// What must not be in a record: failures, and promises that were not kept. A sentence each; a failure that
-/// several workloads share is told once.
+/// Returns one message for each failure or violated guarantee in `record`.
+///
+/// A failure that several workloads share is reported once.
 #[must_use]
 pub fn broken(record: &Record) -> Vec<String> {
     let mut all = Vec::new();

@@ -23,7 +23,7 @@ pub struct Plan {
     pub ttl: Duration,
     /// Whether other lock libraries take part.
     pub peers: bool,
-    /// Put behind what servers tell of their durability, such as where their data is.
+    /// Text to append to each server's durability description, such as where it stores its data.
     pub note: Option<String>,
     /// The commit of polylock, if it is known.
     pub commit: Option<String>,
@@ -47,7 +47,7 @@ impl Plan {
         }
     }
 
-    /// Everything for a short time: figures to look at, not to trust.
+    /// Shortens the run. The results are only rough estimates.
     #[must_use]
     pub fn quick(mut self) -> Self {
         self.rounds = 2;
@@ -63,7 +63,8 @@ impl Plan {
     ///
     /// # Errors
     ///
-    /// For a URL that cannot be read, or a backend that is not in this build. No text repeats a URL.
+    /// Returns an error if a URL is invalid, its backend is not in this build, `rounds` is zero, or `seconds`
+    /// is not a positive, finite number. The message never includes the URL.
     pub fn check(&self) -> std::result::Result<(), Failure> {
         for url in &self.urls {
             Place::new(url)?;
@@ -95,7 +96,7 @@ impl std::fmt::Debug for Plan {
 
 /// What a run tells while it is under way.
 pub trait Progress: Send + Sync {
-    /// So many steps of something begin.
+    /// Reports the start of the phase `what`, which has `steps` steps.
     fn begin(&self, what: &str, steps: u64);
 
     /// The next of them begins.

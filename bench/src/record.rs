@@ -39,7 +39,8 @@ pub struct Settings {
     pub holding: f64,
     /// The leases' ttl, in seconds.
     pub ttl: f64,
-    /// That of the holder that is killed, in seconds: short, since its end is waited for.
+    /// The ttl of the killed holder's lock, in seconds. It is short because the benchmark waits for it to
+    /// expire.
     pub crash_ttl: f64,
 }
 
@@ -141,9 +142,9 @@ pub enum Kind {
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
     Measured(Figures),
-    /// Why it came to nothing.
+    /// The measurement failed with this error message.
     Failed(String),
-    /// Why it cannot be: a peer that does not wait, a server that does not tell its counters.
+    /// The measurement was skipped for this reason, for example because a library cannot wait for a lock.
     Absent(String),
 }
 
@@ -170,9 +171,9 @@ pub enum Figures {
         /// Acquisitions of each waiter.
         shares: Vec<u64>,
         longest_wait_ms: f64,
-        /// What the server's processes took for each acquisition and its release, if they can be looked at.
+        /// Server CPU time per acquire and release, in microseconds. `None` if it cannot be measured.
         server_cpu_us: Option<f64>,
-        /// Acquired before the last one was released: must be none.
+        /// Number of times a waiter acquired the lock before the previous holder released it. Must be zero.
         overlaps: u64,
         rounds: Vec<f64>,
     },
@@ -219,7 +220,9 @@ pub struct Takeover {
 }
 
 impl Takeover {
-    /// When the next one had the lock; negative is before the end of the lease.
+    /// Returns the time from `since` until the waiter acquired the lock, in milliseconds.
+    ///
+    /// With [`Since::Lease`], the result is negative if the waiter acquired the lock before the lease ended.
     #[must_use]
     pub fn after_ms(&self, since: Since) -> f64 {
         match since {

@@ -11,8 +11,9 @@ use crate::{
     workload::{contend, hold_many, hold_one},
 };
 
-/// To be called first by a program that calls [`run`](crate::run): if this process was started to be one of
-/// a benchmark's, it does its part and returns an exit code.
+/// Runs a benchmark worker and returns its exit code, if this process was started as one.
+///
+/// Returns `None` otherwise. A program that uses [`run`](crate::run) must call this first in `main`.
 #[must_use]
 pub fn reexecuted() -> Option<ExitCode> {
     let arguments: Vec<_> = std::env::args_os().skip(1).collect();

@@ -192,7 +192,7 @@ pub enum Need {
     OwnServer,
     /// This is guaranteed.
     Promised(Promise),
-    /// This is not guaranteed. The test shows that it should not be.
+    /// The backend does not make this promise. The test shows that the guarantee is really absent.
     Absent(Promise),
     /// The fixture has this name.
     Fixture(&'static str),

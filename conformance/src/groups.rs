@@ -7,7 +7,9 @@ use std::{env, error::Error, process::Command};
 
 use crate::{cases, harness::FULL};
 
-/// Returns the names of these groups. In the full tier, returns those of all groups that are not about single servers.
+/// Returns the groups to run: those in `always`, or all of them if `POLYLOCK_FULL` is set.
+///
+/// The `redis` group is never included.
 #[must_use]
 pub fn chosen(always: &[&str]) -> Vec<&'static str> {
     let full = env::var_os(FULL).is_some();

@@ -1,4 +1,4 @@
-//! What is logged: for people who look, and for tests that look for secrets.
+//! Captures log output for debugging, and for tests that check that no secret is logged.
 
 use std::{
     io::{self, Write},
@@ -63,13 +63,14 @@ impl Write for Pages {
     }
 }
 
-/// Everything that was logged, at every level, by any crate, on the thread of a test that a backend has
-/// beside the suite.
+/// Captures the log output of one thread, from all crates and at all levels.
+///
+/// Use it in backend tests outside the conformance suite.
 #[derive(Clone, Debug, Default)]
 pub struct Log(Arc<Mutex<Vec<u8>>>);
 
 impl Log {
-    /// For as long as the guard lives.
+    /// Captures the current thread's log output until the returned guard is dropped.
     #[must_use]
     pub fn start() -> (Self, DefaultGuard) {
         // While there is one subscriber, tracing asks only the thread that comes to a line first whether

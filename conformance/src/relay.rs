@@ -1,4 +1,4 @@
-//! For the tests that a backend has beside the suite: what lies between a client and a server.
+//! A TCP proxy for backend tests outside the conformance suite.
 
 use std::{future::Future, io, net::Ipv4Addr};
 
@@ -20,7 +20,7 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// To a server, for as long as the test's runtime lives.
+    /// Starts a relay to `server`. It runs until the current runtime shuts down.
     ///
     /// # Panics
     ///
@@ -32,7 +32,8 @@ impl Relay {
         .await
     }
 
-    /// The same, with requests passed on by a function of the caller's: from the client, to the server.
+    /// Like [`to`](Self::to), but calls `requests` for each connection to forward the client's data to the
+    /// server.
     ///
     /// # Panics
     ///
@@ -60,7 +61,8 @@ impl Relay {
         Self { address, held }
     }
 
-    /// Lets no answer through until told to; requests go on.
+    /// Holds back the server's replies if `held` is `true`, and delivers them otherwise. Requests always
+    /// pass.
     pub fn hold_answers(&self, held: bool) {
         self.held.send_replace(held);
     }

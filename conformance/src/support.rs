@@ -50,7 +50,7 @@ pub async fn busy(backend: &impl Backend, claim: &Claim) -> Busy {
 ///
 /// # Panics
 ///
-/// After [`TIMEOUT`], or for an error that support again cannot mend.
+/// Panics on a permanent error, or if the request has not succeeded after [`TIMEOUT`].
 pub async fn held_eventually(backend: &impl Backend, claim: &Claim) -> Grant {
     let since = Instant::now();
     loop {

@@ -7,7 +7,7 @@ use lock_core::{
 
 use crate::lease::Lease;
 
-/// From this number of claims on, those are removed whose lease has expired and that nobody released.
+/// Minimum number of remembered claims before those with expired leases are removed.
 const MIN_SWEEP: usize = 1024;
 
 /// What this backend remembers of its claims.

@@ -19,8 +19,8 @@ use crate::{
     error::{self, Failure},
 };
 
-/// How long to wait before another connection is opened, while the checked one may still answer, or while the
-/// process may not need a second one.
+/// Delay before opening a second connection. It gives a connection that is being checked time to answer, and
+/// lets a short-lived process exit without opening the background connection.
 const CONNECT_DELAY: Duration = Duration::from_millis(100);
 
 /// Keeps one connection to one member of the cluster at a time.

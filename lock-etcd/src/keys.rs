@@ -10,8 +10,8 @@ use crate::claim_value::ClaimValue;
 /// even if one prefix begins with the other.
 const LAST_PART: &str = "polylock";
 
-/// Has the place of a lock's name in the keys of records. No [escaped](escape) name is equal to it, so a record
-/// is in no queue. The permissions for locks include records, because their keys have the same prefix.
+/// The path segment that precedes the lock's name in record keys. No [escaped](escape) name equals it, so a
+/// record is never part of a queue. Records share the prefix of locks, so the same permissions cover both.
 const RECORDS: &str = "%record";
 
 /// The end of [`Keys::uncontended`].
@@ -30,8 +30,8 @@ pub(crate) struct Keys {
     pub(crate) own: String,
     /// The key of every claim that finds the queue empty and wants the whole lock. Its value names the owner.
     ///
-    /// A read of the queue passes over all deleted keys until etcd compacts them. So a new key for each claim
-    /// would make every acquire slower than the one before.
+    /// etcd scans deleted keys on every read of the queue until it compacts them. A new key for each claim
+    /// would therefore make every acquire slower than the one before.
     pub(crate) uncontended: String,
     pub(crate) owner: Owner,
 }

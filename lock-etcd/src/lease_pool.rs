@@ -27,8 +27,8 @@ const UNUSED_LENGTHS: u32 = 8;
 const MAX_LENGTH: Duration = Duration::from_mins(10);
 /// The timeout of the pool's own requests. A request that was given up may still arrive within this time.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// How many leases are revoked or renewed at the same time. Few, because it is not urgent, and the renewals
-/// of locks use the same connection.
+/// Queued revocations wait while this many of the pool's tasks are running. The limit is low because
+/// revocations are not urgent and share a connection with lock renewals.
 const AT_ONCE: usize = 8;
 
 /// Idle leases that were granted before a claim needs them. So an acquire is one write on the server.
@@ -50,7 +50,7 @@ struct Revocation {
 #[derive(Default)]
 struct IdleLeases {
     leases: Mutex<Vec<IdleLease>>,
-    /// Whether the background task has stopped to watch the leases, because there were none.
+    /// Whether the background task found the pool empty and must be woken when a lease is added.
     is_unattended: AtomicBool,
     added: Notify,
 }

@@ -41,8 +41,9 @@ impl EtcdOptions {
     /// The options of a URL that only this backend has.
     pub const URL_KEYS: &'static [&'static str] = &["ca", "cert", "connect_timeout", "key", "password_file"];
 
-    /// Connects to these members of one cluster. Each is `host`, `host:port` or `[IPv6]:port`. The default
-    /// port is 2379.
+    /// Creates options for a cluster with these members.
+    ///
+    /// Each member is `host`, `host:port` or `[IPv6]:port`. The default port is 2379.
     ///
     /// One member is used at a time. If it does not answer, the next one in this order is used.
     ///
@@ -160,8 +161,9 @@ impl EtcdOptions {
         self
     }
 
-    /// Sets a prefix for all keys. They are `PREFIX/polylock/NAME/OWNER`, or `polylock/NAME/OWNER` without a
-    /// prefix.
+    /// Sets a prefix for all keys.
+    ///
+    /// The keys of a lock's claims start with `PREFIX/polylock/NAME/`, or with `polylock/NAME/` by default.
     ///
     /// # Errors
     ///

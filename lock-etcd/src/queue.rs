@@ -59,8 +59,10 @@ pub(crate) fn enqueue_if_free(keys: &Keys, value: String, lease: Lease) -> Txn {
     Txn::new().when([is_empty]).and_then([put(&keys.uncontended, value, lease)]).or_else(own_and_holder(keys))
 }
 
-/// Creates the key of a claim that wants a part of the lock, if that is free: `present` has all keys of the queue.
-/// Returns `None` if it is not.
+/// Builds a transaction that creates the key of a claim that shares the lock.
+///
+/// `present` must contain all keys of the queue. Returns `None` if the claim has no key yet and its shares do
+/// not fit beside the others.
 ///
 /// The request does nothing if the queue has got a new key since then.
 pub(crate) fn enqueue_if_it_fits(

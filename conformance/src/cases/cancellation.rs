@@ -144,7 +144,7 @@ async fn an_acquire_dropped_while_its_reply_is_lost_leaves_nothing(test: Test) -
     Ok(())
 }
 
-/// The server granted it, the reply is lost: support again finds one's own claim, not another's.
+/// If the reply to a grant is lost, the repeated request recognizes the claim as its own.
 async fn a_lost_reply_does_not_keep_the_client_from_asking_again(test: Test) -> Outcome {
     let client = test.patient_client().await?;
     client.acquire(&test.name()).await?.release().await?;

@@ -109,7 +109,7 @@ async fn a_killed_process_wakes_its_waiters_at_once(test: Test) -> Outcome {
         let mut holder = lasting_holder(&test).await?;
         let grip = holder.acquire(&name).await?;
         let waiting = client.waiting(&name).await;
-        // Long enough for it to stop support by itself; the dead holder's lease is many times longer.
+        // Long enough for it to stop asking by itself; the dead holder's lease is many times longer.
         test.pass(1.0).await;
         holder.kill()?;
         let next = test.within(4.0, "the lock of a process that is gone", waiting).await???;

@@ -143,7 +143,7 @@ async fn eviction_lets_two_hold(test: Test) -> Outcome {
 async fn without_channels_clients_lock_and_wait(test: Test) -> Outcome {
     let (one, two) = (link(&test)?, link(&test)?);
     let url = user(&test, &one, "no-channels", "~* resetchannels +@all")?;
-    // Leases so long that only support again finds the release in time.
+    // Leases so long that only asking again finds the release in time.
     let options = test.options().with_ttl(Test::LONG);
     let holder = Locks::with_options(test.connect(&url).await?, options.clone())?;
     let url = self::url(&test, &two, &format!("no-channels:{SECRET}"));

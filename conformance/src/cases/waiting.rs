@@ -97,7 +97,7 @@ async fn a_release_wakes_a_waiter(test: Test) -> Outcome {
     Ok(())
 }
 
-/// On a slow link the lock is released at every test of the waiter's support.
+/// The holder releases the lock at different stages of the waiter's acquire, over a slow link.
 async fn a_release_before_the_waiter_listens_wakes_it(test: Test) -> Outcome {
     for way in [Direction::ToServer, Direction::ToClient] {
         let (holder, waiter) = (test.raw_client().await?, Arc::new(test.client_with(long(&test)).await?));

@@ -109,7 +109,7 @@ impl Mutant {
         last.filter(|_| relevant).map(|(_, token)| token)
     }
 
-    /// A lease that is said to be proved now, without support, if one was proved before.
+    /// Returns the claim's last lease as if it had just been renewed, without asking the server.
     fn pretended(&self, claim: &Claim) -> Option<Lease> {
         server().leases.get(&claim.owner).map(|lease| Lease::new(Moment::now(), lease.length))
     }

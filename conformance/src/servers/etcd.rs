@@ -18,8 +18,8 @@ use crate::{
 
 /// etcd on free ports of this machine, its data in memory: one member, or a cluster of three.
 ///
-/// A client with a link speaks to the first member alone, one without to all. The actions move all members
-/// at once.
+/// A client behind a link connects only to the first member. Other clients get the addresses of all members.
+/// Actions that stop, continue, kill or start the server apply to all members.
 #[derive(Debug)]
 pub struct Etcd {
     members: Vec<Member>,

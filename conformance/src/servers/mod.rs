@@ -59,8 +59,9 @@ pub fn free_address() -> io::Result<SocketAddr> {
     Ok(free_addresses(1)?[0])
 }
 
-/// Different addresses on which servers can listen, again after a restart, too: the system gives these ports to no
-/// client.
+/// Returns `count` distinct, free addresses on 127.0.0.1.
+///
+/// The ports are below Linux's default ephemeral range, so no client takes one while its server restarts.
 ///
 /// # Errors
 ///
@@ -88,9 +89,10 @@ pub(crate) fn first_number(text: &[u8]) -> Option<String> {
     words.find(|word| word.starts_with(|c: char| c.is_ascii_digit()) && word.contains('.')).map(str::to_owned)
 }
 
-/// What a test program that starts servers, but is not the suite, does first in its `main`, which needs
-/// `harness = false`: if this process was started to become a server, it does, and does not come back but
-/// with an exit code.
+/// Replaces this process with a server if it was started for that purpose.
+///
+/// Call this first in the `main` of a test program that starts servers outside the suite. The program needs
+/// `harness = false`. Returns `None` in an ordinary run, and an exit code if the server cannot be executed.
 #[must_use]
 pub fn reexecuted() -> Option<std::process::ExitCode> {
     crate::process::become_guarded()

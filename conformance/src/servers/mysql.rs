@@ -50,8 +50,9 @@ impl Mysql {
         Self::start(None, options)
     }
 
-    /// Oracle's `mysqld` on this machine: what `POLYLOCK_MYSQLD` names, or the first in the `PATH`. MariaDB
-    /// calls its own server so, too; that one does not count.
+    /// Returns the path of Oracle's `mysqld`.
+    ///
+    /// Uses `POLYLOCK_MYSQLD` if it is set, and otherwise the first `mysqld` in `PATH` that is not MariaDB.
     #[must_use]
     pub fn find_oracle() -> Option<PathBuf> {
         if let Some(program) = env::var_os("POLYLOCK_MYSQLD") {

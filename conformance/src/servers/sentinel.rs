@@ -31,8 +31,10 @@ impl SentinelGroup {
     /// What a fixture with these servers can offer.
     pub const OFFERS: &'static [Need] = &[Need::ServerProcess, Need::DeleteRecord, Need::LoseData];
 
-    /// Starts the servers with these options, and so many sentinels, and waits until a failover is possible.
-    /// It happens when the primary does not answer for this long.
+    /// Starts a primary, a replica and their sentinels, and waits until a failover is possible.
+    ///
+    /// `options` apply to both servers. The sentinels start a failover when the primary has not answered for
+    /// `failover_after`.
     ///
     /// # Errors
     ///

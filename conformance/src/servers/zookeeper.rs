@@ -20,8 +20,8 @@ const JARS: [&str; 2] = ["/usr/share/java/zookeeper.jar", "/usr/share/java/slf4j
 
 /// ZooKeeper on free ports of this machine, its data in memory: one server, or an ensemble of three.
 ///
-/// A client with a link speaks to the first member alone, one without to all. The actions move all members
-/// at once.
+/// A client behind a link connects only to the first member. Other clients get the addresses of all members.
+/// Actions that stop, continue, kill or start the server apply to all members.
 #[derive(Debug)]
 pub struct ZooKeeper {
     members: Vec<Member>,
