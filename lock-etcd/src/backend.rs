@@ -119,11 +119,11 @@ impl Backend for EtcdBackend {
     }
 
     async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
-        Ok(self.attempt(claim, &self.prefix.keys(claim)).await?)
+        Ok(self.attempt(claim, &self.keys(claim)).await?)
     }
 
     async fn renew(&self, claim: &Claim) -> Result<Renewal> {
-        let keys = self.prefix.keys(claim);
+        let keys = self.keys(claim);
         let known = self.claims.get(claim).filter(|state| state.created.is_some());
         // A claim that held the lock once holds it for as long as its key exists. So the other keys, of which there
         // may be thousands, are not read.
@@ -166,7 +166,7 @@ impl Backend for EtcdBackend {
     }
 
     async fn release(&self, claim: &Claim) -> Result<Release> {
-        let existed = self.delete(claim, &self.prefix.keys(claim)).await?;
+        let existed = self.delete(claim, &self.keys(claim)).await?;
         Ok(if existed { Release::Removed } else { Release::Absent })
     }
 
@@ -199,6 +199,10 @@ impl EtcdBackend {
     /// Sends requests on the connection for the current thread.
     fn requests(&self) -> &Requests {
         self.requests.here()
+    }
+
+    fn keys(&self, claim: &Claim) -> Keys {
+        Keys { created: self.claims.get(claim).and_then(|state| state.created), ..self.prefix.keys(claim) }
     }
 
     async fn attempt(&self, claim: &Claim, keys: &Keys) -> Result<Attempt, Failure> {

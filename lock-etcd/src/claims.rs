@@ -31,7 +31,7 @@ pub(crate) struct ClaimState {
     pub(crate) created: Option<i64>,
     /// Whether the key is [`Keys::uncontended`](crate::keys::Keys::uncontended).
     pub(crate) is_uncontended: bool,
-    /// Whether a request that uses the lease was given up. It may still arrive for as long as the lease lives.
+    /// Whether a request to create the key was given up. It may still arrive for as long as its lease lives.
     /// So the lease is revoked in the end, and no other claim uses it.
     pub(crate) in_doubt: bool,
     /// When the server was last asked for the claim's position in the queue.

@@ -34,14 +34,20 @@ pub(crate) struct Keys {
     /// would therefore make every acquire slower than the one before.
     pub(crate) uncontended: String,
     pub(crate) owner: Owner,
+    /// The revision that created the claim's key, if it is known. It identifies a key whose value was overwritten.
+    pub(crate) created: Option<i64>,
 }
 
 impl Keys {
     /// Returns `true` if this key of the queue belongs to the claim. It must have been read with its value.
     pub(crate) fn matches(&self, key: &KeyValue) -> bool {
-        key.key() == self.own.as_bytes()
-            || self.is_uncontended(key)
-                && ClaimValue::parse(key.value()).is_some_and(|value| value.owner == self.owner)
+        if !self.is_uncontended(key) {
+            return key.key() == self.own.as_bytes();
+        }
+        match ClaimValue::parse(key.value()) {
+            Some(value) => value.owner == self.owner,
+            None => self.created == Some(key.create_revision()),
+        }
     }
 
     pub(crate) fn is_uncontended(&self, key: &KeyValue) -> bool {
@@ -81,6 +87,7 @@ impl Prefix {
             own: [&queue, &*claim.id()].concat(),
             uncontended: [&queue, UNCONTENDED].concat(),
             owner: claim.owner,
+            created: None,
             queue,
         }
     }

@@ -16,6 +16,8 @@ pub(crate) struct QueueView {
     entries: HashMap<Vec<u8>, Entry>,
     /// The view has all changes up to this revision.
     revision: i64,
+    /// Whether there were other keys when the last key was written.
+    pub(crate) is_contended: bool,
 }
 
 /// A key in the queue.
@@ -47,7 +49,7 @@ impl QueueView {
     /// Makes a view of all keys in the queue, as they were at this revision.
     pub(crate) fn new(keys: &[KeyValue], revision: i64) -> Self {
         let entries = keys.iter().map(|kv| (kv.key().to_vec(), Entry::new(kv))).collect();
-        Self { entries, revision }
+        Self { entries, revision, is_contended: keys.len() > 1 }
     }
 
     /// Applies the events of the watch. Skips those that the view has already.
@@ -66,6 +68,9 @@ impl QueueView {
             Some(entry) => self.entries.insert(key.to_vec(), entry),
             None => self.entries.remove(key),
         };
+        if entry.is_some() {
+            self.is_contended = self.entries.len() > 1;
+        }
         self.revision = self.revision.max(revision);
     }
 
@@ -112,7 +117,7 @@ mod tests {
     /// A view at revision 6, with keys that were created by the revisions 3 and 5.
     fn view() -> QueueView {
         let entries = [(b"a".to_vec(), entry(3)), (b"b".to_vec(), entry(5))].into();
-        QueueView { entries, revision: 6 }
+        QueueView { entries, revision: 6, is_contended: true }
     }
 
     fn entry(created: i64) -> Entry {
@@ -137,7 +142,7 @@ mod tests {
 
     #[test]
     fn claims_that_fit_together_are_all_first_unless_one_waits_before_them() {
-        let mut view = QueueView { entries: HashMap::new(), revision: 0 };
+        let mut view = QueueView::new(&[], 0);
         let (half, one) = (Shares::permit_of(2).unwrap(), Shares::ONE);
         for (revision, key, shares) in [(1, "a", half), (2, "b", one), (3, "c", half), (4, "d", one)] {
             view.set(key.as_bytes(), Some(Entry { shares, ..entry(revision) }), revision);

@@ -175,8 +175,8 @@ async fn an_overwritten_key_is_foreign_data_and_can_be_released() {
     let server = Server::start(&[]);
     let (backend, mut admin) = (server.backend().await, server.admin().await);
     let ours = claim("a");
-    support::held_after_waiting(&backend, &ours).await;
-    admin.put(lock_etcd_key(&server, &ours), "by hand", None).await.unwrap();
+    held(&backend, &ours).await;
+    admin.put("polylock/a/uncontended", "by hand", None).await.unwrap();
     assert_eq!(backend.renew(&ours).await.unwrap_err().kind(), ErrorKind::ForeignData);
     assert_eq!(backend.release(&ours).await.unwrap(), Release::Removed);
     let next = tokio::time::timeout(TIMEOUT, backend.acquire(&claim("a"))).await.unwrap().unwrap();

@@ -90,7 +90,7 @@ async fn values_of_an_unknown_format_are_refused() {
     let server = Server::start(&[]);
     let (backend, mut admin) = (server.backend().await, server.admin().await);
     let ours = claim("a");
-    let token = support::held_after_waiting(&backend, &ours).await.token;
+    let token = held(&backend, &ours).await.token;
     let write = RecordWrite::new("", *b"x", RecordVersion::new(token, 1));
     backend.write_record(&ours, &write).await.unwrap();
     let found = keys(&mut admin).await;

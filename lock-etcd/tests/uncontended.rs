@@ -23,6 +23,23 @@ async fn all_clients_take_a_free_lock_with_the_same_key() {
 }
 
 #[tokio::test]
+async fn the_key_is_used_again_when_nobody_waits_any_more() {
+    let server = Server::start(&[]);
+    let (backend, mut admin) = (server.backend().await, server.admin().await);
+    let (holder, waiter) = (claim("a"), claim("a"));
+    held(&backend, &holder).await;
+    // This keeps the queue watched, as a client does that acquires the lock all the time.
+    let _subscribed = busy(&backend, &waiter).await;
+    let [alone, next] = [(); 2].map(|()| claim("a").fresh(true));
+    backend.release(&waiter).await.unwrap();
+    backend.release(&holder).await.unwrap();
+    held(&backend, &alone).await;
+    backend.release(&alone).await.unwrap();
+    held(&backend, &next).await;
+    assert_eq!(keys(&mut admin).await, [KEY]);
+}
+
+#[tokio::test]
 async fn an_earlier_holder_neither_renews_nor_deletes_the_key() {
     let server = Server::start(&[]);
     let (backend, mut admin) = (server.backend().await, server.admin().await);

@@ -58,7 +58,7 @@ impl EtcdBackend {
                         }
                     }
                 }
-                _ => self.enqueue(claim, keys, subscription.is_some()).await?,
+                _ => self.enqueue(claim, keys, subscription).await?,
             };
             if let Some(position) = position {
                 return Ok(position);
@@ -71,7 +71,7 @@ impl EtcdBackend {
         &self,
         claim: &Claim,
         keys: &Keys,
-        is_watched: bool,
+        subscription: Option<&Subscription>,
     ) -> Result<Option<QueuePosition>, Failure> {
         let state = match self.claims.get(claim) {
             // An earlier request was not answered. Repeating it is safe.
@@ -83,7 +83,7 @@ impl EtcdBackend {
         };
         // From here on, a release finds the claim, even if this future is dropped.
         self.claims.set(claim, state);
-        let answer = match self.create_key(claim, keys, state.lease, is_watched).await {
+        let answer = match self.create_key(claim, keys, state.lease, subscription).await {
             Ok(answer) => answer,
             Err(failure) if failure.outcome == Outcome::LeaseExpired => return Ok(self.expired(claim)),
             Err(failure) => {
@@ -136,13 +136,14 @@ impl EtcdBackend {
         claim: &Claim,
         keys: &Keys,
         lease: Lease,
-        is_watched: bool,
+        subscription: Option<&Subscription>,
     ) -> Result<Enqueued, Failure> {
         let value = || ClaimValue::new(claim, lease).to_string();
         let send = async |request| queue::enqueued(keys, &self.requests().txn(request).await?);
         let is_part = claim.shares != Shares::ALL;
-        // A lock that this process waits for is seldom free, so a new claim joins its queue at once.
-        if !(is_part || is_watched && claim.fresh) {
+        // If the last claim had to wait, a new one joins the queue at once.
+        let expects_to_wait = claim.fresh && subscription.is_some_and(|view| view.borrow().is_contended);
+        if !is_part && !expects_to_wait {
             match send(queue::enqueue_if_free(keys, value(), lease)).await? {
                 Enqueued::Created(created) => return Ok(Enqueued::Uncontended(created)),
                 Enqueued::Taken(_) if claim.queue => {}
@@ -150,7 +151,7 @@ impl EtcdBackend {
             }
         }
         if claim.queue {
-            return send(queue::enqueue(keys, value(), lease, is_watched || is_part)).await;
+            return send(queue::enqueue(keys, value(), lease, subscription.is_some() || is_part)).await;
         }
         loop {
             let present = self.requests().get(&keys.queue, queue::all()).await?;

@@ -68,7 +68,7 @@ impl EtcdBackend {
         claim: &Claim,
         write: &RecordWrite,
     ) -> Result<Written, Failure> {
-        let keys = self.prefix.keys(claim);
+        let keys = self.keys(claim);
         let record_key = self.prefix.record(&claim.name, &write.key);
         loop {
             let Found { record, holder } = self.find(&keys.queue, &record_key).await?;

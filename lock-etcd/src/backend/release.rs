@@ -1,12 +1,11 @@
 //! Deletes the key of a claim, and decides whether another claim may use its lease.
 
-use etcd_client::{DeleteOptions, DeleteResponse, GetOptions, TxnOpResponse};
+use etcd_client::{Compare, CompareOp, DeleteOptions, GetOptions, Txn, TxnOp, TxnOpResponse};
 use lock_core::backend::{Claim, Moment};
 
 use super::EtcdBackend;
 use crate::{
-    claims::ClaimState,
-    error::{self, Failure, Outcome},
+    error::{self, Failure},
     keys::Keys,
     lease::Lease,
     queue,
@@ -22,18 +21,13 @@ impl EtcdBackend {
         let answer = if state.is_some_and(|state| state.created.is_some() && !state.is_uncontended) {
             self.requests().delete(&keys.own, &options).await?
         } else {
-            match self.delete_either_key(keys, &options).await {
-                // A full server refuses every transaction, even one that only deletes.
-                Err(failure) if failure.outcome == Outcome::Refused && failure.error.is_transient() => {
-                    if self.revoke_uncontended(claim, keys).await? {
-                        return Ok(true);
-                    }
-                    self.requests().delete(&keys.own, &options).await?
-                }
-                answer => answer?,
+            match self.requests().txn(queue::dequeue(keys, &options)).await?.op_responses().pop() {
+                Some(TxnOpResponse::Delete(answer)) => answer,
+                _ => return Err(error::unexpected_answer()),
             }
         };
-        let existed = answer.deleted() > 0;
+        let existed = answer.deleted() > 0
+            || state.is_some_and(|state| state.is_uncontended) && self.delete_overwritten(keys).await?;
         match self.claims.get(claim) {
             Some(state) => {
                 if state.in_doubt || state.created.is_none() {
@@ -57,27 +51,13 @@ impl EtcdBackend {
         Ok(existed)
     }
 
-    async fn delete_either_key(
-        &self,
-        keys: &Keys,
-        options: &DeleteOptions,
-    ) -> Result<DeleteResponse, Failure> {
-        match self.requests().txn(queue::dequeue(keys, options)).await?.op_responses().pop() {
-            Some(TxnOpResponse::Delete(answer)) => Ok(answer),
-            _ => Err(error::unexpected_answer()),
-        }
-    }
-
-    /// Deletes the uncontended key by revoking its lease. Returns `false` if the key is not this claim's.
-    async fn revoke_uncontended(&self, claim: &Claim, keys: &Keys) -> Result<bool, Failure> {
+    /// Deletes the uncontended key if it is the claim's, although its value no longer names the owner.
+    async fn delete_overwritten(&self, keys: &Keys) -> Result<bool, Failure> {
         let answer = self.requests().get(&keys.uncontended, GetOptions::new()).await?;
         let Some(own) = queue::own(keys, &answer) else { return Ok(false) };
-        if let Some(state) = self.claims.get(claim) {
-            // The revocation may be given up and arrive late, so no other claim may get this lease.
-            self.claims.set(claim, ClaimState { in_doubt: true, ..state });
-        }
-        self.requests().revoke(own.lease()).await?;
-        self.claims.remove(claim);
-        Ok(true)
+        let request = Txn::new()
+            .when([Compare::create_revision(own.key(), CompareOp::Equal, own.create_revision())])
+            .and_then([TxnOp::delete(own.key(), None)]);
+        Ok(self.requests().txn(request).await?.succeeded())
     }
 }

@@ -16,7 +16,7 @@ pub use lock_conformance::support::{TIMEOUT, busy, held, held_eventually, until_
 use lock_conformance::support::{pause, resume};
 use lock_core::{
     Name,
-    backend::{Backend, Claim, Grant, Owner, Url},
+    backend::{Backend, Claim, Owner, Url},
 };
 use lock_etcd::{EtcdBackend, EtcdOptions};
 use tempfile::TempDir;
@@ -234,15 +234,6 @@ pub fn claim(on: &str) -> Claim {
 
 pub fn claim_for(on: &str, lease: Duration) -> Claim {
     Claim::new(Name::new(on).unwrap(), Owner::random().unwrap(), lease).queued(true).labelled("test")
-}
-
-/// Acquires a lock after waiting for it. So the claim has a key of its own, which ends with its owner.
-pub async fn held_after_waiting(backend: &EtcdBackend, waiter: &Claim) -> Grant {
-    let holder = claim(waiter.name.as_str());
-    held(backend, &holder).await;
-    busy(backend, waiter).await;
-    backend.release(&holder).await.unwrap();
-    held_eventually(backend, waiter).await
 }
 
 /// Waits for a future that must complete in time.
