@@ -42,8 +42,8 @@ async fn raw(place: &Place) -> Result<Arc<dyn Client>> {
     migrate(place).await?;
     let (pool, table) = (Pool::new(place, CONNECTIONS, |place| Box::pin(dial(place))), place.table());
     let of_table = |text: &str| text.trim_end().replace("`polylock`", &format!("`{table}`")).into();
-    let acquire: Arc<str> = of_table(include_str!("../../../lock-mysql/src/statements/acquire.sql"));
-    let release: Arc<str> = of_table(include_str!("../../../lock-mysql/src/statements/release.sql"));
+    let acquire: Arc<str> = of_table(include_str!("raw/acquire.sql"));
+    let release: Arc<str> = of_table(include_str!("raw/release.sql"));
     let insert: Arc<str> = format!("INSERT IGNORE INTO `{table}` (name) VALUES (?)").into();
     Ok(Arc::new(Locks(move |name: &str| {
         Ok(RawLock {

@@ -56,14 +56,9 @@ fn released(count: u32) -> Result {
 /// The scripts of our backend on the bare driver, called as it calls them.
 async fn raw(place: &Place) -> Result<Arc<dyn Client>> {
     let (connection, place) = (dial(place).await?, place.clone());
-    let token = include_str!("../../../lock-redis/src/scripts/token.lua");
-    let queue = include_str!("../../../lock-redis/src/scripts/queue.lua");
-    let acquire = include_str!("../../../lock-redis/src/scripts/acquire.lua");
-    let wait = include_str!("../../../lock-redis/src/scripts/acquire_contended.lua");
-    let release = include_str!("../../../lock-redis/src/scripts/release.lua");
-    let hand_on = include_str!("../../../lock-redis/src/scripts/release_contended.lua");
-    let acquire = Script::new(&[token, acquire, queue, wait].concat());
-    let release = Script::new(&[release, token, queue, hand_on].concat());
+    // Links to the backend's files, which `cargo package` replaces by copies. Only the parts for a free lock.
+    let acquire = Script::new(concat!(include_str!("raw/token.lua"), include_str!("raw/acquire.lua")));
+    let release = Script::new(include_str!("raw/release.lua"));
     Ok(Arc::new(Locks(move |name: &str| {
         let key = (place.driver()?.key)(&place.parsed()?, &Name::new(format!("{name}-raw"))?)?;
         Ok(Raw {
