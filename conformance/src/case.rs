@@ -5,7 +5,7 @@ use crate::{Need, Test};
 /// One behaviour that a backend must show.
 #[derive(Clone, Copy)]
 pub(crate) struct Case {
-    /// A sentence of behaviour, in snake case.
+    /// A sentence that describes the behaviour, in snake case.
     pub(crate) name: &'static str,
     pub(crate) needs: &'static [Need],
     pub(crate) run: fn(Test) -> Running,
@@ -14,7 +14,7 @@ pub(crate) struct Case {
 /// The future of a case.
 pub(crate) type Running = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
-/// What a case returns: a failed assertion panics, an error that should not be is passed on by `?`.
+/// The result of a case. Failed assertions panic, and unexpected errors are returned with `?`.
 pub(crate) type Outcome = Result<(), Failure>;
 
 /// An error that a case did not expect, and the line that passed it on.
@@ -24,13 +24,13 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// A failure with a text of the case's own.
+    /// Creates a failure with a custom message.
     #[track_caller]
     pub(crate) fn new(text: impl Into<String>) -> Self {
         Self { text: text.into(), at: Location::caller() }
     }
 
-    /// The same, with what was found instead.
+    /// Adds the value that was found instead to the message.
     pub(crate) fn but(mut self, found: &dyn fmt::Debug) -> Self {
         self.text = format!("{}, not {found:?}", self.text);
         self

@@ -73,14 +73,14 @@ pub trait Fixture: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// The backend's own.
+    /// Returns the backend's error if it cannot connect.
     async fn connect(&self, url: &str) -> Result<Box<dyn Backend>>;
 
     /// Returns the key, node, row or file of a lock, for [`ServerAction::DeleteRecord`].
     ///
     /// # Errors
     ///
-    /// The backend's own.
+    /// Returns any error of the backend.
     fn record(&self, _url: &str, name: &Name) -> Result<String> {
         Ok(name.as_str().into())
     }
@@ -116,7 +116,7 @@ pub trait Server: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     ///
-    /// What went wrong; always for an action that the fixture does not [offer](Fixture::offers).
+    /// Returns an error if the action fails, or if the fixture does not [offer](Fixture::offers) it.
     fn act(&self, action: ServerAction<'_>) -> io::Result<()> {
         Err(io::Error::new(io::ErrorKind::Unsupported, format!("this server does not support {action:?}")))
     }
@@ -125,7 +125,7 @@ pub trait Server: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     ///
-    /// What went wrong; always for a fixture that does not [offer](Fixture::offers) this.
+    /// Returns an error if the move fails, or if the fixture does not [offer](Fixture::offers) it.
     fn move_locks(&self) -> io::Result<()> {
         Err(io::Error::new(io::ErrorKind::Unsupported, "this server cannot move locks"))
     }
@@ -190,7 +190,7 @@ pub enum Need {
     Commands,
     /// A server that no other test uses.
     OwnServer,
-    /// This is guaranteed.
+    /// The backend makes this promise.
     Promised(Promise),
     /// The backend does not make this promise. The test shows that the guarantee is really absent.
     Absent(Promise),

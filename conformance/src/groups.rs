@@ -17,11 +17,11 @@ pub fn chosen(always: &[&str]) -> Vec<&'static str> {
     groups.filter(|group| full || always.contains(group)).collect()
 }
 
-/// Runs the cases of a group in a process of this program, with a variable in its environment that makes it the suite.
+/// Runs the cases of a group in a child process. An environment variable makes the child run the suite.
 ///
 /// # Errors
 ///
-/// What the process has printed, if a case has failed.
+/// Returns the output of the process if a case fails.
 pub fn run(
     group: &str,
     (variable, value): (&str, &str),

@@ -53,8 +53,7 @@ pub(crate) fn run(fixture: Arc<dyn Fixture>) -> ExitCode {
     libtest_mimic::run(&arguments, trials).exit_code()
 }
 
-/// A case of which nothing is heard for so long hangs. However slow the machine is, one that gets on may go
-/// on.
+/// A case fails if it makes no progress for this long. There is no total limit, so slow machines can finish.
 const STUCK: Duration = Duration::from_secs(60);
 
 async fn while_it_gets_on(mut case: Running, history: &History, stuck: Duration) -> Outcome {
@@ -63,7 +62,7 @@ async fn while_it_gets_on(mut case: Running, history: &History, stuck: Duration)
         match tokio::time::timeout(stuck, &mut case).await {
             Ok(outcome) => return outcome,
             Err(_) if steps == Some(history.steps()) => {
-                return Err(Failure::new(format!("it hangs: nothing happened for {stuck:?}")));
+                return Err(Failure::new(format!("the case made no progress for {stuck:?}")));
             }
             Err(_) => steps = Some(history.steps()),
         }

@@ -5,7 +5,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::history::{History, HoldId};
 
-/// A guard whose life is written into the history.
+/// A guard that records its events in the history.
 #[derive(Debug)]
 pub(crate) struct Held {
     guard: Option<Guard>,
@@ -30,7 +30,7 @@ impl Held {
         Self { guard: Some(guard), history, hold, _watch: watch }
     }
 
-    /// Whether it is held, as the guard says now; written into the history.
+    /// Returns `true` if the guard is held now, and records the answer in the history.
     pub(crate) fn seen(&self) -> bool {
         let at = Moment::now();
         let remaining = self.remaining();
@@ -42,7 +42,7 @@ impl Held {
         self.is_held()
     }
 
-    /// Releases it and waits for the server's word.
+    /// Releases the lock and waits for the server's reply.
     pub(crate) async fn release(mut self) -> Result<Ended> {
         match self.take() {
             Some(guard) => guard.release().await,
@@ -50,7 +50,7 @@ impl Held {
         }
     }
 
-    /// The guard itself; the history takes the hold for ended.
+    /// Returns the inner guard, and records the hold as ended.
     pub(crate) fn into_guard(mut self) -> Guard {
         self.take().unwrap_or_else(|| unreachable!("only a consuming method takes the guard"))
     }
@@ -77,7 +77,7 @@ impl Deref for Held {
 
 impl Drop for Held {
     fn drop(&mut self) {
-        // Before the guard itself is dropped, and with it the lock.
+        // Record the end before the guard is dropped and frees the lock.
         self.take();
     }
 }

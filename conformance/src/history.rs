@@ -9,18 +9,18 @@ use lock_core::{
     backend::{Moment, Shares},
 };
 
-/// Who held what, from when to when: the oracle for exclusion and fencing.
+/// Records who held which lock and when, to check exclusion and fencing.
 ///
-/// Processes of one machine share the boot clock, so the moments of all of them are in one order. A
-/// hold lasts from when its acquire returned to the first of: its release was called, its loss was seen,
-/// its last known validity ended.
+/// Processes on one machine share the boot clock, so their times are comparable. A hold starts when its
+/// acquire returns. It ends when release is called, the loss is seen or its last known validity ends,
+/// whichever comes first.
 #[derive(Debug, Default)]
 pub(crate) struct History(Mutex<Holds>);
 
 #[derive(Debug, Default)]
 struct Holds {
     known: BTreeMap<HoldId, Hold>,
-    /// Those of each name.
+    /// The holds of each name.
     names: BTreeMap<String, BTreeSet<HoldId>>,
     /// The names whose holds have changed since they were settled.
     changed: BTreeSet<String>,
@@ -37,11 +37,11 @@ struct Hold {
     acquired: Moment,
     valid_until: Moment,
     ended: Option<Moment>,
-    /// When the holder was told that it lost the lock.
+    /// When the holder learned that it had lost the lock.
     told: Option<Moment>,
 }
 
-/// How many settled holds of a name are kept, to show what came before a mistake.
+/// How many settled holds are kept per name, to show what led to a violation.
 const KEPT: usize = 8;
 
 impl fmt::Display for Hold {
@@ -49,7 +49,7 @@ impl fmt::Display for Hold {
         let Self { name, who, token, .. } = self;
         let (from, to) = (self.acquired.since_start(), self.end().since_start());
         write!(f, "{who} held {name:?} with token {token} from {from:?} to {to:?}")?;
-        self.told.map_or(Ok(()), |told| write!(f, ", and was told of its loss at {:?}", told.since_start()))
+        self.told.map_or(Ok(()), |told| write!(f, ", and learned of its loss at {:?}", told.since_start()))
     }
 }
 
@@ -58,7 +58,8 @@ impl Hold {
         self.ended.map_or(self.valid_until, |ended| ended.min(self.valid_until))
     }
 
-    /// From when on others may hold what it held: its loss must be told, too.
+    /// Returns the earliest time at which others may hold the lock: the hold has ended, and any loss is
+    /// reported.
     fn over(&self) -> Moment {
         let end = self.end();
         self.told.map_or(end, |told| told.max(end))
@@ -102,7 +103,7 @@ impl History {
         id
     }
 
-    /// The holder found itself valid until then.
+    /// Records that the holder's guard is valid until `valid_until`.
     pub(crate) fn confirmed(&self, hold: HoldId, valid_until: Moment) {
         self.change(hold, |hold| hold.valid_until = hold.valid_until.max(valid_until));
     }
@@ -112,40 +113,40 @@ impl History {
         self.change(hold, |hold| hold.ended = Some(hold.ended.map_or(at, |ended| ended.min(at))));
     }
 
-    /// The holder was told of its loss at that moment; nobody else may have the lock before.
+    /// Records when the holder learned of its loss. Nobody else may hold the lock before that.
     pub(crate) fn lost(&self, hold: HoldId, told: Moment) {
         self.change(hold, |hold| hold.told = Some(told));
         self.ended(hold, told);
     }
 
-    /// Something else was answered.
+    /// Records progress that does not change any hold.
     pub(crate) fn step(&self) {
         self.holds().steps += 1;
     }
 
-    /// Grows whenever something happens that shows that a case gets on.
+    /// Returns a counter that grows whenever the case makes progress.
     pub(crate) fn steps(&self) -> u64 {
         self.holds().steps
     }
 
-    /// How many grants it was told of.
+    /// Returns the number of recorded grants.
     pub(crate) fn len(&self) -> usize {
         self.holds().count
     }
 
-    /// Checks that no two holds of one name overlap unless they share it, that a loss is told before the next grant,
-    /// and that tokens grow from grant to grant.
+    /// Checks that holds of one name overlap only if they are shared, that a loss is reported before the next
+    /// grant, and that tokens grow from grant to grant.
     ///
     /// # Errors
     ///
-    /// What is wrong with which holds.
+    /// Returns a description of the violation and the holds involved.
     pub(crate) fn check(&self) -> Result<(), String> {
         let Holds { known, names, .. } = &*self.holds();
         names.values().try_for_each(|ids| check(&in_order(known, ids)))
     }
 
-    /// Checks the holds that have ended, and forgets those that no later one can contradict: for runs that
-    /// would fill the memory else.
+    /// Checks the holds that have ended, and forgets those that no later hold can contradict. This bounds the
+    /// memory of long runs.
     ///
     /// # Errors
     ///
@@ -155,7 +156,7 @@ impl History {
         for name in std::mem::take(changed) {
             let ids = names.entry(name).or_default();
             let holds = in_order(known, ids);
-            // What is known of an open one may be old: it is judged when it ends.
+            // The data of an open hold may be stale, so it is checked when it ends.
             let ended: Vec<_> = holds.iter().copied().filter(|(_, hold)| hold.ended.is_some()).collect();
             check(&ended)?;
             let settled = holds.iter().take_while(|(_, hold)| hold.ended.is_some()).count();
@@ -179,7 +180,7 @@ impl History {
         Ok(())
     }
 
-    /// What happened to a name of late, in order.
+    /// Returns the recent events of a name, in order.
     pub(crate) fn of(&self, name: &str) -> Vec<(Moment, String)> {
         let holds = self.holds();
         let mut events = Vec::new();
@@ -187,7 +188,7 @@ impl History {
             let Hold { who, token, .. } = hold;
             events.push((hold.acquired, format!("{who} gets the lock with token {token}")));
             match (hold.told, hold.ended) {
-                (Some(told), _) => events.push((told, format!("{who} is told that it lost {token}"))),
+                (Some(told), _) => events.push((told, format!("{who} learns that it lost {token}"))),
                 (None, Some(ended)) => events.push((ended, format!("{who} ends {token}"))),
                 (None, None) => {}
             }
@@ -235,7 +236,7 @@ fn check(holds: &[Known<'_>]) -> Result<(), String> {
         if !Shares::fit(present.iter().copied().chain([*hold]).map(|hold| hold.shares)) {
             return Err(match present.iter().find(|earlier| hold.acquired < earlier.end()) {
                 Some(earlier) => format!("two held at once:\n{earlier}\n{hold}"),
-                None => format!("a loss was told after the next grant:\n{}\n{hold}", present[0]),
+                None => format!("a loss was reported after the next grant:\n{}\n{hold}", present[0]),
             });
         }
         present.push(hold);
@@ -369,7 +370,7 @@ mod tests {
         losses.lost(HoldId(0), at(11));
         assert_eq!(losses.check(), Ok(()));
         losses.lost(HoldId(0), at(13));
-        assert!(losses.check().unwrap_err().contains("told"));
+        assert!(losses.check().unwrap_err().contains("reported"));
     }
 
     #[test]

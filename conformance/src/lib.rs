@@ -26,7 +26,7 @@ pub use fixture::{Fixture, Need, Server, ServerAction};
 pub use mutants::{LAW_MUTANTS, LawMutant};
 use test::Test;
 
-/// Runs the suite against a backend; the whole `main` of its conformance test.
+/// Runs the suite against a backend. Use it as the whole `main` of the backend's conformance test.
 ///
 /// The test has `harness = false` in its `Cargo.toml`. The program takes libtest's arguments (a filter,
 /// `--list`, `--exact`, `--test-threads`, …), so `cargo test` and `cargo nextest` list and choose cases

@@ -47,7 +47,7 @@ impl Drop for Capture {
     }
 }
 
-// A log has one subscriber for a process.
+// These are global because a process has only one global subscriber.
 static READERS: AtomicUsize = AtomicUsize::new(0);
 static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
@@ -73,9 +73,8 @@ impl Log {
     /// Captures the current thread's log output until the returned guard is dropped.
     #[must_use]
     pub fn start() -> (Self, DefaultGuard) {
-        // While there is one subscriber, tracing asks only the thread that comes to a line first whether
-        // anybody wants what is logged there. The answer of another test's thread, or the background thread,
-        // would be no.
+        // With a single subscriber, tracing caches the interest of the first thread that reaches a callsite.
+        // If that is another test's thread or the background thread, the callsite stays disabled.
         static SECOND: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::default()));
         LazyLock::force(&SECOND);
         let log = Self::default();

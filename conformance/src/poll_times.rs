@@ -3,7 +3,7 @@ use std::{
     task::Poll,
 };
 
-/// Polls a future so many times and drops it; its output, if it was ready by then.
+/// Polls a future up to `polls` times and drops it. Returns its output if it completed.
 pub(crate) async fn poll_times<F: Future>(future: F, polls: usize) -> Option<F::Output> {
     let mut future = Box::pin(future);
     let mut left = polls;

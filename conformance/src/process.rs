@@ -12,7 +12,7 @@ use std::{
 
 use rustix::process::{Pid, Signal};
 
-/// Says what a re-executed test binary has to be.
+/// The environment variable that selects the role of a re-executed test binary.
 pub(crate) const ROLE: &str = "POLYLOCK_CONFORMANCE_ROLE";
 const SHIM: &str = "shim";
 pub(crate) const PARENT: &str = "POLYLOCK_CONFORMANCE_PARENT";
@@ -26,7 +26,8 @@ pub(crate) fn guarded(program: &str) -> io::Result<Command> {
     Ok(command)
 }
 
-/// What the re-executed binary does for [`guarded`]: becomes the program. Returns only if it cannot.
+/// The child side of [`guarded`]: replaces this process with the program. Returns if that fails or if this
+/// process has another role.
 pub(crate) fn become_guarded() -> Option<ExitCode> {
     if env::var(ROLE).ok()? != SHIM {
         return None;
@@ -43,9 +44,9 @@ pub(crate) fn become_guarded() -> Option<ExitCode> {
 pub(crate) fn die_with_parent() {
     #[cfg(any(target_os = "linux", target_os = "android"))]
     if let Err(error) = rustix::process::set_parent_process_death_signal(Some(Signal::KILL)) {
-        eprintln!("no death signal: {error}");
+        eprintln!("cannot set the parent-death signal: {error}");
     }
-    // It may have ended before the kernel was asked.
+    // The parent may have exited before the death signal was set.
     let parent = rustix::process::getppid().map(|pid| pid.as_raw_nonzero().to_string());
     if env::var(PARENT).ok().is_some_and(|expected| Some(expected) != parent) {
         std::process::exit(1);
@@ -69,7 +70,7 @@ static SPAWNER: LazyLock<Sender<Instruction>> = LazyLock::new(|| {
     let (orders, inbox) = channel::<Instruction>();
     thread::spawn(move || {
         for (mut command, reply) in inbox {
-            // Whoever asked may have been stopped meanwhile: then nobody wants the child.
+            // If the caller is gone, nobody needs the child.
             if let Err(unwanted) = reply.send(command.spawn())
                 && let Ok(mut child) = unwanted.0
             {
@@ -80,7 +81,7 @@ static SPAWNER: LazyLock<Sender<Instruction>> = LazyLock::new(|| {
     orders
 });
 
-/// Signals every process of a child's group; when this returns, one that was to stop has stopped.
+/// Signals every process in a child's group. For a stop signal, waits until the child has stopped.
 pub(crate) fn signal(child: &Child, signal: Signal) -> io::Result<()> {
     let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
     let pid = pid.ok_or_else(|| io::Error::other("the child's process id is out of range"))?;
@@ -91,14 +92,14 @@ pub(crate) fn signal(child: &Child, signal: Signal) -> io::Result<()> {
     Ok(())
 }
 
-/// Until none of its threads runs: the signal's sender does not wait for them.
+/// Waits until all threads of the process have stopped. Sending the signal does not wait for that.
 pub(crate) fn wait_until_stopped(process: u32) {
     let threads = format!("/proc/{process}/task");
     let is_stopped = |thread: fs::DirEntry| {
         let state = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
         state.rsplit_once(") ").is_none_or(|(_, state)| state.starts_with(['T', 'Z', 'X']))
     };
-    // Where there is no such folder, nobody can tell.
+    // Without this directory the state is unknown, so do not wait.
     while fs::read_dir(&threads).is_ok_and(|threads| !threads.flatten().all(is_stopped)) {
         thread::sleep(Duration::from_millis(1));
     }

@@ -7,7 +7,7 @@ use lock_core::FencingToken;
 pub(crate) struct Register(Mutex<Option<FencingToken>>);
 
 impl Register {
-    /// Writes under this token; whether the write was accepted.
+    /// Writes with this token. Returns `true` if the write is accepted.
     pub(crate) fn write(&self, token: FencingToken) -> bool {
         let mut highest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let accepted = highest.is_none_or(|highest| token >= highest);

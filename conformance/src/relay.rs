@@ -11,7 +11,7 @@ use tokio::{
     sync::watch,
 };
 
-/// Passes connections on, and can hold the answers back.
+/// A proxy that forwards connections and can hold back the server's replies.
 #[derive(Debug)]
 pub struct Relay {
     /// Where clients connect.
@@ -24,7 +24,7 @@ impl Relay {
     ///
     /// # Panics
     ///
-    /// If there is no port to be had.
+    /// If no port is available.
     pub async fn to(server: String) -> Self {
         Self::through(server, |mut client, mut server| async move {
             tokio::io::copy(&mut client, &mut server).await.map(drop)
@@ -68,7 +68,7 @@ impl Relay {
     }
 }
 
-/// Passes on what the server says, while nothing is held back.
+/// Forwards the server's replies unless they are held back.
 async fn pass(
     mut server: OwnedReadHalf,
     mut client: OwnedWriteHalf,
@@ -80,7 +80,7 @@ async fn pass(
         if length == 0 {
             return client.shutdown().await;
         }
-        // Without its handle a relay goes on.
+        // The relay keeps running after its handle is dropped.
         let _ = held.wait_for(|held| !held).await;
         client.write_all(&bytes[..length]).await?;
     }

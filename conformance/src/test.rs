@@ -71,18 +71,19 @@ impl Test {
         (self.ttl() / 10).max(Duration::from_millis(100))
     }
 
-    /// What the server is asked for: ttl and grace.
+    /// Returns the lease that clients request: ttl plus grace.
     pub(crate) fn lease(&self) -> Duration {
         self.ttl() + self.grace()
     }
 
-    /// By when the lock of a holder that is gone can be had by another: its lease, the server's lag, and
-    /// more than a ttl for a loaded machine: less than the poll of a waiter that nobody wakes.
+    /// Returns the time allowed to take over a dead holder's lock: the lease, the server's expiry lag, and
+    /// 1.5 ttls for a loaded machine. This is shorter than the poll interval of a waiter that is not
+    /// notified.
     pub(crate) fn takeover(&self) -> Duration {
         self.lease() + self.fixture.guarantees().expiry_lag + self.part(1.5)
     }
 
-    /// How often to do something: few times by default, as often as the case is told in the full tier.
+    /// Returns the number of repetitions: `full` in the full tier, and `few` otherwise.
     pub(crate) fn rounds(&self, few: u32, full: u32) -> u32 {
         if self.full { full } else { few }
     }
@@ -98,8 +99,8 @@ impl Test {
         self.client_with(self.options()).await
     }
 
-    /// A new client whose leases are so long that none ends within a case: what passes on was released.
-    /// It also takes a slow server's time.
+    /// A new client whose leases never expire within a case, so only a release frees its locks. Its request
+    /// timeout allows for a slow server.
     pub(crate) async fn patient_client(&self) -> Result<Client, Failure> {
         let options = self.options().with_ttl(Self::LONG).with_request_timeout(Duration::from_secs(5));
         self.client_with(options).await
@@ -112,13 +113,13 @@ impl Test {
         Ok(Client { locks, link, history: self.history.clone() })
     }
 
-    /// The options of [`client`](Self::client): the ttl, and as much time for each verb, since a loaded
-    /// machine may well take longer than the sixth of so short a ttl.
+    /// The options of [`client`](Self::client). The request timeout is a whole ttl, because the default of a
+    /// sixth is too short on a loaded machine.
     pub(crate) fn options(&self) -> Options {
         Options::default().with_ttl(self.ttl()).with_request_timeout(self.ttl())
     }
 
-    /// A new connection without the core: the three verbs, through a link of their own.
+    /// A new client that calls the backend directly, without the core, through a link of its own.
     pub(crate) async fn raw_client(&self) -> Result<RawClient, Failure> {
         let link = self.server.wire().map_or_else(|| Ok(Link::without_wire()), Link::to)?;
         let backend = connect(&*self.fixture, &self.server.url(link.address())).await?;
@@ -131,7 +132,7 @@ impl Test {
         Ok(self.fixture.connect(url).await?.into())
     }
 
-    /// A new client that a pause of the machine costs no lock.
+    /// A new client whose leases are long enough to survive a short stall of the machine.
     pub(crate) async fn steady_client(&self) -> Result<Client, Failure> {
         let ttl = self.part(6.0).max(Duration::from_secs(4));
         self.client_with(Options::default().with_ttl(ttl).with_request_timeout(ttl)).await
@@ -143,7 +144,7 @@ impl Test {
         Claim::new(name.clone(), owner, self.lease())
     }
 
-    /// A new claim that asks for so many ttls.
+    /// A new claim with a lease of `of_ttl` times the ttl.
     pub(crate) fn claim_for(&self, name: &Name, of_ttl: f64) -> Claim {
         let mut claim = self.claim(name);
         claim.lease = self.part(of_ttl);
@@ -182,12 +183,12 @@ impl Test {
         tokio::task::block_in_place(|| self.server.act(action))
     }
 
-    /// Runs a command on the server, past all links.
+    /// Runs a command directly on the server, bypassing all links.
     pub(crate) fn command(&self, words: &[&str]) -> io::Result<String> {
         tokio::task::block_in_place(|| self.server.command(words))
     }
 
-    /// Removes what stands for the name, as an operator might.
+    /// Deletes the lock's key, node, row or file, as an operator might.
     pub(crate) fn delete_record(&self, name: &Name) -> Result<(), Failure> {
         let record = self.record(name)?;
         Ok(self.act(ServerAction::DeleteRecord(&record))?)
@@ -203,12 +204,12 @@ impl Test {
         &self.history
     }
 
-    /// Lets time pass: a hold that is measured, never a wait for something to happen.
+    /// Sleeps for `of_ttl` times the ttl. Use it for timed holds, never to wait for an event.
     pub(crate) async fn pass(&self, of_ttl: f64) {
         tokio::time::sleep(self.part(of_ttl)).await;
     }
 
-    /// How long to wait for something that takes so many ttls on an idle machine.
+    /// Returns the timeout for something that takes `of_ttl` ttls on an idle machine.
     pub(crate) fn limit(&self, of_ttl: f64) -> Duration {
         self.part(of_ttl) + SLACK
     }
@@ -222,7 +223,7 @@ impl Test {
         future: F,
     ) -> impl Future<Output = Result<F::Output, Failure>> {
         let limit = self.limit(of_ttl);
-        let late = Failure::new(format!("not within {limit:?}: {what}"));
+        let late = Failure::new(format!("timed out after {limit:?} waiting for: {what}"));
         async move { tokio::time::timeout(limit, future).await.map_err(|_| late) }
     }
 }
@@ -253,8 +254,8 @@ impl Client {
         AbortOnDropHandle::new(tokio::spawn(async move { client.acquire(&name).await }))
     }
 
-    /// The same; returns when the client has sent something, which is its first request for the lock
-    /// unless it is busy otherwise.
+    /// Like `start_waiting`, but returns once the client has sent a request. If the client is otherwise idle,
+    /// that is its first request for the lock.
     pub(crate) async fn waiting(self: &Arc<Self>, name: &Name) -> Waiting {
         let before = self.link.requests().total;
         let waiting = self.start_waiting(name);
@@ -268,7 +269,7 @@ impl Client {
         Ok(guard.map(|guard| Held::new(guard, &self.history)))
     }
 
-    /// Waits for so long; `None` if it is still busy.
+    /// Waits for the lock with a timeout. Returns `None` if it is still busy.
     pub(crate) async fn acquire_within(
         &self,
         name: &Name,
@@ -282,7 +283,7 @@ impl Client {
 /// A wait for a lock in a task of its own.
 pub(crate) type Waiting = AbortOnDropHandle<lock_core::Result<Held>>;
 
-/// A backend as its author wrote it, through a link of its own; with the answers that cases expect.
+/// A backend without the core, behind a link of its own, with helpers that check for expected answers.
 #[derive(Debug)]
 pub(crate) struct RawClient {
     pub(crate) backend: Arc<dyn Backend>,
@@ -291,7 +292,7 @@ pub(crate) struct RawClient {
 }
 
 impl RawClient {
-    /// Asks until there is an answer, as core does: on a loaded machine a connection may be given up.
+    /// Retries until the server answers, as core does. A connection may time out on a loaded machine.
     async fn answer<T, F>(&self, request: impl Fn() -> F) -> Result<T, Failure>
     where
         F: Future<Output = lock_core::Result<T>>,

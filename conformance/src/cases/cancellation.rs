@@ -1,4 +1,4 @@
-//! An acquire that is dropped, runs out of patience or fails leaves nothing behind.
+//! An acquire that is dropped, times out or fails leaves nothing behind.
 
 use std::{sync::Arc, time::Duration};
 
@@ -28,7 +28,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_dropped_guard_is_released),
 ];
 
-/// Of a free lock, and of a held one; until it is not poll_times any more before the lock is released.
+/// Drops the acquire after 0, 1, 2, … polls, until it completes or blocks. Covers a free lock and a held one.
 async fn an_acquire_dropped_at_any_poll_leaves_nothing(test: Test) -> Outcome {
     let (client, other) = (test.patient_client().await?, test.patient_client().await?);
     for held in [false, true] {
@@ -85,7 +85,7 @@ async fn a_dropped_wait_is_passed_over(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Patience ends; the holder releases; a third gets the lock, though the second stood before it.
+/// A waiter times out, and then the holder releases. The client that queued behind that waiter gets the lock.
 async fn a_wait_that_ran_out_is_passed_over(test: Test) -> Outcome {
     let (holder, second) = (test.patient_client().await?, test.patient_client().await?);
     let third = Arc::new(test.patient_client().await?);
@@ -114,11 +114,11 @@ async fn a_client_whose_wait_was_dropped_can_wait_again(test: Test) -> Outcome {
     Ok(())
 }
 
-/// The server granted it, the reply is lost, the caller is gone: the claim is released all the same.
+/// The claim is released even if the reply to its grant is lost and the caller is gone.
 async fn an_acquire_dropped_while_its_reply_is_lost_leaves_nothing(test: Test) -> Outcome {
     let (client, other) = (Arc::new(test.patient_client().await?), test.patient_client().await?);
     let name = test.name();
-    // What has to be sent once on every connection, before the first wait too, and once for every name.
+    // Warm up: some requests are sent only once per connection, before the first wait, or once per name.
     let held = other.acquire(&name).await?;
     let waiting = client.waiting(&name).await;
     held.release().await?;
@@ -168,7 +168,7 @@ async fn a_fault_at_any_request_leaves_the_lock_to_be_had(test: Test) -> Outcome
         let name = test.name();
         client.link.cut_after_requests(requests.into());
         let held = test.within(12.0, "the lock through a cut", client.acquire(&name)).await??;
-        // Its outcome may be unknown; then it is released in the background.
+        // If the outcome is unknown, the lock is released in the background.
         let _ = held.release().await;
         let next = test.within(12.0, "the lock after a cut", other.acquire(&name)).await??;
         next.release().await?;
@@ -177,7 +177,7 @@ async fn a_fault_at_any_request_leaves_the_lock_to_be_had(test: Test) -> Outcome
     Ok(())
 }
 
-/// Nothing comes back: the error comes a verb's limit after the patience at the latest.
+/// If no reply arrives, the error comes at most one request timeout after the wait times out.
 async fn a_wait_ends_in_time_though_nothing_answers(test: Test) -> Outcome {
     for way in [Direction::ToServer, Direction::ToClient] {
         let client = test.client().await?;
@@ -199,10 +199,10 @@ async fn a_wait_ends_in_time_though_the_server_is_stopped(test: Test) -> Outcome
     let ended = ends_in_time(&test, &client).await;
     test.act(ServerAction::Continue)?;
     ended?;
-    // With a patience: members that all stood still may have to elect a leader first.
+    // Allow extra time: after all members were stopped, they may have to elect a leader first.
     let name = test.name();
     let again = client.acquire_within(&name, test.limit(20.0));
-    let again = test.within(20.0, "the lock when the server goes on", again).await??;
+    let again = test.within(20.0, "the lock after the server resumes", again).await??;
     again.ok_or("it is still busy")?.release().await?;
     Ok(())
 }
@@ -216,7 +216,7 @@ async fn ends_in_time(test: &Test, client: &Client) -> Outcome {
     let took = Moment::now().saturating_since(began);
     assert!(matches!(error.kind(), ErrorKind::Timeout | ErrorKind::Unavailable), "{error:?}");
     assert!(error.is_transient());
-    assert!(took <= test.limit(2.0), "it took {took:?} with a patience of {patience:?}");
+    assert!(took <= test.limit(2.0), "it took {took:?} with a timeout of {patience:?}");
 
     let began = Moment::now();
     assert!(client.try_acquire(&test.name()).await.is_err());
@@ -225,7 +225,7 @@ async fn ends_in_time(test: &Test, client: &Client) -> Outcome {
     Ok(())
 }
 
-/// `None` comes when the patience is over, not before; and costs the holder nothing.
+/// The wait returns `None` only after its timeout, and does not affect the holder.
 async fn a_wait_for_a_held_lock_ends_with_busy(test: Test) -> Outcome {
     let (holder, client) = (test.patient_client().await?, test.steady_client().await?);
     let name = test.name();
@@ -235,14 +235,14 @@ async fn a_wait_for_a_held_lock_ends_with_busy(test: Test) -> Outcome {
         assert!(client.acquire_within(&name, patience).await?.is_none());
         let took = Moment::now().saturating_since(began);
         assert!(took >= patience, "gave up {:?} early", patience.saturating_sub(took));
-        assert!(took <= patience + test.limit(1.0), "it took {took:?} with a patience of {patience:?}");
+        assert!(took <= patience + test.limit(1.0), "it took {took:?} with a timeout of {patience:?}");
         assert!(held.seen());
     }
     held.release().await?;
     Ok(())
 }
 
-/// The wait has ended, so nobody of the client waits any more: the answer is the server's.
+/// After the wait has ended, the client has no local waiter, so `try_acquire` must ask the server.
 async fn a_try_after_a_wait_asks_the_server(test: Test) -> Outcome {
     let (holder, client) = (test.patient_client().await?, test.patient_client().await?);
     for _ in 0..test.rounds(20, 200) {
@@ -250,7 +250,7 @@ async fn a_try_after_a_wait_asks_the_server(test: Test) -> Outcome {
         let held = holder.acquire(&name).await?;
         assert!(client.acquire_within(&name, test.part(0.02)).await?.is_none());
         held.release().await?;
-        let free = client.try_acquire(&name).await?.ok_or("busy, without support the server")?;
+        let free = client.try_acquire(&name).await?.ok_or("busy, without asking the server")?;
         free.release().await?;
     }
     Ok(())

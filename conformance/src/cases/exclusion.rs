@@ -58,7 +58,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_step_of_the_servers_clock_lets_two_hold, Need::StepClock, Need::Absent(CLOCK_STEP)),
 ];
 
-/// Holds the lock for a moment and looks whether anybody else does.
+/// Holds the lock for a moment and checks that nobody else does.
 async fn enter(client: &Client, name: &lock_core::Name, inside: &AtomicUsize) -> Outcome {
     let held = client.acquire(name).await?;
     assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two hold {name} at once");
@@ -149,7 +149,7 @@ async fn a_released_lock_is_free_at_once(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Neither a stranger's release nor that of an owner whose lease is over frees the next one's lock.
+/// A release by another owner, or by one whose lease has expired, does not free the current holder's lock.
 async fn a_release_takes_nothing_from_another_owner(test: Test) -> Outcome {
     let (first, second) = (test.raw_client().await?, test.raw_client().await?);
     let name = test.name();
@@ -178,7 +178,7 @@ async fn a_busy_try_leaves_nothing_behind(test: Test) -> Outcome {
         rival.busy(&attempt).await?;
     }
     holder.release(&claim).await?;
-    // Whoever was left in a queue would have the lock now.
+    // A claim that was left in the queue would hold the lock by now.
     test.pass(0.2).await;
     rival.held(&test.claim(&name)).await?;
     Ok(())
@@ -196,7 +196,8 @@ async fn two_names_are_held_at_once(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Nobody holds before the dead holder's validity is over; somebody does soon after its lease.
+/// The lock stays taken while the dead holder's guard would be valid, and passes on soon after its lease
+/// ends.
 async fn a_killed_process_keeps_the_lock_for_its_lease(test: Test) -> Outcome {
     let name = test.name();
     let (mut holder, client) = (test.holder().await?, test.client().await?);
@@ -225,8 +226,8 @@ async fn a_killed_process_gives_the_lock_up_at_once(test: Test) -> Outcome {
     Ok(())
 }
 
-/// It is stopped past its lease, another takes over, it goes on: its first look says that it does not
-/// hold.
+/// A holder is stopped past its lease and another takes over. When it resumes, its first check reports the
+/// loss.
 async fn a_stopped_process_does_not_hold_when_it_goes_on(test: Test) -> Outcome {
     let name = test.name();
     let (mut holder, client) = (test.holder().await?, test.patient_client().await?);
@@ -263,7 +264,7 @@ async fn a_lock_survives_a_server_restart(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Why exclusion through data loss is not promised: a server without its data grants what is held.
+/// Shows why exclusion is not promised after data loss: a server without its data grants a lock that is held.
 async fn a_server_restart_lets_two_hold(test: Test) -> Outcome {
     restarted_lets_two_hold(&test, ServerAction::Start).await
 }
@@ -306,7 +307,7 @@ async fn a_lock_survives_a_step_of_the_servers_clock(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Why exclusion through a clock step is not promised: the server's clock ends the lease.
+/// Shows why exclusion is not promised after a clock step: the server's clock ends the lease early.
 async fn a_step_of_the_servers_clock_lets_two_hold(test: Test) -> Outcome {
     test.act(ServerAction::StepClock(0))?;
     let bare = test.raw_client().await?;

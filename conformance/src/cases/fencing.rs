@@ -40,7 +40,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(tokens_grow_through_an_empty_restart, Need::ServerProcess, Need::Promised(DATA_LOSS)),
 ];
 
-/// Acquires and releases so often; the last token.
+/// Acquires and releases the lock repeatedly, and returns the last token.
 async fn grow(
     bare: &RawClient,
     test: &Test,
@@ -112,7 +112,7 @@ async fn a_repeat_or_a_renewal_leaves_the_token_alone(test: Test) -> Outcome {
     Ok(())
 }
 
-/// What the guard shows is what the server knows of its claim, also after renewals.
+/// The guard's token matches the one on the server, even after renewals.
 async fn the_guard_has_the_servers_token(test: Test) -> Outcome {
     let (client, bare) = (test.client_with(patient(&test)).await?, test.raw_client().await?);
     let name = test.name();
@@ -192,7 +192,7 @@ async fn tokens_grow_through_the_loss_of_all_data(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Why fencing through data loss is not promised.
+/// Shows why fencing is not promised after data loss.
 async fn tokens_start_again_when_all_data_is_lost(test: Test) -> Outcome {
     let bare = test.raw_client().await?;
     let name = test.name();

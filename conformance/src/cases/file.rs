@@ -1,4 +1,4 @@
-//! What a store in files or in memory must show beside the rest; most of it holds on every backend.
+//! Extra cases for the file and memory backends. Most of them apply to every backend.
 
 use std::sync::{
     Arc,
@@ -33,7 +33,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_stopped_process_is_passed_over_when_its_lease_ends, Need::Processes),
 ];
 
-/// Takes it by trying, and lets it go by dropping and by releasing, as often as told.
+/// Takes the lock `times` times without waiting, and frees it by dropping or releasing the guard.
 async fn snatch(client: &Client, name: &Name, inside: &AtomicUsize, times: u32) -> Outcome {
     let mut taken = 0;
     while taken < times {
@@ -54,7 +54,7 @@ async fn snatch(client: &Client, name: &Name, inside: &AtomicUsize, times: u32) 
     Ok(())
 }
 
-/// `None` if the outcome is unknown, which may happen on a busy machine, and is cleaned up.
+/// Returns `None` if the outcome is unknown. That can happen on a busy machine, and the client cleans up.
 fn answered<T>(answer: lock_core::Result<T>) -> lock_core::Result<Option<T>> {
     match answer {
         Err(error) if error.is_transient() => Ok(None),
@@ -62,7 +62,7 @@ fn answered<T>(answer: lock_core::Result<T>) -> lock_core::Result<Option<T>> {
     }
 }
 
-/// What stands for a lock is made and removed as fast as can be, by three clients.
+/// Three clients create and remove the lock's entry in the store as fast as they can.
 async fn locks_that_are_held_for_no_time_never_overlap(test: Test) -> Outcome {
     let (name, inside) = (test.name(), Arc::new(AtomicUsize::new(0)));
     let times = test.rounds(60, 3000);
@@ -109,7 +109,7 @@ async fn a_killed_process_wakes_its_waiters_at_once(test: Test) -> Outcome {
         let mut holder = lasting_holder(&test).await?;
         let grip = holder.acquire(&name).await?;
         let waiting = client.waiting(&name).await;
-        // Long enough for it to stop asking by itself; the dead holder's lease is many times longer.
+        // Give the waiter time to stop polling. The holder's lease is many times longer.
         test.pass(1.0).await;
         holder.kill()?;
         let next = test.within(4.0, "the lock of a process that is gone", waiting).await???;
@@ -119,7 +119,7 @@ async fn a_killed_process_wakes_its_waiters_at_once(test: Test) -> Outcome {
     Ok(())
 }
 
-/// From process to process, and from one that has waited itself to one that only tries.
+/// The lock passes from a killed process to a waiting one. When that is killed too, `try_acquire` succeeds.
 async fn a_killed_process_passes_its_lock_on_at_once(test: Test) -> Outcome {
     let (client, name) = (test.patient_client().await?, test.name());
     let (mut one, mut two) = (lasting_holder(&test).await?, lasting_holder(&test).await?);
@@ -135,7 +135,8 @@ async fn a_killed_process_passes_its_lock_on_at_once(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Not before: it may go on at any moment. And not much later: nobody needs it any more.
+/// The lock must not pass on earlier, because the process may resume at any moment. It must not pass on much
+/// later either.
 async fn a_stopped_process_is_passed_over_when_its_lease_ends(test: Test) -> Outcome {
     let (mut holder, client) = (test.holder().await?, test.client().await?);
     let name = test.name();

@@ -1,4 +1,4 @@
-//! Promises as data: the backend's own word, and what a user may require.
+//! The guarantees that a backend reports, and those that a user can require.
 
 use lock_core::{
     ErrorKind,
@@ -27,7 +27,7 @@ fn every_promise() -> impl Iterator<Item = Promise> {
     ])
 }
 
-/// Cases are chosen by the fixture's word; it must be the backend's, as it found its server.
+/// The fixture's guarantees select the cases, so they must match what the backend reports for this server.
 async fn are_what_the_fixture_says(test: Test) -> Outcome {
     let expected = test.fixture().guarantees();
     assert_eq!(test.raw_client().await?.backend.guarantees(), expected);

@@ -1,4 +1,4 @@
-//! The laws of a backend, on the bare verbs.
+//! The laws of a backend, tested by calling its methods directly.
 
 use std::{future::Future, sync::Arc, time::Duration};
 
@@ -27,14 +27,14 @@ pub(crate) const CASES: &[Case] = &[
     case!(alive),
 ];
 
-/// What one client claimed, others find by name and owner, whatever they are asked first.
+/// Other clients find a claim by its name and owner, whichever request they send first.
 async fn named_by_the_caller(test: Test) -> Outcome {
     let first = test.raw_client().await?;
     let name = test.name();
     let claim = test.long_claim(&name);
     let token = first.held(&claim).await?.token;
 
-    // As a process would write it that was started after a crash.
+    // Rebuild the claim as a process would after a crash.
     let written_down = Claim::new(name.clone(), claim.owner, claim.lease);
     let (second, third, fourth) =
         (test.raw_client().await?, test.raw_client().await?, test.raw_client().await?);
@@ -46,7 +46,7 @@ async fn named_by_the_caller(test: Test) -> Outcome {
     Ok(())
 }
 
-/// A verb may be repeated while the claim lives: the answer and the token stay the same.
+/// Repeating a request while the claim is alive returns the same answer and the same token.
 async fn idempotent(test: Test) -> Outcome {
     let bare = test.raw_client().await?;
     let name = test.name();
@@ -68,7 +68,7 @@ async fn idempotent(test: Test) -> Outcome {
     Ok(())
 }
 
-/// A verb answers while another owner holds, and says when to ask again.
+/// A request returns even while another owner holds the lock, and says when to retry.
 async fn never_waits_for_another_owner(test: Test) -> Outcome {
     let bare = test.raw_client().await?;
     let name = test.name();
@@ -80,7 +80,7 @@ async fn never_waits_for_another_owner(test: Test) -> Outcome {
         let busy = busy.await??;
         let bound = claim.lease + test.fixture().guarantees().expiry_lag;
         assert!(busy.retry_within <= bound, "{:?} > {bound:?}", busy.retry_within);
-        // Dropping the wake, poll_times or not, must cost nothing.
+        // Dropping the notification must be harmless, whether or not it was polled.
         if let Some(wake) = busy.notification {
             let _ = poll_times(wake, 1).await;
         }
@@ -91,7 +91,7 @@ async fn never_waits_for_another_owner(test: Test) -> Outcome {
     Ok(())
 }
 
-/// The wake that came with `Busy` tells of a release that came right after it, before it was poll_times.
+/// The notification in `Busy` reports a release that happens before the notification is first polled.
 async fn busy_comes_from_an_armed_look(test: Test) -> Outcome {
     let (holder, waiter) = (test.raw_client().await?, test.raw_client().await?);
     for _ in 0..test.rounds(10, 200) {
@@ -101,16 +101,17 @@ async fn busy_comes_from_an_armed_look(test: Test) -> Outcome {
         holder.held(&claim).await?;
         let busy = waiter.busy(&waiting).await?;
         holder.release(&claim).await?;
-        let wake =
-            busy.notification.ok_or_else(|| Failure::new("push was promised, and there is no wake"))?;
-        test.within(4.0, "the wake after a release", wake).await?;
+        let wake = busy
+            .notification
+            .ok_or_else(|| Failure::new("push was promised, but there is no notification"))?;
+        test.within(4.0, "the notification after a release", wake).await?;
         waiter.held(&waiting).await?;
         waiter.release(&waiting).await?;
     }
     Ok(())
 }
 
-/// The subscription is held up, and the lock released meanwhile: the look after it finds the lock free.
+/// The lock is released while the subscription is delayed. The check after subscribing finds the lock free.
 async fn a_release_before_the_look_is_armed_is_seen(test: Test) -> Outcome {
     let (holder, waiter) = (test.raw_client().await?, Arc::new(test.patient_client().await?));
     let claim = test.long_claim(&test.name());
@@ -126,7 +127,7 @@ async fn a_release_before_the_look_is_armed_is_seen(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Each verb touches its own claim and nothing else.
+/// Each request affects only its own claim.
 async fn exact(test: Test) -> Outcome {
     let bare = test.raw_client().await?;
     let name = test.name();
@@ -150,7 +151,7 @@ async fn exact(test: Test) -> Outcome {
     Ok(())
 }
 
-/// A verb may be dropped at any await: a release cleans up at once, the lease in the end.
+/// A request may be dropped at any await. A release cleans up immediately; otherwise the lease expires.
 async fn droppable(test: Test) -> Outcome {
     let (bare, other) = (test.raw_client().await?, test.raw_client().await?);
     let mut abandoned = Vec::new();
@@ -175,8 +176,8 @@ async fn droppable(test: Test) -> Outcome {
         let asked = Moment::now().saturating_since(dropped);
         other.held_eventually(&test.claim_for(&claim.name, 20.0)).await?;
         let after = Moment::now().saturating_since(dropped);
-        // The later names were not asked for while the earlier ones were waited for, and on a busy machine
-        // the verbs above may have taken longer than that.
+        // The names are checked one after another, and on a busy machine the requests above may have taken
+        // longer than a takeover.
         let bound = test.takeover().max(asked) + test.part(1.0) + stalls.worst();
         assert!(after < bound, "an abandoned claim was kept for {after:?}, more than {bound:?}");
     }
@@ -199,7 +200,7 @@ async fn renew_and_release_dropped(
     Ok(())
 }
 
-/// Without the server's word a verb says nothing; and a lost reply is an unknown outcome.
+/// A backend reports only what the server has answered. A lost reply is an unknown outcome.
 async fn honest(test: Test) -> Outcome {
     let bare = test.raw_client().await?;
     let (claim, new) = (test.long_claim(&test.name()), test.long_claim(&test.name()));
@@ -222,7 +223,7 @@ async fn honest(test: Test) -> Outcome {
 
     bare.link.lose_next_reply();
     if let Ok(attempt) = bare.backend.acquire(&new).await {
-        // It may have asked again; then the answer is the server's.
+        // The backend may have retried, in which case the answer comes from the server.
         assert!(matches!(attempt, Attempt::Held(_)), "{attempt:?}");
     }
     test.within(20.0, "answers, after a reply was lost", async {
@@ -235,13 +236,13 @@ async fn honest(test: Test) -> Outcome {
     Ok(())
 }
 
-/// While the server cannot be asked: an error, or no answer yet; never one of its words.
+/// Checks that a request fails or stays pending while the server is unreachable.
 async fn says_nothing<T: std::fmt::Debug>(
     test: &Test,
     verb: impl Future<Output = lock_core::Result<T>>,
 ) -> Outcome {
     match tokio::time::timeout(test.part(0.5), verb).await {
-        Ok(Ok(word)) => Err(Failure::new(format!("{word:?}, without the server's word"))),
+        Ok(Ok(word)) => Err(Failure::new(format!("{word:?}, without a reply from the server"))),
         Ok(Err(_)) | Err(_) => Ok(()),
     }
 }
@@ -255,7 +256,7 @@ async fn alive(test: Test) -> Outcome {
     let parts = (5.0 + 2.0 * lag.as_secs_f64()) / test.ttl().as_secs_f64();
     let (claim, rival) = (test.claim_for(&name, parts), test.claim_for(&name, parts));
     let lease = bare.held(&claim).await?.lease.length;
-    // Shorter than a lease; but two of them are longer, with all that the server may add to it.
+    // One pause is shorter than the lease. Two are longer than the lease plus the server's expiry lag.
     let pause = (lease + lag).mul_f64(0.55);
     tokio::time::sleep(pause).await;
     bare.held(&claim).await?;

@@ -1,4 +1,4 @@
-//! A lock that is lost is known to be lost before anybody else can hold it.
+//! A holder learns that its lock is lost before anybody else can acquire it.
 
 use std::{future::pending, time::Duration};
 
@@ -35,7 +35,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_stopped_process_knows_its_loss_first_thing, Need::Processes),
 ];
 
-/// When the holder stops holding unless a renewal is confirmed.
+/// Returns the time at which the guard expires unless a renewal is confirmed.
 fn deadline(held: &Held) -> Moment {
     Moment::now() + held.remaining()
 }
@@ -55,7 +55,7 @@ async fn a_lease_counts_from_before_its_request(test: Test) -> Outcome {
     Ok(())
 }
 
-/// The same for renewals, also for one that is asked for while another may be on its way.
+/// A renewed lease also counts from before its request, even if another renewal is already in flight.
 async fn a_renewal_counts_from_the_request_that_proves_it(test: Test) -> Outcome {
     let (first, second) = (test.raw_client().await?, test.raw_client().await?);
     for late in [0.0, 0.2] {
@@ -79,7 +79,7 @@ async fn a_renewal_counts_from_the_request_that_proves_it(test: Test) -> Outcome
     Ok(())
 }
 
-/// What was never held, what was released and what has expired is not there after a renewal either.
+/// A renewal does not create a lock that was never held, was released or has expired.
 async fn a_renewal_never_creates(test: Test) -> Outcome {
     let (first, second) = (test.raw_client().await?, test.raw_client().await?);
     let never = test.claim(&test.name());
@@ -88,7 +88,7 @@ async fn a_renewal_never_creates(test: Test) -> Outcome {
     first.release(&released).await?;
     let expired = test.claim_for(&test.name(), 0.5);
     let end = first.held(&expired).await?.lease.end();
-    // Only another's grant shows that it has expired; that one is released again.
+    // Only a grant to another owner proves that the claim has expired. That grant is then released.
     let probe = test.claim(&expired.name);
     second.held_eventually(&probe).await?;
     assert!(Moment::now() >= end);
@@ -126,7 +126,7 @@ async fn a_short_lease_ends_on_time_beside_a_long_one(test: Test) -> Outcome {
     Ok(())
 }
 
-/// The holder is cut off; its loss comes first, the waiter's grant after it, with a larger token.
+/// A holder that is cut off sees its loss before the waiter gets the lock with a larger token.
 async fn the_loss_is_told_before_a_waiter_holds(test: Test) -> Outcome {
     let (holder, waiter) = (test.client().await?, test.steady_client().await?);
     let name = test.name();
@@ -134,11 +134,11 @@ async fn the_loss_is_told_before_a_waiter_holds(test: Test) -> Outcome {
     let told = tokio::spawn(held.ended());
     holder.link.blackhole(Direction::Both);
     let next = test.within(8.0, "the take-over", waiter.acquire(&name)).await??;
-    // By the clock of this moment, whenever its timer is looked at.
+    // The guard must report the loss from the current time, even if its timer has not fired yet.
     assert_eq!(
         poll_times(held.ended(), 1).await,
         Some(Ended::Lost(Loss::Expired)),
-        "another holds before the loss is told"
+        "another client holds before the loss is reported"
     );
     assert_eq!(test.within(8.0, "the loss", told).await??, Ended::Lost(Loss::Expired));
     assert!(!held.seen() && held.cancellation().is_cancelled());
@@ -170,11 +170,11 @@ async fn the_loss_is_told_though_the_server_is_stopped(test: Test) -> Outcome {
     told
 }
 
-/// The loss comes at the deadline that the holder knows now, not before and not much later.
+/// Checks that the loss is reported at the holder's current deadline, not earlier and not much later.
 async fn told_in_time(test: &Test, held: &Held) -> Outcome {
     let deadline = deadline(held);
     let told = async { (held.ended().await, Moment::now()) };
-    // A busy machine looks at every timer late.
+    // Every timer fires late on a busy machine.
     let timer = async {
         tokio::time::sleep(deadline.saturating_since(Moment::now())).await;
         Moment::now()
@@ -206,7 +206,7 @@ async fn a_grant_whose_reply_is_late_is_no_longer_than_its_lease(test: Test) -> 
     Ok(())
 }
 
-/// The renewals' replies arrive after the deadline, more or less: what has ended stays ended.
+/// The replies to the renewals arrive around the deadline. A guard that has ended stays ended.
 async fn a_late_renewal_revives_nothing(test: Test) -> Outcome {
     for after in [0.002, 0.01, 0.03, 0.06] {
         let client = test.client().await?;
@@ -226,7 +226,7 @@ async fn a_late_renewal_revives_nothing(test: Test) -> Outcome {
     Ok(())
 }
 
-/// The stall heals as the deadline passes, the guard lives on: the grace is the work's time to stop.
+/// The stall ends at the deadline while the guard is still alive. The work has the grace period to stop.
 async fn after_a_stall_nobody_holds_before_deadline_and_grace(test: Test) -> Outcome {
     let (holder, waiter) = (test.client().await?, test.client().await?);
     let name = test.name();
@@ -290,7 +290,7 @@ async fn a_deleted_lock_is_noticed_and_not_made_again(test: Test) -> Outcome {
     let (other, name) = (test.raw_client().await?, test.name());
     let held = holder.acquire(&name).await?.into_guard();
     test.delete_record(&name)?;
-    // By the next renewal, not by the end of the lease.
+    // The next renewal detects the loss, before the lease ends.
     let loss = test.within(8.0, "the loss", held.ended()).await?;
     assert_eq!(loss, Ended::Lost(Loss::Revoked));
     assert!(!held.is_held() && held.cancellation().is_cancelled());
@@ -308,7 +308,7 @@ async fn work_is_stopped_before_another_holds(test: Test) -> Outcome {
     let work = async { (held.run(pending::<()>()).await, Moment::now()) };
     let next = async { (waiter.acquire(&name).await, Moment::now()) };
     let ((worked, stopped), (next, granted)) =
-        // In this order, for both may be ready when a busy machine looks.
+        // Poll in this order, because both may be ready at once on a busy machine.
         test.within(8.0, "the take-over", async { tokio::join!(biased; work, next) }).await?;
     assert_eq!(worked, Err(Loss::Expired));
     assert!(stopped <= granted, "the work went on for {:?}", stopped.saturating_since(granted));
@@ -334,7 +334,7 @@ async fn a_hung_task_holds_no_longer_than_allowed(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Stopped for longer than its ttl, with nobody else about: the clock says it, not the server.
+/// A process is stopped for longer than its ttl, with no rival. It detects the loss from its own clock.
 async fn a_stopped_process_knows_its_loss_first_thing(test: Test) -> Outcome {
     let mut holder = test.holder().await?;
     holder.acquire(&test.name()).await?;

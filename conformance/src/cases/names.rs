@@ -1,4 +1,4 @@
-//! Names: every name is taken or refused alike everywhere, and no two stand for one lock.
+//! Names: all backends accept and reject the same names, and different names are different locks.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,7 +23,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_name_below_another_is_no_contender, Need::OwnServer),
 ];
 
-/// Names that servers, file systems, URLs and collations are known to take for one another.
+/// Returns names that servers, file systems, URLs and collations are known to confuse.
 fn names() -> Vec<Name> {
     let mut names: Vec<String> = [
         "a",
@@ -94,7 +94,7 @@ fn names() -> Vec<Name> {
         "a{b",
         "a}b",
         "{b}a",
-        // What a backend may call its own.
+        // Names that a backend may use internally.
         "x:fence",
         "x:wake",
         "x.lock",
@@ -161,7 +161,7 @@ async fn what_is_no_name_is_refused_before_anything_is_sent(test: Test) -> Outco
     Ok(())
 }
 
-/// All of them by one client; another finds each of them busy.
+/// One client holds all the names, and another finds each of them busy.
 async fn names_that_look_alike_are_held_at_the_same_time(test: Test) -> Outcome {
     let options = patient(&test).with_ttl(Test::LONG);
     let (client, rival) = (test.client_with(options).await?, test.raw_client().await?);
@@ -169,7 +169,7 @@ async fn names_that_look_alike_are_held_at_the_same_time(test: Test) -> Outcome 
         let mut held = Vec::new();
         for name in names() {
             let lock = client.try_acquire(&name).await?;
-            held.push(lock.ok_or_else(|| format!("{name:?} is taken for another name"))?);
+            held.push(lock.ok_or_else(|| format!("{name:?} is confused with another name"))?);
         }
         for held in &held {
             rival.busy(&test.claim(held.name())).await?;
@@ -191,7 +191,7 @@ async fn a_release_of_one_name_frees_no_other(test: Test) -> Outcome {
     }
     for (released, claim) in claims.iter().enumerate() {
         assert_eq!(bare.release(claim).await?, Release::Removed, "{:?}", claim.name);
-        // One after it, and one far from it.
+        // Check the next name and a distant one.
         for other in [released + 1, released + claims.len() / 2].into_iter().filter(|i| *i < claims.len()) {
             bare.busy(&test.claim(&claims[other].name)).await?;
         }
@@ -218,16 +218,16 @@ async fn a_waiter_is_woken_whatever_the_name(test: Test) -> Outcome {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
-    test.within(20.0, "the word that each is busy", asked).await?;
+    test.within(20.0, "the reply that each is busy", asked).await?;
     for claim in &claims {
         holder.release(claim).await?;
-        let woken = test.within(6.0, "the wake", waiting.join_next()).await?;
+        let woken = test.within(6.0, "the notification", waiting.join_next()).await?;
         assert_eq!(woken.ok_or("nobody waits")???, claim.name);
     }
     Ok(())
 }
 
-/// Held, released or waited for: what is below a name has nothing to do with it.
+/// A lock is independent of the names below it, whether they are held, released or waited for.
 async fn a_name_below_another_is_no_contender(test: Test) -> Outcome {
     let options = patient(&test).with_ttl(Test::LONG);
     let (first, second) = (test.client_with(options.clone()).await?, test.client_with(options).await?);

@@ -1,5 +1,5 @@
-//! Links and servers that fail and come back: every step ends in time, nothing is lost without need, and
-//! nobody is kept busy meanwhile.
+//! Links and servers that fail and recover: every operation ends in time, no lock is lost needlessly, and
+//! clients do not spin.
 
 use std::{future::Future, time::Duration};
 
@@ -84,8 +84,8 @@ async fn every_step_ends_in_time_while_the_server_is_down(test: Test) -> Outcome
     every_step_ends_in_time(&test, Outage::KilledServer).await
 }
 
-/// Acquiring, trying, waiting, renewing and releasing, all at once; and the same client locks again when
-/// it is over.
+/// Acquires, tries, waits, renews and releases concurrently during an outage. The same client must be able to
+/// lock again afterwards.
 async fn every_step_ends_in_time(test: &Test, outage: Outage) -> Outcome {
     let (client, other) = (test.client().await?, test.client().await?);
     let [free, tried, waited, kept, released] = std::array::from_fn(|_| test.name());
@@ -108,21 +108,21 @@ async fn every_step_ends_in_time(test: &Test, outage: Outage) -> Outcome {
         waiting,
     );
     let in_time = |what: &str, took: Duration, patience: f64| {
-        // The last request may begin as the patience ends, and takes a ttl.
+        // The last request may start just before the timeout, and can take one ttl.
         let bound = test.limit(patience + 1.0);
         assert!(took <= bound, "{what} took {took:?}, more than {bound:?}");
     };
-    assert!(acquired.0.is_err(), "{acquired:?}, without the server's word");
+    assert!(acquired.0.is_err(), "{acquired:?}, without a reply from the server");
     in_time("the acquire", acquired.1, 1.0);
-    assert!(tried_too.0.is_err(), "{tried_too:?}, without the server's word");
+    assert!(tried_too.0.is_err(), "{tried_too:?}, without a reply from the server");
     in_time("the try", tried_too.1, 0.0);
     assert_eq!(loss, Ended::Lost(Loss::Expired));
     in_time("the loss", lost, 1.0);
     // On a busy machine its lease may be over already, which the client knows by itself.
-    assert!(!matches!(given_back.0, Ok(Ended::Released)), "released, without the server's word");
+    assert!(!matches!(given_back.0, Ok(Ended::Released)), "released, without a reply from the server");
     in_time("the release", given_back.1, 0.0);
     let (waiting, took) = waiting?;
-    assert!(!matches!(waiting, Ok(Some(_))), "{waiting:?}, without the server's word");
+    assert!(!matches!(waiting, Ok(Some(_))), "{waiting:?}, without a reply from the server");
     in_time("the wait", took, 2.0);
 
     outage.end(test, &client)?;
@@ -135,7 +135,7 @@ async fn every_step_ends_in_time(test: &Test, outage: Outage) -> Outcome {
     Ok(())
 }
 
-/// Waits for one more request than the client has sent by this call.
+/// Waits for the first request that the client sends after this call.
 pub(super) fn next_request(client: &Client) -> impl Future<Output = ()> {
     let before = client.link.requests().total;
     client.link.sent(move |requests| requests.total > before)
@@ -147,7 +147,7 @@ async fn timed<F: Future>(future: F) -> (F::Output, Duration) {
     (output, Moment::now().saturating_since(began))
 }
 
-/// The server stands still for longer than any lease, with a holder and a waiter.
+/// The server is stopped for longer than any lease, while one client holds the lock and another waits.
 async fn a_waiter_goes_on_after_the_server_was_stopped(test: Test) -> Outcome {
     let (holder, waiter) = (test.client().await?, test.client().await?);
     let name = test.name();
@@ -163,11 +163,11 @@ async fn a_waiter_goes_on_after_the_server_was_stopped(test: Test) -> Outcome {
     };
     let (waited, paused) = join!(waiter.acquire_within(&name, test.limit(12.0)), pause);
     paused?;
-    drop(waited?.ok_or("the waiter did not go on")?);
+    drop(waited?.ok_or("the waiter did not resume")?);
     Ok(())
 }
 
-/// What was released meanwhile, it gets.
+/// The waiter gets a lock that was released while its link was silent.
 async fn a_waiter_goes_on_after_its_own_link_was_silent(test: Test) -> Outcome {
     let (holder, waiter) = (test.patient_client().await?, test.client().await?);
     let name = test.name();
@@ -183,7 +183,7 @@ async fn a_waiter_goes_on_after_its_own_link_was_silent(test: Test) -> Outcome {
     };
     let (waited, silent) = join!(waiter.acquire_within(&name, test.limit(12.0)), silence);
     silent?;
-    drop(waited?.ok_or("the waiter did not go on")?);
+    drop(waited?.ok_or("the waiter did not resume")?);
     Ok(())
 }
 
@@ -216,20 +216,21 @@ async fn holder_and_waiter_outlive_a_server_restart(test: Test) -> Outcome {
     };
     let (waited, restarted) = join!(waiter.acquire_within(&name, test.limit(24.0)), restart);
     restarted?;
-    drop(waited?.ok_or("the waiter did not go on")?);
+    drop(waited?.ok_or("the waiter did not resume")?);
     Ok(())
 }
 
-/// At the next renewal, long before the deadline; and nobody makes the lock anew.
+/// The holder sees the loss at its next renewal, long before the deadline, and does not recreate the lock.
 async fn a_server_that_comes_back_empty_tells_its_holders(test: Test) -> Outcome {
     let holder = outlasting_a_restart(&test).await?;
     let name = test.name();
     let held = holder.acquire(&name).await?;
     test.act(ServerAction::Kill)?;
     test.act(ServerAction::StartEmpty)?;
-    let loss = test.within(5.0, "the server's word of the loss", held.ended()).await?;
+    let loss = test.within(5.0, "the server's report of the loss", held.ended()).await?;
     assert_eq!(loss, Ended::Lost(Loss::Revoked));
-    // Not by another client's grant, for its token may be smaller where fencing does not outlive this.
+    // Use a raw client, which the history ignores: the token may be smaller if fencing does not survive data
+    // loss.
     test.raw_client().await?.held(&test.claim(&name)).await?;
     assert_eq!(held.release().await?, Ended::Lost(Loss::Revoked));
     Ok(())
@@ -282,11 +283,11 @@ async fn connections_that_the_server_breaks_cost_no_lock(test: Test) -> Outcome 
     };
     let (waited, broken) = join!(waiter.acquire_within(&name, test.limit(60.0)), breaks);
     broken?;
-    drop(waited?.ok_or("the waiter did not go on")?);
+    drop(waited?.ok_or("the waiter did not resume")?);
     Ok(())
 }
 
-/// A connection that neither answers nor ends, as after a lost route: another is opened.
+/// The client replaces a connection that neither answers nor closes, as happens when a route is lost.
 async fn a_silent_connection_is_replaced(test: Test) -> Outcome {
     let client = test.client().await?;
     drop(client.acquire(&test.name()).await?);
@@ -305,7 +306,7 @@ async fn a_silent_connection_is_replaced(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Ten tasks want something all the time; neither the network nor the processor notices.
+/// Ten tasks retry constantly, but cause little network traffic and use little CPU time.
 async fn attempts_are_few_while_nothing_can_be_reached(test: Test) -> Outcome {
     on_a_thread(move || async move {
         let client = test.client().await?;

@@ -134,7 +134,7 @@ async fn a_write_can_require_a_version(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Law 11. A record is no claim: the lock is free, and the queue has its order.
+/// Law 11. A record is not a claim: the lock stays free, and the queue keeps its order.
 async fn a_record_does_not_disturb_the_lock_or_its_queue(test: Test) -> Outcome {
     let client = test.raw_client().await?;
     let name = test.name();

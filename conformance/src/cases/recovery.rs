@@ -1,4 +1,4 @@
-//! Bursts and outages with many tasks: what is held stays held, and all is well again soon afterwards.
+//! Bursts and outages with many tasks: held locks are kept, and the client recovers quickly.
 
 use std::sync::{
     Arc,
@@ -43,7 +43,7 @@ fn all_held(held: &[Held], client: &Client, when: &str) {
 /// Thousands of tasks want a lock each. They get it, and the locks that the process holds are renewed
 /// meanwhile.
 async fn a_burst_of_acquires_costs_no_lock(test: Test) -> Outcome {
-    // The leases are short beside the burst. The burst's own requests may take as long as they need.
+    // The leases are short compared to the burst. The requests of the burst get a long timeout.
     let options = test.options().with_ttl(test.part(4.0)).with_request_timeout(test.part(20.0));
     let client = test.client_with(options).await?;
     let held = hold(&test, &client).await?;
@@ -59,7 +59,7 @@ async fn a_burst_of_acquires_costs_no_lock(test: Test) -> Outcome {
     let (stalls, mut stood_still) = (Stalls::start(), false);
     while let Some(ended) = burst.join_next().await {
         ended??;
-        // No lock outlives a machine that stands still for a lease.
+        // No lock survives if the machine stalls for a whole lease.
         stood_still |= stalls.worst() > test.ttl();
         if !stood_still {
             all_held(&held, &client, "during the burst");
@@ -100,7 +100,7 @@ async fn an_outage_shorter_than_the_lease_costs_no_lock(test: Test) -> Outcome {
         all_held(&held, &client, "after the outage");
         test.pass(0.1).await;
     }
-    // A busy machine may need longer for all of them, but it must get on.
+    // A busy machine may take longer to serve all tasks, but it must make progress.
     while served.load(SeqCst) < tasks_at_once {
         let before = served.load(SeqCst);
         test.within(20.0, "the lock of another task", async {
@@ -113,14 +113,14 @@ async fn an_outage_shorter_than_the_lease_costs_no_lock(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Whether the task got its lock, and the outage was over when it asked.
+/// Returns `true` if the task asked after the outage and got its lock.
 async fn served_after(client: &Client, name: &Name, over: &AtomicBool) -> bool {
     let over = over.load(SeqCst);
     matches!(client.lock(name).try_acquire().await, Ok(Some(_))) && over
 }
 
-/// The client gives an acquire up while nothing reaches the server. What arrives afterwards, from connections
-/// that it has replaced meanwhile, must not take the lock: nobody would hold it.
+/// The client abandons an acquire while the server is unreachable. If the request arrives later on a replaced
+/// connection, it must not take the lock, because nobody would hold it.
 async fn a_request_that_arrives_late_takes_no_lock(test: Test) -> Outcome {
     let (client, other) = (test.patient_client().await?, test.patient_client().await?);
     for round in 0..test.rounds(3, 30) {
@@ -128,7 +128,7 @@ async fn a_request_that_arrives_late_takes_no_lock(test: Test) -> Outcome {
         drop(client.acquire(&test.name()).await?);
         client.link.blackhole(Direction::ToServer);
         let given_up = client.acquire_within(&name, test.part(0.5 + f64::from(round % 3))).await;
-        assert!(given_up.is_err(), "{given_up:?}, without the server's word");
+        assert!(given_up.is_err(), "{given_up:?}, without a reply from the server");
         client.link.heal_late(test.part(2.0));
         drop(test.within(6.0, "a lock that nobody holds", other.acquire(&name)).await??);
         test.pass(2.5).await;

@@ -23,7 +23,7 @@ use crate::{
 
 const EVICTION: Promise = Promise::Exclusion(Fault::Eviction);
 
-/// A password that nothing may ever show.
+/// A password that must never appear in any output.
 const SECRET: &str = "s3cr3t";
 
 pub(crate) const CASES: &[Case] = &[
@@ -44,7 +44,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_password_is_never_shown, Need::Commands),
 ];
 
-/// A URL for a user of this name, whom the rules describe beside his password.
+/// Creates a user with a password and these ACL rules, and returns its URL.
 fn user(test: &Test, link: &Link, name: &str, rules: &str) -> Result<String, Failure> {
     let password = format!(">{SECRET}");
     let mut words = vec!["ACL", "SETUSER", name, "reset", "on", &password];
@@ -84,7 +84,7 @@ async fn scripts_that_are_flushed_before_a_verb_run_again(test: Test) -> Outcome
     Ok(())
 }
 
-/// As after a failover by mistake: it refuses writes, and is itself again before any lease ends.
+/// The server refuses writes, as after an accidental failover, and recovers before any lease ends.
 async fn a_server_that_is_read_only_for_a_while_costs_no_lock(test: Test) -> Outcome {
     let client = patient(&test).await?;
     let (name, other) = (test.name(), test.name());
@@ -125,13 +125,13 @@ async fn a_full_server_refuses_new_locks_and_keeps_the_old_ones(test: Test) -> O
     Ok(())
 }
 
-/// Why exclusion through eviction is not promised.
+/// Shows why exclusion is not promised if the server evicts keys.
 async fn eviction_lets_two_hold(test: Test) -> Outcome {
     let bare = test.raw_client().await?;
     let name = test.name();
     let lease = bare.held(&test.long_claim(&name)).await?.lease;
     test.command(&["CONFIG", "SET", "maxmemory", "1"])?;
-    // Whatever the policy, there is no room for this; what may be evicted is.
+    // There is no room for this key under any policy, so the server evicts all that it can.
     let _ = test.command(&["SET", "filler", "x"]);
     test.command(&["CONFIG", "SET", "maxmemory", "0"])?;
     bare.held(&test.claim(&name)).await?;
@@ -139,11 +139,11 @@ async fn eviction_lets_two_hold(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Nobody can be told of a release; so waiters ask.
+/// Without channels there are no release notifications, so waiters poll.
 async fn without_channels_clients_lock_and_wait(test: Test) -> Outcome {
     let (one, two) = (link(&test)?, link(&test)?);
     let url = user(&test, &one, "no-channels", "~* resetchannels +@all")?;
-    // Leases so long that only asking again finds the release in time.
+    // The leases are so long that only polling finds the release in time.
     let options = test.options().with_ttl(Test::LONG);
     let holder = Locks::with_options(test.connect(&url).await?, options.clone())?;
     let url = self::url(&test, &two, &format!("no-channels:{SECRET}"));
@@ -160,11 +160,14 @@ async fn without_channels_clients_lock_and_wait(test: Test) -> Outcome {
     };
     let (waited, released) = join!(lock.acquire_within(test.limit(10.0)), release);
     assert_eq!(released?, Ended::Released);
-    assert_eq!(waited?.ok_or("the waiter was not told, and did not ask")?.release().await?, Ended::Released);
+    assert_eq!(
+        waited?.ok_or("the waiter was not notified and did not poll")?.release().await?,
+        Ended::Released
+    );
     Ok(())
 }
 
-/// It closes what is idle for a second, while locks are held and waited for.
+/// The server closes connections that are idle for a second, while locks are held and waited for.
 async fn idle_connections_may_be_closed_by_the_server(test: Test) -> Outcome {
     let options =
         test.options().with_ttl(Duration::from_secs(30)).with_request_timeout(Duration::from_secs(2));
@@ -227,7 +230,7 @@ async fn a_wrong_password_is_denied_at_once(test: Test) -> Outcome {
     Ok(())
 }
 
-/// The next connection is refused: acquiring says so at once, and a held lock ends with its lease.
+/// The server refuses the next connection. An acquire fails immediately, and a held lock ends with its lease.
 async fn a_password_that_changes_is_denied_and_not_tried_again_and_again(test: Test) -> Outcome {
     let link = link(&test)?;
     let url = user(&test, &link, "changed", "~* &* +@all")?;
@@ -257,7 +260,7 @@ async fn a_password_that_changes_is_denied_and_not_tried_again_and_again(test: T
     Ok(())
 }
 
-/// Neither in a debug text, nor in an error or its causes, nor in the log at its finest.
+/// Checks `Debug` output, errors and their sources, and the log at its most verbose level.
 async fn a_password_is_never_shown(test: Test) -> Outcome {
     let log = Capture::new();
     let link = link(&test)?;
@@ -297,7 +300,7 @@ async fn a_password_is_never_shown(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Adds every form of an error and of its causes; there must be one.
+/// Adds all formatted forms of the error and its sources to `shown`. Panics if there is no error.
 fn errors(shown: &mut Vec<String>, error: Option<lock_core::Error>) {
     let Some(error) = error else { panic!("an error was expected; so far {shown:?}") };
     shown.push(format!("{error} {error:?} {error:#?}"));

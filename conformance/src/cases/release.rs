@@ -1,4 +1,4 @@
-//! Releases: what they say, and that each frees its own lock, once, from wherever it is called.
+//! Releases: their results, and that each frees only its own lock, once, from wherever it is called.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ async fn answers(test: &Test, client: &Client) -> Outcome {
     test.within(20.0, "answers, once the link has healed", answered).await
 }
 
-/// Waits until another client can have the lock, which its holder's lease does not allow for long.
+/// Waits until another client gets the lock. The lease is too long to expire in that time.
 async fn freed(test: &Test, rival: &RawClient, name: &lock_core::Name) -> Outcome {
     let claim = test.claim(name);
     test.within(6.0, "a free lock", rival.held_eventually(&claim)).await??;
@@ -53,7 +53,8 @@ async fn freed(test: &Test, rival: &RawClient, name: &lock_core::Name) -> Outcom
     Ok(())
 }
 
-/// Cut off until another holds, it comes back with all that it has sent meanwhile, and is released.
+/// A holder is cut off until another has the lock. Then its delayed requests arrive, and its guard is
+/// released.
 async fn a_stale_guard_does_nothing_to_the_next_owner(test: Test) -> Outcome {
     let (client, next) = (test.client_with(patient(&test)).await?, test.client_with(patient(&test)).await?);
     let third = test.raw_client().await?;
@@ -74,7 +75,8 @@ async fn a_stale_guard_does_nothing_to_the_next_owner(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Expired, taken, taken and released, deleted: `Lost` and `Absent`, and nothing is disturbed.
+/// For a claim that expired, was taken over or was deleted, renew returns `Lost` and release returns
+/// `Absent`. Neither changes anything.
 async fn verbs_on_a_claim_that_is_gone_say_so(test: Test) -> Outcome {
     let (bare, other) = (test.raw_client().await?, test.raw_client().await?);
     let brief = || test.claim_for(&test.name(), 0.4);
@@ -120,7 +122,7 @@ async fn a_release_says_what_became_of_the_lock(test: Test) -> Outcome {
         let deleted = test.name();
         let held = client.acquire(&deleted).await?;
         test.delete_record(&deleted)?;
-        // No renewal has seen it: the release is told.
+        // No renewal has noticed the loss, so the release reports it.
         assert_eq!(held.release().await?, Ended::Lost(Loss::Revoked));
     }
 
@@ -160,7 +162,7 @@ async fn a_release_without_a_server_is_an_error_and_is_made_up_for(test: Test) -
     Ok(())
 }
 
-/// The first request did release it; what the second finds is no reason to doubt that.
+/// The first request released the lock, so the retry must not report a loss when it finds the lock gone.
 async fn a_release_whose_reply_was_lost_is_asked_again(test: Test) -> Outcome {
     let (client, rival) = (test.client_with(long(&test)).await?, test.raw_client().await?);
     for _ in 0..test.rounds(3, 20) {
@@ -177,7 +179,7 @@ async fn a_release_whose_reply_was_lost_is_asked_again(test: Test) -> Outcome {
 
 async fn a_lock_is_released_once(test: Test) -> Outcome {
     let (client, rival) = (test.client_with(long(&test)).await?, test.raw_client().await?);
-    // What has to be sent once on every connection; dropped guards may have one of their own.
+    // Warm up: some requests are sent once per connection, and dropped guards may use a separate connection.
     client.acquire(&test.name()).await?.release().await?;
     let first = test.name();
     drop(client.acquire(&first).await?);
@@ -199,7 +201,7 @@ async fn a_lock_is_released_once(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Wherever and whenever it is aborted: only the answer is given up.
+/// Aborting a release at any point discards only its result.
 async fn an_aborted_release_frees_the_lock_all_the_same(test: Test) -> Outcome {
     let (client, rival) = (test.client_with(long(&test)).await?, test.raw_client().await?);
     for polls in 0.. {
@@ -252,7 +254,7 @@ async fn closing_releases_the_clients_own_locks_and_no_others(test: Test) -> Out
     Ok(())
 }
 
-/// A task's guard runs out, another task has the lock by the same value, the stale guard is dropped.
+/// One task's guard expires, another task acquires through the same `Lock`, and the stale guard is dropped.
 async fn one_lock_value_serves_many_tasks(test: Test) -> Outcome {
     let (client, rival) = (test.client_with(patient(&test)).await?, test.raw_client().await?);
     let name = test.name();
@@ -289,7 +291,7 @@ async fn a_guard_can_end_on_any_thread(test: Test) -> Outcome {
             Ok(())
         },
     ];
-    // The server keeps it for long, so that nothing but the release can free it.
+    // With a long grace period, only the release can free the lock.
     let client = test.client_with(patient(&test).with_grace(Test::LONG)).await?;
     let (rival, name, hold) = (test.raw_client().await?, test.name(), test.part(2.5));
     for end in ends {

@@ -28,7 +28,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(every_renewal_gives_a_whole_lease),
 ];
 
-/// Longer than a loaded machine makes a renewal late.
+/// Returns a ttl that is longer than a loaded machine delays a renewal.
 pub(super) fn patient_ttl(test: &Test) -> Duration {
     test.part(2.0).max(Duration::from_secs(3))
 }
@@ -40,7 +40,7 @@ pub(super) fn patient(test: &Test) -> Options {
     test.options().with_ttl(ttl).with_request_timeout(2 * ttl)
 }
 
-/// Holds for so many of its own ttls, and looks all the time.
+/// Checks continuously that the lock stays held for `of_ttl` times its ttl.
 pub(super) async fn held_throughout(test: &Test, held: &Held, of_ttl: f64) -> Outcome {
     let until = Moment::now() + held.ttl().mul_f64(of_ttl);
     while Moment::now() < until {
@@ -68,8 +68,8 @@ async fn a_held_lock_is_renewed_until_its_release(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Many releases pass a renewal that is under way: it neither keeps the lock, nor makes it again, nor
-/// tells a loss; and once all is released nothing more is asked.
+/// Releases race with renewals in flight. Such a renewal must not keep the lock, recreate it or report a
+/// loss. No requests follow the last release.
 async fn a_renewal_does_not_outlive_the_release(test: Test) -> Outcome {
     let (test, mut racers) = (Arc::new(test), JoinSet::new());
     for _ in 0..test.rounds(8, 16) {
@@ -88,7 +88,7 @@ async fn race(test: Arc<Test>) -> Outcome {
     let rounds = test.rounds(5, 200);
     for round in 0..rounds {
         let held = client.acquire(&name).await?;
-        // A held lock asks for nothing but its renewal, which now needs some time to arrive.
+        // The only request of a held lock is its renewal, which the link now delays.
         client.link.next_request().await;
         if round % 2 == 0 {
             assert_eq!(held.release().await?, Ended::Released);
@@ -114,7 +114,7 @@ async fn race(test: Arc<Test>) -> Outcome {
 async fn a_lock_taken_again_after_a_loss_is_renewed(test: Test) -> Outcome {
     let (client, rival) = (test.client_with(patient(&test)).await?, test.raw_client().await?);
     let name = test.name();
-    // Not in the history: its token may have gone with the record.
+    // Keep this out of the history, because deleting the record may reset the token.
     let lost = client.lock(&name).acquire().await?;
     test.delete_record(&name)?;
     assert_eq!(test.within(2.0, "the loss", lost.ended()).await?, Ended::Lost(Loss::Revoked));
@@ -128,8 +128,7 @@ async fn a_lock_taken_again_after_a_loss_is_renewed(test: Test) -> Outcome {
     Ok(())
 }
 
-/// A link whose round trip takes most of the time that a renewal may take: the renewals do not overlap,
-/// and none is taken for a loss.
+/// A round trip takes most of the request timeout. Renewals must not overlap or report a loss.
 async fn one_renewal_is_under_way_at_a_time(test: Test) -> Outcome {
     let client = test.client_with(patient(&test).with_ttl(test.part(6.0))).await?;
     let held = client.acquire(&test.name()).await?;
@@ -147,7 +146,7 @@ async fn one_renewal_is_under_way_at_a_time(test: Test) -> Outcome {
         if statistics.renewals >= before + 3 {
             break;
         }
-        assert!(Moment::now() < until, "three renewals take so long: {statistics:?}");
+        assert!(Moment::now() < until, "three renewals took too long: {statistics:?}");
         test.pass(0.005).await;
     }
     assert_eq!(client.locks.statistics().lost, 0);
@@ -158,7 +157,7 @@ async fn a_link_cut_twice_within_the_ttl_is_no_loss(test: Test) -> Outcome {
     cut(&test, 1, 2).await
 }
 
-/// A link that is cut often, and works in between, is no worse: each time it could be used again at once.
+/// Repeated cuts do not lose the lock, because the link works again immediately after each one.
 async fn a_link_cut_time_and_again_is_no_loss(test: Test) -> Outcome {
     cut(&test, 3, 4).await
 }
@@ -169,7 +168,7 @@ async fn cut(test: &Test, rounds: u64, times: u64) -> Outcome {
     // The connection for renewals may be opened only now.
     until(test, "a renewal", || client.locks.statistics().renewals > 0).await?;
     for _ in 0..rounds {
-        // The renewal, and whatever is tried next.
+        // Cut the renewal and its retries.
         for _ in 0..times {
             let cuts = client.link.cuts();
             client.link.cut_after_requests(1);
@@ -196,7 +195,7 @@ async fn a_lock_had_after_a_long_wait_has_nearly_a_full_lease(test: Test) -> Out
     });
     released?;
     let next = next?;
-    // A promotion may leave half of it, and is then renewed at once.
+    // A promoted waiter may have only half of its lease left, and then renews immediately.
     let left = next.remaining();
     assert!(left > next.ttl().mul_f64(0.1), "only {left:?} of {:?} are left", next.ttl());
     let renewed = async {
@@ -222,7 +221,7 @@ async fn the_loss_of_one_lock_leaves_the_others_renewed(test: Test) -> Outcome {
     Ok(())
 }
 
-/// However often, and however fast one after the other.
+/// This holds no matter how many renewals there are and how quickly they follow each other.
 async fn every_renewal_gives_a_whole_lease(test: Test) -> Outcome {
     let (bare, rival) = (test.raw_client().await?, test.raw_client().await?);
     let claim = test.claim_for(&test.name(), 4.0);

@@ -40,7 +40,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(connecting_and_closing_leaves_nothing_behind),
 ];
 
-/// Runs a future on a runtime of one thread of its own, while this one's thread waits.
+/// Runs a future on a current-thread runtime in a new thread, and blocks until it completes.
 pub(super) async fn on_a_thread<F: Future<Output = Outcome>>(
     work: impl FnOnce() -> F + Send + 'static,
 ) -> Outcome {
@@ -52,16 +52,18 @@ pub(super) async fn on_a_thread<F: Future<Output = Outcome>>(
 pub(super) fn cpu_time() -> io::Result<Duration> {
     let text = fs::read_to_string("/proc/thread-self/schedstat")?;
     let nanos = text.split(' ').next().and_then(|nanos| nanos.parse().ok());
-    nanos.map(Duration::from_nanos).ok_or_else(|| io::Error::other(format!("{text:?} is no schedstat")))
+    nanos
+        .map(Duration::from_nanos)
+        .ok_or_else(|| io::Error::other(format!("{text:?} is not a valid schedstat")))
 }
 
 fn current_thread() -> io::Result<Runtime> {
     Builder::new_current_thread().enable_all().build()
 }
 
-/// Makes a client, which lives on another runtime, and has it acquire.
+/// Creates a client on another runtime, and acquires the lock with it.
 ///
-/// The guard stays out of the history, which would look after it on that runtime.
+/// The guard is not added to the history, which would watch it on that runtime.
 fn acquire_on(runtime: &Runtime, test: &Test, name: &Name) -> Result<(Client, Guard), Failure> {
     block_in_place(|| {
         runtime.block_on(async {
@@ -72,7 +74,7 @@ fn acquire_on(runtime: &Runtime, test: &Test, name: &Name) -> Result<(Client, Gu
     })
 }
 
-/// Drops a guard somewhere; an error if that panicked.
+/// A function that drops a guard in some context, and returns an error if the drop panics.
 type Place = fn(Guard) -> thread::Result<()>;
 
 /// In a thread without a runtime, on a blocking thread, inside another runtime.
@@ -129,7 +131,7 @@ fn shut_down(runtime: Runtime) {
     block_in_place(|| runtime.shutdown_timeout(Duration::from_secs(5)));
 }
 
-/// It is renewed when its runtime is gone. Dropping it then frees the lock, and so does releasing it.
+/// A guard is still renewed after its runtime has shut down. Dropping or releasing it still frees the lock.
 async fn a_guard_outlives_its_runtime(test: Test) -> Outcome {
     let other = test.patient_client().await?;
     for release in [true, false] {
@@ -175,7 +177,7 @@ async fn a_blocked_runtime_frees_what_it_got_after_a_fault(test: Test) -> Outcom
     let (client, guard) = block_in_place(|| {
         runtime.block_on(async {
             let client = test.patient_client().await?;
-            // With it comes whatever is asked once.
+            // Warm up with the requests that are sent only once.
             drop(client.lock(&test.name()).acquire().await?);
             until(&test, "a release", || client.locks.statistics().release.answers > 0).await?;
             client.link.lose_next_reply();
@@ -190,8 +192,8 @@ async fn a_blocked_runtime_frees_what_it_got_after_a_fault(test: Test) -> Outcom
     Ok(())
 }
 
-/// Tasks take a lock, or drop one, and then block their thread for longer than a lease. What others hold is
-/// renewed meanwhile, and what was dropped is free.
+/// Tasks acquire or drop a lock, and then block their thread for longer than a lease. Other locks are still
+/// renewed, and dropped locks are freed.
 async fn a_task_that_blocks_its_thread_costs_no_other_its_lock(test: Test) -> Outcome {
     const BLOCKED: u32 = 4;
     let runtime = Builder::new_multi_thread().worker_threads(8).enable_all().build()?;
@@ -267,7 +269,7 @@ async fn a_current_thread_runtime_is_enough(test: Test) -> Outcome {
 /// A hundred locks of one client run out together, because its link is silent.
 async fn locks_lost_in_the_background_do_no_harm(test: Test) -> Outcome {
     let client = test.client().await?;
-    // The first connection, and whatever else is made once.
+    // Warm up: open the first connection and do all other one-time setup.
     drop(client.acquire(&test.name()).await?);
     let before = tasks();
     let mut guards = Vec::new();
@@ -287,11 +289,11 @@ async fn locks_lost_in_the_background_do_no_harm(test: Test) -> Outcome {
     until(&test, "the end of a hundred keepers", || tasks() <= before + 2).await
 }
 
-/// Threads, descriptors and tasks after a hundred clients are those of before, with or without a close.
+/// A hundred clients leak no threads, descriptors or tasks, whether or not they are closed.
 async fn connecting_and_closing_leaves_nothing_behind(test: Test) -> Outcome {
     let cycle = async |number: u32| {
-        // Long enough for a slow server to answer the release. What is dropped without a close is released
-        // until its lease ends.
+        // Long enough for a slow server to answer the release. A client that is dropped without a close
+        // retries the release until the lease ends.
         let ttl = Duration::from_secs(5);
         let options = test.options().with_ttl(ttl).with_request_timeout(Duration::from_secs(2));
         let client = test.client_with(options).await?;
@@ -306,7 +308,7 @@ async fn connecting_and_closing_leaves_nothing_behind(test: Test) -> Outcome {
         }
         Outcome::Ok(())
     };
-    // The first ones make what is made once.
+    // The first cycles do the one-time setup.
     for number in 0..10 {
         cycle(number).await?;
     }
@@ -315,7 +317,7 @@ async fn connecting_and_closing_leaves_nothing_behind(test: Test) -> Outcome {
     for number in 0..cycles {
         cycle(number).await?;
     }
-    // Other cases of this process have threads and descriptors too; a leak is one in every cycle.
+    // Other cases in this process use threads and descriptors too. A real leak would add one per cycle.
     let some = cycles as usize / 2;
     let flat = || {
         let counted = |path, before| entries(path).is_ok_and(|now| now < before + some);

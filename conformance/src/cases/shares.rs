@@ -1,4 +1,4 @@
-//! Shared locks: readers beside each other, a writer alone, and the permits of a semaphore.
+//! Shared locks: concurrent readers, an exclusive writer, and the permits of a semaphore.
 
 use std::{
     sync::{
@@ -147,7 +147,7 @@ async fn the_share_of_a_dead_holder_is_free_after_its_lease(test: Test) -> Outco
     client.held(&alive).await?;
     let writer = writer(&test, &name);
     client.busy(&writer).await?;
-    // Nothing tells a waiting writer of it, because the other reader keeps the lock.
+    // A waiting writer is not notified of the expiry, because the other reader keeps the lock.
     tokio::time::sleep(test.takeover()).await;
     assert_eq!(client.renew(&dead).await?, Renewal::Lost);
     assert!(matches!(client.renew(&alive).await?, Renewal::Kept(_)));
@@ -232,7 +232,7 @@ async fn tasks_of_one_client_share_a_lock(test: Test) -> Outcome {
     let client = test.patient_client().await?;
     let lock = client.lock(&test.name());
     let reader = lock.shared();
-    // They ask at the same time, and none is told that the lock is busy.
+    // The readers ask at the same time, and none may find the lock busy.
     let mut readers = JoinSet::new();
     for _ in 0..8 {
         let reader = reader.clone();
@@ -240,7 +240,7 @@ async fn tasks_of_one_client_share_a_lock(test: Test) -> Outcome {
     }
     let mut guards = Vec::new();
     while let Some(guard) = readers.join_next().await {
-        guards.push(guard??.ok_or("a reader was told that the lock is busy")?);
+        guards.push(guard??.ok_or("a reader found the lock busy")?);
     }
     assert!(lock.try_acquire().await?.is_none());
     let error = guards[0].write_record("x").await.map_err(|error| error.kind());

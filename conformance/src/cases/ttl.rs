@@ -1,4 +1,4 @@
-//! Time to live: every length of a lease is refused or kept, and none lasts for ever.
+//! Time to live: a lease of any length is either rejected or honoured, and none lasts forever.
 
 use std::{sync::Arc, time::Duration};
 
@@ -59,7 +59,7 @@ async fn options_that_cannot_work_are_refused(test: Test) -> Outcome {
     Ok(())
 }
 
-/// An error, or a lease of at least that length, which can be renewed and released.
+/// The backend returns an error, or a lease of at least that length that can be renewed and released.
 async fn a_lease_of_any_length_is_refused_or_kept(test: Test) -> Outcome {
     let (bare, rival) = (test.raw_client().await?, test.raw_client().await?);
     for lease in LONGEST {
@@ -80,7 +80,7 @@ async fn a_lease_of_any_length_is_refused_or_kept(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Granted or renewed for next to no time, it is soon over; what was longer before is over as well.
+/// A lock that is granted or renewed with a tiny lease expires soon, even if its previous lease was longer.
 async fn a_lease_too_short_to_use_ends_by_itself(test: Test) -> Outcome {
     let (bare, rival) = (test.raw_client().await?, test.raw_client().await?);
     let short = [0, 1, 999_000, 1_000_000, 1_000_001].map(Duration::from_nanos);
@@ -116,7 +116,7 @@ async fn every_record_has_an_expiry(test: Test) -> Outcome {
         claim.lease = lease;
         bare.held(&claim).await?;
         let granted = left(&claim.name)?;
-        // Gone (-2) is right for the shortest; without an expiry (-1) is never.
+        // The shortest leases may have expired already (-2), but the key must never lack an expiry (-1).
         assert_ne!(granted, -1, "granted for {lease:?}");
         bare.renew(&claim).await?;
         let renewed = left(&claim.name)?;
@@ -172,14 +172,15 @@ async fn fractions_of_a_millisecond_are_rounded_up(test: Test) -> Outcome {
     let ttl = test.part(1.5) + fraction;
     let client = test.client_with(patient(&test).with_ttl(ttl)).await?;
     let held = client.acquire(&test.name()).await?;
-    // Less drift and margin, as core takes them off by default.
+    // Subtract the default drift and margin, as core does.
     assert!(held.ttl() >= ttl.mul_f64(0.99) - Duration::from_millis(3), "{:?} of {ttl:?}", held.ttl());
     held_throughout(&test, &held, 2.0).await?;
     assert_eq!(held.release().await?, Ended::Released);
     Ok(())
 }
 
-/// At about every third of what the server really gives; never a storm.
+/// The client renews after about a third of the lease that the server actually grants, and not much more
+/// often.
 async fn renewals_are_timed_by_the_effective_ttl(test: Test) -> Outcome {
     let client = test.client_with(patient(&test)).await?;
     let held = client.acquire(&test.name()).await?;
@@ -190,7 +191,7 @@ async fn renewals_are_timed_by_the_effective_ttl(test: Test) -> Outcome {
     // One that failed is repeated at once.
     let renewals = statistics.renew.requests - statistics.renewal_failures;
     let thirds = Moment::now().saturating_since(begun).as_secs_f64() / held.ttl().as_secs_f64() * 3.0;
-    // A tenth sooner at the most, and one more that is under way; later on a loaded machine.
+    // A renewal is at most 10% early, and one more may be in flight. A loaded machine only delays them.
     let most = thirds / 0.9 + 1.0;
     assert!(renewals as f64 <= most, "{renewals} renewals in {thirds} thirds");
     assert!(renewals >= 6, "{renewals} renewals in {thirds} thirds");
@@ -216,13 +217,13 @@ async fn a_wait_may_last_longer_than_the_ttl(test: Test) -> Outcome {
         Outcome::Ok(())
     });
     released?;
-    let next = next?.ok_or("given up before its patience was over")?;
+    let next = next?.ok_or("gave up before the timeout")?;
     assert!(next.seen());
     next.release().await?;
     Ok(())
 }
 
-/// Whoever looks after leases must not sleep until the longest is over.
+/// The code that expires leases must not sleep until the longest one ends.
 async fn a_short_lease_runs_out_while_a_long_one_lives(test: Test) -> Outcome {
     let (bare, client) = (test.raw_client().await?, test.client_with(patient(&test)).await?);
     let (long, short) = (test.long_claim(&test.name()), test.claim_for(&test.name(), 0.3));

@@ -1,4 +1,4 @@
-//! Waiting: whoever waits is woken, in order, by what concerns it; and costs next to nothing meanwhile.
+//! Waiting: waiters are notified in order and only about their own lock, and cause almost no load.
 
 use std::{
     future::{Future, poll_fn},
@@ -43,7 +43,7 @@ pub(crate) const CASES: &[Case] = &[
     ),
 ];
 
-/// Waits until it is so.
+/// Waits until `condition` returns `true`.
 pub(super) async fn until(test: &Test, what: &str, condition: impl Fn() -> bool + Send + Sync) -> Outcome {
     let so = async {
         while !condition() {
@@ -53,16 +53,16 @@ pub(super) async fn until(test: &Test, what: &str, condition: impl Fn() -> bool 
     test.within(20.0, what, so).await
 }
 
-/// Options under which neither the lease nor the poll can end a wait within a case, only a wake.
+/// Returns options with which only a notification, not expiry or polling, can end a wait within a case.
 fn long(test: &Test) -> Options {
     patient(test).with_ttl(Test::LONG)
 }
 
-/// Starts to wait; returns when the server has said that the lock is busy, so that the wake is armed.
+/// Starts a waiter. Returns once the server has answered that the lock is busy, so the waiter is subscribed.
 async fn wait(test: &Test, client: &Arc<Client>, name: &Name, waiting: &mut JoinSet<Waited>) -> Outcome {
     let asked = client.locks.statistics().acquire.answers;
     start(client, name, waiting);
-    until(test, "the word that the lock is busy", || client.locks.statistics().acquire.answers > asked).await
+    until(test, "the reply that the lock is busy", || client.locks.statistics().acquire.answers > asked).await
 }
 
 fn start(client: &Arc<Client>, name: &Name, waiting: &mut JoinSet<Waited>) -> tokio::task::AbortHandle {
@@ -72,13 +72,13 @@ fn start(client: &Arc<Client>, name: &Name, waiting: &mut JoinSet<Waited>) -> to
 
 type Waited = lock_core::Result<Held>;
 
-/// The next of them to hold the lock.
+/// Waits for the next waiter to get the lock.
 async fn woken(test: &Test, what: &str, waiting: &mut JoinSet<Waited>) -> Result<Held, Failure> {
     let held = test.within(4.0, what, waiting.join_next()).await?;
     Ok(held.ok_or("nobody waits")???)
 }
 
-/// A lock that a bare client holds for a long time.
+/// Acquires a lock with a long lease through a raw client.
 async fn blocked(test: &Test, holder: &RawClient) -> Result<Claim, Failure> {
     let claim = test.long_claim(&test.name());
     holder.held(&claim).await?;
@@ -92,7 +92,7 @@ async fn a_release_wakes_a_waiter(test: Test) -> Outcome {
         let claim = blocked(&test, &holder).await?;
         wait(&test, &waiter, &claim.name, &mut waiting).await?;
         assert_eq!(holder.release(&claim).await?, Release::Removed);
-        woken(&test, "the wake", &mut waiting).await?.release().await?;
+        woken(&test, "the notification", &mut waiting).await?.release().await?;
     }
     Ok(())
 }
@@ -116,13 +116,13 @@ async fn a_release_before_the_waiter_listens_wakes_it(test: Test) -> Outcome {
             assert_eq!(holder.release(claim).await?, Release::Removed);
         }
         while !waiting.is_empty() {
-            woken(&test, "the wake", &mut waiting).await?;
+            woken(&test, "the notification", &mut waiting).await?;
         }
     }
     Ok(())
 }
 
-/// Its record goes away without a word to anybody: the waiter finds out when it asks by itself.
+/// The lock's record disappears without a notification. The waiter finds out at its next poll.
 async fn a_missed_wake_costs_one_poll_at_most(test: Test) -> Outcome {
     let options = test.options().with_ttl(test.part(9.0));
     let (holder, waiter) = (test.raw_client().await?, Arc::new(test.client_with(options).await?));
@@ -133,8 +133,8 @@ async fn a_missed_wake_costs_one_poll_at_most(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Waiters on many names get the lock, lose patience, are aborted while they wait or before; and nothing is
-/// left for any of them.
+/// Waiters on many names get the lock, time out, or are aborted before or during the wait. None of them
+/// leaves anything behind.
 async fn one_subscription_serves_all_names(test: Test) -> Outcome {
     let (holder, waiter) = (test.raw_client().await?, Arc::new(test.client_with(long(&test)).await?));
     let channels =
@@ -166,7 +166,7 @@ async fn one_subscription_serves_all_names(test: Test) -> Outcome {
             held?.release().await?;
         }
     }
-    // Whoever has left has left the queue as well.
+    // Waiters that gave up must have left the queue as well.
     let free = async {
         for name in released {
             let claim = test.claim(&name);
@@ -180,7 +180,7 @@ async fn one_subscription_serves_all_names(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Waiters give up in the moment of the release, many times; the next one waits as if nothing had been.
+/// Many waiters time out just as the lock is released. This must not affect the next waiter.
 async fn waiters_that_gave_up_do_not_wake_later_ones(test: Test) -> Outcome {
     let (holder, waiter) = (test.raw_client().await?, Arc::new(test.client_with(long(&test)).await?));
     let name = test.name();
@@ -209,7 +209,7 @@ async fn waiters_that_gave_up_do_not_wake_later_ones(test: Test) -> Outcome {
     let sent = waiter.link.requests().total - sent;
     assert!(sent < 8, "{sent} requests for one wait");
     holder.release(&claim).await?;
-    woken(&test, "the wake", &mut waiting).await?;
+    woken(&test, "the notification", &mut waiting).await?;
     Ok(())
 }
 
@@ -237,14 +237,14 @@ async fn a_hundred_waiters_cost_what_one_costs(test: Test) -> Outcome {
     assert!(asked < most + 8, "{asked} requests for a hundred waiters");
 
     held.release().await?;
-    woken(&test, "the wake", &mut waiting).await?.release().await?;
-    woken(&test, "the wake of the next", &mut waiting).await?.release().await?;
+    woken(&test, "the notification", &mut waiting).await?.release().await?;
+    woken(&test, "the notification of the next", &mut waiting).await?.release().await?;
     waiting.shutdown().await;
     Ok(())
 }
 
-/// How many commands the server has run, where it tells; those of scripts are among them, its own
-/// question is not.
+/// Returns how many commands the server has run, if it reports that. The count includes commands in scripts,
+/// but not this query.
 fn commands(test: &Test) -> Result<u64, Failure> {
     if !test.fixture().offers().contains(&Need::Commands) {
         return Ok(0);
@@ -264,7 +264,7 @@ async fn tasks_of_one_client_are_served_in_order(test: Test) -> Outcome {
         let (in_line, told) = oneshot::channel();
         waiting.spawn(async move {
             let mut acquired = pin!(client.acquire(&name));
-            // The first poll takes the place in the line.
+            // The first poll joins the queue.
             let at_once = poll_fn(|context| Poll::Ready(acquired.as_mut().poll(context).is_ready())).await;
             assert!(!at_once, "two hold it at once");
             let _ = in_line.send(());
@@ -323,7 +323,7 @@ async fn an_aborted_waiter_does_not_hold_up_the_others(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Clients that wait in the order of their numbers, each with its first answer.
+/// Starts waiting clients in order. Each gets its first answer before the next one starts.
 async fn queue(
     test: &Test,
     name: &Name,
@@ -336,7 +336,7 @@ async fn queue(
         waiting.spawn(async move {
             let held = task.acquire(&name).await?;
             let token = held.fencing_token();
-            // Time for all who were woken to ask.
+            // Give all notified waiters time to send their requests.
             tokio::time::sleep(Duration::from_millis(5)).await;
             held.release().await?;
             Ok((number, token))
@@ -356,7 +356,7 @@ async fn clients_are_served_in_the_order_of_their_claims(test: Test) -> Outcome 
     while let Some(served) = test.within(4.0, "the next in the queue", waiting.join_next()).await? {
         order.push(served??);
     }
-    // Their words may be heard out of order; the tokens tell the order of the grants.
+    // The results may arrive out of order. The tokens give the order of the grants.
     order.sort_by_key(|(_, token)| *token);
     let order: Vec<_> = order.into_iter().map(|(number, _)| number).collect();
     assert_eq!(order, (0..12).collect::<Vec<_>>());
@@ -378,7 +378,7 @@ async fn a_hand_over_wakes_few_of_many_clients(test: Test) -> Outcome {
     Ok(())
 }
 
-/// The first in the queue has not been heard of for longer than its lease.
+/// The first waiter in the queue has been silent for longer than its lease.
 async fn a_claim_whose_lease_is_over_is_passed_over(test: Test) -> Outcome {
     let (holder, gone) = (test.raw_client().await?, test.raw_client().await?);
     let next = Arc::new(test.client_with(long(&test)).await?);
@@ -388,19 +388,20 @@ async fn a_claim_whose_lease_is_over_is_passed_over(test: Test) -> Outcome {
     wait(&test, &next, &claim.name, &mut waiting).await?;
     tokio::time::sleep(test.takeover()).await;
     holder.release(&claim).await?;
-    woken(&test, "the lock, for the first that lives", &mut waiting).await?.release().await?;
+    woken(&test, "the lock, for the first live waiter", &mut waiting).await?.release().await?;
     Ok(())
 }
 
-/// It may hold until then without a word to the server.
+/// The new holder may rely on its whole lease without contacting the server.
 async fn a_hand_over_keeps_the_lease_of_who_waited(test: Test) -> Outcome {
     let (holder, waiter) = (test.raw_client().await?, test.raw_client().await?);
     let claim = blocked(&test, &holder).await?;
     let waiting = test.claim_for(&claim.name, 4.0).queued(true);
-    let wake = waiter.busy(&waiting).await?.notification.ok_or("push was promised, and there is no wake")?;
+    let wake =
+        waiter.busy(&waiting).await?.notification.ok_or("push was promised, but there is no notification")?;
     test.pass(1.0).await;
     holder.release(&claim).await?;
-    let lease = match test.within(2.0, "the wake", wake).await? {
+    let lease = match test.within(2.0, "the notification", wake).await? {
         Some(grant) => grant.lease,
         None => waiter.held(&waiting).await?.lease,
     };

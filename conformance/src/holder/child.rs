@@ -18,7 +18,7 @@ use crate::{
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// What the re-executed binary does for [`Holder`](super::Holder); `None` if it is not one.
+/// Runs the child side of a [`Holder`](super::Holder). Returns `None` if this process is not such a child.
 pub(crate) fn run(fixture: &Arc<dyn Fixture>) -> Option<ExitCode> {
     let setting = env::var(ROLE).ok()?;
     die_with_parent();
@@ -94,7 +94,7 @@ fn grip(guard: Option<&Guard>, new: bool) -> Result<Answer, Error> {
     Ok(Answer::RemoteHold { held, remaining, token: guard.fencing_token().value(), at, new })
 }
 
-/// Reads, lets others run, writes: loses an update whenever two do it at once.
+/// Increments the number in `file` non-atomically, so concurrent calls lose an update.
 async fn increment(file: &Path) -> io::Result<()> {
     let number: u64 = fs::read_to_string(file)?.trim().parse().map_err(io::Error::other)?;
     tokio::task::yield_now().await;

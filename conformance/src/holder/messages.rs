@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::soak::Work;
 
-/// How a child is set up. All moments in these words are times since the boot clock's start.
+/// The configuration of a child. All times in these messages count from the start of the boot clock.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Setting {
     pub(crate) url: String,
@@ -15,9 +15,9 @@ pub(crate) struct Setting {
 /// What the child is for.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Role {
-    /// It obeys one order after another.
+    /// Executes instructions one by one.
     Holder,
-    /// It works by itself.
+    /// Runs a soak client without further instructions.
     Soak { number: usize, work: Work },
 }
 
@@ -27,7 +27,7 @@ pub(crate) enum Role {
 pub(crate) enum Instruction {
     /// Wait for the lock.
     Acquire { name: String },
-    /// Say what the guard says.
+    /// Report the state of the guard.
     Look,
     /// Release the guard.
     Release,
@@ -35,7 +35,7 @@ pub(crate) enum Instruction {
     Increment { name: String, file: PathBuf, times: u32 },
 }
 
-/// One line from a child: one for each order, and `Ready` before the first.
+/// One line from a child: `Ready` first, and then one answer per instruction.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "answer", rename_all = "snake_case")]
 pub(crate) enum Answer {

@@ -37,13 +37,13 @@ pub(crate) struct Holder {
     hold: Option<HoldId>,
 }
 
-/// What a child says of its guard.
+/// The state of a child's guard.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RemoteHold {
     pub(crate) held: bool,
     pub(crate) remaining: Duration,
     pub(crate) token: FencingToken,
-    /// When it was asked, on the clock of all processes.
+    /// When the child checked its guard, on the clock that all processes share.
     pub(crate) at: Moment,
 }
 
@@ -75,13 +75,13 @@ impl Holder {
         }
     }
 
-    /// Orders it to wait for the lock; [`granted`](Self::granted) tells when it has it.
+    /// Makes the child wait for the lock. [`granted`](Self::granted) returns when it holds the lock.
     pub(crate) fn ask(&mut self, name: &Name) -> Result<(), Failure> {
         self.asked = Some(name.clone());
         self.order(&Instruction::Acquire { name: name.as_str().into() })
     }
 
-    /// Waits until what was [asked](Self::ask) for is granted.
+    /// Waits until the child holds the lock requested with [`ask`](Self::ask).
     pub(crate) async fn granted(&mut self) -> Result<RemoteHold, Failure> {
         self.grip().await
     }
@@ -92,13 +92,13 @@ impl Holder {
         self.granted().await
     }
 
-    /// Orders it to say what it knows of its guard; [`granted`](Self::granted) gives the answer. A
-    /// stopped process answers first thing when it goes on.
+    /// Asks the child for the state of its guard, which [`granted`](Self::granted) returns. A stopped process
+    /// answers as soon as it resumes.
     pub(crate) fn look(&mut self) -> Result<(), Failure> {
         self.order(&Instruction::Look)
     }
 
-    /// Releases the guard; whether it was still held.
+    /// Releases the guard. Returns `true` if it was still held.
     pub(crate) async fn release(&mut self) -> Result<bool, Failure> {
         self.order(&Instruction::Release)?;
         match self.answer().await? {
@@ -112,8 +112,8 @@ impl Holder {
         }
     }
 
-    /// Orders it to add one to the number in a file, so many times, each under the lock and with a gap
-    /// between reading and writing; [`done`](Self::done) tells when it has.
+    /// Makes the child increment the number in `file` `times` times, each under the lock and with a gap
+    /// between read and write. [`done`](Self::done) waits for it to finish.
     pub(crate) fn increment(&mut self, name: &Name, file: &Path, times: u32) -> Result<(), Failure> {
         self.order(&Instruction::Increment { name: name.as_str().into(), file: file.into(), times })
     }
@@ -139,7 +139,7 @@ impl Holder {
         Ok(process::signal(&self.child, Signal::STOP)?)
     }
 
-    /// Lets it go on (SIGCONT).
+    /// Resumes the process (SIGCONT).
     pub(crate) fn resume(&self) -> Result<(), Failure> {
         Ok(process::signal(&self.child, Signal::CONT)?)
     }
@@ -176,7 +176,7 @@ impl Holder {
 }
 
 fn unexpected(answer: &Answer) -> Failure {
-    Failure::new(format!("the child says {answer:?}"))
+    Failure::new(format!("unexpected answer from the child: {answer:?}"))
 }
 
 impl Drop for Holder {

@@ -16,9 +16,9 @@ use super::{
     state::{Place, Shared, State},
 };
 
-/// A link for backends without a wire: it fails between the core and the backend.
+/// A link for backends without a TCP connection. It injects faults between the core and the backend.
 ///
-/// As on a wire, a request that waits in it arrives even if its caller has given up.
+/// As with TCP, a delayed request still arrives after its caller has given up.
 #[derive(Debug)]
 pub(crate) struct Gate {
     backend: Arc<dyn Backend>,
@@ -36,21 +36,21 @@ impl Gate {
     async fn pass<T: Send + 'static>(&self, word: &'static str, name: &Name, call: Call<T>) -> Result<T> {
         self.link.requests.send_modify(|requests| requests.count(word));
         let state = *self.link.state.borrow();
-        // What was held until a moment ago comes first.
+        // Do not overtake requests that were held back until a moment ago.
         if state.is_clear() && self.link.all_passed(name) {
             return call.await;
         }
         if state.refusing {
             return Err(cut());
         }
-        // It is under way from now on, whenever its task begins: a cut that comes first is one to it, and
-        // what is sent later comes later.
+        // The request counts as in flight from now, even if its task starts later. A cut in between affects
+        // it, and later requests stay behind it.
         let place = self.link.place(name);
         let passing = tokio::spawn(through(self.link.clone(), state, place, word, call));
         passing.await.unwrap_or_else(|_| Err(cut()))
     }
 
-    /// The wake as it arrives through the link.
+    /// Applies the link's faults to a notification.
     fn wake(&self, wake: Notification) -> Notification {
         let arriving = self.arriving(wake);
         Box::pin(async move { arriving.await.flatten() })

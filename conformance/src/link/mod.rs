@@ -1,7 +1,7 @@
-//! What lies between one client and the server, and can fail.
+//! The connection between one client and the server, with fault injection.
 //!
-//! Where the server has a wire, a link is a TCP proxy of its own; else it is a [`Gate`] between the core
-//! and the backend. The faults are the same: cases do not care which.
+//! If the server uses TCP, each link is a TCP proxy. Otherwise it is a [`Gate`] between the core and the
+//! backend. Both support the same faults.
 
 mod gate;
 mod requests;
@@ -18,7 +18,7 @@ pub(crate) use gate::Gate;
 pub(crate) use requests::Requests;
 use state::{Shared, State};
 
-/// Which way a fault works.
+/// The direction of the traffic that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Direction {
     ToServer,
@@ -43,29 +43,28 @@ impl Link {
         Ok(Self { shared, address: Some(address), _proxy: Some(proxy) })
     }
 
-    /// A link for a client without a wire; put a [`Gate`] of it round the backend.
+    /// Creates a link for a client that does not use TCP. Wrap the backend in a [`Gate`] to use it.
     pub(crate) fn without_wire() -> Self {
         Self { shared: Arc::default(), address: None, _proxy: None }
     }
 
-    /// Where the client connects to, if there is a wire.
+    /// Returns the address of the proxy, if there is one.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         self.address
     }
 
-    /// Breaks every connection now, by a reset; what was under way, either way, is lost. New connections
-    /// are let in.
+    /// Resets every connection. Data in flight is lost in both directions. New connections are accepted.
     pub(crate) fn cut(&self) {
         self.shared.change(State::cut);
     }
 
-    /// Lets nothing pass from now on, without a sign of it. What is sent meanwhile arrives, late, when
-    /// the link [heals](Self::heal); unless it is [cut](Self::cut) before.
+    /// Silently holds back all data in this direction. It arrives when the link [heals](Self::heal), unless
+    /// the link is [cut](Self::cut) first.
     pub(crate) fn blackhole(&self, way: Direction) {
         self.shared.change(|state| state.flows(way, |flow| flow.held = true));
     }
 
-    /// Delays everything by so much.
+    /// Delays all data in this direction by `delay`.
     pub(crate) fn delay(&self, way: Direction, delay: Duration) {
         self.shared.change(|state| state.flows(way, |flow| flow.delay = delay));
     }
@@ -83,12 +82,12 @@ impl Link {
         self.shared.change(|state| state.lose_reply = true);
     }
 
-    /// Lets so many more requests pass and cuts the link right after the last.
+    /// Forwards `requests` more requests, and then cuts the link.
     pub(crate) fn cut_after_requests(&self, requests: u64) {
         self.shared.change(|state| state.cut_after = Some(requests));
     }
 
-    /// From the next request with this first word on, nothing passes to the server.
+    /// Holds back all requests, starting with the next one whose first word is `word`.
     pub(crate) fn hold_from(&self, word: &'static str) {
         self.shared.change(|state| state.hold_from = Some(word));
     }
@@ -98,8 +97,8 @@ impl Link {
         self.shared.change(State::heal);
     }
 
-    /// Ends every fault, but delivers what the present connections hold only after so long. New connections
-    /// overtake it. What the client has reset meanwhile is not delivered.
+    /// Ends every fault, but delivers the data held on existing connections only after `late`, so new
+    /// connections overtake it. The data is discarded if the client resets its connection first.
     pub(crate) fn heal_late(&self, late: Duration) {
         self.shared.change(|state| {
             state.heal();
@@ -112,25 +111,25 @@ impl Link {
         self.shared.requests.borrow().clone()
     }
 
-    /// Waits until the client has sent what the condition asks for.
+    /// Waits until the client's requests satisfy `condition`.
     pub(crate) async fn sent(&self, condition: impl FnMut(&Requests) -> bool) {
         // The sender lives in `self`.
         let _ = self.shared.requests.subscribe().wait_for(condition).await;
     }
 
-    /// Waits until the client sends one more request than by now; for what is under way already, look at
-    /// [`requests`](Self::requests) before it starts and use [`sent`](Self::sent).
+    /// Waits until the client sends another request. If the request may already be in flight, read
+    /// [`requests`](Self::requests) beforehand and use [`sent`](Self::sent) instead.
     pub(crate) async fn next_request(&self) {
         let before = self.requests().total;
         self.sent(|requests| requests.total > before).await;
     }
 
-    /// How often the link was cut, by command or by a reply lost.
+    /// Returns how often the link was cut, either explicitly or to lose a reply.
     pub(crate) fn cuts(&self) -> u64 {
         self.shared.state.borrow().cuts
     }
 
-    /// Waits until the link has been cut more than so many times.
+    /// Waits until the link has been cut more than `cuts` times.
     pub(crate) async fn cut_more_than(&self, cuts: u64) {
         self.shared.cut_more_than(cuts).await;
     }

@@ -13,8 +13,8 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
-    /// How many with this first word, in upper case: a Redis command's name, or `ACQUIRE`, `RENEW` and
-    /// `RELEASE` where there is no wire.
+    /// Returns the number of requests that start with this upper-case word: a Redis command, or `ACQUIRE`,
+    /// `RENEW` or `RELEASE` for backends without TCP.
     pub(crate) fn of(&self, word: &str) -> u64 {
         self.words.get(word).copied().unwrap_or(0)
     }
@@ -33,21 +33,20 @@ pub(super) struct Request {
 }
 
 impl Request {
-    /// Whether a driver sent it by itself and asked for nothing: ZooKeeper's ping, and HTTP/2's frames
-    /// without data.
+    /// Returns `true` for a driver's own traffic: ZooKeeper pings, and HTTP/2 frames without data.
     pub(super) fn is_ping(&self) -> bool {
         self.word == NOTHING || self.bytes == *b"\x00\x00\x00\x08\xff\xff\xff\xfe\x00\x00\x00\x0b"
     }
 }
 
-/// The word of what asks for nothing.
+/// The placeholder word for traffic that is not a request.
 const NOTHING: &str = "-";
 
-/// What every connection of HTTP/2 begins with.
+/// The first bytes of every HTTP/2 connection.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// Splits what a client sends into requests: Redis's arrays of bulk strings, and HTTP/2's frames of data,
-/// each of them one message of gRPC; of another protocol, each chunk is one.
+/// Splits a client's data into requests: Redis arrays of bulk strings, or HTTP/2 data frames with one gRPC
+/// message each. For other protocols, each chunk counts as one request.
 #[derive(Debug, Default)]
 pub(super) struct Splitter {
     bytes: Vec<u8>,
@@ -87,8 +86,8 @@ fn frame(bytes: &[u8]) -> Option<(String, usize)> {
     Some((if asks { String::new() } else { NOTHING.into() }, end))
 }
 
-/// Whether this may become Redis's array: packets of other protocols may start with an asterisk too, as
-/// the length of those that have 42 bytes.
+/// Returns `true` if this can be the start of a Redis array. Packets of other protocols also start with an
+/// asterisk if their length prefix is 42.
 fn is_array(bytes: &[u8]) -> bool {
     bytes[0] == b'*' && bytes.get(1).is_none_or(u8::is_ascii_digit)
 }

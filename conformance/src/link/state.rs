@@ -12,13 +12,13 @@ use tokio::sync::{
 
 use super::{Direction, Requests};
 
-/// What cases set and links obey.
+/// The state that a case shares with its link.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) state: watch::Sender<State>,
     pub(super) requests: watch::Sender<Requests>,
-    /// For each lock, ends when the last request for it has passed. There is no wire here that keeps the
-    /// order.
+    /// For each lock, a receiver that completes when its last request has passed. This keeps requests in
+    /// order without TCP.
     ///
     /// Requests for different locks do not wait for each other: a backend may answer thousands of them at
     /// once.
@@ -36,7 +36,7 @@ impl Place {
     /// Waits until all that were sent before have passed, or were lost.
     pub(super) async fn turn(&mut self) {
         if let Some(before) = self.before.take() {
-            // Its sender says nothing but that it is gone.
+            // The sender never sends; it signals by being dropped.
             let _ = before.await;
         }
     }
@@ -50,11 +50,11 @@ pub(super) struct State {
     pub(super) cuts: u64,
     /// How often the link has healed.
     pub(super) heals: u64,
-    /// How much later than the link healed the connections of before deliver what they held.
+    /// How long after healing the old connections deliver their held data.
     pub(super) late: Duration,
     /// The next request's reply is to be lost.
     pub(super) lose_reply: bool,
-    /// That request has passed: the next word from the server is it.
+    /// That request has been forwarded, so the next data from the server is the reply to lose.
     pub(super) losing: bool,
     pub(super) cut_after: Option<u64>,
     pub(super) hold_from: Option<&'static str>,
@@ -128,7 +128,7 @@ impl Shared {
         self.state.send_modify(change);
     }
 
-    /// Waits while nothing passes this way.
+    /// Waits while traffic in this direction is held back.
     pub(super) async fn open(&self, way: Direction) {
         let _ = self.state.subscribe().wait_for(|state| !state.flow(way).held).await;
     }

@@ -1,4 +1,4 @@
-//! The wire's faults, against a server that repeats every request.
+//! Tests of the TCP proxy's faults, against an echo server.
 
 use std::{
     io::{Read, Write},
@@ -18,7 +18,7 @@ const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 const STOP: &[u8] = b"*1\r\n$4\r\nSTOP\r\n";
 const SOON: Duration = Duration::from_millis(60);
 
-/// A server that sends back what it gets; and the link to it.
+/// Starts an echo server, and returns a link to it.
 fn echo() -> Link {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -35,7 +35,7 @@ async fn connect(link: &Link) -> TcpStream {
     TcpStream::connect(link.address().unwrap()).await.unwrap()
 }
 
-/// Where it is reset, that may come while the connection is still being made.
+/// Connects and sends a request. A reset can make either step fail.
 async fn connect_and_ask(link: &Link) -> std::io::Result<()> {
     ask(&mut TcpStream::connect(link.address().unwrap()).await?, PING).await
 }

@@ -81,7 +81,7 @@ async fn connection(mut client: TcpStream, server: SocketAddr, shared: Arc<Share
             } => ended,
         }
     };
-    // A clean end was passed on already, by both sides; everything else ends by a reset of both.
+    // A clean shutdown has already been forwarded in both directions. After an error, reset both sides.
     if ended.is_err() {
         let _ = server.set_zero_linger();
     }

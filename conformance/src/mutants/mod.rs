@@ -1,4 +1,4 @@
-//! Backends with one fault each, made from a good one: what the suite must catch.
+//! Wrappers that each add one fault to a correct backend. The suite must catch them all.
 
 mod mutant;
 
@@ -7,13 +7,13 @@ use std::{env, fmt, sync::Arc};
 use lock_core::backend::Backend;
 use mutant::{Fault, Mutant};
 
-/// The environment variable that puts a law mutant round every backend of the program.
+/// The environment variable that wraps every backend of the program in a law mutant.
 const CHOSEN: &str = "POLYLOCK_LAW_MUTANT";
 
 /// A wrapper that breaks one law of the backend under it, and the case that must fail then.
 ///
-/// `POLYLOCK_LAW_MUTANT=<name>` puts it round every client of a conformance program, which needs no
-/// other build. `--list-law-mutants` prints those that apply to the program's fixture.
+/// `POLYLOCK_LAW_MUTANT=<name>` wraps every client of a conformance program in it, without a rebuild.
+/// `--list-law-mutants` prints the mutants that apply to the program's fixture.
 #[derive(Clone, Copy)]
 pub struct LawMutant {
     /// The fault, in a few words.
@@ -63,7 +63,7 @@ pub const LAW_MUTANTS: &[LawMutant] = mutants! {
     "eviction-that-nobody-learns-of"       HidesEviction       "inspection::an_evicted_holder_stops_before_the_next_one_starts"
 };
 
-/// The backend, in the chosen mutant if one is chosen.
+/// Wraps the backend in the chosen mutant, if there is one.
 pub(crate) fn wrap(backend: Arc<dyn Backend>) -> Arc<dyn Backend> {
     let Ok(chosen) = env::var(CHOSEN) else { return backend };
     let mutant = LAW_MUTANTS.iter().find(|mutant| mutant.name == chosen);

@@ -44,7 +44,7 @@ pub(super) enum Fault {
     WritesForAnyone,
 }
 
-/// A good backend, made bad.
+/// A correct backend with one added fault.
 #[derive(Debug)]
 pub(super) struct Mutant {
     fault: Fault,
@@ -53,7 +53,7 @@ pub(super) struct Mutant {
     own: Mutex<HashSet<Owner>>,
 }
 
-/// What the mutants of all clients remember together, as a bad server would.
+/// State that the mutants of all clients share, to imitate a faulty server.
 #[derive(Debug, Default)]
 struct Server {
     /// The last claim that was granted, by name.
@@ -95,7 +95,8 @@ impl Mutant {
         Attempt::Held(grant)
     }
 
-    /// The token of the last grant of this name, if there was one; for inflation, of this very claim.
+    /// Records a grant, and returns the token of the name's previous grant. With `TokenInflates`, only a
+    /// grant to the same owner counts.
     fn first_token(&self, claim: &Claim, token: FencingToken) -> Option<FencingToken> {
         let mut server = server();
         let last = server.granted.get(&claim.name).cloned();
@@ -147,7 +148,7 @@ impl Mutant {
     }
 }
 
-/// What a forgotten entry in a queue does: it gets the lock at last.
+/// Imitates a forgotten queue entry, which eventually gets the lock.
 async fn stay(backend: Arc<dyn Backend>, claim: Claim) {
     let until = Moment::now() + claim.lease * 4;
     while Moment::now() < until {
@@ -158,7 +159,7 @@ async fn stay(backend: Arc<dyn Backend>, claim: Claim) {
     }
 }
 
-/// Keeps a claim of which the caller has given up.
+/// Keeps a claim alive after its caller has given up.
 async fn live_on(backend: Arc<dyn Backend>, claim: Claim, given_up: CancellationToken) {
     given_up.cancelled().await;
     loop {

@@ -7,10 +7,10 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-/// A wall clock for one server process that can be moved; the machine's own is left alone.
+/// An adjustable wall clock for one server process. The machine's clock is not changed.
 ///
-/// A small library is put in front of the C library's clock. It is made with `cc`, which every machine
-/// with a Rust toolchain has as its linker.
+/// A small preloaded library overrides the C library's clock. It is compiled with `cc`, which the Rust
+/// toolchain already needs as its linker.
 #[derive(Debug)]
 pub(super) struct WallClock {
     library: PathBuf,
@@ -19,31 +19,31 @@ pub(super) struct WallClock {
 }
 
 impl WallClock {
-    /// Makes the library in this directory.
+    /// Compiles the library in this directory.
     pub(super) fn new(directory: &Path) -> io::Result<Self> {
         let (library, offset) = (directory.join("clock.so"), directory.join("clock"));
         fs::write(&offset, 0_i64.to_ne_bytes())?;
         let mut compiler = Command::new("cc");
         compiler.args(["-shared", "-fPIC", "-O1", "-x", "c", "-o"]).arg(&library).arg("-");
         let mut compiler = compiler.stdin(Stdio::piped()).spawn().map_err(|error| {
-            io::Error::new(error.kind(), format!("cc, which moves a server's clock, does not start: {error}"))
+            io::Error::new(error.kind(), format!("cannot run `cc` to compile clock.c: {error}"))
         })?;
         if let Some(mut source) = compiler.stdin.take() {
             source.write_all(include_bytes!("clock.c"))?;
         }
         let status = compiler.wait()?;
         if !status.success() {
-            return Err(io::Error::other(format!("cc made no library of clock.c: {status}")));
+            return Err(io::Error::other(format!("`cc` failed to compile clock.c: {status}")));
         }
         Ok(Self { library, offset, millis: 0 })
     }
 
-    /// Puts a program under this clock.
+    /// Makes `command` use this clock.
     pub(super) fn rule(&self, command: &mut Command) {
         command.env("LD_PRELOAD", &self.library).env("SUITE_CLOCK", &self.offset);
     }
 
-    /// Moves a server's clock; the first time, the server has to be restarted under one that can be moved.
+    /// Moves a server's clock. The first call restarts the server with an adjustable clock.
     pub(super) fn step_of(
         slot: &Mutex<Option<Self>>,
         directory: &Path,
@@ -61,7 +61,7 @@ impl WallClock {
 
     fn step(&mut self, seconds: i64) -> io::Result<()> {
         self.millis = self.millis.saturating_add(seconds.saturating_mul(1000));
-        // In place: the server has the file mapped.
+        // Write in place, because the server has mapped the file.
         fs::OpenOptions::new().write(true).open(&self.offset)?.write_all_at(&self.millis.to_ne_bytes(), 0)
     }
 }

@@ -3,7 +3,7 @@ use std::{fs, io, net::SocketAddr, path::Path};
 use super::{Scratch, scratch};
 use crate::{Server, ServerAction};
 
-/// A fresh directory as a server: what backends that keep locks in files are given.
+/// A fresh directory that acts as the server for backends that keep locks in files.
 #[derive(Debug)]
 pub struct Directory {
     scheme: &'static str,
@@ -15,12 +15,12 @@ impl Directory {
     ///
     /// # Errors
     ///
-    /// If there is no room for it.
+    /// Returns an error if the directory cannot be created.
     pub fn new(scheme: &'static str) -> io::Result<Self> {
         Ok(Self { scheme, root: scratch()? })
     }
 
-    /// Where it is.
+    /// Returns the path of the directory.
     #[must_use]
     pub fn path(&self) -> &Path {
         self.root.path()

@@ -43,7 +43,7 @@ impl Etcd {
     ///
     /// # Errors
     ///
-    /// If it cannot be started, with the end of its log.
+    /// Returns an error if the server cannot be started. The error includes the end of its log.
     pub fn start() -> io::Result<Self> {
         Self::start_members("etcd", 1)
     }
@@ -52,7 +52,7 @@ impl Etcd {
     ///
     /// # Errors
     ///
-    /// If they cannot be started, with the end of a log.
+    /// Returns an error if a server cannot be started. The error includes the end of its log.
     pub fn cluster(program: &str) -> io::Result<Self> {
         Self::start_members(program, 3)
     }
@@ -129,7 +129,7 @@ impl Member {
         command.args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients]);
         command.args(["--listen-peer-urls", &peers, "--initial-advertise-peer-urls", &peers]);
         command.args(["--initial-cluster", cluster]);
-        // With the usual election timeout of a second the shortest lease would be two.
+        // With the default election timeout of one second, the shortest lease would be two seconds.
         command.args(["--heartbeat-interval", "50", "--election-timeout", "500"]);
         let output = File::create(self.folder.join("log"))?;
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);

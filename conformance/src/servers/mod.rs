@@ -1,4 +1,4 @@
-//! Servers that fixtures and other tests share, each a child process of the test's own.
+//! Servers for fixtures and other tests. They run as child processes of the test.
 
 mod clock;
 mod directory;
@@ -35,7 +35,7 @@ pub use sentinel::SentinelGroup;
 use server_process::ServerProcess;
 pub use zookeeper::ZooKeeper;
 
-/// Repeats a question until the answer is yes. Errors are answers that come too early.
+/// Polls `is_true` until it returns `true`. An error counts as "not yet".
 fn until(what: &str, mut is_true: impl FnMut() -> io::Result<bool>) -> io::Result<()> {
     let deadline = Instant::now() + Duration::from_secs(20);
     loop {
@@ -82,7 +82,7 @@ fn tail(log: &str) -> &str {
     log.len().checked_sub(2000).and_then(|start| log.get(start..)).unwrap_or(log)
 }
 
-/// The first number with a dot in what a program says of itself: its version.
+/// Returns the version in a program's output: the first number that contains a dot.
 pub(crate) fn first_number(text: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(text);
     let mut words = text.split(|c: char| !c.is_ascii_digit() && c != '.');

@@ -21,7 +21,7 @@ use crate::{
 /// A MariaDB or MySQL process on a free port of this machine, its data in memory; with a database `locks`.
 #[derive(Debug)]
 pub struct Mysql {
-    /// The program that is Oracle's MySQL; MariaDB's `mariadbd` without.
+    /// The path of Oracle's `mysqld`, or `None` to use `mariadbd`.
     oracle: Option<PathBuf>,
     address: SocketAddr,
     options: Vec<String>,
@@ -45,7 +45,7 @@ impl Mysql {
     ///
     /// # Errors
     ///
-    /// If it cannot be started, with the end of its log.
+    /// Returns an error if the server cannot be started. The error includes the end of its log.
     pub fn mariadb(options: &[&str]) -> io::Result<Self> {
         Self::start(None, options)
     }
@@ -69,7 +69,7 @@ impl Mysql {
     ///
     /// # Errors
     ///
-    /// If it cannot be started, with the end of its log.
+    /// Returns an error if the server cannot be started. The error includes the end of its log.
     pub fn oracle(program: impl Into<PathBuf>, options: &[&str]) -> io::Result<Self> {
         Self::start(Some(program.into()), options)
     }
@@ -99,7 +99,7 @@ impl Mysql {
     ///
     /// # Errors
     ///
-    /// The server's error, or that the `mariadb` program is missing.
+    /// Returns an error if the statement fails or the `mariadb` program is missing.
     pub fn sql(&self, text: &str) -> io::Result<String> {
         let mut command = Command::new("mariadb");
         command.args(["--no-defaults", "--batch", "--skip-column-names", "--user=root", "--socket"]);
@@ -113,9 +113,9 @@ impl Mysql {
         Err(io::Error::other(String::from_utf8_lossy(&output.stderr).into_owned()))
     }
 
-    /// A fresh data directory; made once by the server's own script, and copied from then on.
+    /// Creates a fresh data directory by copying a template, which the server's own script creates once.
     ///
-    /// The programs of one test run share the original, which is called after their parent.
+    /// The programs of one test run share the template, which is named after their parent process.
     fn make_data(&self) -> io::Result<()> {
         let parent = rustix::process::getppid().map_or(0, |pid| pid.as_raw_nonzero().get());
         let kind = if self.oracle.is_some() { "mysql" } else { "mariadb" };
@@ -189,7 +189,7 @@ impl Mysql {
         let mut child = spawn(command)?;
 
         let deadline = Instant::now() + Duration::from_secs(20);
-        // Another server may have taken the port, and greet there. The socket file is ours.
+        // The greeting may come from another server that took the port. Only ours creates the socket file.
         while !(root.join("socket").exists() && self.greets()) {
             if let Some(status) = child.try_wait()? {
                 let log = fs::read_to_string(&log)?;
@@ -210,7 +210,7 @@ impl Mysql {
         Ok(())
     }
 
-    /// Whether the server has said its name to a new connection.
+    /// Returns `true` if the server sends its greeting on a new connection.
     fn greets(&self) -> bool {
         let greeting = || -> io::Result<bool> {
             let limit = Duration::from_secs(1);
@@ -218,7 +218,7 @@ impl Mysql {
             stream.set_read_timeout(Some(limit))?;
             let mut greeting = [0; 64];
             let length = stream.read(&mut greeting)?;
-            // A length and a number, and then the version of the protocol. Mistakes start with 255.
+            // The protocol version follows the length and the sequence number. Error packets have 255 there.
             Ok(length > 4 && greeting[4] == 10)
         };
         greeting().unwrap_or(false)
@@ -237,7 +237,7 @@ impl Mysql {
         let sessions = self.sql("SHOW PROCESSLIST")?;
         for session in sessions.lines() {
             if let [id, "locks", ..] = *session.split('\t').collect::<Vec<_>>() {
-                // It may be gone by itself.
+                // The session may have ended already.
                 let _ = self.sql(&format!("KILL {id}"));
             }
         }

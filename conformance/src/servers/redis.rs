@@ -25,7 +25,7 @@ pub struct Redis {
     address: SocketAddr,
     program: String,
     options: Vec<String>,
-    /// The log, the data in a folder of their own, and what moves the clock.
+    /// Contains the log, the data folder, and the files of the adjustable clock.
     root: Scratch,
     process: ServerProcess,
     clock: Mutex<Option<WallClock>>,
@@ -49,7 +49,7 @@ impl Redis {
     pub const DURABLE: &'static [&'static str] =
         &["--appendonly", "yes", "--appendfsync", "always", "--maxmemory-policy", "noeviction"];
 
-    /// Settings that forget: a restart loses everything, and full memory any key.
+    /// A volatile configuration: a restart loses all data, and any key can be evicted when memory is full.
     pub const VOLATILE: &'static [&'static str] =
         &["--save", "", "--appendonly", "no", "--maxmemory-policy", "allkeys-lru"];
 
@@ -57,7 +57,7 @@ impl Redis {
     ///
     /// # Errors
     ///
-    /// If it cannot be started, with the end of its log.
+    /// Returns an error if the server cannot be started. The error includes the end of its log.
     pub fn start(options: &[&str]) -> io::Result<Self> {
         Self::start_program(PROGRAM, options)
     }

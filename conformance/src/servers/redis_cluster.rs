@@ -5,8 +5,8 @@ use crate::{Need, Server, ServerAction};
 
 /// A Redis Cluster: three primaries, each with a replica.
 ///
-/// The actions are done to all primaries, or to the one that has the lock. [`nodes`](Self::nodes) are for failures
-/// of one node. No replica takes over by itself.
+/// Actions apply to all primaries, or to the one that has the lock. Use [`nodes`](Self::nodes) to make a
+/// single node fail. No replica takes over by itself.
 #[derive(Debug)]
 pub struct RedisCluster {
     nodes: Vec<Redis>,
@@ -15,7 +15,7 @@ pub struct RedisCluster {
 /// The hash slots of the first primaries.
 const SLOTS: [[&str; 2]; 3] = [["0", "5460"], ["5461", "10922"], ["10923", "16383"]];
 
-/// How many slots move at once at the most.
+/// Maximum number of slots that move at once.
 const MOVED_AT_ONCE: usize = 50;
 
 impl RedisCluster {
@@ -27,14 +27,14 @@ impl RedisCluster {
     ///
     /// # Errors
     ///
-    /// If one of them cannot be started, with the end of its log.
+    /// Returns an error if a server cannot be started. The error includes the end of its log.
     pub fn start(options: &[&str]) -> io::Result<Self> {
         let node = || {
             Redis::start_with(redis::PROGRAM, || {
                 // By default it is the other port plus 10000, which may be too large.
                 let port = free_address()?.port().to_string();
                 let cluster = ["--cluster-enabled", "yes", "--cluster-port", &port];
-                // The others go on if one fails.
+                // The other nodes keep serving if one fails.
                 let failures =
                     ["--cluster-require-full-coverage", "no", "--cluster-replica-no-failover", "yes"];
                 // They are ready after this time, or after 2 s.
@@ -45,7 +45,7 @@ impl RedisCluster {
         let cluster = Self { nodes: (0..2 * SLOTS.len()).map(|_| node()).collect::<io::Result<_>>()? };
         cluster.join()?;
         for node in &cluster.nodes {
-            // A machine that stands still is no failure.
+            // A stalled machine must not count as a node failure.
             node.command(&["CONFIG", "SET", "cluster-node-timeout", "60000"])?;
         }
         Ok(cluster)
@@ -60,7 +60,7 @@ impl RedisCluster {
     ///
     /// # Errors
     ///
-    /// There is none.
+    /// Returns an error if no primary serves the key.
     pub fn node_of(&self, key: &str) -> io::Result<&Redis> {
         let serves = |node: &&Redis| node.command(&["EXISTS", key]).is_ok();
         self.nodes.iter().find(serves).ok_or_else(|| io::Error::other(format!("no node serves {key}")))

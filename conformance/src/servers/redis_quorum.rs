@@ -5,22 +5,22 @@ use crate::{Need, Server, ServerAction};
 
 /// Independent Redis servers, whose clients need a majority of them.
 ///
-/// The actions are done to all of them. [`servers`](Self::servers) are for failures of some.
+/// Actions apply to all servers. Use [`servers`](Self::servers) to make only some of them fail.
 #[derive(Debug)]
 pub struct RedisQuorum {
     servers: Vec<Redis>,
 }
 
 impl RedisQuorum {
-    /// What a fixture with these servers can offer. Not that they lose data: tokens would then fall only if the clocks
-    /// of the clients differ.
+    /// What a fixture with these servers can offer. Data loss is left out, because tokens would decrease only
+    /// if the clients' clocks differ.
     pub const OFFERS: &'static [Need] = &[Need::ServerProcess, Need::DeleteRecord, Need::KillClients];
 
-    /// Starts so many servers with these options, and waits until they answer.
+    /// Starts `number` servers with these options, and waits until they answer.
     ///
     /// # Errors
     ///
-    /// If one of them cannot be started, with the end of its log.
+    /// Returns an error if a server cannot be started. The error includes the end of its log.
     pub fn start(number: usize, options: &[&str]) -> io::Result<Self> {
         Ok(Self { servers: (0..number).map(|_| Redis::start(options)).collect::<io::Result<_>>()? })
     }

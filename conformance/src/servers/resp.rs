@@ -4,8 +4,7 @@ use std::{
     time::Duration,
 };
 
-/// Sends one Redis command over a connection of its own and gives the reply as text; the elements of
-/// an array one a line.
+/// Sends one Redis command on a new connection. Returns the reply as text, with one line per array element.
 pub(super) fn command(address: SocketAddr, limit: Duration, words: &[&str]) -> io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, limit)?;
     stream.set_read_timeout(Some(limit))?;
@@ -41,5 +40,5 @@ fn reply(stream: &mut impl BufRead) -> io::Result<String> {
 }
 
 fn length(digits: &str) -> io::Result<usize> {
-    digits.parse().map_err(|_| io::Error::other(format!("a reply of length {digits:?}")))
+    digits.parse().map_err(|_| io::Error::other(format!("invalid reply length {digits:?}")))
 }

@@ -7,16 +7,15 @@ use std::{
 
 use tempfile::TempDir;
 
-/// A directory that goes away with the value: in memory where there is such a place, since the suite
-/// proves no disk.
+/// A directory that is removed on drop. It is in memory if possible, because the suite does not test disks.
 #[derive(Debug)]
 pub(crate) struct Scratch {
     folder: TempDir,
-    /// Locked as long as the value lives, whatever becomes of its process.
+    /// Stays locked until the value is dropped or its process ends.
     _in_use: File,
 }
 
-/// How old a directory is before anybody doubts that it is in use: long enough to lock it after it was made.
+/// Minimum age before a directory can count as left over. This gives its creator time to lock it.
 const SETTLED: Duration = Duration::from_secs(10);
 
 const PREFIX: &str = "polylock-suite-";
@@ -44,7 +43,7 @@ pub(crate) fn scratch() -> io::Result<Scratch> {
     Ok(Scratch { folder, _in_use: in_use })
 }
 
-/// A directory that several programs share, whose names for it are the same.
+/// Returns a directory that is shared by all programs that pass the same name.
 pub(crate) fn shared(name: &str) -> io::Result<PathBuf> {
     let path = parent().join(format!("{SHARED}{name}"));
     fs::create_dir_all(&path)?;
@@ -57,7 +56,7 @@ fn parent() -> PathBuf {
     if has_room(memory) { memory.to_path_buf() } else { std::env::temp_dir() }
 }
 
-/// Containers have 64 MB there, unless they are told otherwise: less than three servers take.
+/// Checks for enough space. Containers have 64 MB there by default, which is too little for three servers.
 fn has_room(memory: &Path) -> bool {
     rustix::fs::statvfs(memory).is_ok_and(|room| room.f_blocks * room.f_frsize >= 512 << 20)
 }
@@ -68,8 +67,8 @@ impl Scratch {
     }
 }
 
-/// Whether nobody uses the directory any more. Its lock tells it across containers too, unlike a process's
-/// number.
+/// Returns `true` if the directory is no longer in use. Unlike a process ID, its lock works across
+/// containers.
 fn is_left_over(path: &Path) -> io::Result<bool> {
     Ok(is_older_than(SETTLED, path)? && File::open(path)?.try_lock().is_ok())
 }

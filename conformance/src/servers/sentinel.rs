@@ -7,8 +7,8 @@ use crate::{Need, Server, ServerAction, process::guarded};
 
 /// A Redis primary, its replica, and their sentinels.
 ///
-/// The actions move all of them at once, or are done to the primary. [`servers`](Self::servers) are for
-/// failures of one server.
+/// Actions apply to all processes at once, or to the primary. Use [`servers`](Self::servers) to make a single
+/// server fail.
 #[derive(Debug)]
 pub struct SentinelGroup {
     servers: [Redis; 2],
@@ -24,7 +24,7 @@ struct Sentinel {
     process: ServerProcess,
 }
 
-/// Under which the sentinels monitor the primary.
+/// The name under which the sentinels monitor the primary.
 const NAME: &str = "mymaster";
 
 impl SentinelGroup {
@@ -38,7 +38,7 @@ impl SentinelGroup {
     ///
     /// # Errors
     ///
-    /// If one of them cannot be started, with the end of its log.
+    /// Returns an error if a server cannot be started. The error includes the end of its log.
     pub fn start(options: &[&str], sentinels: usize, failover_after: Duration) -> io::Result<Self> {
         let primary = Redis::start(options)?;
         let port = primary.address().port().to_string();
@@ -53,8 +53,8 @@ impl SentinelGroup {
         Ok(group)
     }
 
-    /// The first primary, and the first replica. If one is started again, it has its first role again, until
-    /// the sentinels change that.
+    /// Returns the original primary and replica. A restarted server has its original role until the sentinels
+    /// change it.
     pub fn servers(&self) -> &[Redis; 2] {
         &self.servers
     }

@@ -36,7 +36,7 @@ struct Member {
 }
 
 impl ZooKeeper {
-    /// What a fixture with this server can offer, beside the deletion of a node, which takes a client.
+    /// What a fixture with this server can offer. Deleting a node is left out, because it needs a client.
     pub const OFFERS: &'static [Need] = &[Need::Wire, Need::ServerProcess];
 
     /// The server's tick, for URLs.
@@ -46,7 +46,7 @@ impl ZooKeeper {
     ///
     /// # Errors
     ///
-    /// If it cannot be started, with the end of its log.
+    /// Returns an error if the server cannot be started. The error includes the end of its log.
     pub fn start() -> io::Result<Self> {
         Self::start_members(1)
     }
@@ -55,18 +55,18 @@ impl ZooKeeper {
     ///
     /// # Errors
     ///
-    /// If it cannot be started, with the end of a log.
+    /// Returns an error if the server cannot be started. The error includes the end of its log.
     pub fn ensemble() -> io::Result<Self> {
         Self::start_members(3)
     }
 
-    /// Where it listens; the first member of an ensemble.
+    /// Returns the address of the server, or of the first member of an ensemble.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.members[0].address
     }
 
-    /// The answer to a command of four letters; the first member's.
+    /// Sends a four-letter command to the first member, and returns the answer.
     ///
     /// # Errors
     ///
@@ -242,7 +242,8 @@ impl Drop for ZooKeeper {
 
 fn configuration(folder: &Path, address: SocketAddr, peers: &str) -> String {
     let tick = ZooKeeper::TICK.as_millis();
-    // An election on a loaded machine takes its time; a member that was stopped for a while stays one.
+    // Use generous limits: elections are slow on a loaded machine, and a stopped member must stay in the
+    // ensemble.
     format!(
         "tickTime={tick}\ndataDir={}/data\nclientPort={}\nclientPortAddress=127.0.0.1\n\
          admin.enableServer=false\n4lw.commands.whitelist=*\nmaxClientCnxns=0\nforceSync=no\npreAllocSize=64\n\

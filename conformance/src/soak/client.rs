@@ -15,13 +15,13 @@ use super::{
     work::Work,
 };
 
-/// How often a holder looks at its lease.
+/// How often a holder checks its lease.
 const LOOK: Duration = Duration::from_millis(100);
 
 /// How long after an error a task tries again.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
-/// One client of a soak: tasks that want locks, at random, and tell an event writer what they get.
+/// One client of a soak. Its tasks acquire locks at random and report to an event writer.
 #[derive(Debug)]
 pub(super) struct Client {
     /// Different for each client.
@@ -30,13 +30,13 @@ pub(super) struct Client {
     pub(super) work: Work,
     pub(super) event_writer: EventWriter,
     pub(super) stalls: Stalls,
-    /// From then on nobody asks again; who waits still gets its turn.
+    /// Once this is cancelled, no new attempts start. Tasks that already wait still get their turn.
     pub(super) finish: CancellationToken,
 }
 
 impl Client {
-    /// Works until it is told to finish and all have had their turn. Returns the names whose release the
-    /// server did not confirm.
+    /// Runs until `finish` is cancelled and all waiters have had their turn. Returns the names whose release
+    /// the server did not confirm.
     pub(super) async fn run(self) -> Vec<Name> {
         let client = Arc::new(self);
         let mut rng = Rng::with_seed(client.work.seed);
@@ -55,7 +55,7 @@ impl Client {
                 std::panic::resume_unwind(error.into_panic());
             }
         }
-        // No guard is left, so it lasts only as long as releases in the background do.
+        // No guard is left, so this waits only for background releases.
         client.locks.close(10 * client.work.ttl).await
     }
 
@@ -76,7 +76,7 @@ impl Client {
         }
     }
 
-    /// Wants one lock after another.
+    /// Acquires one lock after another.
     async fn want(self: Arc<Self>, mut rng: Rng) {
         while !self.finish.is_cancelled() {
             let name = self.work.name(&mut rng);
@@ -97,12 +97,13 @@ impl Client {
                 let length = self.work.hold.mul_f64(rng.f64());
                 self.hold(entry, &name, guard, sleep(length)).await;
             }
-            // All tasks together ask some hundred times a second: the machine is not to be the bottleneck.
+            // Limit all tasks together to a few hundred attempts per second, so the machine is not the
+            // bottleneck.
             sleep(Duration::from_millis(5 * self.work.tasks as u64).mul_f64(2.0 * rng.f64())).await;
         }
     }
 
-    /// Wants very many locks at once, now and then.
+    /// Acquires many locks at once from time to time.
     async fn burst(self: Arc<Self>, mut rng: Rng) {
         while !self.finish.is_cancelled() {
             let mut tasks = JoinSet::new();
@@ -190,7 +191,7 @@ impl Client {
         None
     }
 
-    /// Holds the lock until something is over, or it is lost; and ends it in one of the ways that there are.
+    /// Holds the lock until `over` completes or the lock is lost, and then releases or drops the guard.
     async fn hold(&self, entry: Entry<'_>, name: &str, guard: Guard, over: impl Future<Output = ()> + Send) {
         tokio::select! {
             biased;
@@ -214,7 +215,7 @@ impl Client {
         }
     }
 
-    /// Tells of a renewal that is overdue. Never returns.
+    /// Reports overdue renewals. Never returns.
     async fn watch_lease(&self, entry: Entry<'_>, guard: &Guard) {
         loop {
             sleep(LOOK).await;

@@ -8,7 +8,7 @@ use std::{
 
 use super::event::Event;
 
-/// Takes down what a client's attempts tell, each under a number of its own.
+/// Numbers a client's attempts and records their events.
 #[derive(Clone)]
 pub(super) struct EventWriter {
     attempts: Arc<AtomicU64>,

@@ -4,16 +4,16 @@ use lock_core::guarantees::{Fault as Cause, Promise};
 
 use crate::{Fixture, Need};
 
-/// What goes wrong in a soak, for a while.
+/// A temporary fault in a soak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fault {
     /// One client's connections are reset; new ones work.
     Cut,
-    /// They are reset, and no new ones are let in.
+    /// One client's connections are reset, and new ones are refused.
     Down,
-    /// Nothing passes, without a sign of it, and arrives late.
+    /// Traffic is silently held back, and arrives late.
     Silence,
-    /// What one client asks arrives, and no answer comes back.
+    /// One client's requests arrive, but the replies do not.
     NoAnswers,
     /// The next answer is lost, and the connection with it.
     LostReply,
@@ -22,11 +22,11 @@ pub(super) enum Fault {
     /// Nothing passes, and then what was sent on the old connections arrives long after the client has moved
     /// on.
     LateDelivery,
-    /// A client's process is stopped, and goes on.
+    /// A client's process is stopped, and later resumed.
     ClientStop,
     /// A client's process is killed.
     ClientKill,
-    /// The server is stopped, and goes on.
+    /// The server is stopped, and later resumed.
     ServerStop,
     /// The server is killed, and started with the data that it kept.
     ServerKill,
@@ -56,7 +56,7 @@ impl Fault {
         Self::Move,
     ];
 
-    /// What can go wrong with this fixture, and is promised to do no harm.
+    /// Returns the faults that the fixture supports and the backend promises to tolerate.
     pub(super) fn of(fixture: &dyn Fixture) -> Vec<Self> {
         Self::ALL.into_iter().filter(|fault| fault.needs().iter().all(|need| need.met_by(fixture))).collect()
     }
@@ -79,12 +79,12 @@ impl Fault {
         }
     }
 
-    /// Whether it strikes a client in a process of its own.
+    /// Returns `true` if the fault affects a client in a separate process.
     pub(super) fn affects_a_process(self) -> bool {
         matches!(self, Self::ClientStop | Self::ClientKill)
     }
 
-    /// Whether it strikes all clients.
+    /// Returns `true` if the fault affects all clients.
     pub(super) fn affects_all(self) -> bool {
         use Fault::{ConnectionKill, Move, RenewalsRefused, ServerKill, ServerStop};
         matches!(self, ServerStop | ServerKill | ConnectionKill | RenewalsRefused | Move)

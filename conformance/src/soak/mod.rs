@@ -1,4 +1,4 @@
-//! Random work under random faults, for as long as one likes: finds what no case looks for.
+//! Runs random work under random faults for a given time, to find bugs that no case looks for.
 
 mod checker;
 mod client;
@@ -39,7 +39,7 @@ use probe::Probe;
 use progress::Progress;
 use round::{Round, connections};
 
-/// Plays rounds until the time is over, or something is wrong.
+/// Runs rounds until the time is over or a round fails.
 pub(crate) fn run(fixture: Arc<dyn Fixture>, settings: Settings) -> ExitCode {
     let name = fixture.name();
     let mut soak = match Soak::start(fixture, settings) {
@@ -80,7 +80,7 @@ struct Soak {
     connections: usize,
 }
 
-/// How often it is looked at what only time shows.
+/// How often the time-based checks run.
 const LOOK: Duration = Duration::from_millis(250);
 
 impl Soak {
@@ -126,7 +126,7 @@ impl Soak {
                 violation = checker.violation() => return Err(violation),
                 ended = &mut played => return ended.map_err(|failure| format!("{failure:?}")),
                 _ = looks.tick() => {
-                    // What a stopped or loaded machine takes counts once.
+                    // Cap the elapsed time, so that a stall of the machine adds little to it.
                     checker.look(last.elapsed().min(2 * LOOK));
                     last = Instant::now();
                     self.progress.show(&format!("{} granted, round {number}: {shown}", checker.granted()));
@@ -143,7 +143,7 @@ impl Soak {
         let version = self.server.version().map_or_else(String::new, |version| format!(" {version}"));
         let not_judged = self.checker.not_judged();
         if not_judged > 0 {
-            eprintln!("{name}: {not_judged} losses and refusals are not judged: the machine was too slow");
+            eprintln!("{name}: {not_judged} losses and refusals were not checked: the machine was too slow");
         }
         format!("{name}{version} | {duration} | {} | {granted} | {}", faults.join(", "), u8::from(failed))
     }

@@ -2,13 +2,13 @@ use std::time::Duration;
 
 use lock_core::backend::Moment;
 
-/// When whom could not reach the server, as far as faults were caused.
+/// The periods in which injected faults kept clients from reaching the server.
 #[derive(Debug, Default)]
 pub(super) struct Outages(Vec<Outage>);
 
 #[derive(Clone, Copy, Debug)]
 struct Outage {
-    /// All, if it is none.
+    /// The affected client, or `None` for all clients.
     client: Option<usize>,
     from: Moment,
     until: Option<Moment>,
@@ -19,7 +19,7 @@ impl Outages {
         self.0.push(Outage { client, from, until: None });
     }
 
-    /// Adds one that is over.
+    /// Adds an outage that has already ended.
     pub(super) fn add(&mut self, client: Option<usize>, from: Moment, until: Moment) {
         self.0.push(Outage { client, from, until: Some(until) });
     }

@@ -9,36 +9,36 @@ use super::{
 };
 use crate::Fixture;
 
-/// What is done in one round: all that its seed decides.
+/// The work and the faults of one round, as determined by its seed.
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) terms: Terms,
     pub(super) pattern: Pattern,
     /// Whether tasks share the locks.
     pub(super) shared: bool,
-    /// Of clients in this process.
+    /// The work of each client in this process.
     pub(super) clients: Vec<Work>,
-    /// Of clients in processes of their own.
+    /// The work of each client in a separate process.
     pub(super) processes: Vec<Work>,
     pub(super) strikes: Vec<PlannedFault>,
 }
 
-/// A fault at a time.
+/// A fault and its timing.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PlannedFault {
     pub(super) fault: Fault,
-    /// How long after the last one was healed.
+    /// The delay after the previous fault has healed.
     pub(super) after: Duration,
     pub(super) length: Duration,
-    /// Which client, of those that it can strike.
+    /// Selects one of the clients that the fault can affect.
     pub(super) victim: usize,
 }
 
-/// How long a lock may stay free while somebody waits for it and all clients live: to connect again, to
-/// release again, to ask again; on a loaded machine.
+/// How long a lock may stay free while it has a waiter and all clients are alive. This is enough to reconnect
+/// and to retry a release and an acquire on a loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A lease that no wait for a lock's end is taken for.
+/// A lease so long that waiting for it to expire cannot be mistaken for a normal delay.
 const LONG: Duration = Duration::from_secs(12);
 
 /// A lease that ends while others wait, and that a loaded machine renews in time.
@@ -47,8 +47,7 @@ const SHORT: Duration = Duration::from_secs(4);
 impl Plan {
     pub(super) fn new(fixture: &dyn Fixture, seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
-        // With long leases, whoever waits for a lease to end has found a mistake. With short ones, they do
-        // end.
+        // With long leases, having to wait for an expiry is a bug. Short leases are expected to expire.
         let long = rng.bool();
         let ttl = if long { LONG } else { SHORT };
         let patterns = if long { &Pattern::ALL[..] } else { &Pattern::ALL[..3] };
@@ -67,7 +66,7 @@ impl Plan {
         // A server may begin the leases anew when it starts.
         let patience = if long { TIMEOUT } else { TIMEOUT + 2 * (ttl + ttl / 10) + lag };
         let processes = usize::from(crate::Need::Processes.met_by(fixture)) * 2;
-        // Numbers of its own, so that the others stay what they were for each seed.
+        // Use a separate generator, so that the other random values stay the same for each seed.
         let shared =
             fixture.guarantees().shares && pattern != Pattern::Bursts && Rng::with_seed(!seed).bool();
         let mut work = |count| (0..count).map(|_| Work::new(pattern, shared, ttl, &mut rng)).collect();

@@ -14,8 +14,8 @@ use tokio::{runtime::Builder, sync::oneshot, time::sleep};
 
 use crate::Fixture;
 
-/// A lone client that asks little: what it waits for is the server's or the machine's slowness, not what the
-/// clients under test do to themselves.
+/// A separate client that sends few requests. Its response times show how slow the server or the machine is,
+/// independent of delays inside the clients under test.
 #[derive(Debug, Default)]
 pub(super) struct Probe {
     asked: Arc<Mutex<VecDeque<Question>>>,
@@ -23,7 +23,7 @@ pub(super) struct Probe {
     _stop: Option<oneshot::Sender<()>>,
 }
 
-/// From when to when an answer took; no end while there is none.
+/// The start and end of a request. It has no end until it is answered.
 #[derive(Clone, Copy, Debug)]
 struct Question {
     from: Moment,
@@ -70,8 +70,8 @@ impl Probe {
         lock(&self.asked).clear();
     }
 
-    /// The longest that it waited for an answer, as far as it waited between two moments and had reason to
-    /// expect one: without what `not_judged` says of its time.
+    /// Returns the longest response time of the requests that overlap `from..until`. The time that
+    /// `not_judged` returns for a request is subtracted.
     pub(super) fn slowest(
         &self,
         from: Moment,
@@ -111,7 +111,7 @@ fn answered(asked: &mut VecDeque<Question>, now: Moment) {
     }
 }
 
-/// Releases what is not there.
+/// Releases a lock that does not exist, and returns `true` if the server answers.
 async fn is_answered(fixture: &dyn Fixture, url: &str, backend: &mut Option<Box<dyn Backend>>) -> bool {
     if backend.is_none() {
         *backend = fixture.connect(url).await.ok();

@@ -26,30 +26,30 @@ use crate::{
     process::{self, PARENT, ROLE},
 };
 
-/// One line of the child's.
+/// One line of the child's output.
 #[derive(Debug, Serialize, Deserialize)]
 enum Line {
     /// It has connected.
     Ready,
     Event(u64, Event),
-    /// It has finished, and this is what the server did not confirm to be released.
+    /// The child has finished. Contains the names whose release the server did not confirm.
     Finished(Vec<String>),
     /// Anything else, such as the end of a line of a process that was killed.
     Unknown(String),
 }
 
-/// The process, as its parent has it.
+/// The parent's handle to the process.
 #[derive(Debug)]
 pub(super) struct ClientProcess {
     child: Child,
-    /// Closed to have it finish.
+    /// Closing this makes the child finish.
     orders: Option<ChildStdin>,
-    /// What it says, but for events.
+    /// The child's output, except for events.
     lines: UnboundedReceiver<Line>,
 }
 
 impl ClientProcess {
-    /// Starts it, and returns when it has connected. What it tells is judged.
+    /// Starts the process, and returns when it has connected. Its events go to the checker.
     pub(super) async fn start(
         url: String,
         number: usize,
@@ -85,19 +85,19 @@ impl ClientProcess {
         process::signal(&self.child, signal)
     }
 
-    /// Kills it. Returns when all that it told is judged.
+    /// Kills the process. Returns when all its events have been checked.
     pub(super) async fn kill(mut self) -> io::Result<()> {
         process::kill(&mut self.child)?;
         while self.lines.recv().await.is_some() {}
         Ok(())
     }
 
-    /// Has everybody in it finish.
+    /// Asks all tasks of the process to finish.
     pub(super) fn finish(&mut self) {
         drop(self.orders.take());
     }
 
-    /// Returns when they have finished, with what the server did not confirm to be released.
+    /// Waits for the process to finish. Returns the names whose release the server did not confirm.
     pub(super) async fn finished(mut self) -> Result<Vec<String>, Failure> {
         match self.lines.recv().await {
             Some(Line::Finished(names)) => Ok(names),
@@ -114,7 +114,7 @@ impl Drop for ClientProcess {
     }
 }
 
-/// What the process does.
+/// Runs the client in the child process.
 pub(crate) async fn serve(
     fixture: &dyn Fixture,
     url: &str,
@@ -124,7 +124,7 @@ pub(crate) async fn serve(
     let backend = mutants::wrap(Machine::watch().connect(|| fixture.connect(url)).await?.into());
     let locks = Locks::with_options(backend, Options::default().with_ttl(work.ttl))?;
     say(&Line::Ready)?;
-    // Nobody is told any more if the parent is gone, with which this process ends.
+    // Ignore write errors: if the parent is gone, this process ends too.
     let event_writer = EventWriter::new(|attempt, event| _ = say(&Line::Event(attempt, event)));
     let finish = CancellationToken::new();
     let told = finish.clone();

@@ -3,7 +3,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How a soak gets on: one line on a terminal, a line now and then elsewhere.
+/// Shows the progress of a soak: one updating line on a terminal, and periodic lines otherwise.
 #[derive(Debug)]
 pub(super) struct Progress {
     name: &'static str,

@@ -26,7 +26,7 @@ use crate::{
     test::Test,
 };
 
-/// Clients at work on a server, and what is done to them.
+/// One round of a soak: the clients of a server, and the faults that affect them.
 #[derive(Debug)]
 pub(super) struct Round {
     fixture: Arc<dyn Fixture>,
@@ -41,14 +41,13 @@ pub(super) struct Round {
     connections: usize,
 }
 
-/// How many more connections the probe may open than it has at first. One that every round left behind would
-/// still be seen soon.
+/// How many extra connections the probe may open. A leak of one connection per round still exceeds this soon.
 const PROBE_CONNECTIONS: usize = 4;
 
 /// How much later than new connections the old ones deliver what was sent.
 const LATE: Duration = Duration::from_millis(1500);
 
-/// Longer than between two looks of a holder at its lease.
+/// Longer than the interval at which a holder checks its lease.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// A client in this process.
@@ -70,7 +69,7 @@ impl Round {
         Self { fixture, server, checker, clients, processes, finish, count: 0, connections }
     }
 
-    /// Plays it to the end: everybody who waits has had a turn, and nothing is left.
+    /// Runs the round until every waiter has had its turn, and checks that nothing is left on the server.
     pub(super) async fn play(mut self, plan: Plan) -> Result<(), Failure> {
         // Thousands of tasks at work would leave another client of this process no time to connect.
         let mut connected = Vec::new();
@@ -89,7 +88,7 @@ impl Round {
             sleep(strike.after).await;
             self.strike(strike).await?;
         }
-        // A lock that is not renewed after the last fault is seen only then.
+        // It takes this long to detect a lock that is not renewed after the last fault.
         sleep(plan.terms.renewed_within() + PAUSE).await;
         self.finish.cancel();
         self.processes.iter_mut().for_each(|(_, _, process)| process.finish());
@@ -166,7 +165,7 @@ impl Round {
             Fault::ClientKill => {
                 let at = victim % self.processes.len();
                 let (work, number, process) = self.processes.swap_remove(at);
-                // Others can get its locks before this knows that it is dead.
+                // Take the time first, because others can get the process's locks before `kill` returns.
                 let killed_at = Moment::now();
                 process.kill().await?;
                 self.checker.gone(number, killed_at);

@@ -1,19 +1,19 @@
 use std::time::Duration;
 
-/// What the command line asks of a soak: `--soak 30m --seed 7`.
+/// The command-line options of a soak: `--soak 30m --seed 7`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
     pub(super) length: Duration,
-    /// The first round's; each further round has the next number.
+    /// The seed of the first round. Each further round adds one.
     pub(super) seed: u64,
 }
 
 impl Settings {
-    /// What the arguments say; `None` if they do not ask for a soak.
+    /// Parses the arguments. Returns `None` if they do not ask for a soak.
     ///
     /// # Errors
     ///
-    /// What cannot be read.
+    /// Returns a message if a value is missing or invalid.
     pub(crate) fn from_arguments(arguments: &[String]) -> Result<Option<Self>, String> {
         let value = |option: &str| {
             let at = arguments.iter().position(|argument| argument == option)?;

@@ -6,7 +6,7 @@ use std::{
 use tokio_util::task::AbortOnDropHandle;
 
 const BEAT: Duration = Duration::from_millis(10);
-/// For how long a stall excuses what comes late.
+/// How long after a stall delays are still attributed to it.
 const REMEMBERED: Duration = Duration::from_secs(3);
 
 /// Measures for how long this process was kept from running: by a loaded machine, or by a stop.
@@ -38,7 +38,7 @@ impl Stalls {
         Self { state, _beat: AbortOnDropHandle::new(beat) }
     }
 
-    /// The worst of late.
+    /// Returns the longest recent stall.
     pub(crate) fn worst(&self) -> Duration {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.worst.max(state.last.elapsed().saturating_sub(BEAT))

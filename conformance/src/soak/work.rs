@@ -9,21 +9,21 @@ pub(crate) struct Work {
     pub(super) seed: u64,
     pub(super) ttl: Duration,
     pub(super) pattern: Pattern,
-    /// So many tasks want locks, again and again.
+    /// Number of tasks that acquire locks in a loop.
     pub(super) tasks: usize,
-    /// All clients want the same names.
+    /// Number of names that all clients compete for.
     pub(super) names: usize,
-    /// The longest that a lock is held, but for a few.
+    /// Maximum time that a lock is held, with a few exceptions.
     pub(super) hold: Duration,
     /// Some tasks want to share the lock, as readers or with a permit.
     pub(super) shared: bool,
-    /// So many locks, of names that nobody else wants, are held from the beginning to the end.
+    /// Number of uncontended locks that are held for the whole round.
     pub(super) kept: usize,
-    /// So many tasks want a lock of a name of their own at once, every few seconds.
+    /// Number of tasks that each acquire a separate lock at the same time, every few seconds.
     pub(super) burst: usize,
 }
 
-/// Why these numbers.
+/// The kind of load, which determines the numbers in `Work`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Pattern {
     FewNames,
@@ -61,7 +61,7 @@ impl Work {
         Self { seed: rng.u64(..), ttl, pattern, tasks, names, hold, shared, kept: 5, burst }
     }
 
-    /// One of the names that all want.
+    /// Returns one of the names that all clients compete for.
     pub(super) fn name(&self, rng: &mut Rng) -> String {
         format!("wanted/{}/{}", self.names, rng.usize(0..self.names))
     }

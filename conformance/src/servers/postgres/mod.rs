@@ -49,7 +49,7 @@ impl Postgres {
     ///
     /// # Errors
     ///
-    /// If it cannot be started, with the end of its log.
+    /// Returns an error if the server cannot be started. The error includes the end of its log.
     pub fn start(settings: &[&str]) -> io::Result<Self> {
         Self::start_with(settings, Self::make_data)
     }
@@ -58,7 +58,7 @@ impl Postgres {
     ///
     /// # Errors
     ///
-    /// If it cannot be started, with the end of its log.
+    /// Returns an error if the server cannot be started. The error includes the end of its log.
     pub fn standby(&self) -> io::Result<Self> {
         Self::start_with(&[], |standby| {
             give_to_server(standby.root.path())?;
@@ -99,7 +99,7 @@ impl Postgres {
     ///
     /// # Errors
     ///
-    /// The server's error, or that the `psql` program is missing.
+    /// Returns an error if a statement fails or the `psql` program is missing.
     pub fn sql(&self, text: &str) -> io::Result<String> {
         let mut command = self.client();
         stdout_of(command.args(["--command", text]).output()?)
@@ -117,7 +117,7 @@ impl Postgres {
 
     /// A fresh data directory. It is made once, and copied from then on.
     ///
-    /// The programs of one test run share the original, which is called after their parent.
+    /// The programs of one test run share the template, which is named after their parent process.
     fn make_data(&self) -> io::Result<()> {
         let parent = getppid().map_or(0, |pid| pid.as_raw_nonzero().get());
         let shared = shared(&format!("{parent}-postgres"))?;
@@ -282,7 +282,7 @@ impl Server for Postgres {
 
 impl Drop for Postgres {
     fn drop(&mut self) {
-        // A server that is killed leaves a memory segment behind, so it is asked first.
+        // A killed server leaves a memory segment behind, so ask it to shut down first.
         let _ = self.resume();
         if let Some(child) = &*self.process.lock().unwrap_or_else(PoisonError::into_inner) {
             let _ = pid_of(child.id()).map(|pid| signal(pid, Signal::QUIT));

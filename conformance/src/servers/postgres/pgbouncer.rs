@@ -22,7 +22,7 @@ use crate::{
 
 /// PgBouncer in transaction mode, in front of a PostgreSQL server.
 ///
-/// The actions stop, kill and start both, or are done to PostgreSQL.
+/// Actions that stop, kill or start the server apply to both. Other actions apply to PostgreSQL.
 #[derive(Debug)]
 pub struct PgBouncer {
     /// The server behind it.
@@ -40,7 +40,7 @@ impl PgBouncer {
     ///
     /// # Errors
     ///
-    /// If one of them cannot be started, with the end of its log.
+    /// Returns an error if a server cannot be started. The error includes the end of its log.
     pub fn start() -> io::Result<Self> {
         let server = Postgres::start(&[])?;
         let mut pooler =
@@ -109,7 +109,7 @@ impl PgBouncer {
 }
 
 impl Server for PgBouncer {
-    /// Clients are notified by the server itself.
+    /// Clients listen for notifications directly on PostgreSQL, not through the pooler.
     fn url(&self, link: Option<SocketAddr>) -> String {
         let pooler = link.unwrap_or(self.address);
         format!("postgres://locks:secret@{pooler}/locks?tls=off&listen={}", self.server.address())

@@ -1,4 +1,4 @@
-//! PostgreSQL's programs, and the user as whom they run.
+//! PostgreSQL's programs, and the user that runs them.
 
 use std::{
     env, io,
@@ -11,11 +11,11 @@ use rustix::process::getuid;
 
 use crate::process::guarded;
 
-/// The user as whom root starts the servers, which refuse to run as root: `nobody`.
+/// The ID of `nobody`, who runs the servers if the tests run as root. The servers refuse to run as root.
 const NOBODY: u32 = 65534;
 
-/// Finds a program. Debian keeps those of the server in a folder for each version, and PgBouncer where an ordinary
-/// user's PATH does not look.
+/// Finds a program. Debian installs the server's programs in a folder per version, and PgBouncer outside an
+/// ordinary user's PATH.
 pub(super) fn program(name: &str) -> String {
     let path = env::var_os("PATH").unwrap_or_default();
     let versions = (14..30).rev().map(|version| format!("/usr/lib/postgresql/{version}/bin").into());

@@ -19,13 +19,13 @@ use super::{event::Event, machine::Machine, outages::Outages, probe::Probe};
 use crate::history::History;
 use state::{Attempt, AttemptState, RECOVERY, State};
 
-/// Judges what the clients tell, while they work.
+/// Checks the events that the clients report while they run.
 ///
-/// 1. No two clients hold one name at once unless they share it, a loss is told before the next grant, and tokens
+/// 1. No two clients hold one name at once unless they share it, a loss is seen before the next grant, and tokens
 ///    grow from grant to grant: see [`History`].
 /// 2. A lock is lost only if its client was cut off, or kept from running, for a good part of the lease.
 /// 3. A held lock is renewed soon after a third of its lease, or soon after an outage.
-/// 4. Who waits is refused only after such a time, too.
+/// 4. A waiter gets an error only if its client was cut off or kept from running, as in rule 2.
 /// 5. While no fault lasts, a name that somebody waits for and nobody holds is granted within a bound.
 #[derive(Debug)]
 pub(super) struct Checker {
@@ -36,30 +36,30 @@ pub(super) struct Checker {
     violation: watch::Sender<Option<String>>,
 }
 
-/// What holds for a round.
+/// The parameters of a round.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Terms {
     pub(super) ttl: Duration,
     /// How long a free lock may stay free while somebody waits for it.
     pub(super) patience: Duration,
-    /// Whether the clients ask so much at once that a slow server is their fault.
+    /// Whether the clients send enough requests to slow the server down themselves.
     pub(super) floods: bool,
 }
 
 impl Terms {
-    /// How soon a lock is renewed when that is due, or when the client can reach the server again.
+    /// Returns the time allowed for a renewal once it is due and the client can reach the server.
     pub(super) fn renewed_within(&self) -> Duration {
         (self.ttl / 3).max(RECOVERY)
     }
 }
 
-/// No client's number: the faults that strike all strike the probe.
+/// The probe's number. No client has it, so only faults that affect all clients affect the probe.
 const PROBE: usize = 0;
 
-/// With more names than these to be granted the machine may be busy with them.
+/// If more free locks than this have waiters, the machine may simply be busy granting them.
 const CROWD: usize = 64;
 
-/// With answers that take so long to a client that asks little, time does not count.
+/// Waiting time is not counted while the probe's requests take this long.
 const SLOW: Duration = Duration::from_millis(300);
 
 impl Checker {
@@ -79,7 +79,7 @@ impl Checker {
         Self { history, probe, machine, state, violation }
     }
 
-    /// Waits until slowness can be told.
+    /// Waits until the probe can measure the server's response time.
     pub(super) async fn ready(&self) {
         self.probe.connected().await;
     }
@@ -98,7 +98,7 @@ impl Checker {
         state.quiet = Duration::ZERO;
     }
 
-    /// A client tells of an attempt.
+    /// Handles an event that a client reports for an attempt.
     pub(super) fn told(&self, client: usize, attempt: u64, event: Event) {
         let mut state = self.state();
         state.quiet = Duration::ZERO;
@@ -159,14 +159,14 @@ impl Checker {
                         self.violated(&state, &name, text);
                     }
                 } else if !waited.is_zero() && cut_off < state.terms.ttl / 2 {
-                    // Who does not wait is told of every error.
+                    // An attempt that does not wait returns every error to its caller.
                     self.violated_unless_slow(&mut state, &name, at, delayed, text);
                 }
             }
         }
     }
 
-    /// The client holds a lock whose lease was not renewed for long.
+    /// Checks a held lock whose renewal is overdue.
     fn judge_renewal(&self, state: &mut State, attempt: Attempt, at: Moment, valid_until: Moment) {
         let Some(name) = state.attempts.get(&attempt).map(|attempt| attempt.name.clone()) else { return };
         let due = state.renewal_due(attempt.0, at, valid_until);
@@ -186,10 +186,10 @@ impl Checker {
         }
     }
 
-    /// Clients that ended were not told that these names are released.
+    /// Handles the names whose release was still unconfirmed when their clients ended.
     pub(super) fn unconfirmed(&self, names: &[String]) {
         let mut state = self.state();
-        let text = format!("the release of {} locks was given up, of {:?} first", names.len(), names[0]);
+        let text = format!("gave up releasing {} locks, including {:?}", names.len(), names[0]);
         self.violated_unless_slow(&mut state, &names[0], Moment::now(), Duration::ZERO, text);
     }
 
@@ -204,7 +204,7 @@ impl Checker {
         }
     }
 
-    /// A fault begins; with `None`, for all clients.
+    /// Records the start of a fault. `None` means that it affects all clients.
     pub(super) fn fault(&self, what: &str, client: Option<usize>) {
         let now = Moment::now();
         let mut state = self.state();
@@ -226,7 +226,7 @@ impl Checker {
         state.remark(now, "everything is healed".into());
     }
 
-    /// Looks at what only time shows; to be called again and again.
+    /// Runs the checks that depend on elapsed time. Call it periodically.
     pub(super) fn look(&self, elapsed: Duration) {
         if let Err(text) = self.history.settle() {
             let name = text.split('"').nth(1).unwrap_or_default().to_owned();
@@ -242,7 +242,8 @@ impl Checker {
             if outage || !demand.is_idle() {
                 demand.idle = Duration::ZERO;
             } else if !slow && !busy {
-                // A slow answer to others does not start the count again: there may be one now and then.
+                // A slow probe pauses the count but does not reset it, because occasional slow replies are
+                // normal.
                 demand.idle += elapsed;
             }
         }
@@ -264,20 +265,20 @@ impl Checker {
         self.state().not_judged
     }
 
-    /// The first violation, when there is one.
+    /// Waits for the first violation.
     pub(super) async fn violation(&self) -> String {
         let mut violation = self.violation.subscribe();
         let found = violation.wait_for(Option::is_some).await;
         found.map(|text| text.clone().unwrap_or_default()).unwrap_or_default()
     }
 
-    /// How long a lone client had to wait for an answer until then, or of late.
+    /// Returns the probe's longest response time in the period of length `before` that ends at `at`.
     fn slowness(&self, state: &State, at: Moment, before: Duration) -> Duration {
         let from = Moment::from_start(at.since_start().saturating_sub(before));
         self.probe.slowest(from, at, |from, until| state.outages.length(PROBE, from, until))
     }
 
-    /// It is none if the machine or the server was so slow that the client had no chance.
+    /// Reports a violation, unless the machine or the server was too slow for the client to succeed.
     fn violated_unless_slow(
         &self,
         state: &mut State,
@@ -288,7 +289,7 @@ impl Checker {
     ) {
         let ttl = state.terms.ttl;
         let slowness = self.slowness(state, at, ttl).max(delayed);
-        // Half of what a request may take.
+        // Half of the request timeout.
         if slowness > ttl / 12 {
             state.not_judged += 1;
         } else {

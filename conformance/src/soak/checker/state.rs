@@ -20,16 +20,16 @@ pub(super) struct State {
     /// What was done to the clients and the server.
     pub(super) faults: VecDeque<(Moment, String)>,
     pub(super) granted: u64,
-    /// What might have been a violation, but the machine or the server was too slow to tell.
+    /// Number of possible violations that were ignored because the machine or the server was too slow.
     pub(super) not_judged: u64,
-    /// Without an event.
+    /// Time since the last event.
     pub(super) quiet: Duration,
 }
 
 /// A client, and the number that it gave the attempt.
 pub(super) type Attempt = (usize, u64);
 
-/// How an attempt stands.
+/// The state of an attempt.
 #[derive(Debug)]
 pub(super) struct AttemptState {
     pub(super) name: String,
@@ -37,7 +37,7 @@ pub(super) struct AttemptState {
     pub(super) hold: Option<HoldId>,
 }
 
-/// Who wants a name.
+/// The waiters and holders of a name.
 #[derive(Debug, Default)]
 pub(super) struct Demand {
     pub(super) waiting: usize,
@@ -46,13 +46,13 @@ pub(super) struct Demand {
     pub(super) idle: Duration,
 }
 
-/// What a client needs to connect and renew after an outage, on a loaded machine.
+/// Time that a client needs to reconnect and renew after an outage, on a loaded machine.
 pub(super) const RECOVERY: Duration = Duration::from_millis(2500);
 
 const FAULTS_KEPT: usize = 100;
 
 impl State {
-    /// The attempt is over, as far as it got.
+    /// Removes an attempt that has ended, and returns its last state.
     pub(super) fn left(&mut self, attempt: Attempt) -> Option<AttemptState> {
         let stand = self.attempts.remove(&attempt)?;
         if let Some(demand) = self.names.get_mut(&stand.name) {
@@ -75,7 +75,7 @@ impl State {
         !cut_off.is_zero() && cut_off >= survivable
     }
 
-    /// Whether the client had too few permissions of late.
+    /// Returns `true` if the client recently lacked permissions.
     pub(super) fn explains_refusal(&self, client: usize, at: Moment) -> bool {
         let from = Moment::from_start(at.since_start().saturating_sub(RECOVERY));
         !self.refusals.length(client, from, at).is_zero()

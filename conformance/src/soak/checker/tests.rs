@@ -6,7 +6,7 @@ const TTL: Duration = Duration::from_secs(12);
 const TIMEOUT: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_millis(250);
 
-/// What it says of events of clients, each with the number of its attempt.
+/// A checker that tests feed with client events.
 #[derive(Debug)]
 struct Judged {
     checker: Checker,
@@ -45,7 +45,7 @@ impl Judged {
         self.checker.told(client, 0, Releases { at: self.at(at), valid_until: self.at(at) + TTL });
     }
 
-    /// It still holds the lock, which was last renewed at another time.
+    /// Reports that the client still holds the lock, which was last renewed at `renewed`.
     fn still_holds(&self, client: usize, renewed: u64, at: u64) {
         self.checker.told(client, 0, Overdue { at: self.at(at), valid_until: self.at(renewed) + TTL });
     }
@@ -68,7 +68,7 @@ impl Judged {
         (0..time.as_millis() / TICK.as_millis()).for_each(|_| self.checker.look(TICK));
     }
 
-    /// What was found, without its time line.
+    /// Returns the violation, if any, without its timeline.
     fn found(&self) -> Option<String> {
         self.checker.look(TICK);
         self.checker.violation.borrow().as_ref().map(|text| text.lines().next().unwrap_or_default().into())
