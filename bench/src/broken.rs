@@ -22,7 +22,7 @@ pub fn broken(record: &Record) -> Vec<String> {
     all
 }
 
-/// Which promise these figures break.
+/// Returns a message if these figures violate a guarantee.
 pub(crate) fn unkept(figures: &Figures, measurement: &Measurement) -> Option<String> {
     match figures {
         Figures::Handover { overlaps: overlaps @ 1.., .. } => {

@@ -1,4 +1,4 @@
-//! Other processes of a benchmark, which are told and answer line by line: this program, started again, and peers.
+//! Child processes of a benchmark, which communicate line by line: copies of this program, and peers.
 
 use std::{ops::Range, process::Stdio, time::Duration};
 
@@ -14,7 +14,7 @@ use crate::{
     place::Place,
 };
 
-/// Once held; times on the clock that processes share.
+/// One hold of a lock. Times are on the clock that all processes share.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Hold {
     pub(crate) waiter: usize,
@@ -27,7 +27,7 @@ pub(crate) struct Hold {
 /// The argument that makes a program that calls [`reexecuted`](crate::reexecuted) a child.
 pub(crate) const CHILD: &str = "--polylock-bench-child";
 
-/// Until a child is ready.
+/// How long to wait for a child to become ready.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What a child has to do.
@@ -38,7 +38,7 @@ pub(crate) enum Order {
     HoldOne { ttl: Duration },
 }
 
-/// What a child says, a line each.
+/// A message from a child. Each takes one line.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Word {
     Ready,
@@ -50,7 +50,7 @@ pub(crate) enum Word {
         worst_lateness: Duration,
         lost: usize,
     },
-    /// On the clock that counts suspend, since its start.
+    /// Reports a lease. Times count from the start of the clock that includes suspend.
     Lease {
         end: Duration,
     },
@@ -68,7 +68,8 @@ impl Program {
     pub(crate) fn start(command: &mut Command) -> Result<Self> {
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
         let pipes = process.stdin.take().zip(process.stdout.take());
-        let (orders, words) = pipes.ok_or_else(|| Failure::new("a process without pipes"))?;
+        let (orders, words) =
+            pipes.ok_or_else(|| Failure::new("cannot open the pipes of a child process"))?;
         Ok(Self { process, orders, words: BufReader::new(words).lines() })
     }
 
@@ -81,11 +82,12 @@ impl Program {
         Ok(self.orders.flush().await?)
     }
 
-    /// The next line, within a time.
+    /// Reads the next line, with a timeout.
     pub(crate) async fn line(&mut self, patience: Duration) -> Result<String> {
         let line = timeout(patience, self.words.next_line()).await;
-        let line = line.map_err(|_| Failure::new(format!("a process said nothing for {patience:?}")))??;
-        line.ok_or_else(|| Failure::new("a process ended"))
+        let line =
+            line.map_err(|_| Failure::new(format!("a child process did not reply within {patience:?}")))??;
+        line.ok_or_else(|| Failure::new("a child process exited unexpectedly"))
     }
 }
 
@@ -93,19 +95,19 @@ impl Program {
 pub(crate) struct Child(Program);
 
 impl Child {
-    /// Its URL, which may hold a password, goes through its standard input.
+    /// Starts a child. The URL is passed on standard input because it may contain a password.
     pub(crate) async fn start(place: &Place, order: Order) -> Result<Self> {
         let mut program = Program::start(Command::new(std::env::current_exe()?).arg(CHILD))?;
         program.tell(&serde_json::to_string(&(place, order))?).await?;
         Ok(Self(program))
     }
 
-    /// Tells it a moment, or just to go on.
+    /// Sends the child a timestamp, which may just be a signal to continue.
     pub(crate) async fn tell(&mut self, moment: u64) -> Result {
         self.0.tell(&moment.to_string()).await
     }
 
-    /// The next word, within a time.
+    /// Reads the next message, with a timeout.
     pub(crate) async fn word(&mut self, patience: Duration) -> Result<Word> {
         match serde_json::from_str(&self.0.line(patience).await?)? {
             Word::Failed(text) => Err(Failure::new(text)),
@@ -113,7 +115,7 @@ impl Child {
         }
     }
 
-    /// The next word, if it has said one.
+    /// Returns the next message if one has arrived.
     pub(crate) async fn try_word(&mut self) -> Result<Option<Word>> {
         match timeout(Duration::from_millis(1), self.word(PATIENCE)).await {
             Ok(word) => word.map(Some),
@@ -121,16 +123,16 @@ impl Child {
         }
     }
 
-    /// Waits until it is ready, or says what is expected.
+    /// Reads the next message, and returns an error unless it matches `expected`.
     pub(crate) async fn hear(&mut self, expected: &str) -> Result {
         match self.word(PATIENCE).await? {
             Word::Ready if expected == "ready" => Ok(()),
             Word::Said(text) if text == expected => Ok(()),
-            other => Err(Failure::new(format!("a child said {other:?}, not {expected}"))),
+            other => Err(Failure::new(format!("expected {expected} from a child process, got {other:?}"))),
         }
     }
 
-    /// SIGKILL; when this returns, it is dead.
+    /// Kills the child (SIGKILL) and waits for it to exit.
     pub(crate) async fn kill(&mut self) -> Result {
         Ok(self.0.process.kill().await?)
     }
@@ -143,10 +145,11 @@ pub(crate) struct Parent {
 }
 
 impl Parent {
-    /// Also what it wants.
+    /// Reads the place and the order from standard input, and returns them with a handle to the parent.
     pub(crate) async fn listen() -> Result<(Self, Place, Order)> {
         let mut orders = BufReader::new(tokio::io::stdin()).lines();
-        let line = orders.next_line().await?.ok_or_else(|| Failure::new("no order"))?;
+        let line =
+            orders.next_line().await?.ok_or_else(|| Failure::new("the parent sent no instructions"))?;
         let (place, order) = serde_json::from_str(&line)?;
         Ok((Self { orders, words: tokio::io::stdout() }, place, order))
     }
@@ -156,7 +159,7 @@ impl Parent {
         Ok(self.words.flush().await?)
     }
 
-    /// The next number that it tells.
+    /// Reads the next number from the parent.
     pub(crate) async fn told(&mut self) -> Result<u64> {
         let line = self.orders.next_line().await?;
         Ok(line.ok_or_else(|| Failure::new("the parent is gone"))?.trim().parse()?)

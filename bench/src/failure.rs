@@ -4,7 +4,7 @@ use std::{error::Error, fmt};
 #[derive(Clone, Debug)]
 pub struct Failure(String);
 
-/// What can fail here.
+/// The result type of this crate.
 pub(crate) type Result<T = ()> = std::result::Result<T, Failure>;
 
 impl Failure {
@@ -12,7 +12,7 @@ impl Failure {
         Self(text.into())
     }
 
-    /// The text; no secret is in it once [`Place::scrub`](crate::place::Place::scrub) has seen it.
+    /// Returns the message. Pass it through [`Place::scrub`](crate::place::Place::scrub) to remove secrets.
     pub(crate) fn text(&self) -> &str {
         &self.0
     }
@@ -24,7 +24,7 @@ impl fmt::Display for Failure {
     }
 }
 
-// It is no `Error` itself, so that every error can become one with its causes.
+// `Failure` does not implement `Error`, so that every error can be converted into it.
 impl<E: Error> From<E> for Failure {
     fn from(error: E) -> Self {
         let mut text = error.to_string();

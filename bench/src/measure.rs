@@ -41,7 +41,7 @@ pub(crate) struct Spread(Histogram<u64>);
 
 impl Spread {
     pub(crate) fn new() -> Self {
-        // Three digits, which is a legal number of them.
+        // Three significant digits are always valid.
         Self(Histogram::new(3).unwrap_or_else(|_| unreachable!("three digits are few enough")))
     }
 
@@ -80,7 +80,7 @@ impl Spread {
 #[derive(Debug)]
 pub(crate) struct Pinned(Vec<Process>);
 
-/// A process on one core, and where its threads were before.
+/// A pinned process, and the previous affinity of its threads.
 #[derive(Debug)]
 struct Process {
     id: u32,
@@ -88,7 +88,7 @@ struct Process {
 }
 
 impl Pinned {
-    /// `None` if one of them may not be moved.
+    /// Returns `None` if one of the processes cannot be pinned.
     pub(crate) fn new(servers: &[u32]) -> Option<Self> {
         let own = sched_getaffinity(None).ok()?;
         let core = (0..CpuSet::MAX_CPU).find(|core| own.is_set(*core))?;
@@ -108,7 +108,7 @@ impl Pinned {
 }
 
 impl Process {
-    /// False if it was refused, and not just gone: threads come and go.
+    /// Pins a thread. Returns `false` if that fails, unless the thread has exited.
     fn pin(&mut self, thread: Pid, core: &CpuSet) -> bool {
         let before = sched_getaffinity(Some(thread)).ok();
         match before.filter(|_| sched_setaffinity(Some(thread), core).is_ok()) {
@@ -120,7 +120,7 @@ impl Process {
         }
     }
 
-    /// Where a thread was; for one that was born pinned, where the main thread was.
+    /// Returns a thread's previous affinity, or that of the main thread if it started while pinned.
     fn before(&self, thread: Pid) -> Option<&CpuSet> {
         let main = |thread: Pid| thread.as_raw_nonzero().get().unsigned_abs() == self.id;
         let found = self.threads.iter().find(|(known, _)| *known == thread);
@@ -131,7 +131,7 @@ impl Process {
 impl Drop for Pinned {
     fn drop(&mut self) {
         for process in &self.0 {
-            // Twice: one may be born meanwhile, of a thread that is still pinned.
+            // List the threads twice, because a thread that is still pinned may start another one.
             for thread in [threads(process.id), threads(process.id)].concat() {
                 if let Some(mask) = process.before(thread) {
                     let _ = sched_setaffinity(Some(thread), mask);
@@ -147,7 +147,7 @@ fn threads(process: u32) -> Vec<Pid> {
     ids.filter_map(Pid::from_raw).collect()
 }
 
-/// The machine's parts, for the record.
+/// Describes the machine for the record.
 pub(crate) fn machine() -> crate::record::Machine {
     let line = |path: &str, key: &str| -> Option<String> {
         let text = fs::read_to_string(path).ok()?;
@@ -239,7 +239,7 @@ mod tests {
 
     #[allow(clippy::print_stdout, reason = "the parent reads it")]
     fn start_a_thread_when_told() {
-        // Behind a line end: the harness has begun a line.
+        // Start with a newline, because the test harness has not finished its line.
         println!("\nfirst thread: {}", rustix::thread::gettid().as_raw_nonzero());
         let mut line = String::new();
         std::io::stdin().read_line(&mut line).unwrap();

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::failure::{Failure, Result};
 
-/// A server, by the URL that its user gave, and this run's mark on everything that it makes there.
+/// The URL of a server, and the unique mark on everything that this run creates there.
 ///
 /// `Debug` shows no password.
 #[derive(Clone, Serialize, Deserialize)]
@@ -29,10 +29,11 @@ impl Place {
         if place.find(&parsed).is_some() {
             return Ok(place);
         }
-        // Connecting fails at once, with the schemes that there are and the feature that adds this one.
+        // Connecting fails immediately, with an error that lists the available schemes and the missing
+        // feature.
         match polylock::connect(url).now_or_never() {
             Some(Err(error)) => Err(error),
-            _ => Err(Error::invalid_input(format!("no backend answers to {}:", parsed.scheme()))),
+            _ => Err(Error::invalid_input(format!("unsupported URL scheme `{}:`", parsed.scheme()))),
         }
     }
 
@@ -48,7 +49,7 @@ impl Place {
     }
 
     pub(crate) fn driver(&self) -> Result<&'static Driver> {
-        self.find(&self.parsed()?).ok_or_else(|| Failure::new("no backend answers to this URL"))
+        self.find(&self.parsed()?).ok_or_else(|| Failure::new("no backend supports this URL"))
     }
 
     fn find(&self, url: &Url) -> Option<&'static Driver> {
@@ -64,18 +65,18 @@ impl Place {
         self.parsed().map_or_else(|_| "?".into(), |url| url.to_string())
     }
 
-    /// What everything of this run is called.
+    /// Returns the mark that identifies this run's data on the server.
     pub(crate) fn mark(&self) -> &str {
         &self.mark
     }
 
-    /// A name of this run's.
+    /// Returns a lock name that is unique to this run.
     pub(crate) fn name(&self, of: &str) -> String {
         format!("{}-{of}", self.mark)
     }
 
-    /// The URL under which we lock: what cannot be called by the name alone is put in a folder, node,
-    /// table or schema of its own.
+    /// Returns the URL for polylock. If unique names are not enough to isolate the run, the URL selects a
+    /// separate folder, node, table or schema.
     pub(crate) fn ours(&self) -> String {
         let (path, query) = self.url.split_once('?').map_or((&*self.url, None), |(p, q)| (p, Some(q)));
         let (path, query) = match self.backend() {
@@ -107,12 +108,12 @@ impl Place {
         Ok((user, password.map(|password| password.read()).transpose()?))
     }
 
-    /// The servers, and the path behind them.
+    /// Returns the server addresses and the path of the URL.
     pub(crate) fn addresses(&self, usual_port: u16) -> Result<(Vec<Address>, String)> {
         let Authority { servers, path, .. } = self.parsed()?.authority()?;
         let addresses: Option<_> =
             servers.split(',').map(|server| Address::parse(server, usual_port)).collect();
-        Ok((addresses.ok_or_else(|| Failure::new("the URL has an address that cannot be read"))?, path))
+        Ok((addresses.ok_or_else(|| Failure::new("the URL contains an invalid address"))?, path))
     }
 
     /// The text without the URL's password, which a driver may have put into it.

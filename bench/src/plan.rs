@@ -1,4 +1,4 @@
-//! What a run is asked for, and whom it tells how far it is.
+//! The settings of a run, and progress reporting.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -9,13 +9,13 @@ use crate::{failure::Failure, place::Place, record::Workload};
 pub struct Plan {
     /// The servers, by their URLs.
     pub urls: Vec<String>,
-    /// What is done on each.
+    /// The workloads to run on each server.
     pub workloads: BTreeSet<Workload>,
     /// How often each contender has its turn, and how often a holder is killed.
     pub rounds: usize,
     /// How long one turn is, in seconds.
     pub seconds: f64,
-    /// How long the waiters of [`Workload::Waiting`] are looked at.
+    /// How long the waiters of [`Workload::Waiting`] are measured.
     pub waiting: Duration,
     /// How long the locks of [`Workload::Holding`] are held.
     pub holding: Duration,
@@ -30,7 +30,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Every workload, for as long as it takes to trust the figures.
+    /// Creates a plan that runs every workload long enough for reliable results.
     #[must_use]
     pub fn new(urls: impl IntoIterator<Item: Into<String>>) -> Self {
         Self {
@@ -59,7 +59,7 @@ impl Plan {
         self
     }
 
-    /// Whether this build can measure on these servers, before anything is done.
+    /// Validates the plan without contacting the servers.
     ///
     /// # Errors
     ///
@@ -70,7 +70,11 @@ impl Plan {
             Place::new(url)?;
         }
         let legal = self.seconds.is_finite() && self.seconds > 0.0 && self.rounds > 0;
-        if legal { Ok(()) } else { Err(Failure::new("there is at least one round, of some time")) }
+        if legal {
+            Ok(())
+        } else {
+            Err(Failure::new("`rounds` must be at least 1, and `seconds` must be positive and finite"))
+        }
     }
 
     pub(crate) fn span(&self) -> Duration {
@@ -94,16 +98,16 @@ impl std::fmt::Debug for Plan {
     }
 }
 
-/// What a run tells while it is under way.
+/// Receives progress reports during a run.
 pub trait Progress: Send + Sync {
     /// Reports the start of the phase `what`, which has `steps` steps.
     fn begin(&self, what: &str, steps: u64);
 
-    /// The next of them begins.
+    /// Reports the start of the next step.
     fn step(&self, what: &str);
 }
 
-/// Tells nothing.
+/// Discards all progress reports.
 #[derive(Clone, Copy, Debug)]
 pub struct Silent;
 

@@ -33,7 +33,7 @@ pub struct Settings {
     pub seconds: f64,
     /// Whether client and server of the uncontended workload shared one core.
     pub pinned: bool,
-    /// How long waiters were looked at, in seconds.
+    /// How long waiters were measured, in seconds.
     pub waiting: f64,
     /// How long many locks were held, in seconds.
     pub holding: f64,
@@ -48,11 +48,11 @@ pub struct Settings {
 pub struct Server {
     /// The backend's name: `redis`, `etcd`, …
     pub backend: String,
-    /// Without its password.
+    /// The server's URL, without the password.
     pub url: String,
-    /// As the server tells it.
+    /// The version that the server reports.
     pub version: String,
-    /// What a write survives: `appendonly no`, `innodb_flush_log_at_trx_commit=1`, …
+    /// The durability settings: `appendonly no`, `innodb_flush_log_at_trx_commit=1`, …
     pub durability: String,
     /// `one server`, `three members`, …
     pub topology: String,
@@ -90,7 +90,7 @@ pub enum Workload {
 }
 
 impl Workload {
-    /// All, in the order in which they are run.
+    /// All workloads, in the order in which they run.
     pub const ALL: &'static [Self] = &[
         Self::Uncontended,
         Self::Throughput,
@@ -102,7 +102,7 @@ impl Workload {
         Self::Crash,
     ];
 
-    /// In a few words.
+    /// Returns a short title.
     #[must_use]
     pub fn title(self) -> &'static str {
         match self {
@@ -163,10 +163,10 @@ pub enum Figures {
         rounds: Vec<f64>,
     },
     Handover {
-        /// To another waiter.
+        /// How often per second the lock passes to a different waiter.
         handovers_per_second: f64,
         acquisitions_per_second: f64,
-        /// Release called to next acquire returned.
+        /// Time from the call to release until the next acquire returns.
         time: Times,
         /// Acquisitions of each waiter.
         shares: Vec<u64>,
@@ -194,9 +194,9 @@ pub enum Figures {
     },
     Crash {
         takeovers: Vec<Takeover>,
-        /// The expiry lag that the backend declares, and 100 ms.
+        /// The expiry lag that the backend declares, plus 100 ms.
         allowed_ms: f64,
-        /// What that is counted from.
+        /// The point from which `allowed_ms` is counted.
         allowed_since: Since,
     },
 }

@@ -18,10 +18,10 @@ use crate::{
     workload::{self, Arena, Entrant, Findings},
 };
 
-/// Runs the plan, until `stop` resolves: what was measured until then is in the record.
+/// Runs the plan and returns the results. If `stop` completes first, returns the results so far.
 ///
-/// A server or contender that fails is recorded so, and the others go on. Nothing is left on the servers.
-/// The program's `main` must call [`reexecuted`](crate::reexecuted) first.
+/// If a server or contender fails, the failure is recorded and the run continues. The run removes its data
+/// from the servers. The program's `main` must call [`reexecuted`](crate::reexecuted) first.
 pub async fn run(plan: &Plan, progress: &dyn Progress, stop: impl Future<Output = ()> + Send) -> Record {
     let record = Mutex::new(Record {
         made: String::new(),
@@ -53,7 +53,7 @@ pub async fn run(plan: &Plan, progress: &dyn Progress, stop: impl Future<Output 
         progress.begin("stopped: tidying up", places.len() as u64);
     }
     for place in places.iter().flatten().filter(|_| stopped) {
-        // What was not reached, or cannot be any more, has nothing to tidy.
+        // Ignore errors: an unreachable server cannot be cleaned up.
         let _ = timeout(TIDYING, async { server::of(place).await?.tidy().await }).await;
     }
     let mut record = record.into_inner().unwrap_or_else(PoisonError::into_inner);
@@ -110,7 +110,7 @@ async fn measure_at(plan: &Plan, place: &Place, progress: &dyn Progress, record:
     if let Some(mut server) = server {
         let tidied = timeout(TIDYING, server.tidy()).await;
         if let Ok(Err(failure)) = tidied {
-            progress.begin(&format!("something is left there: {}", place.scrub(failure.text())), 0);
+            progress.begin(&format!("cannot clean up the server: {}", place.scrub(failure.text())), 0);
         }
     }
 }
@@ -136,7 +136,7 @@ async fn one(
     }
 }
 
-/// What is recorded of a server that cannot be reached, and who failed there.
+/// Returns placeholder server and contender entries for an unreachable server.
 fn unreachable(place: &Place) -> (record::Server, record::Contender) {
     let unknown = || "unknown".to_owned();
     let server = record::Server {

@@ -54,8 +54,7 @@ async fn obey(place: &Place, parent: &mut Parent, order: Order) -> Result {
     }
 }
 
-/// What is slow once in a process, before the start: connections, prepared statements, and code that is
-/// compiled while it runs.
+/// Warms up connections, prepared statements and JIT-compiled code before the measurement.
 async fn warm(
     client: &Arc<dyn Client>,
     name: &str,
@@ -78,7 +77,7 @@ mod tests {
     use super::*;
     use crate::contender::Lock;
 
-    /// Writes down the names that are locked, and grants all.
+    /// Records the names that are locked, and grants every lock.
     #[derive(Default)]
     struct Writing(Mutex<Vec<String>>);
 

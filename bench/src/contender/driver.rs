@@ -42,7 +42,7 @@ impl Contender for Driver {
     }
 }
 
-/// A client that has nothing to give back: a function that makes its locks.
+/// A client that needs no cleanup. It wraps a function that creates locks.
 pub(super) struct Locks<F>(pub(super) F);
 
 impl<L: Lock + 'static, F: Fn(&str) -> Result<L> + Send + Sync> Client for Locks<F> {
@@ -51,5 +51,5 @@ impl<L: Lock + 'static, F: Fn(&str) -> Result<L> + Send + Sync> Client for Locks
     }
 }
 
-/// Leases of the bare driver: longer than anybody measures.
+/// The lease of the bare driver, which outlasts a measurement.
 pub(super) const LEASE: Duration = Duration::from_secs(300);

@@ -1,4 +1,5 @@
-//! The driver on etcd: the requests of our queue, a put and a delete without one, and the server's own Lock call.
+//! The bare driver on etcd: our queue's requests, a put and a delete without a queue, and the server's Lock
+//! call.
 
 use std::sync::Arc;
 
@@ -54,7 +55,7 @@ async fn open(place: &Place, kind: Kind) -> Result<Arc<dyn Client>> {
 
 struct Session {
     leases: Leases,
-    /// One for all keys of the bare driver.
+    /// The lease that all keys of the bare driver share.
     lease: i64,
     place: Place,
     kind: Kind,
@@ -88,7 +89,7 @@ impl Client for Session {
     }
 }
 
-/// What is revoked at the end.
+/// The leases to revoke at the end.
 #[derive(Clone)]
 struct Leases {
     driver: Driver,
@@ -146,7 +147,7 @@ impl Lock for Queued {
     }
 }
 
-/// One key that is there or not.
+/// A lock that is held while a single key exists.
 struct Put {
     kv: KvClient,
     lease: i64,
@@ -167,8 +168,8 @@ impl Lock for Put {
     }
 }
 
-/// The server's own Lock call; the revision of its key could fence. A lease holds a name once: those that contend for
-/// one name have a lease each.
+/// The server's own Lock call. The revision of its key could serve as a fencing token. The lease identifies
+/// the holder, so each contender for a name needs its own.
 struct Call {
     leases: Leases,
     name: String,

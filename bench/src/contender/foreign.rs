@@ -1,5 +1,5 @@
-//! Lock libraries in other languages: a small program each, in a process of its own, which is told what to
-//! do line by line and measures itself. `bench/peers/loops.py` says what it is told.
+//! Lock libraries in other languages. Each runs as a small program that reads commands line by line and
+//! measures itself. `bench/peers/loops.py` describes the commands.
 
 use std::{
     fs,
@@ -24,7 +24,7 @@ use crate::{
 };
 
 const LOOPS: &str = include_str!("../../peers/loops.py");
-/// A JVM on a busy machine takes its time.
+/// A JVM starts slowly on a busy machine.
 const START: Duration = Duration::from_secs(30);
 
 pub(super) fn add(backend: &str, all: &mut Vec<Box<dyn Contender>>) {
@@ -57,9 +57,9 @@ struct Peer {
     language: &'static str,
     file: &'static str,
     source: String,
-    /// The program and what stands in front of the source's path.
+    /// The program, and the arguments that precede the path of the source file.
     start: Vec<String>,
-    /// The library's version, or that it is not there.
+    /// The library's version, or a message that it is not installed.
     version: std::result::Result<String, String>,
 }
 
@@ -120,7 +120,7 @@ impl Contender for Peer {
         match (&self.version, workload) {
             (Err(missing), _) => Some(missing),
             (_, Workload::Waiting | Workload::Holding | Workload::HoldingMany | Workload::Crash) => {
-                Some("not measured of peers in other languages")
+                Some("not measured for libraries in other languages")
             }
             _ => None,
         }
@@ -138,11 +138,12 @@ impl Contender for Peer {
     }
 }
 
-/// The server and where to lock on it; a password would be seen by others.
+/// Returns the arguments that tell a peer where to lock. Passwords are rejected because other users can see
+/// arguments.
 fn arguments(place: &Place) -> Result<Vec<String>> {
     let url = place.parsed()?;
     if url.rest().contains('@') || !matches!(url.scheme(), "redis" | "zookeeper") {
-        return Err(Failure::new("measured without password and TLS only"));
+        return Err(Failure::new("this library is not measured with a password or TLS"));
     }
     let usual = if place.backend() == "redis" { 6379 } else { 2181 };
     let (addresses, path) = place.addresses(usual)?;
@@ -169,7 +170,7 @@ impl Talk {
         self.answer(patience).await
     }
 
-    /// The lines until the dot.
+    /// Reads lines until one contains only a dot.
     async fn answer(&mut self, patience: Duration) -> Result<Vec<String>> {
         let mut lines = Vec::new();
         loop {
@@ -189,7 +190,7 @@ impl Foreign {
         Ok(Self(Arc::new(Mutex::new(talk))))
     }
 
-    /// A thread and a name each: how many pairs, and the CPU time of the process.
+    /// Runs one thread per name. Returns the number of acquire-release pairs and the CPU time of the process.
     pub(crate) async fn throughput(
         &self,
         name: &str,
@@ -202,11 +203,11 @@ impl Foreign {
         let order = format!("throughput {name} {tasks} {}", span.as_secs_f64());
         let answer = talk.ask(&order, span + START).await?;
         let cpu = process::cpu_time(&id).unwrap_or_default().saturating_sub(before);
-        let count = answer.first().ok_or_else(|| Failure::new("the peer did not say how many"))?;
+        let count = answer.first().ok_or_else(|| Failure::new("the peer did not report a count"))?;
         Ok((count.parse()?, cpu))
     }
 
-    /// A thread for each waiter, until the end.
+    /// Runs one thread per waiter until `end`.
     pub(crate) async fn contend(&self, name: &str, waiters: Range<usize>, end: u64) -> Result<Vec<Hold>> {
         let order = format!("contend {name} {} {} {end}", waiters.start, waiters.end);
         let span = Duration::from_nanos(end.saturating_sub(crate::measure::now()));
@@ -222,7 +223,7 @@ fn hold(line: &str) -> Result<Hold> {
         [waiter, asked, acquired, released] => {
             Ok(Hold { waiter: usize::try_from(waiter)?, asked, acquired, released })
         }
-        _ => Err(Failure::new(format!("this is no hold: {line}"))),
+        _ => Err(Failure::new(format!("cannot parse the peer's output: {line}"))),
     }
 }
 
@@ -257,7 +258,7 @@ impl Lock for Far {
         let mut times = answer.first().map(|line| line.split(' ').map(str::parse)).into_iter().flatten();
         match (times.next(), times.next()) {
             (Some(acquire), Some(release)) => Ok((acquire?, release?)),
-            _ => Err(Failure::new("the peer did not say how long")),
+            _ => Err(Failure::new("the peer did not report its timings")),
         }
     }
 }
@@ -271,7 +272,7 @@ mod tests {
         workload::{Arena, Entrant, throughput},
     };
 
-    /// Writes down what it is told.
+    /// A peer that logs the commands that it receives.
     struct Writing(std::path::PathBuf);
 
     #[async_trait]
@@ -301,7 +302,7 @@ mod tests {
         let Outcome::Measured(Figures::Throughput { pairs_per_second, .. }) = &findings[0].1 else {
             panic!("{findings:?}");
         };
-        // Of the span alone: seven pairs in half a second.
+        // Only the measured span counts: seven pairs in half a second.
         assert_eq!(*pairs_per_second, 14.0);
         let told = fs::read_to_string(told).unwrap();
         let spans: Vec<_> = told.lines().filter_map(|line| line.rsplit(' ').next()).collect();

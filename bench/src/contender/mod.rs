@@ -36,19 +36,19 @@ use crate::{
 /// One way to lock, before there is a connection.
 #[async_trait]
 pub(crate) trait Contender: Send + Sync {
-    /// Who it is, for the record.
+    /// Describes the contender for the record.
     fn who(&self) -> record::Contender;
 
-    /// Why it cannot take part.
+    /// Returns the reason if the contender cannot run this workload.
     fn lacks(&self, _workload: Workload) -> Option<&str> {
         None
     }
 
-    /// Connects: all that is set up once by a process.
+    /// Connects, and does all setup that is needed once per process.
     async fn open(&self, place: &Place) -> Result<Arc<dyn Client>>;
 }
 
-/// What a process has one of.
+/// A connected contender, which the tasks of a process share.
 #[async_trait]
 pub(crate) trait Client: Send + Sync {
     /// A handle on one name, for one task.
@@ -59,20 +59,20 @@ pub(crate) trait Client: Send + Sync {
         None
     }
 
-    /// Gives back what would outlive the process.
+    /// Frees the resources that would outlive the process.
     async fn close(&self) {}
 }
 
-/// A name that is held or not.
+/// A handle to one lock.
 #[async_trait]
 pub(crate) trait Lock: Send {
     /// Waits until it is held.
     async fn acquire(&mut self) -> Result;
 
-    /// Lets it go, and waits for the server's word where the library can.
+    /// Releases the lock, and waits for the server's reply if the library supports that.
     async fn release(&mut self) -> Result;
 
-    /// Acquires and releases; how long each took, in nanoseconds.
+    /// Acquires and releases the lock. Returns the duration of each, in nanoseconds.
     async fn pair(&mut self) -> Result<(u64, u64)> {
         let begin = now();
         self.acquire().await?;
@@ -82,7 +82,7 @@ pub(crate) trait Lock: Send {
     }
 }
 
-/// Everyone who locks on this kind of server, we first.
+/// Returns all contenders for this kind of server, with polylock first.
 pub(crate) fn on(kind: &str, peers: bool) -> Vec<Box<dyn Contender>> {
     let drivers: &[&[Driver]] = match kind {
         #[cfg(feature = "redis")]
@@ -113,7 +113,7 @@ pub(crate) fn on(kind: &str, peers: bool) -> Vec<Box<dyn Contender>> {
     all
 }
 
-/// The one of this name.
+/// Returns the contender with this name.
 pub(crate) fn named(kind: &str, name: &str) -> Result<Box<dyn Contender>> {
     let found = on(kind, true).into_iter().find(|contender| contender.who().name == name);
     found.ok_or_else(|| Failure::new(format!("there is no contender {name:?} on {kind}")))

@@ -34,7 +34,7 @@ impl Contender for Ours {
     }
 }
 
-/// Our locks at a place. What its URL says wins over the options.
+/// Connects polylock to `place`. Settings in the URL override `options`.
 pub(crate) async fn connect(place: &Place, options: Options) -> Result<Locks> {
     Ok(polylock::connect_with(&place.ours(), options).await?)
 }
@@ -68,12 +68,12 @@ impl Lock for Handle {
         let guard = self.guard.take().ok_or_else(|| Failure::new("not held"))?;
         match guard.release().await? {
             polylock::Ended::Released => Ok(()),
-            other => Err(Failure::new(format!("the release gave {other:?}"))),
+            other => Err(Failure::new(format!("the release returned {other:?}"))),
         }
     }
 }
 
-/// A backend whose leases are looked at: how late its renewals are, and what is left of the newest lease.
+/// A backend wrapper that records how late renewals are, and the newest lease.
 #[derive(Debug)]
 pub(crate) struct Watched {
     backend: Box<dyn Backend>,
@@ -82,7 +82,7 @@ pub(crate) struct Watched {
 }
 
 impl Watched {
-    /// Our locks at a place, and what becomes of their leases.
+    /// Connects polylock to `place`, and records its leases in `renewals`.
     pub(crate) async fn connect(place: &Place, options: Options, renewals: Arc<Renewals>) -> Result<Locks> {
         let mut url = Url::parse(&place.ours())?;
         let options = url.take_core_options(options)?;
@@ -108,7 +108,7 @@ struct Seen {
 }
 
 impl Renewals {
-    /// With room for so many claims, in memory already.
+    /// Preallocates resident memory for `claims` claims.
     pub(crate) fn with_room(claims: usize) -> Result<Self> {
         let mut leases = HashMap::new();
         for _ in 0..claims {
@@ -118,7 +118,7 @@ impl Renewals {
         Ok(Self(Mutex::new(Seen { leases, ..Seen::default() })))
     }
 
-    /// By how much the latest renewal was answered after the latest moment that is planned for one.
+    /// Returns the longest time by which the reply to a renewal missed its latest scheduled time.
     pub(crate) fn worst_lateness(&self) -> Duration {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).worst
     }
@@ -142,8 +142,8 @@ impl Renewals {
     }
 }
 
-/// How long after the beginning of a lease its renewal is planned at the latest: a third of what the holder
-/// may use of it, that is without grace, drift and margin.
+/// Returns the latest scheduled time of a renewal, counted from the start of the lease. That is a third of
+/// the lease after subtracting grace, drift and margin.
 fn renewal_after(claim: &Claim, length: Duration, options: &Options) -> Duration {
     let grace = claim.lease.saturating_sub(options.ttl);
     let usable = length.saturating_sub(grace).mul_f64(1.0 - options.drift).saturating_sub(options.margin);
@@ -193,7 +193,7 @@ mod tests {
         let options = Options::default().with_ttl(Duration::from_secs(30));
         let asked = Duration::from_secs(33);
         let begin = Moment::from_start(Duration::from_secs(100));
-        // What the server gives, and when the renewal is answered.
+        // Takes the length of the granted lease, and the time at which the renewal is answered.
         let lateness = |length: Duration, answered: Duration| {
             let renewals = Renewals::default();
             let claim = Claim::new(Name::new("a").unwrap(), Owner::random().unwrap(), asked);
@@ -206,7 +206,7 @@ mod tests {
         assert_eq!(lateness(asked, Duration::from_millis(9_899)), Duration::ZERO);
         assert_eq!(lateness(asked, Duration::from_millis(9_900)), Duration::from_millis(1));
         assert_eq!(lateness(asked, Duration::from_millis(10_900)), Duration::from_millis(1_001));
-        // A server that gives twice as much is asked later.
+        // A lease that is twice as long is renewed later.
         assert_eq!(lateness(asked * 2, Duration::from_secs(20)), Duration::ZERO);
     }
 }

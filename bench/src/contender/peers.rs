@@ -42,13 +42,13 @@ pub(super) const REDIS: [Driver; 2] = [
 /// The URLs of the servers that hold locks, as peers take them.
 async fn plain_urls(place: &Place) -> Result<Vec<String>> {
     if place.credentials()? != (None, None) || place.parsed()?.scheme().starts_with("rediss") {
-        return Err(Failure::new("measured without password and TLS only"));
+        return Err(Failure::new("this library is not measured with a password or TLS"));
     }
     let database = database(place)?;
     Ok(holders(place).await?.iter().map(|address| format!("redis://{address}/{database}")).collect())
 }
 
-/// Polls; no fencing, no renewal. With several servers it needs most of them.
+/// This library polls, and has no fencing or renewal. With several servers it needs a majority.
 async fn rslock(place: &Place) -> Result<Arc<dyn Client>> {
     let manager = LockManager::new(plain_urls(place).await?);
     Ok(Arc::new(Locks(move |name: &str| {
@@ -76,9 +76,9 @@ impl Lock for Rslock {
     }
 }
 
-/// No fencing; renews.
+/// This library renews locks, but has no fencing.
 async fn distributed_lock(place: &Place) -> Result<Arc<dyn Client>> {
-    // As the provider connects by itself; but its own connection would outlive it.
+    // Connect as the provider would. A connection that it opens itself would outlive it.
     let config = RedisConfig::from_url(&plain_urls(place).await?[0])?;
     let connection = RedisClient::new(config, None, None, None);
     connection.connect();
@@ -95,7 +95,7 @@ struct Provider {
 #[async_trait]
 impl Client for Provider {
     fn lock(&self, name: &str) -> Result<Box<dyn Lock>> {
-        // On the server, the key is `distributed-lock:` and this.
+        // The key on the server is this name with the prefix `distributed-lock:`.
         Ok(Box::new(DistributedLock { lock: self.provider.create_lock(name), handle: None }))
     }
 

@@ -14,7 +14,7 @@ pub(super) const UNBOUNDED: usize = 140;
 
 pub(super) type Dial<C> = fn(&Place) -> BoxFuture<'_, Result<C>>;
 
-/// Connections, each for one step; the one that was used last comes first.
+/// Lends out a connection for one operation at a time, the most recently used one first.
 pub(super) struct Pool<C> {
     place: Place,
     dial: Dial<C>,

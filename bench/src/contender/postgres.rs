@@ -40,7 +40,7 @@ pub(super) const ALL: [Driver; 2] = [
     },
 ];
 
-/// The calls that a lock costs that nobody waits for, in a pool like ours.
+/// Makes the same calls as an uncontended lock of ours, with a similar pool.
 async fn raw(place: &Place) -> Result<Arc<dyn Client>> {
     migrate(place).await?;
     let (pool, schema) = (Pool::new(place, CONNECTIONS, |place| Box::pin(dial(place))), place.table());

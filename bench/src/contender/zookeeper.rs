@@ -1,4 +1,5 @@
-//! The driver on ZooKeeper: the requests of our queue, pipelined as we do, a node without one, and its own recipe.
+//! The bare driver on ZooKeeper: our queue's pipelined requests, a node without a queue, and the driver's
+//! recipe.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! One file for a browser: plots and tables. It loads nothing and runs nothing.
+//! A self-contained HTML report with plots and tables, and without scripts.
 
 use std::fmt::Write as _;
 
@@ -37,12 +37,12 @@ fn anchor(title: &str) -> String {
     title.to_lowercase().replace([' ', ','], "-")
 }
 
-/// Text for an element or an attribute, whatever it contains.
+/// Escapes text for use in an element or an attribute.
 pub(super) fn escape(text: &str) -> String {
     printable(text).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
-/// Everyone who was measured, a server at a time, where there is more than one.
+/// Compares the contenders of each server that has more than one.
 fn contests(out: &mut String, rows: &[Row]) {
     for rows in rows.chunk_by(|one, other| one.server == other.server) {
         let measured: Vec<_> = rows.iter().filter(|row| !row.cells.is_empty()).collect();

@@ -43,7 +43,7 @@ fn line(out: &mut String, cells: impl Iterator<Item = String>) {
     let _ = writeln!(out, "| {} |", cells.collect::<Vec<_>>().join(" | "));
 }
 
-/// Text that is no markup, whatever it contains.
+/// Escapes text so that it is not read as markup.
 fn escape(text: &str) -> String {
     let mut escaped = String::new();
     for symbol in printable(text).chars() {

@@ -1,4 +1,4 @@
-//! A [`Record`] as a person reads it: in a terminal, in the documentation, in a browser.
+//! Formats a [`Record`] for a terminal, the documentation or a browser.
 //!
 //! `page` describes what a report contains, and `row` the figures of one measurement. Three writers print that.
 
@@ -31,8 +31,8 @@ pub fn html(record: &Record) -> String {
     html::write(&page::sections(record))
 }
 
-/// Text of servers and libraries in one line, with characters that would control a terminal, change the reading
-/// direction or break XML written as escapes.
+/// Puts text from servers and libraries on one line. Escapes characters that would control a terminal, change
+/// the reading direction or break XML.
 fn printable(text: &str) -> String {
     let mut line = String::new();
     for symbol in text.trim().replace(['\n', '\t'], " ").chars() {

@@ -1,7 +1,7 @@
-//! Figures as a person reads them.
+//! Number formatting.
 
-/// About three digits: `0.123`, `4.56`, `78.9`, `1,234`; what no measurement yields, as a power of ten. `–` stands for
-/// what is not known.
+/// Formats a value with about three digits: `0.123`, `4.56`, `78.9`, `1,234`. Extreme values use a power of
+/// ten, and unknown values are shown as `–`.
 pub(super) fn number(value: impl Into<Option<f64>>) -> String {
     let Some(value) = value.into().filter(|value| value.is_finite()) else { return "–".to_owned() };
     let decimals = match value.abs() {
@@ -20,7 +20,7 @@ pub(super) fn count(value: usize) -> String {
     thousands(&value.to_string())
 }
 
-/// The middle one; of an even number, the mean of the two in the middle.
+/// Returns the median. For an even number of values, that is the mean of the middle two.
 pub(super) fn median(mut values: Vec<f64>) -> Option<f64> {
     values.retain(|value| value.is_finite());
     values.sort_by(f64::total_cmp);

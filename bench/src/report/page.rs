@@ -1,4 +1,4 @@
-//! What a report contains: sections of a few sentences and a table each, whatever they are printed to.
+//! The content of a report, independent of its format: sections with a few sentences and a table each.
 
 use std::collections::BTreeMap;
 
@@ -16,12 +16,12 @@ pub(super) struct Section {
 
 pub(super) struct Table {
     pub(super) columns: Vec<Column>,
-    /// As many cells each as there are columns.
+    /// Each line has one cell per column.
     pub(super) lines: Vec<Vec<String>>,
 }
 
 pub(super) struct Column {
-    /// Of one or two lines.
+    /// The heading, in one or two lines.
     pub(super) head: String,
     pub(super) is_number: bool,
 }
@@ -48,7 +48,8 @@ pub(super) fn sections(record: &Record) -> Vec<Section> {
     sections
 }
 
-/// polylock on every server: a figure or two of each workload, and what a lock costs without what polylock adds.
+/// Summarizes polylock on every server: one or two figures per workload, and the cost of a lock without
+/// polylock.
 fn overview(record: &Record, workloads: &BTreeMap<Workload, Vec<Row>>) -> Section {
     const SHOWN: [(&str, Kind, Workload, &str, &str); 7] = [
         ("lock and unlock, µs", Kind::Ours, Workload::Uncontended, "pair", "p50 µs"),
@@ -137,7 +138,7 @@ fn section(workload: Workload, rows: Vec<Row>) -> Section {
     Section { title: workload.title(), text: meaning(workload), tables, rows }
 }
 
-/// What is done, and what a user learns from it.
+/// Explains what a workload does and what its results mean.
 fn meaning(workload: Workload) -> &'static str {
     match workload {
         Workload::Uncontended => {

@@ -11,7 +11,7 @@ use super::{
 use crate::record::Kind;
 
 const WIDTH: f64 = 400.0;
-/// Of a row: its text, and its dots below.
+/// The height of a row, including its text and the dots below it.
 const HEIGHT: usize = 44;
 
 /// A row in one plot.
@@ -22,7 +22,7 @@ struct Line {
     values: Vec<f64>,
 }
 
-/// A row that has nothing to draw is left out, and so is a figure.
+/// Draws the plots. Rows and figures without values are left out.
 pub(super) fn plots(rows: &[&Row], label: fn(&Row) -> &String) -> String {
     let mut out = String::from("<div class=\"plots\">\n");
     for parts in figures(rows.iter().copied()).chunk_by(|(one, _), (other, _)| one == other) {
@@ -54,7 +54,7 @@ fn plot(out: &mut String, figure: &str, lines: &[Line]) {
         "<svg viewBox=\"-20 0 440 {height}\" role=\"img\" aria-label=\"{figure}\"><desc>{told}</desc>"
     );
 
-    // A logarithm has no zero: such a value stands in the text alone.
+    // A logarithmic scale cannot show zero, so such a value appears only in the text.
     let powers = |line: &Line| -> Vec<f64> {
         line.values.iter().map(|value| value.log10()).filter(|power| power.is_finite()).collect()
     };

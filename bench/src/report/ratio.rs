@@ -3,8 +3,9 @@
 use super::{number::median, row::Cell};
 use crate::record::{Figures, Kind, Measurement, Outcome, Record, Workload};
 
-/// Compares with the cheapest sequence that locks, and in a hand-over, where that may not wait, with the fastest other
-/// lock that never had two holders. It compares round by round: rounds side by side share whatever else the machine was doing.
+/// Compares a measurement with the cheapest locking sequence. That sequence cannot always wait, so hand-overs
+/// are compared with the fastest other lock that never had two holders. Ratios are computed per round,
+/// because the turns of one round have a similar background load.
 pub(super) fn ratio(record: &Record, measurement: &Measurement) -> Option<Cell> {
     let (figure, unit) = match measurement.workload {
         Workload::Uncontended => ("time of a pair", "to the cheapest"),
@@ -26,7 +27,7 @@ pub(super) fn ratio(record: &Record, measurement: &Measurement) -> Option<Cell> 
     Some(Cell { figure, unit, text, values: vec![least, middle, most] })
 }
 
-/// How good this one is to compare with, and its rounds.
+/// Returns the measurement's rank as a baseline and its rounds, or `None` if it cannot be a baseline.
 fn standard(measurement: &Measurement) -> Option<(f64, &[f64])> {
     let goodness = match (&measurement.outcome, measurement.contender.kind) {
         (Outcome::Measured(Figures::Handover { overlaps: 1.., .. }), _) | (_, Kind::Ours) => return None,

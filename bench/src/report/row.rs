@@ -13,18 +13,18 @@ pub(super) struct Row {
     pub(super) server: String,
     pub(super) contender: String,
     pub(super) kind: Kind,
-    /// None if nothing was measured; the note says why.
+    /// Empty if nothing was measured. The note gives the reason.
     pub(super) cells: Vec<Cell>,
     pub(super) note: String,
 }
 
-/// A figure, or a part of one: of the same figure there may be `p50 µs` and `p99 µs`.
+/// A figure, or one part of it, such as `p50 µs` or `p99 µs`.
 #[derive(Clone)]
 pub(super) struct Cell {
     pub(super) figure: &'static str,
     pub(super) unit: &'static str,
     pub(super) text: String,
-    /// What a plot shows of it.
+    /// The values to plot.
     pub(super) values: Vec<f64>,
 }
 
@@ -66,14 +66,14 @@ impl Row {
         }
     }
 
-    /// Nothing if it was not measured.
+    /// Returns the text of a cell, which is empty if the figure was not measured.
     pub(super) fn text(&self, figure: &str, unit: &str) -> String {
         let cell = self.cells.iter().find(|cell| (cell.figure, cell.unit) == (figure, unit));
         cell.map(|cell| cell.text.clone()).unwrap_or_default()
     }
 }
 
-/// What the rows have cells for, as figure and unit.
+/// Returns the figure and unit of every column that these rows use.
 pub(super) fn figures<'a>(rows: impl IntoIterator<Item = &'a Row>) -> Vec<(&'static str, &'static str)> {
     let mut figures = Vec::new();
     for cell in rows.into_iter().flat_map(|row| &row.cells) {
@@ -168,7 +168,7 @@ fn cells(figures: &Figures) -> Vec<Cell> {
     }
 }
 
-/// The smallest and the largest part that a waiter had of an even share.
+/// Returns the fewest and the most acquisitions of any waiter, as percentages of an even share.
 fn even_shares(shares: &[u64]) -> Cell {
     let even = shares.iter().sum::<u64>() as f64 / shares.len() as f64;
     let ends = [shares.iter().min(), shares.iter().max()].into_iter().flatten();
@@ -178,7 +178,7 @@ fn even_shares(shares: &[u64]) -> Cell {
     Cell { figure: "shares", unit: "%", text: texts.join("-"), values }
 }
 
-/// Which commands waiting costs.
+/// Lists the commands that the server ran during the wait.
 fn commands(figures: &Figures) -> Option<String> {
     let Figures::Waiting { by_kind, .. } = figures else { return None };
     let mut kinds: Vec<_> = by_kind.iter().collect();

@@ -25,7 +25,7 @@ pub(super) struct Etcd {
 /// A connection as our backend makes it.
 pub(crate) async fn dial(place: &Place) -> Result<Client> {
     if place.parsed()?.scheme() != "etcd" {
-        return Err(Failure::new("the bare driver is measured without TLS only"));
+        return Err(Failure::new("the benchmark's bare driver does not support TLS"));
     }
     let (addresses, _) = place.addresses(2379)?;
     // Our backend asks one member at a time.
@@ -58,7 +58,7 @@ impl Server for Etcd {
         })
     }
 
-    /// Messages that clients have sent: streams have many. Of all members of the URL.
+    /// Counts the gRPC messages that all members in the URL have received. Each message of a stream counts.
     async fn commands(&mut self) -> Option<Commands> {
         let (addresses, _) = self.place.addresses(2379).ok()?;
         let mut commands = Commands::default();

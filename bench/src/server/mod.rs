@@ -1,4 +1,4 @@
-//! What a server tells of itself: its version, what a write survives, and how many commands it has run.
+//! Queries a server for its version, its durability settings, and the number of commands that it has run.
 
 #[cfg(feature = "etcd")]
 pub(crate) mod etcd;
@@ -20,13 +20,13 @@ use polylock::backend::Address;
 
 use crate::{failure::Result, place::Place, record};
 
-/// A server that is measured, looked at from outside the locks.
+/// Administrative access to a server that is being measured.
 #[async_trait]
 pub(crate) trait Server: Send + Sync {
-    /// What it is.
+    /// Describes the server for the record.
     async fn describe(&mut self) -> Result<record::Server>;
 
-    /// The commands that it has run so far; `None` if it does not tell.
+    /// Returns the commands that the server has run so far, or `None` if it does not report them.
     async fn commands(&mut self) -> Option<Commands> {
         None
     }
@@ -45,7 +45,7 @@ pub(crate) struct Commands {
 }
 
 impl Commands {
-    /// What came since an earlier look, each second.
+    /// Returns the commands per second since the earlier sample `before`.
     pub(crate) fn since(&self, before: &Self, seconds: f64) -> Self {
         let rate = |now: f64, then: f64| ((now - then) / seconds).max(0.0);
         let by_kind = self.by_kind.iter().map(|(kind, count)| {

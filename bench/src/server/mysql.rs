@@ -14,7 +14,7 @@ use crate::{
     record,
 };
 
-/// As our backend sets its sessions up.
+/// The session settings that our backend uses.
 const SESSION: &str = "SET autocommit = 1, innodb_lock_wait_timeout = 1, sql_mode = 'STRICT_ALL_TABLES'; \
                        SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED";
 
@@ -26,7 +26,7 @@ pub(super) struct Mysql {
 /// A connection as our backend makes it.
 pub(crate) async fn dial(place: &Place) -> Result<MySqlConnection> {
     if place.parsed()?.option("tls").is_some_and(|tls| tls != "off") {
-        return Err(Failure::new("the bare driver is measured without TLS only"));
+        return Err(Failure::new("the benchmark's bare driver does not support TLS"));
     }
     let (addresses, database) = place.addresses(3306)?;
     let address = addresses.first().ok_or_else(|| Failure::new("the URL names no server"))?;
@@ -72,7 +72,7 @@ impl Mysql {
     }
 }
 
-/// Of the size of a Galera cluster, which a server without Galera does not tell, or as 0.
+/// Derives the topology from the Galera cluster size, which is missing or 0 without Galera.
 fn topology(told: &[(String, String)]) -> String {
     match told.first().and_then(|(_, size)| size.parse::<u32>().ok()) {
         None | Some(0 | 1) => "one server".into(),
@@ -108,7 +108,8 @@ impl Server for Mysql {
         })
     }
 
-    /// The total is of statements by clients; by kind there is more, since what is prepared counts twice.
+    /// The total counts client statements. The counts by kind add up to more, because prepared statements
+    /// count twice.
     async fn commands(&mut self) -> Option<Commands> {
         let told = self
             .pairs("SHOW GLOBAL STATUS WHERE Variable_name = 'Questions' OR Variable_name LIKE 'Com\\_%'")
@@ -119,7 +120,7 @@ impl Server for Mysql {
             let count = count.parse::<f64>().unwrap_or(0.0);
             match name.strip_prefix("Com_") {
                 None => commands.total = count,
-                // Those are our own questions.
+                // Skip the benchmark's own queries.
                 Some("show_status") => {}
                 Some(kind) if count > 0.0 => drop(commands.by_kind.insert(kind.into(), count)),
                 Some(_) => {}

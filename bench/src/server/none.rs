@@ -1,4 +1,4 @@
-//! Backends without a server, or whose server is not looked at.
+//! Backends that have no server, or whose server the benchmark does not query.
 
 use async_trait::async_trait;
 
@@ -31,7 +31,7 @@ impl Server for NoServer {
         })
     }
 
-    /// The folder that this run made below that of the URL.
+    /// Removes the folder that this run created inside the URL's folder.
     #[cfg(feature = "file")]
     async fn tidy(&mut self) -> Result {
         if self.0.backend() == "file" {

@@ -22,7 +22,7 @@ pub(super) struct Postgres {
 /// A connection as our backend makes it.
 pub(crate) async fn dial(place: &Place) -> Result<PgConnection> {
     if place.parsed()?.option("tls").is_some_and(|tls| tls != "off") {
-        return Err(Failure::new("the bare driver is measured without TLS only"));
+        return Err(Failure::new("the benchmark's bare driver does not support TLS"));
     }
     let (addresses, database) = place.addresses(5432)?;
     let address = addresses.first().ok_or_else(|| Failure::new("the URL names no server"))?;
@@ -54,14 +54,15 @@ impl Postgres {
         Ok(Self { connection: dial(place).await?, place: place.clone() })
     }
 
-    /// What the server answers to a question with one answer.
+    /// Runs a query that returns a single value.
     async fn ask(&mut self, question: &'static str) -> Result<String> {
         let row = sqlx::raw_sql(question).fetch_one(&mut self.connection).await?;
         Ok(row.try_get_unchecked(0)?)
     }
 }
 
-// It counts the transactions of a session only when that has been idle for ten seconds: too late for a measurement.
+// Commands are not counted: PostgreSQL reports a session's transactions only after it has been idle for ten
+// seconds, which is too late for a measurement.
 #[async_trait]
 impl Server for Postgres {
     async fn describe(&mut self) -> Result<record::Server> {

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-/// The processes of this machine that listen on a port, if the host is this machine and we may look.
+/// Returns the processes that listen on a port, if the host is this machine and we may inspect them.
 pub(crate) fn listening(host: &str, port: u16) -> Vec<u32> {
     let is_local = |address: IpAddr| std::net::UdpSocket::bind((address, 0)).is_ok();
     let Ok(mut addresses) = (host, port).to_socket_addrs() else { return Vec::new() };
@@ -55,7 +55,7 @@ pub(crate) fn with_children(processes: &[u32]) -> Vec<u32> {
     processes.iter().copied().chain(ids.filter(is_child)).collect()
 }
 
-/// The CPU time that these processes and their children have used; `None` if there are none, or they do not tell.
+/// Returns the CPU time of these processes and their children, or `None` if it is not available.
 pub(crate) fn cpu_time(processes: &[u32]) -> Option<Duration> {
     // With the time of children that have ended.
     let of_one = |id: &u32| Some(stat(*id)?.get(11..15)?.iter().sum::<u64>());
@@ -64,7 +64,7 @@ pub(crate) fn cpu_time(processes: &[u32]) -> Option<Duration> {
     (!processes.is_empty()).then(|| Duration::from_secs_f64(ticks as f64 / per_second))
 }
 
-/// The numbers in `/proc/ID/stat` from the state on. Those that are no numbers are 0.
+/// Returns the fields of `/proc/ID/stat`, starting at the state. Non-numeric fields are 0.
 fn stat(process: u32) -> Option<Vec<u64>> {
     let stat = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
     let (_, fields) = stat.rsplit_once(')')?;

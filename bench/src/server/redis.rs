@@ -39,7 +39,7 @@ async fn dial_at(
     config: AsyncConnectionConfig,
 ) -> Result<MultiplexedConnection> {
     if place.parsed()?.scheme().starts_with("rediss") {
-        return Err(Failure::new("the bare driver is measured without TLS only"));
+        return Err(Failure::new("the benchmark's bare driver does not support TLS"));
     }
     let socket = TcpStream::connect((address.host.as_str(), address.port)).await?;
     socket.set_nodelay(true)?;
@@ -91,8 +91,8 @@ pub(crate) async fn holders(place: &Place) -> Result<Vec<Address>> {
     }
 }
 
-/// The address of a line of `CLUSTER NODES`, if it is of a primary with slots: its id, `host:port@port,name`,
-/// its flags, and from the ninth word on its slots.
+/// Returns the address in a line of `CLUSTER NODES` if the node is a primary with slots. The line has the id,
+/// `host:port@port,name`, the flags, and from the ninth field on the slots.
 fn primary(line: &str) -> Option<Address> {
     let words: Vec<_> = line.split(' ').collect();
     let is_primary = words.get(2)?.split(',').any(|flag| flag == "master") && words.len() > 8;
@@ -108,12 +108,12 @@ impl Redis {
         Ok(Self { connections, place: place.clone() })
     }
 
-    /// What the first of them tells.
+    /// Returns a section of `INFO` from the first server.
     async fn info(&mut self, section: &str) -> Result<String> {
         Ok(cmd("INFO").arg(section).query_async(&mut self.connections[0]).await?)
     }
 
-    /// A setting, or that the server does not tell it to this user.
+    /// Returns a setting, or a placeholder if this user may not read it.
     async fn setting(&mut self, name: &str) -> String {
         let told: redis::RedisResult<Vec<(String, String)>> =
             cmd("CONFIG").arg("GET").arg(name).query_async(&mut self.connections[0]).await;
@@ -146,7 +146,7 @@ async fn delete_keys(connection: &mut MultiplexedConnection, mark: &str) -> Resu
     }
 }
 
-/// Of `INFO replication` of one primary, and how many there are.
+/// Derives the topology from one primary's `INFO replication` and the number of primaries.
 fn topology(told: &str, primaries: usize) -> String {
     let replicas = told.lines().find_map(|line| line.strip_prefix("connected_slaves:")).map(str::trim);
     match (primaries, replicas) {
@@ -179,7 +179,7 @@ impl Server for Redis {
         })
     }
 
-    /// What scripts call is counted, too.
+    /// The count includes commands that scripts call.
     async fn commands(&mut self) -> Option<Commands> {
         let mut commands = Commands::default();
         for connection in &mut self.connections {
@@ -190,7 +190,7 @@ impl Server for Redis {
                     continue;
                 };
                 let calls: f64 = rest.strip_prefix("calls=")?.split(',').next()?.parse().ok()?;
-                // Those are our own questions.
+                // Skip the benchmark's own queries.
                 if kind != "info" {
                     commands.total += calls;
                     *commands.by_kind.entry(kind.to_lowercase()).or_default() += calls;
@@ -200,9 +200,10 @@ impl Server for Redis {
         Some(commands)
     }
 
-    /// Counters of fencing tokens outlive their locks; locks whose holder was killed, a lease.
+    /// Deletes the run's keys. Fencing counters outlive their locks, and a killed holder's lock stays for a
+    /// lease.
     ///
-    /// Requests of a run that was stopped may still arrive meanwhile. So this looks again until there is nothing.
+    /// Requests of a stopped run may still arrive, so this repeats until it finds no keys.
     async fn tidy(&mut self) -> Result {
         for connection in &mut self.connections {
             while delete_keys(connection, self.place.mark()).await? {}

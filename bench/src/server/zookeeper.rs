@@ -21,7 +21,7 @@ pub(super) struct ZooKeeper {
     place: Place,
 }
 
-/// A session, and who may touch the nodes that it makes.
+/// Opens a session, and returns it with the ACLs for the nodes that it creates.
 pub(crate) async fn dial(place: &Place) -> Result<(Client, Acls<'static>)> {
     let (addresses, _) = place.addresses(2181)?;
     let servers = addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
@@ -36,7 +36,7 @@ pub(crate) async fn dial(place: &Place) -> Result<(Client, Acls<'static>)> {
     Ok((connector.connect(&servers).await?, acls))
 }
 
-/// The node below which all of this run is.
+/// Returns the parent node of all of this run's data.
 pub(crate) fn base(place: &Place) -> Result<String> {
     let (_, root) = place.addresses(2181)?;
     let root = root.trim_end_matches('/');
@@ -83,7 +83,7 @@ impl Server for ZooKeeper {
         })
     }
 
-    /// Packets, pings among them.
+    /// Counts packets, including pings.
     async fn commands(&mut self) -> Option<Commands> {
         let (addresses, _) = self.place.addresses(2181).ok()?;
         let mut commands = Commands::default();
@@ -109,7 +109,7 @@ impl Server for ZooKeeper {
             for inner in client.list_children(&path).await.unwrap_or_default() {
                 let _ = client.delete(&format!("{path}/{inner}"), None).await;
             }
-            // What cannot be deleted is found by the last deletion.
+            // If this fails, deleting the base node below reports an error.
             let _ = client.delete(&path, None).await;
         });
         deleted.buffer_unordered(256).collect::<Vec<()>>().await;

@@ -14,10 +14,9 @@ use crate::{
     record::{Figures, Outcome, Since, Takeover, Workload},
 };
 
-/// Short, since it is waited for; a server may give more.
+/// The ttl is short because the benchmark waits for it to expire. A server may grant more.
 pub(crate) const TTL: Duration = Duration::from_secs(5);
-/// What a take-over may take on top of the lag that the backend declares, and of the lease where that has to
-/// end.
+/// Extra time allowed for a take-over, beyond the backend's expiry lag and any lease that must expire first.
 const ALLOWANCE: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -41,8 +40,8 @@ async fn turns(arena: &Arena<'_>) -> Result<Figures> {
         holder.word(PATIENCE).await?.lease()?;
         let lock = locks.lock(arena.place.name("crash"))?;
         let waiter = tokio::spawn(async move { (lock.acquire().await, Moment::now()) });
-        // Until the waiter waits, and then between two renewals: one that is under way at the kill would
-        // keep the lock for a time that nobody knows.
+        // Let the waiter start, and then kill between two renewals. A renewal in flight would extend the
+        // lease by an unknown time.
         while locks.statistics().waiting == 0 {
             sleep(Duration::from_millis(5)).await;
         }
@@ -83,23 +82,23 @@ impl Word {
     fn lease(self) -> Result<Moment> {
         match self {
             Self::Lease { end } => Ok(Moment::from_start(end)),
-            other => Err(Failure::new(format!("the holder said {other:?}"))),
+            other => Err(Failure::new(format!("unexpected message from the holder: {other:?}"))),
         }
     }
 }
 
-/// How long the server keeps a lease of which a backend promises so much: in ZooKeeper it is a session, of
-/// which a third is kept back.
+/// Returns how long the server keeps a lease that the backend reports as `length`. The ZooKeeper backend
+/// reports only two thirds of the session timeout.
 fn on_the_server(place: &Place, length: Duration) -> Duration {
     if place.backend() == "zookeeper" { length * 3 / 2 } else { length }
 }
 
-/// What the child does until it is killed: holds, and tells of each new lease when it ends.
+/// Runs in the child until it is killed: holds the lock, and reports the end time of each new lease.
 pub(crate) async fn hold_one(place: &Place, parent: &mut Parent, ttl: Duration) -> Result {
     let renewals = Arc::new(Renewals::default());
     let locks = Watched::connect(place, Options::default().with_ttl(ttl), renewals.clone()).await?;
-    // A lease counts from before the request, on the server from when it is there: no connection is made, and
-    // no table, in between.
+    // The client counts a lease from before the request, and the server from its arrival. Warm up first, so
+    // that no connection or table is created in between.
     locks.lock(place.name("crash-first"))?.acquire().await?.release().await?;
     let guard = locks.lock(place.name("crash"))?.acquire().await?;
     let mut told = None;

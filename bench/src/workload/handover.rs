@@ -1,5 +1,5 @@
-//! Sixteen waiters on one name, each of which holds it for no time at all: how fast a lock passes on, to
-//! whom, and whether it ever has two holders.
+//! Sixteen waiters share one name and release it immediately. Measures how fast and how fairly the lock
+//! passes on, and whether it ever has two holders.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,19 +13,19 @@ use crate::{
 };
 
 const PROCESSES: usize = 4;
-/// A JVM has compiled nothing in less.
+/// A JVM needs at least this long to compile anything.
 const WARM_UP: Duration = Duration::from_millis(200);
 
-/// All that was held in one turn.
+/// The holds of one turn.
 struct Turn {
     holds: Vec<Hold>,
     begin: u64,
     end: u64,
-    /// What the server took for all of them.
+    /// The server's CPU time for all holds.
     server_cpu: Option<Duration>,
 }
 
-/// The waiters of one process.
+/// Runs all waiters in one process.
 pub(crate) async fn within(arena: &Arena<'_>) -> Findings {
     let (name, span) = (arena.place.name("handover"), arena.plan.span());
     let turn = |client| {
@@ -41,7 +41,7 @@ pub(crate) async fn within(arena: &Arena<'_>) -> Findings {
     rounds(arena, Workload::HandoverWithin, turn, figures).await
 }
 
-/// As many waiters in four processes.
+/// Spreads the same number of waiters over four processes.
 pub(crate) async fn between(arena: &Arena<'_>) -> Findings {
     if let Some(absent) = arena.one_process() {
         return arena.ours(absent);
@@ -106,13 +106,13 @@ async fn between_turn(arena: &Arena<'_>, contender: &str) -> Result<Turn> {
     for child in &mut children {
         match child.word(span * 2 + Duration::from_secs(20)).await? {
             Word::Holds(own) => holds.extend(own),
-            other => return Err(Failure::new(format!("a child said {other:?}"))),
+            other => return Err(Failure::new(format!("unexpected message from a child: {other:?}"))),
         }
     }
     Ok(Turn { holds, begin, end, server_cpu: arena.server_cpu_since(before) })
 }
 
-/// Acquires and releases by each waiter in turn, until the end.
+/// Lets each waiter acquire and release in a loop until the end time.
 pub(crate) async fn contend(
     client: Arc<dyn Client>,
     name: &str,
@@ -133,8 +133,8 @@ pub(crate) async fn contend(
                 }
                 lock.acquire().await?;
                 let acquired = now();
-                // One thread runs them all: were nobody else's turn while it is held, nobody could be seen to
-                // hold it, too. The hand-over is counted from the release.
+                // All waiters run on one thread, so an overlap can only show if the holder yields. The
+                // hand-over time counts from the release.
                 tokio::task::yield_now().await;
                 holds.push(Hold { waiter, asked, acquired, released: now() });
                 lock.release().await?;
@@ -163,7 +163,7 @@ fn figures(turns: Vec<Turn>) -> Figures {
                     time.add(hold.acquired.saturating_sub(last.released));
                 }
             }
-            // Whoever was released last, should two ever have held it.
+            // If holds overlap, keep the one that was released last.
             last = Some(last.filter(|last| last.released > hold.released).unwrap_or(hold));
             if hold.acquired >= begin {
                 longest = longest.max(hold.acquired - hold.asked.max(begin));
@@ -201,7 +201,7 @@ mod tests {
     use super::*;
     use crate::contender::Lock;
 
-    /// A lock that excludes if it has a mutex, and else grants to everyone.
+    /// A lock that is exclusive if it has a mutex, and is granted to everyone otherwise.
     struct Fake(Option<Arc<Mutex<()>>>);
 
     struct Handle {

@@ -35,14 +35,14 @@ async fn turn(arena: &Arena<'_>, locks: usize, server: &mut dyn Server) -> Resul
     let mut child = Child::start(arena.place, Order::HoldMany { locks, ttl, span }).await?;
     match child.word(Duration::from_secs(120)).await? {
         Word::Ready => {}
-        other => return Err(Failure::new(format!("a child said {other:?}"))),
+        other => return Err(Failure::new(format!("unexpected message from a child: {other:?}"))),
     }
     let (before, server_before) = (server.commands().await, arena.server_cpu());
     let begin = std::time::Instant::now();
     let Word::Held { bytes_per_lock, cpu, worst_lateness, lost } =
         child.word(span * 2 + Duration::from_secs(20)).await?
     else {
-        return Err(Failure::new("a child did not say what it held"));
+        return Err(Failure::new("a child process did not report its results"));
     };
     let seconds = begin.elapsed().as_secs_f64();
     let (server_cpu, after) = (arena.server_cpu_since(server_before), server.commands().await);
@@ -60,7 +60,7 @@ async fn turn(arena: &Arena<'_>, locks: usize, server: &mut dyn Server) -> Resul
     })
 }
 
-/// What the child does.
+/// Holds the locks in the child process.
 pub(crate) async fn hold_many(
     place: &Place,
     parent: &mut Parent,
@@ -72,7 +72,7 @@ pub(crate) async fn hold_many(
     let options = Options::default().with_ttl(ttl);
     let all = Watched::connect(place, options, renewals.clone()).await?;
     let names = numbered(place, "holding", locks);
-    // All connections are made before the memory is looked at.
+    // Open all connections before measuring memory.
     release(acquire(&all, &names[..AT_ONCE]).await?).await?;
     let before = resident()?;
     let guards = acquire(&all, &names).await?;

@@ -1,4 +1,4 @@
-//! What is done with the locks.
+//! The workloads of the benchmark.
 
 mod crash;
 mod handover;
@@ -32,7 +32,7 @@ const PARKED: usize = 100;
 const HELD: usize = 1_000;
 const HELD_MANY: usize = 10_000;
 
-/// A backend with everyone who locks there.
+/// A backend and all its contenders.
 pub(crate) struct Arena<'a> {
     pub(crate) plan: &'a Plan,
     pub(crate) place: &'a Place,
@@ -49,7 +49,7 @@ pub(crate) struct Entrant {
     pub(crate) client: Result<Arc<dyn Client>>,
 }
 
-/// What came out, for everyone.
+/// The outcome for each contender.
 pub(crate) type Findings = Vec<(record::Contender, Outcome)>;
 
 impl Entrant {
@@ -58,7 +58,7 @@ impl Entrant {
         Self { who: contender.who(), contender, client }
     }
 
-    /// One more connection.
+    /// Opens another connection.
     async fn open(&self, place: &Place) -> Result<Arc<dyn Client>> {
         opened(&*self.contender, place).await
     }
@@ -81,7 +81,7 @@ async fn opened(contender: &dyn Contender, place: &Place) -> Result<Arc<dyn Clie
 
 /// Why there are no figures.
 enum Without {
-    /// It takes no part.
+    /// The contender does not take part in this workload.
     Place(String),
     /// It failed.
     Success(Failure),
@@ -106,7 +106,8 @@ const CONNECT: Duration = Duration::from_secs(10);
 /// Longer than any acquire here waits.
 const PAIR: Duration = Duration::from_secs(20);
 
-/// Turn by turn, round by round, each round in another order; who fails once has no more turns.
+/// Gives each contender one turn per round, in a different order each round. A contender that fails gets no
+/// more turns.
 async fn rounds<T, F>(
     arena: &Arena<'_>,
     workload: Workload,
@@ -133,7 +134,7 @@ where
             match timeout(limit, turn(client.clone())).await {
                 Ok(Ok(done)) => turns.push(done),
                 Ok(Err(failure)) => states[i] = Err(failure.into()),
-                Err(_) => states[i] = Err(Failure::new(format!("no end within {limit:?}")).into()),
+                Err(_) => states[i] = Err(Failure::new(format!("timed out after {limit:?}")).into()),
             }
         }
     }
@@ -144,8 +145,7 @@ where
     arena.entrants.iter().map(|entrant| entrant.who.clone()).zip(states.into_iter().map(outcome)).collect()
 }
 
-/// Runs these in tasks, which end with the future: a run that is stopped must not go on while it is tidied
-/// up.
+/// Runs the futures in tasks that are aborted on drop, so a stopped run does not continue during cleanup.
 async fn together<T, F>(futures: impl Iterator<Item = F>) -> Result<Vec<T>>
 where
     T: Send + 'static,
@@ -160,17 +160,17 @@ where
 }
 
 impl Arena<'_> {
-    /// Ends everyone's connection: a connection that is idle talks to the server, too.
+    /// Closes all contenders' connections, because even idle connections send commands.
     pub(crate) async fn disconnect(&mut self) {
         for entrant in &mut self.entrants {
             if let Ok(client) = &entrant.client {
                 client.close().await;
-                entrant.client = Err(Failure::new("its connection was ended"));
+                entrant.client = Err(Failure::new("the connection was closed"));
             }
         }
     }
 
-    /// What the server's processes have used, if they are on this machine.
+    /// Returns the CPU time of the server's processes, if they run on this machine.
     fn server_cpu(&self) -> Option<Duration> {
         process::cpu_time(&self.processes)
     }
@@ -183,14 +183,14 @@ impl Arena<'_> {
         format!("{}: {}", self.place.kind(), workload.title())
     }
 
-    /// We alone, with this outcome.
+    /// Returns findings that contain only this outcome for polylock.
     fn ours(&self, outcome: Outcome) -> Findings {
         self.entrants.first().map(|ours| (ours.who.clone(), outcome)).into_iter().collect()
     }
 
-    /// Why nothing can be measured between processes here.
+    /// Returns the outcome to record if the backend cannot share locks between processes.
     fn one_process(&self) -> Option<Outcome> {
-        let text = "locks in memory are those of one process";
+        let text = "in-memory locks cannot be shared between processes";
         (self.place.backend() == "memory").then(|| Outcome::Absent(text.into()))
     }
 }

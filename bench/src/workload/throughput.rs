@@ -36,12 +36,12 @@ pub(crate) async fn throughput(arena: &Arena<'_>) -> Findings {
     rounds(arena, Workload::Throughput, turn, figures).await
 }
 
-/// A tenth of what is measured, for everyone.
+/// Returns the warm-up time of every contender: a tenth of the measured span.
 fn warm_up(span: Duration) -> Duration {
     span / 10
 }
 
-/// As many pairs as can be in the time.
+/// Runs as many acquire-release pairs as possible within `span`.
 async fn pairs(client: Arc<dyn Client>, names: Arc<[String]>, span: Duration) -> Result<Turn> {
     run(&client, &names, warm_up(span)).await?;
     let (begin, cpu) = (now(), cpu_time());

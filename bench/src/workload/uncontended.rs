@@ -1,4 +1,4 @@
-//! One client, one name, nobody else: what a lock costs over the statements that it is made of.
+//! One client uses one name without contention. Measures the overhead of a lock over its bare statements.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,7 +24,8 @@ struct Runner {
     medians: Vec<f64>,
 }
 
-/// Pair by pair in turn, on one core with the server; also whether that could be.
+/// Alternates between the contenders after each acquire-release pair, pinned to the server's core. Also
+/// returns whether pinning succeeded.
 pub(crate) async fn uncontended(arena: &Arena<'_>) -> (Findings, bool) {
     let pinned = Pinned::new(&process::with_children(&arena.processes)).filter(|_| arena.is_local());
     let name = arena.place.name("uncontended");
@@ -52,8 +53,8 @@ pub(crate) async fn uncontended(arena: &Arena<'_>) -> (Findings, bool) {
     (arena.entrants.iter().map(|entrant| entrant.who.clone()).zip(outcomes).collect(), pinned.is_some())
 }
 
-/// One pair each, over and over, in an order that is drawn anew each time: nobody always comes right after
-/// the one who leaves the caches cold.
+/// Repeatedly runs one pair per contender. The order is shuffled each time, so that no contender always
+/// follows the one that leaves the caches cold.
 async fn alternate(
     runners: &mut [std::result::Result<Runner, Without>],
     span: Duration,
@@ -80,7 +81,7 @@ async fn alternate(
 async fn paired(runner: &mut Runner) -> Result<(u64, u64)> {
     match timeout(PAIR, runner.lock.pair()).await {
         Ok(times) => times,
-        Err(_) => Err(Failure::new(format!("no pair within {PAIR:?}"))),
+        Err(_) => Err(Failure::new(format!("acquire and release timed out after {PAIR:?}"))),
     }
 }
 

@@ -13,10 +13,10 @@ use crate::{
     server::Server,
 };
 
-/// Until everybody waits.
+/// Time for all waiters to start waiting.
 const SETTLING: Duration = Duration::from_secs(1);
 
-/// Each alone with the server, whose counters do not tell from whom a command was.
+/// Measures one contender at a time, because the server's counters do not distinguish clients.
 pub(crate) async fn waiting(arena: &mut Arena<'_>, server: &mut dyn Server) -> Findings {
     arena.disconnect().await;
     let mut findings = Findings::new();
@@ -37,7 +37,7 @@ pub(crate) async fn waiting(arena: &mut Arena<'_>, server: &mut dyn Server) -> F
 
 async fn turn(arena: &Arena<'_>, entrant: &Entrant, server: &mut dyn Server) -> Result<Figures> {
     let waiters = entrant.open(arena.place).await?;
-    // The holder has a connection of its own where there is one.
+    // The holder uses a separate connection, except with the memory backend.
     let holder = match arena.place.backend() {
         "memory" => waiters.clone(),
         _ => entrant.open(arena.place).await?,
@@ -56,7 +56,7 @@ async fn look(
 ) -> Result<Figures> {
     let name = arena.place.name("waiting");
     let mut held = holder.lock(&name)?;
-    timeout(PAIR, held.acquire()).await.map_err(|_| Failure::new("the name cannot be held"))??;
+    timeout(PAIR, held.acquire()).await.map_err(|_| Failure::new("the holder's acquire timed out"))??;
     let mut tasks = tokio::task::JoinSet::new();
     for _ in 0..PARKED {
         let mut lock = waiters.lock(&name)?;
@@ -72,7 +72,7 @@ async fn look(
 
     if let Some(early) = tasks.try_join_next() {
         early??;
-        return Err(Failure::new("a waiter acquired the name that is held"));
+        return Err(Failure::new("a waiter acquired a lock that is already held"));
     }
     tasks.shutdown().await;
     timeout(PAIR, held.release()).await.map_err(|_| Failure::new("no release"))??;
@@ -160,7 +160,7 @@ mod tests {
         }
     }
 
-    /// Whose commands it counts.
+    /// A server that records which clients are connected when it counts commands.
     struct Counting(Connected, Vec<Vec<&'static str>>);
 
     #[async_trait]
