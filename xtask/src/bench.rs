@@ -39,7 +39,7 @@ pub(crate) fn run(
     }
     let measured = step::run("benchmark", &mut bench);
     if documented {
-        // It has written the page even if a promise was not kept.
+        // The benchmark writes the page even if a guarantee was violated.
         let page = workspace::root().join("docs/benchmarks.md");
         let aims = fs::read_to_string(workspace::root().join("bench/aims.md"))?;
         fs::write(&page, with_aims(&fs::read_to_string(&page)?, &aims))?;
@@ -47,7 +47,7 @@ pub(crate) fn run(
     measured
 }
 
-/// The page with what was aimed at as its last section, which it may have already.
+/// Appends the performance goals as the last section of the page, or replaces that section.
 fn with_aims(page: &str, aims: &str) -> String {
     const HEAD: &str = "\n## What was aimed at\n";
     let page = page.split(HEAD).next().unwrap_or_default();

@@ -19,7 +19,7 @@ pub(crate) fn build() -> Result {
     let mut build = cargo(&format!(
         "build --package polylock-cli --profile dist --target {target} --no-default-features --features file,redis"
     ));
-    // Needs no C library on the machine where it runs, and no /dev/urandom.
+    // The program must run without a C library and without /dev/urandom.
     let flags = "-C target-feature=+crt-static --cfg getrandom_backend=\"linux_getrandom\"";
     build.env("RUSTFLAGS", flags).env("CARGO_TARGET_DIR", &output);
     run("static program", &mut build)?;

@@ -1,4 +1,4 @@
-//! `cargo xtask docs`: what is generated from the code. A test fails while it is stale.
+//! `cargo xtask docs`: writes the documents that are generated from the code. A test fails if they are stale.
 
 use crate::step::{self, Result, cargo};
 

@@ -31,9 +31,9 @@ enum Task {
     Servers,
     /// Break the code on purpose, fault by fault, and check that the case named for each fault fails.
     Mutants {
-        /// Only those whose line in the table has this text.
+        /// Run only the faults whose line in the table contains this text.
         filter: Option<String>,
-        /// Check instead that a soak of a minute finds them, for the faults that name one
+        /// Check instead that a one-minute soak finds each fault that names a soak
         #[arg(long)]
         soak: bool,
     },
@@ -42,7 +42,7 @@ enum Task {
     ///
     /// Nothing else should run on the machine; it takes about an hour.
     Bench {
-        /// A short run, to see that all works: its figures are printed, and no document is written
+        /// Do a short run to check that everything works; print the figures and write no document
         #[arg(long)]
         quick: bool,
         /// Write the record as JSON, too
@@ -58,20 +58,20 @@ enum Task {
         /// mysql, postgres); no document is written
         backends: Vec<String>,
     },
-    /// Let random clients want random locks under random faults, on real servers, and judge every answer.
+    /// Run random clients under random faults on real servers, and check every answer.
     ///
-    /// Each run adds a line to docs/record.md, but not in CI, nor with --seed, which repeats what was found.
+    /// Each run adds a line to docs/record.md, except in CI or with --seed, which reproduces an earlier run.
     Soak {
         /// These backends only (memory, file, redis, etcd, zookeeper, mysql, postgres, memcached), or groups of servers
         /// (redis-sentinel, redis-cluster, redis-quorum, zookeeper-ensemble)
         backends: Vec<String>,
-        /// How long for each backend, such as 30m
+        /// How long to run each backend, such as 30m
         #[arg(long = "for", value_name = "DURATION", default_value = "5m")]
         length: String,
         /// Begin with the round of this seed
         #[arg(long)]
         seed: Option<u64>,
-        /// How many backends at once
+        /// How many backends to run at once
         #[arg(long, default_value_t = 1)]
         jobs: usize,
     },

@@ -35,7 +35,7 @@ const PARTS: &[(Part, &str)] = &[
     (Part::Program("systemd-analyze"), "systemd"),
     // Runs a job as in `deploy/crontab`.
     (Part::Program("cron"), "cron"),
-    // Other clients of the same servers, which we exclude and which exclude us.
+    // Other lock clients, for the tests of mutual exclusion between them and polylock.
     (Part::File("/usr/share/java/curator-recipes.jar"), "libcurator-recipes-java"),
     (Part::File("/usr/share/java/curator-framework.jar"), "libcurator-framework-java"),
     (Part::File("/usr/share/java/curator-client.jar"), "libcurator-client-java"),
@@ -45,8 +45,8 @@ const PARTS: &[(Part, &str)] = &[
 /// The function that the scripts call.
 const UNPACK: &str = include_str!("servers/unpack.sh");
 
-/// Servers that no package of this Debian has: the script that unpacks one into a folder, the program that
-/// is there then, and the variable that tells the tests where it is.
+/// Servers that this Debian release does not package. Each has a script that unpacks it, the path of its
+/// program, and the variable that passes this path to the tests.
 const UNPACKED: &[Unpacked] = &[
     Unpacked {
         name: "etcd-3.5",
@@ -55,7 +55,7 @@ const UNPACKED: &[Unpacked] = &[
         variable: "POLYLOCK_ETCD",
         optional: false,
     },
-    // From a suite that moves: there are days when it cannot be had.
+    // This comes from a Debian suite that changes often, so it is sometimes unavailable.
     Unpacked {
         name: "mysql-9",
         script: include_str!("servers/mysql9.sh"),
@@ -86,7 +86,7 @@ struct Unpacked {
     optional: bool,
 }
 
-/// Where the tests find what is not on the path: variables and their values.
+/// Environment variables that tell the tests where to find programs outside the PATH.
 pub(crate) type Places = Vec<(&'static str, PathBuf)>;
 
 /// Installs what is missing; starts no service.
@@ -98,7 +98,7 @@ pub(crate) fn install() -> Result<Places> {
         match server.unpack() {
             Ok(program) => places.push((server.variable, program)),
             Err(error) if server.optional => eprintln!(
-                "\n!!! {} cannot be had ({error}): THE TESTS ON IT ARE LEFT OUT. All else runs.\n",
+                "\n!!! {} is unavailable ({error}): ITS TESTS ARE SKIPPED. All other tests run.\n",
                 server.name
             ),
             Err(error) => return Err(error),
@@ -197,7 +197,7 @@ fn elsewhere(packages: &[&str]) -> String {
     )
 }
 
-/// A command to put in front: nothing for root, else `sudo` if it needs no password.
+/// Returns a prefix that runs a command as root. Other users need `sudo` without a password.
 fn as_root() -> Option<Command> {
     let id = Command::new("id").arg("-u").output().ok()?;
     if id.stdout.trim_ascii() == b"0" {
@@ -208,7 +208,7 @@ fn as_root() -> Option<Command> {
     succeeds(Command::new("sudo").args(["-n", "true"])).then_some(sudo)
 }
 
-/// Debian keeps some servers where an ordinary user's PATH does not look.
+/// Looks for a program, including in the folders outside an ordinary user's PATH where Debian puts servers.
 fn on_path(program: &str) -> bool {
     let path = env::var_os("PATH").unwrap_or_default();
     let usual = ["/usr/sbin", "/usr/local/sbin", "/sbin"];

@@ -18,7 +18,7 @@ use crate::{
 
 /// What to run.
 pub(crate) struct Soak {
-    /// If there are none, all backends, but no groups of servers.
+    /// The backends to run. If empty, all backends run, but no server groups.
     pub(crate) backends: Vec<String>,
     pub(crate) length: String,
     pub(crate) seed: Option<u64>,

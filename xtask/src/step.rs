@@ -1,4 +1,4 @@
-//! One command at a time, with its time, until the first that fails.
+//! Runs and times commands one by one, and stops at the first failure.
 
 use std::{error::Error, process::Command, time::Instant};
 
@@ -28,7 +28,7 @@ pub(crate) fn run(title: &str, command: &mut Command) -> Result {
     run_as(title, &shown(command), command)
 }
 
-/// Runs a step that is shown as something shorter than its command.
+/// Runs a step, and prints `shown` instead of the full command.
 pub(crate) fn run_as(title: &str, shown: &str, command: &mut Command) -> Result {
     eprintln!("\n=== {title}\n    {shown}");
     let start = Instant::now();
@@ -38,11 +38,11 @@ pub(crate) fn run_as(title: &str, shown: &str, command: &mut Command) -> Result 
         eprintln!("=== {title}: ok, {seconds:.1} s");
         Ok(())
     } else {
-        Err(format!("{title} failed after {seconds:.1} s ({status}). Alone it is:\n    {shown}").into())
+        Err(format!("{title} failed after {seconds:.1} s ({status}). To rerun it:\n    {shown}").into())
     }
 }
 
-/// Whether the command can be started and says yes.
+/// Returns `true` if the command starts and exits successfully.
 pub(crate) fn succeeds(command: &mut Command) -> bool {
     command.output().is_ok_and(|output| output.status.success())
 }

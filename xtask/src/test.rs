@@ -1,4 +1,4 @@
-//! `cargo xtask test`: what CI runs, in the order of how soon a mistake shows.
+//! `cargo xtask test`: runs the CI steps, starting with those that find mistakes fastest.
 
 use std::process::Command;
 
@@ -20,7 +20,7 @@ pub(crate) fn run_all() -> Result {
     } else {
         run("tests", cargo("test --workspace --all-features --lib --bins --tests").envs(places.clone()))?;
     }
-    // One at a time: beside others, a soak finds how slow the machine is.
+    // Run one at a time, because parallel soaks overload the machine.
     Soak { backends: Vec::new(), length: "20s".into(), seed: Some(1), jobs: 1, recorded: false }
         .run_on(&places)?;
     run("a build without backends", &mut cargo("test -p polylock --no-default-features --lib"))?;
@@ -35,7 +35,7 @@ pub(crate) fn run_all() -> Result {
     Ok(())
 }
 
-/// Every feature of the facade alone, none, and all.
+/// Lints the facade with each feature alone, with no features, and with all features.
 fn lint() -> Result {
     let clippy = |title: &str, choice: &str| {
         run(&format!("clippy, {title}"), &mut cargo(&format!("clippy {choice} --all-targets -- -D warnings")))
@@ -48,7 +48,7 @@ fn lint() -> Result {
     Ok(())
 }
 
-/// Runs them all, with the backend each has as its default.
+/// Runs every example with its default backend.
 fn examples() -> Result {
     run("examples", &mut cargo("build --workspace --all-features --examples"))?;
     let folder = workspace::output()?.join("examples");
@@ -58,8 +58,8 @@ fn examples() -> Result {
     Ok(())
 }
 
-/// The first command that the README shows, as it stands there, on a machine without protoc; and what it says
-/// about a backend that it was built without.
+/// Runs the README's first command as on a machine without protoc, and checks the error for a backend that is
+/// not in the build.
 fn first_command() -> Result {
     let state = workspace::output()?.join("xtask-state");
     let polylock = |arguments: &str| {

@@ -1,4 +1,4 @@
-//! What there is in the workspace.
+//! Finds the folders, features, examples and packages of the workspace.
 
 use std::{
     fs,
@@ -38,7 +38,7 @@ pub(crate) fn fixtures() -> Result<Vec<String>> {
     Ok(names(root(), "")?.into_iter().filter(runs).collect())
 }
 
-/// The file names in a folder that have this extension, without it, sorted.
+/// Returns the sorted stems of the files in `folder` that have this extension.
 pub(crate) fn names(folder: &Path, extension: &str) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(folder)? {

@@ -20,7 +20,7 @@ pub(crate) fn mutants() -> Result<Vec<Mutant>> {
     Ok(mutants)
 }
 
-/// None of a suite whose server is not there.
+/// Lists the law mutants of a suite. The list is empty if the suite's server is not installed.
 fn of(package: &str, suite: &str) -> Result<Vec<Mutant>> {
     let mut list = cargo(&format!("test --package {package} --test {suite} -- --list-law-mutants"));
     let output = list.output()?;

@@ -1,4 +1,4 @@
-//! `cargo xtask mutants`: each deliberate fault, against the case that is named for it.
+//! `cargo xtask mutants`: checks that each deliberate fault makes its named case fail.
 //!
 //! - *Law mutants* wrap a backend in the conformance suite. They need no build of their own and run on every
 //!   backend.

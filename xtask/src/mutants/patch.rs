@@ -15,7 +15,7 @@ use crate::{
     workspace,
 };
 
-/// Each patch, against its case.
+/// Returns a mutant for each patch, to be caught by its case.
 pub(crate) fn mutants() -> Result<Vec<Mutant>> {
     let mut mutants = Vec::new();
     for Patch { package, name, text, fault } in patches()? {
@@ -28,7 +28,7 @@ pub(crate) fn mutants() -> Result<Vec<Mutant>> {
     Ok(mutants)
 }
 
-/// The patches that name a soak, each against that.
+/// Returns a mutant for each patch that names a soak, to be caught by that soak.
 pub(crate) fn soaks() -> Result<Vec<Mutant>> {
     let mut mutants = Vec::new();
     for Patch { name, text, fault, .. } in patches()? {
@@ -75,7 +75,7 @@ fn patches() -> Result<Vec<Patch>> {
     Ok(patches)
 }
 
-/// What git would commit, as it lies in the work tree.
+/// Copies the files that git would commit, in their current state, to `tree`.
 fn copy_tree(tree: &Path) -> Result {
     if tree.exists() {
         fs::remove_dir_all(tree)?;
@@ -92,7 +92,7 @@ fn copy_tree(tree: &Path) -> Result {
     Ok(())
 }
 
-/// The files of a patch, before and after; the tree stays as it is.
+/// Returns the contents of a patch's files before and after applying it, and restores the tree.
 fn apply(tree: &Path, patch: &Path, text: &str) -> Result<Vec<Patched>> {
     let paths = text.lines().filter_map(|line| line.strip_prefix("+++ b/"));
     let paths: Vec<PathBuf> = paths.map(|path| tree.join(path.trim())).collect();

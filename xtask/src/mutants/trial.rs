@@ -1,4 +1,4 @@
-//! One deliberate fault: the case passes without it and fails with it, or the case proves nothing.
+//! Tests one deliberate fault. Its case must pass without the fault and fail with it.
 
 use std::{
     fmt, fs,
@@ -8,10 +8,10 @@ use std::{
 
 use crate::step::{Result, cargo, shown};
 
-/// The kind of those that a soak must find.
+/// The kind of the mutants that a soak must find.
 pub(crate) const SOAK: &str = "soak";
 
-/// What `timeout` exits with if it has ended the command.
+/// The exit code of `timeout` when the command times out.
 const OUT_OF_TIME: i32 = 124;
 
 pub(crate) struct Mutant {
@@ -29,11 +29,11 @@ pub(crate) struct Mutant {
 pub(crate) enum Fault {
     /// A variable that the suite reads.
     Law,
-    /// Files put over those of a copy of the tree, which is built with output of its own.
+    /// Files that replace those in a copy of the tree, which is built in a separate target directory.
     Patch { tree: PathBuf, output: PathBuf, patched: Vec<Patched> },
 }
 
-/// One file of the tree, as it is and as the fault has it.
+/// One file of the tree, with and without the fault.
 pub(crate) struct Patched {
     pub(crate) path: PathBuf,
     pub(crate) sound: String,
@@ -46,7 +46,7 @@ pub(crate) enum Verdict {
     Caught,
     /// Passes with the fault.
     Missed,
-    /// Says nothing: why.
+    /// The trial is inconclusive for this reason.
     Void(String),
 }
 
@@ -83,7 +83,7 @@ impl Mutant {
             Some(output) if self.kind == SOAK && output.status.code() == Some(OUT_OF_TIME) => {
                 Verdict::Void("the soak did not end in time".into())
             }
-            // A case that hangs is ended by its limit, and has failed too.
+            // A case that hangs until its timeout also counts as failed.
             Some(_) => Verdict::Caught,
         })
     }
@@ -135,7 +135,7 @@ impl Mutant {
     }
 }
 
-/// The same command, ended with all that it started if it takes longer than so many seconds.
+/// Wraps a command so that it is ended, with its children, after `seconds` seconds.
 fn limited(command: &Command, seconds: &str) -> Command {
     let mut limited = Command::new("timeout");
     limited.args(["--kill-after=5", seconds]).arg(command.get_program()).args(command.get_args());
