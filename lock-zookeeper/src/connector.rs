@@ -37,12 +37,10 @@ impl Connector {
     /// The session timeout to request for a lease, which uses two thirds of it.
     pub(crate) fn session_timeout(&self, lease: Duration) -> Result<Duration> {
         let millis = lease.as_nanos().saturating_mul(3).div_ceil(2_000_000);
-        let longest = u128::from(i32::MAX.unsigned_abs());
-        let millis = u64::try_from(millis).ok().filter(|millis| u128::from(*millis) <= longest);
-        let timeout = millis.map(Duration::from_millis).ok_or_else(|| {
+        let millis = i32::try_from(millis).map_err(|_| {
             Error::invalid_input("the lease is too long for ZooKeeper; set a `ttl` of at most 16 days")
         })?;
-        Ok(timeout.max(self.options.tick * 6))
+        Ok(Duration::from_millis(millis.unsigned_abs().into()).max(self.options.tick * 6))
     }
 
     /// Connects to any of the servers: for a new session, or for one that exists.

@@ -19,14 +19,12 @@ pub(crate) struct SessionPool {
     slots: Mutex<Slots>,
 }
 
-#[derive(Debug)]
 struct Slots {
     by_timeout: BTreeMap<Duration, Vec<Slot>>,
     /// The session timeout that was needed last.
     latest: Duration,
 }
 
-#[derive(Debug)]
 struct Slot {
     /// The last attempt to open a session: `None` while it is under way, then its outcome.
     attempt: watch::Receiver<Option<Opened>>,

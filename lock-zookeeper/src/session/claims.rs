@@ -1,4 +1,4 @@
-use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use lock_core::backend::{Moment, Mutex};
 use tokio::sync::Notify;
@@ -17,7 +17,6 @@ const MAX_SIZE: usize = 256 * 1024;
 ///
 /// The session keeps all its nodes alive. So the client itself must remove a claim that nobody renews: see
 /// [`cleanup`](super::cleanup).
-#[derive(Debug)]
 pub(crate) struct Claims {
     lease: Duration,
     tracked: Mutex<TrackedClaims>,
@@ -47,7 +46,7 @@ pub(crate) enum ClaimState {
     Expired(Option<Arc<Node>>),
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct TrackedClaims {
     /// By the path of the queue entry.
     by_path: HashMap<String, TrackedClaim>,
@@ -246,14 +245,5 @@ impl TrackedClaim {
     fn new(entry: &Arc<QueueEntry>, node: Option<Arc<Node>>, since: Moment, requested: bool) -> Self {
         let entry = entry.clone();
         Self { entry, requested, node, since, held: false, expired: false, watch: None, predecessor: None }
-    }
-}
-
-impl fmt::Debug for TrackedClaim {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TrackedClaim")
-            .field("node", &self.node)
-            .field("since", &self.since)
-            .finish_non_exhaustive()
     }
 }

@@ -71,7 +71,7 @@ impl Session {
     pub(super) async fn delete_expired(&self, entry: &QueueEntry) -> Result<(), Error> {
         self.connected().await?;
         if let ClaimState::Expired(Some(node)) = self.claims.state(entry) {
-            self.delete(&node).await?;
+            self.delete(&node.path).await?;
         } else {
             let client = self.connection();
             let listing = self.claims.if_expired(entry, || {

@@ -8,7 +8,7 @@ use zookeeper_client::{Error, Stat};
 
 use super::{
     Session,
-    nodes::{empty_if_missing, token},
+    nodes::{empty_if_missing, none_if_missing, token},
 };
 use crate::{queue, queue_entry};
 
@@ -107,10 +107,8 @@ impl Session {
             .collect();
         let mut nodes = Vec::new();
         for (name, path, data) in reads {
-            match data.await {
-                Ok((data, stat)) => nodes.push(QueuedNode { name, path, data, stat }),
-                Err(Error::NoNode) => {}
-                Err(error) => return Err(error),
+            if let Some((data, stat)) = none_if_missing(data.await)? {
+                nodes.push(QueuedNode { name, path, data, stat });
             }
         }
         Ok(nodes)

@@ -17,7 +17,6 @@ mod requests;
 mod session_ids;
 
 use std::{
-    fmt,
     sync::{Arc, PoisonError, RwLock},
     time::Duration,
 };
@@ -86,12 +85,12 @@ impl Session {
         let lease = timeout * 2 / 3;
         let _open = shared.session_ids.add(id, timeout);
         let heartbeat = Heartbeat::new(shared.root.session_node(id), shared.acls, timeout);
-        if let Err(error) = heartbeat.create_node(&connection).await {
-            if error != Error::NoNode {
-                return Err(error);
+        match heartbeat.create_node(&connection).await {
+            Err(Error::NoNode) => {
+                shared.create_root(&connection).await?;
+                heartbeat.create_node(&connection).await?;
             }
-            shared.create_root(&connection).await?;
-            heartbeat.create_node(&connection).await?;
+            created => created?,
         }
         let claims = Arc::new(Claims::new(lease));
         let connection = RwLock::new(Arc::new(connection));
@@ -143,15 +142,5 @@ impl Session {
             }
         }
         Err(Error::SessionExpired)
-    }
-}
-
-impl fmt::Debug for Session {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Session")
-            .field("id", &self.connection().session_id())
-            .field("lease", &self.lease)
-            .field("claims", &self.claims)
-            .finish_non_exhaustive()
     }
 }

@@ -86,14 +86,14 @@ impl Session {
             if let Some(stat) = self.connection().check_stat(&path).await? {
                 let duplicate = Node { name: children[index].clone(), path, token: token(stat.czxid) };
                 if !self.shared.session_ids.contains(stat.ephemeral_owner) {
-                    self.delete(&node).await?;
+                    self.delete(&node.path).await?;
                     self.claims.remove(entry);
                     children.retain(|child| *child != node.name);
                     return Ok(Found::OtherClient(duplicate, children));
                 }
                 // It belongs to an earlier session of this client, and would be deleted when that session
                 // ends.
-                self.delete(&duplicate).await?;
+                self.delete(&duplicate.path).await?;
             }
             children.swap_remove(index);
         }
@@ -121,7 +121,7 @@ impl Session {
                 }
                 found = Found::Own(node, children.clone());
             } else if self.shared.session_ids.contains(stat.ephemeral_owner) {
-                self.delete(&node).await?;
+                self.delete(&node.path).await?;
                 deleted.push(child);
             } else {
                 found = Found::OtherClient(node, children.clone());
@@ -201,14 +201,14 @@ impl Session {
     pub(super) async fn delete_all(&self, entry: &QueueEntry, children: Vec<String>) -> Result<bool, Error> {
         let mut existed = false;
         for child in children.iter().filter(|child| child.starts_with(&entry.prefix)) {
-            existed |= false_if_missing(self.connection().delete(&entry.sibling(child), None).await)?;
+            existed |= self.delete(&entry.sibling(child)).await?;
         }
         Ok(existed)
     }
 
     /// Deletes a node. Returns `true` if it existed.
-    pub(super) async fn delete(&self, node: &Node) -> Result<bool, Error> {
-        false_if_missing(self.connection().delete(&node.path, None).await)
+    pub(super) async fn delete(&self, path: &str) -> Result<bool, Error> {
+        Ok(none_if_missing(self.connection().delete(path, None).await)?.is_some())
     }
 }
 
@@ -219,16 +219,13 @@ pub(super) fn token(czxid: i64) -> u64 {
 
 /// A directory that does not exist has no children.
 pub(super) fn empty_if_missing(children: Result<Vec<String>, Error>) -> Result<Vec<String>, Error> {
-    match children {
-        Err(Error::NoNode) => Ok(Vec::new()),
-        other => other,
-    }
+    none_if_missing(children).map(Option::unwrap_or_default)
 }
 
-fn false_if_missing(deleted: Result<(), Error>) -> Result<bool, Error> {
-    match deleted {
-        Ok(()) => Ok(true),
-        Err(Error::NoNode) => Ok(false),
-        Err(error) => Err(error),
+/// The answer to a request about a node. Returns `None` if the node does not exist.
+pub(super) fn none_if_missing<T>(answer: Result<T, Error>) -> Result<Option<T>, Error> {
+    match answer {
+        Err(Error::NoNode) => Ok(None),
+        other => other.map(Some),
     }
 }

@@ -7,6 +7,7 @@ use std::{
 use tokio::sync::Mutex;
 use zookeeper_client::{Error, EventType, WatchedEvent};
 
+use super::nodes::none_if_missing;
 use crate::{claim_data::ClaimData, connection::Connection};
 
 /// Waits for the next event of one node.
@@ -97,15 +98,10 @@ impl Watch {
     ) -> impl Future<Output = Result<Option<Self>, Error>> + Send + use<'a> {
         let data = connection.get_and_watch_data(path);
         async move {
-            match data.await {
-                Ok((data, _, watcher)) => {
-                    let event: Event = Box::pin(watcher.changed());
-                    let is_evicted = ClaimData::parse(&data).is_some_and(|data| data.is_evicted);
-                    Ok(Some(Self { event: Some((event, connection.clone())), is_evicted }))
-                }
-                Err(Error::NoNode) => Ok(None),
-                Err(error) => Err(error),
-            }
+            let Some((data, _, watcher)) = none_if_missing(data.await)? else { return Ok(None) };
+            let event: Event = Box::pin(watcher.changed());
+            let is_evicted = ClaimData::parse(&data).is_some_and(|data| data.is_evicted);
+            Ok(Some(Self { event: Some((event, connection.clone())), is_evicted }))
         }
     }
 

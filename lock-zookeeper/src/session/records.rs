@@ -6,7 +6,7 @@ use lock_core::{backend::RecordNotification, state::Record};
 use tracing::debug;
 use zookeeper_client::{CreateMode, Error, Stat};
 
-use super::{Session, predecessor::Watch};
+use super::{Session, nodes::none_if_missing, predecessor::Watch};
 
 /// How many other records to look at when one is created. About one in so many can be older than its lifetime
 /// without being deleted.
@@ -19,11 +19,7 @@ impl Session {
         let (synced, data) = (client.sync(path), client.get_data(path));
         // This fails if the node does not exist, or together with the read.
         let _ = synced.await;
-        match data.await {
-            Ok(found) => Ok(Some(found)),
-            Err(Error::NoNode) => Ok(None),
-            Err(error) => Err(error),
-        }
+        none_if_missing(data.await)
     }
 
     /// Watches the node of a record, which may not exist yet, and that of the lock's holder.

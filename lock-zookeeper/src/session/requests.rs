@@ -81,7 +81,7 @@ impl Session {
                 }
                 Some(Position::Holds) => return Ok(Attempt::Held(self.grant(entry, &node)?)),
                 Some(Position::Behind { .. }) if !claim.queue => {
-                    self.delete(&node).await?;
+                    self.delete(&node.path).await?;
                     self.claims.remove(entry);
                     return Ok(self.busy(None, claim));
                 }
@@ -145,7 +145,7 @@ impl Session {
     pub(crate) async fn release(&self, entry: &Arc<QueueEntry>) -> Result<Release, Error> {
         self.connected().await?;
         let existed = match self.claims.state(entry) {
-            ClaimState::Created(node) | ClaimState::Expired(Some(node)) => self.delete(&node).await?,
+            ClaimState::Created(node) | ClaimState::Expired(Some(node)) => self.delete(&node.path).await?,
             ClaimState::Requested | ClaimState::Unknown | ClaimState::Expired(None) => {
                 let children = self.latest_children(&entry.directory).await?;
                 self.delete_all(entry, children).await?
