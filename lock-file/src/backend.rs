@@ -75,7 +75,7 @@ impl FileBackend {
     ///
     /// [`ErrorKind::Unavailable`] if the process has no descriptor left.
     pub fn liveness(&self) -> Result<OwnedFd> {
-        self.store.liveness().duplicate()
+        self.store.liveness.duplicate()
     }
 
     /// Runs a request on a claim.
@@ -104,7 +104,7 @@ impl FileBackend {
             let answer = self.threads.here().run(move || {
                 caller.check_is_waiting()?;
                 let answer = request(&store, &caller);
-                store.reserve_descriptor();
+                store.directory.reserve_descriptor();
                 match answer {
                     Err(RequestError::FileLocked(file)) if Moment::now() >= timeout_at => {
                         Err(store.locked_error(&file).into())

@@ -23,7 +23,7 @@ impl Store {
             let mut status = ClaimStatus::new(holder.label);
             status.owner = Some(holder.owner);
             status.token = Some(FencingToken::new(holder.lease.token));
-            status.remaining = Some(holder.lease.until().saturating_since(Moment::now()));
+            status.remaining = Some(holder.lease.time_left());
             status.since = holder.granted_at;
             status.evicted = holder.lease.evicted;
             status
@@ -72,7 +72,7 @@ impl Store {
         if file_name::of(&name) != file {
             return Err(opened.foreign(&format!("belongs to the lock {name:?}")));
         }
-        let is_dead = self.liveness().processes().is_dead(&holder.lease.process);
+        let is_dead = self.liveness.processes.is_dead(&holder.lease.process);
         Ok((!is_dead).then_some((name, holder)))
     }
 }

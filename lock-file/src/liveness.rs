@@ -29,15 +29,16 @@ const KEEP_FOR: Duration = Duration::from_hours(72);
 /// it closes it, because the process lives on.
 #[derive(Debug)]
 pub(crate) struct Liveness {
-    processes: Arc<Processes>,
-    id: String,
+    pub(crate) processes: Arc<Processes>,
+    /// The name of the file, which identifies this process in state files.
+    pub(crate) id: String,
     file: File,
 }
 
 /// The liveness files of all processes.
 #[derive(Debug)]
 pub(crate) struct Processes {
-    directory: Directory,
+    pub(crate) directory: Directory,
 }
 
 impl Liveness {
@@ -51,16 +52,6 @@ impl Liveness {
         let file = processes.directory.create_file(&id, OFlags::RDWR)?;
         file.try_lock().map_err(|e| failed("lock", &path, e))?;
         Ok(Self { processes: Arc::new(processes), id, file })
-    }
-
-    /// The name of the file, which identifies this process in state files.
-    pub(crate) fn id(&self) -> &str {
-        &self.id
-    }
-
-    /// The liveness files of all processes.
-    pub(crate) fn processes(&self) -> &Arc<Processes> {
-        &self.processes
     }
 
     /// Returns a second descriptor. The process counts as alive until both are closed.
@@ -77,11 +68,6 @@ impl Drop for Liveness {
 }
 
 impl Processes {
-    /// The directory of the liveness files.
-    pub(crate) fn directory(&self) -> &Directory {
-        &self.directory
-    }
-
     /// Returns `true` if the process is certainly dead.
     pub(crate) fn is_dead(&self, id: &str) -> bool {
         is_unlocked(&self.directory, id) == Some(true)
@@ -115,7 +101,7 @@ impl Processes {
             let age = modified.ok().and_then(|modified| SystemTime::now().duration_since(modified).ok());
             if let Some(id) = entry.file_name().to_str().filter(|name| is_id(name))
                 && age.is_some_and(|age| age > KEEP_FOR)
-                && is_unlocked(&self.directory, id) == Some(true)
+                && self.is_dead(id)
             {
                 self.remove(id);
             }

@@ -14,6 +14,7 @@ use rustix::{
     io::Errno,
 };
 use tokio::{io::unix::AsyncFd, runtime::Handle, sync::Notify, task::AbortHandle};
+use tracing::warn;
 
 use crate::{directory::Directory, liveness::Processes, thread_pool::ThreadPool};
 
@@ -80,7 +81,9 @@ impl Watcher {
             Ok(subscription) => Some(subscription),
             Err(Errno::NOENT) => None,
             Err(error) => {
-                self.warn(error);
+                self.warning.call_once(|| {
+                    warn!(%error, "no file notifications, so waiters poll; check /proc/sys/fs/inotify");
+                });
                 None
             }
         }
@@ -97,8 +100,7 @@ impl Watcher {
             subscription.watch(&self.directory, file, WatchFlags::ATTRIB, None)?;
         }
         let Some(process) = process else { return Ok(subscription) };
-        match subscription.watch(self.processes.directory(), process, WatchFlags::CLOSE_WRITE, Some(process))
-        {
+        match subscription.watch(&self.processes.directory, process, WatchFlags::CLOSE_WRITE, Some(process)) {
             // The backend of the holder was dropped. Only a release or the end of the lease frees the lock.
             Ok(()) | Err(Errno::NOENT) => Ok(subscription),
             Err(error) => Err(error),
@@ -121,12 +123,6 @@ impl Watcher {
         let reader = running.clone().read(self.processes.clone(), self.threads.clone());
         *inotify = Some((running.clone(), self.runtime.spawn(reader).abort_handle()));
         Ok(running)
-    }
-
-    fn warn(&self, error: Errno) {
-        self.warning.call_once(|| {
-            tracing::warn!(%error, "no file notifications, so waiters poll; check /proc/sys/fs/inotify");
-        });
     }
 }
 

@@ -91,8 +91,13 @@ impl Lease {
         Self { token, process: String::new(), since: 0, until: 0, evicted: false }
     }
 
+    /// The time until the lease ends.
+    pub(crate) fn time_left(&self) -> Duration {
+        self.until().saturating_since(Moment::now())
+    }
+
     /// When the lease ends.
-    pub(crate) fn until(&self) -> Moment {
+    fn until(&self) -> Moment {
         Moment::from_start(Duration::from_nanos(self.until))
     }
 

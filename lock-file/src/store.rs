@@ -1,4 +1,4 @@
-use std::{fs, sync::Arc, time::Duration};
+use std::{fs, sync::Arc};
 
 use lock_core::{
     Error, ErrorKind, FencingToken, Result,
@@ -30,7 +30,7 @@ pub(crate) struct Store {
     pub(crate) directory: Arc<Directory>,
     file_system: FileSystem,
     pub(crate) boot: String,
-    liveness: Liveness,
+    pub(crate) liveness: Liveness,
     pub(crate) watcher: Watcher,
     pub(crate) cleanup: Cleanup,
 }
@@ -59,7 +59,7 @@ impl Store {
         let boot = boot.trim_end();
         check_clock()?;
         let liveness = Liveness::create(&directory)?;
-        let processes = liveness.processes();
+        let processes = &liveness.processes;
         let watcher = Watcher::new(directory.clone(), processes.clone(), threads, runtime);
         let cleanup = Cleanup::new(directory.clone(), processes.clone(), boot);
         cleanup.start_if_due();
@@ -74,10 +74,6 @@ impl Store {
         guarantees
     }
 
-    pub(crate) fn liveness(&self) -> &Liveness {
-        &self.liveness
-    }
-
     pub(crate) fn acquire(&self, claim: &Claim, caller: &Caller) -> Result<Attempt, RequestError> {
         let file = file_name::of(&claim.name);
         let first_holder = match self.request(claim, &file, caller)? {
@@ -85,7 +81,7 @@ impl Store {
             Answer::Busy(holder) => holder,
         };
         if !claim.queue {
-            return Ok(Attempt::Busy(Busy::new(None, time_left(&first_holder))));
+            return Ok(Attempt::Busy(Busy::new(None, first_holder.lease.time_left())));
         }
         // Asks again after it has subscribed, so that no release between the two is missed.
         let subscription = self.watcher.subscribe(&[&file], Some(&first_holder.lease.process));
@@ -101,7 +97,7 @@ impl Store {
             subscription.notify();
         }
         let notification = subscription.map(Subscription::into_notification);
-        Ok(Attempt::Busy(Busy::new(notification, time_left(&holder))))
+        Ok(Attempt::Busy(Busy::new(notification, holder.lease.time_left())))
     }
 
     pub(crate) fn renew(&self, claim: &Claim, caller: &Caller) -> Result<Renewal, RequestError> {
@@ -134,11 +130,6 @@ impl Store {
             }
             _ => Ok(Release::Absent),
         }
-    }
-
-    /// Reserves the descriptor that the next request needs, in case the process has no other one left then.
-    pub(crate) fn reserve_descriptor(&self) {
-        self.directory.reserve_descriptor();
     }
 
     /// The error for a state file that another process has locked for too long.
@@ -196,7 +187,7 @@ impl Store {
         }
         let holder = state.holder(&self.boot, now).map_err(|corrupt| opened.foreign(corrupt))?;
         Ok(holder.filter(|holder| {
-            holder.owner == claim.owner || !self.liveness.processes().is_dead(&holder.lease.process)
+            holder.owner == claim.owner || !self.liveness.processes.is_dead(&holder.lease.process)
         }))
     }
 
@@ -224,7 +215,7 @@ impl Store {
     ) -> Result<Lease> {
         let lease = Lease::new(since, claim.lease);
         locked
-            .write_lease(&state::Lease { evicted, ..state::Lease::new(token, self.liveness.id(), lease) })?;
+            .write_lease(&state::Lease { evicted, ..state::Lease::new(token, &self.liveness.id, lease) })?;
         Ok(lease)
     }
 
@@ -241,11 +232,6 @@ impl Store {
             }
         }
     }
-}
-
-/// The time until the holder's lease ends.
-fn time_left(holder: &Holder) -> Duration {
-    holder.lease.until().saturating_since(Moment::now())
 }
 
 /// Returns an error if this process has a boot clock that other processes do not share.

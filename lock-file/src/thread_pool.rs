@@ -2,12 +2,12 @@ use std::{
     collections::VecDeque,
     fmt, io,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Condvar, PoisonError},
     thread,
     time::Duration,
 };
 
-use lock_core::{Error, ErrorKind, Result};
+use lock_core::{Error, ErrorKind, Result, backend::Mutex};
 use tokio::sync::oneshot;
 
 /// The largest number of threads.
@@ -41,7 +41,7 @@ impl ThreadPool {
     /// Starts the first thread.
     pub(crate) fn start() -> Result<Self> {
         let shared = Arc::new(Shared::default());
-        shared.start_thread(&mut shared.lock()).map_err(|error| {
+        shared.start_thread(&mut shared.state.lock()).map_err(|error| {
             let text =
                 "could not start a thread for file operations; check the limit of processes (ulimit -u)";
             Error::new(ErrorKind::Unavailable, text).with_source(error)
@@ -58,7 +58,7 @@ impl ThreadPool {
 
     /// Runs a blocking function in the background.
     pub(crate) fn spawn(&self, job: impl FnOnce() + Send + 'static) {
-        let mut state = self.0.lock();
+        let mut state = self.0.state.lock();
         state.queue.push_back(Box::new(job));
         if state.queue.len() > state.idle && state.threads < MAX_THREADS {
             // If no thread can be started, the running ones do the work later.
@@ -71,14 +71,14 @@ impl ThreadPool {
 
 impl Drop for ThreadPool {
     fn drop(&mut self) {
-        self.0.lock().closed = true;
+        self.0.state.lock().closed = true;
         self.0.changed.notify_all();
     }
 }
 
 impl fmt::Debug for ThreadPool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ThreadPool").field("threads", &self.0.lock().threads).finish_non_exhaustive()
+        f.debug_struct("ThreadPool").field("threads", &self.0.state.lock().threads).finish_non_exhaustive()
     }
 }
 
@@ -92,13 +92,13 @@ impl Shared {
 
     /// Runs jobs until the pool is closed and its queue is empty.
     fn work(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         loop {
             if let Some(job) = state.queue.pop_front() {
                 drop(state);
                 // The panic closes the channel on which the caller waits for the result.
                 let _ = catch_unwind(AssertUnwindSafe(job));
-                state = self.lock();
+                state = self.state.lock();
                 continue;
             }
             if state.closed {
@@ -115,10 +115,6 @@ impl Shared {
             }
         }
         state.threads -= 1;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
