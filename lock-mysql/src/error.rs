@@ -142,13 +142,13 @@ fn kind(number: u16) -> ErrorKind {
 fn hint(number: u16) -> &'static str {
     match number {
         1040 | 1203 | 1226 => "; allow this user more connections, or set a smaller `connections`",
-        1054 | 1136 | 1264 | 1265 | 1288 | 1347 | 1364 | 1366 | 1406 => {
-            "; the table was not created by polylock: set another one with `table`"
-        }
         1205 => "; another transaction has locked the row",
         1290 | 1792 | 1836 | 3100 => "; the server is read-only: connect to the primary",
         1665 => "; set binlog_format to ROW or MIXED",
         3159 => "; add tls=verify or tls=encrypt to the URL",
+        _ if kind(number) == ErrorKind::ForeignData => {
+            "; the table was not created by polylock: set another one with `table`"
+        }
         _ => "",
     }
 }

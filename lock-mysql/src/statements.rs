@@ -5,7 +5,7 @@ use lock_core::{
     backend::{Claim, Owner, RecordWrite},
     state::{Record, RecordVersion},
 };
-pub(crate) use lock_sql::lease_in_microseconds;
+use lock_sql::lease_in_microseconds;
 use sqlx::AssertSqlSafe;
 
 use crate::{
@@ -27,8 +27,8 @@ const QUEUE: [&str; 2] = ["@queue = 1", "@queue = 0"];
 /// is stopped or cut off cannot keep a row locked.
 #[derive(Debug)]
 pub(crate) struct Statements {
-    dialect: Dialect,
-    table: Table,
+    pub(crate) dialect: Dialect,
+    pub(crate) table: Table,
     acquire: Arc<str>,
     release: Arc<str>,
     acquire_contended: Acquire,
@@ -111,14 +111,6 @@ impl Statements {
             evict: text(include_str!("statements/evict.sql")),
             find_evicted: text(include_str!("statements/find_evicted.sql")),
         }
-    }
-
-    pub(crate) fn dialect(&self) -> Dialect {
-        self.dialect
-    }
-
-    pub(crate) fn table(&self) -> &Table {
-        &self.table
     }
 
     /// Parameters: owner, owner, label, [lease](lease_in_microseconds), name, owner.

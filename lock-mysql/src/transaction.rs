@@ -6,6 +6,7 @@ use futures_util::{
     stream::BoxStream,
 };
 use lock_core::backend::{Claim, Owner};
+use lock_sql::lease_in_microseconds;
 use sqlx::{
     AssertSqlSafe, Either, Executor, MySqlConnection, Row,
     mysql::{MySqlQueryResult, MySqlRow},
@@ -17,7 +18,7 @@ use crate::{
     pool::PooledConnection,
     session_lock::SessionLock,
     sql_text::{hex, with_literals},
-    statements::{Dialect, lease_in_microseconds},
+    statements::Dialect,
 };
 
 /// A transaction about one claim: `acquire_contended.sql` or `release_contended.sql`.

@@ -1,14 +1,21 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::TryStreamExt;
-use lock_core::{Error, ErrorKind, Result, backend::Moment};
+use lock_core::{
+    Error, ErrorKind, FencingToken, Result,
+    backend::{Grant, Lease, Moment, Owner},
+};
 use lock_sql::Connector as _;
 use sqlx::{Either, Executor, MySqlConnection, Row, mysql::MySqlRow};
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::{Shared, handed_over::HandedOver};
-use crate::{connector::Connector, error::Failure, session_lock::SessionLock};
+use super::Shared;
+use crate::{
+    connector::Connector,
+    error::{Failure, unexpected_answer},
+    session_lock::SessionLock,
+};
 
 /// How long the connections stay open without subscribers.
 const KEEP_OPEN: Duration = Duration::from_secs(2);
@@ -114,12 +121,20 @@ impl Shared {
         Ok(())
     }
 
+    /// Grants the locks in these rows of `wait.sql` to their claims. `since` is a time before they were read.
     fn notify_subscribers(&self, rows: &[MySqlRow], since: Moment) -> Result<(), Failure> {
         for row in rows {
-            let handed_over = HandedOver::read(row, since)?;
-            if let Some(subscriber) = self.take_subscriber(handed_over.owner) {
+            let owner: Vec<u8> = row.try_get_unchecked(0)?;
+            let owner = Owner::from_bytes(owner.try_into().map_err(|_| unexpected_answer())?);
+            let token = FencingToken::new(row.try_get_unchecked(1)?);
+            // Negative if the lease has ended.
+            let left: i64 = row.try_get_unchecked(2)?;
+            let left = Duration::from_micros(u64::try_from(left).unwrap_or(0));
+            if let Some(subscriber) = self.take_subscriber(owner) {
+                // The lease counts from when the claim entered the queue or last asked, not from the hand-over.
+                let lease = Lease::new(since - subscriber.lease.saturating_sub(left), subscriber.lease);
                 // The claim may have been given up.
-                let _ = subscriber.notify.send(handed_over.grant(subscriber.lease));
+                let _ = subscriber.notify.send(Grant::new(token, lease));
             }
         }
         Ok(())

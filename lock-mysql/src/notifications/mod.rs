@@ -14,7 +14,6 @@
 //!
 //! Notifications may be lost. A waiting claim therefore also asks by itself.
 
-mod handed_over;
 mod listener;
 mod notify;
 

@@ -4,7 +4,7 @@ use lock_core::{
     Error, ErrorKind, FencingToken, Result,
     backend::{Attempt, Busy, Claim, Grant, Moment},
 };
-use lock_sql::lease;
+use lock_sql::{lease, lease_in_microseconds};
 use sqlx::Row;
 use tokio::time::timeout;
 
@@ -16,7 +16,6 @@ use crate::{
     pending_acquires::PendingAcquire,
     pool::PooledConnection,
     session_lock::SessionLock,
-    statements::lease_in_microseconds,
     transaction::{Committed, Transaction},
 };
 
@@ -107,7 +106,7 @@ impl Requests {
         let send = async |connection: PooledConnection, create_row| {
             let transaction = Transaction {
                 text: self.statements.acquire_contended(claim, create_row),
-                dialect: self.statements.dialect(),
+                dialect: self.statements.dialect,
                 claim: claim.clone(),
                 listener: subscription.map(|subscription| subscription.listener().clone()),
             };

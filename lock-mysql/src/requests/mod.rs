@@ -48,7 +48,7 @@ impl Retries {
     const OF_RECORDS: Self = Self { records: true, ..Self::IDEMPOTENT };
 
     /// For a request that returns something else if it has already run. After a disconnect that is unknown.
-    const NOT_AFTER_DISCONNECT: Self = Self { after_disconnect: 0, after_rollback: 5, records: false };
+    const NOT_AFTER_DISCONNECT: Self = Self { after_disconnect: 0, ..Self::IDEMPOTENT };
 }
 
 impl Requests {
@@ -105,7 +105,7 @@ impl Requests {
         *left -= 1;
         if missing_table {
             let mut connection = pool.checkout().await?;
-            let table = self.statements.table();
+            let table = &self.statements.table;
             create_tables(&mut connection, pool.connector().server(), table, retries.records).await?;
             connection.put_back();
         }

@@ -40,7 +40,7 @@ impl Requests {
     ) -> Result<Release, Failure> {
         let transaction = Transaction {
             text: self.statements.release_contended(),
-            dialect: self.statements.dialect(),
+            dialect: self.statements.dialect,
             claim: claim.clone(),
             listener: self.notifications.listener(),
         };
