@@ -99,7 +99,7 @@ impl EtcdBackend {
         background.connections.connect_soon();
         Ok(Self {
             prefix,
-            claims: Claims::new(),
+            claims: Claims::default(),
             subscriptions: Subscriptions::new(background.clone(), &thread),
             leases: LeasePool::new(background.clone(), thread),
             requests,
@@ -119,7 +119,33 @@ impl Backend for EtcdBackend {
     }
 
     async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
-        Ok(self.attempt(claim, &self.keys(claim)).await?)
+        let keys = &self.keys(claim);
+        // If the subscription exists before the claim's key is created, it has all keys that are older.
+        let mut subscription = if claim.queue { self.subscriptions.existing(&keys.queue) } else { None };
+        let mut is_repeated = self.claims.get(claim).is_some();
+        loop {
+            match self.ensure_enqueued(claim, keys, subscription.as_ref(), is_repeated).await? {
+                QueuePosition::Holds(state) => return Ok(Attempt::Held(grant(state)?)),
+                QueuePosition::Absent(holder) => {
+                    return Ok(Attempt::Busy(Busy::new(None, holder.unwrap_or(claim.lease))));
+                }
+                QueuePosition::Behind(state, _) if !claim.queue => {
+                    self.delete(claim, keys).await?;
+                    return Ok(Attempt::Busy(Busy::new(None, state.lease.length())));
+                }
+                QueuePosition::Behind(state, created) => {
+                    if let Some(subscription) = subscription {
+                        let notification = notification(subscription, keys.clone(), created);
+                        return Ok(busy(Some(notification), state.lease));
+                    }
+                    subscription = self.subscriptions.subscribe(&keys.queue).await?;
+                    if subscription.is_none() {
+                        return Ok(busy(None, state.lease));
+                    }
+                    is_repeated = false;
+                }
+            }
+        }
     }
 
     async fn renew(&self, claim: &Claim) -> Result<Renewal> {
@@ -143,9 +169,9 @@ impl Backend for EtcdBackend {
             },
             self.requests().get(from, options),
         )?;
-        let Some(own) = queue::held(&keys, &oldest) else { return Ok(self.lost(claim)) };
+        let Some(own) = queue::held(&keys, &oldest) else { return Ok(self.forget_lost(claim)) };
         let lease = match known {
-            Some(state) if state.created != Some(own.create_revision()) => return Ok(self.lost(claim)),
+            Some(state) if state.created != Some(own.create_revision()) => return Ok(self.forget_lost(claim)),
             Some(state) if state.lease.id != own.lease() => {
                 return Err(error::key_overwritten(own.key()).into());
             }
@@ -159,7 +185,7 @@ impl Backend for EtcdBackend {
         };
         let is_evicted = ClaimValue::parse(own.value()).is_some_and(|value| value.is_evicted);
         Ok(match lease {
-            None => self.lost(claim),
+            None => self.forget_lost(claim),
             Some(_) if is_evicted => Renewal::Evicted,
             Some(lease) => Renewal::Kept(lease.into()),
         })
@@ -205,35 +231,6 @@ impl EtcdBackend {
         Keys { created: self.claims.get(claim).and_then(|state| state.created), ..self.prefix.keys(claim) }
     }
 
-    async fn attempt(&self, claim: &Claim, keys: &Keys) -> Result<Attempt, Failure> {
-        // If the subscription exists before the claim's key is created, it has all keys that are older.
-        let mut subscription = if claim.queue { self.subscriptions.existing(&keys.queue) } else { None };
-        let mut is_repeated = self.claims.get(claim).is_some();
-        loop {
-            match self.position(claim, keys, subscription.as_ref(), is_repeated).await? {
-                QueuePosition::Holds(state) => return Ok(Attempt::Held(grant(state)?)),
-                QueuePosition::Absent(holder) => {
-                    return Ok(Attempt::Busy(Busy::new(None, holder.unwrap_or(claim.lease))));
-                }
-                QueuePosition::Behind(state, _) if !claim.queue => {
-                    self.delete(claim, keys).await?;
-                    return Ok(Attempt::Busy(Busy::new(None, state.lease.length())));
-                }
-                QueuePosition::Behind(state, created) => {
-                    if let Some(subscription) = subscription {
-                        let notification = notification(subscription, keys.clone(), created);
-                        return Ok(busy(Some(notification), state.lease));
-                    }
-                    subscription = self.subscriptions.subscribe(&keys.queue).await?;
-                    if subscription.is_none() {
-                        return Ok(busy(None, state.lease));
-                    }
-                    is_repeated = false;
-                }
-            }
-        }
-    }
-
     /// Forgets a claim whose key does not exist, and revokes its lease.
     fn forget(&self, claim: &Claim) {
         if let Some(state) = self.claims.remove(claim) {
@@ -241,7 +238,7 @@ impl EtcdBackend {
         }
     }
 
-    fn lost(&self, claim: &Claim) -> Renewal {
+    fn forget_lost(&self, claim: &Claim) -> Renewal {
         self.forget(claim);
         Renewal::Lost
     }

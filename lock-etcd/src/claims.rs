@@ -14,10 +14,10 @@ const MIN_SWEEP: usize = 1024;
 ///
 /// Nearly all of it could be read from the server, and only makes requests faster. The exception is
 /// [`ClaimState::in_doubt`].
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Claims(Mutex<Remembered>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Remembered {
     claims: HashMap<(Name, Owner), ClaimState>,
     sweep_at: usize,
@@ -60,19 +60,15 @@ impl ClaimState {
 }
 
 impl Claims {
-    pub(crate) fn new() -> Self {
-        Self(Mutex::new(Remembered { claims: HashMap::new(), sweep_at: MIN_SWEEP }))
-    }
-
     pub(crate) fn get(&self, claim: &Claim) -> Option<ClaimState> {
         self.0.lock().claims.get(&key(claim)).copied()
     }
 
     pub(crate) fn set(&self, claim: &Claim, state: ClaimState) {
         let mut remembered = self.0.lock();
-        if remembered.claims.len() >= remembered.sweep_at {
+        if remembered.claims.len() >= remembered.sweep_at.max(MIN_SWEEP) {
             remembered.claims.retain(|_, state| !state.lease.has_expired());
-            remembered.sweep_at = MIN_SWEEP.max(remembered.claims.len() * 2);
+            remembered.sweep_at = remembered.claims.len() * 2;
         }
         remembered.claims.insert(key(claim), state);
     }

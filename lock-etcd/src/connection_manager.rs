@@ -99,9 +99,7 @@ impl ConnectionManager {
             sleep(pause).await;
             done.send_replace(Some(connector.connect(number).await));
         });
-        let attempt = Attempt { number, outcome };
-        *last = Some(attempt.clone());
-        attempt
+        last.insert(Attempt { number, outcome }).clone()
     }
 
     /// Stops using a connection that has failed. The next request goes to the next member.

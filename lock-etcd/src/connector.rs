@@ -27,15 +27,12 @@ const PING_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct Connector {
     addresses: Vec<String>,
     options: EtcdOptions,
-    /// A key that the user may read if the user may use the locks.
-    probe_key: String,
     warned: AtomicBool,
 }
 
 impl Connector {
     pub(crate) fn new(options: EtcdOptions) -> Self {
-        let (addresses, probe_key) = (options.addresses(), options.prefix.probe_key());
-        Self { addresses, options, probe_key, warned: AtomicBool::new(false) }
+        Self { addresses: options.addresses(), options, warned: AtomicBool::new(false) }
     }
 
     /// How many members there are.
@@ -64,18 +61,15 @@ impl Connector {
                 debug!(address, "connected to etcd");
                 Ok(Arc::new(connection))
             }
-            Ok(Err(failure)) => {
-                let is_refusal = failure.outcome == Outcome::Refused;
-                let outcome = if is_refusal { Outcome::Refused } else { Outcome::NotSent };
-                Err(Failure { outcome, ..failure })
-            }
+            Ok(Err(failure)) if failure.outcome == Outcome::Refused => Err(failure),
+            Ok(Err(failure)) => Err(Failure { outcome: Outcome::NotSent, ..failure }),
             Err(_) => Err(error::connect_timeout(address)),
         }
     }
 
     /// Sends a small read, and waits for the answer.
     pub(crate) async fn probe(&self, connection: &Connection) -> Result<(), Failure> {
-        let probed = connection.kv.clone().get(&*self.probe_key, None).await;
+        let probed = connection.kv.clone().get(self.options.prefix.probe_key(), None).await;
         probed.map(drop).map_err(|failed| error::from_driver(&failed))
     }
 

@@ -15,6 +15,11 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
+    /// A lease of this length that begins now, which the server has not confirmed.
+    pub(crate) fn assumed(id: i64, seconds: i64) -> Self {
+        Self { id, requested: seconds, granted: seconds, since: Moment::now() }
+    }
+
     pub(crate) fn length(&self) -> Duration {
         Duration::from_secs(self.granted.try_into().unwrap_or(0))
     }

@@ -117,8 +117,7 @@ struct PendingGrant<'a> {
 impl Drop for PendingGrant<'_> {
     fn drop(&mut self) {
         if let Some(id) = self.id {
-            let seconds = self.requested;
-            let lease = Lease { id, requested: seconds, granted: seconds, since: Moment::now() };
+            let lease = Lease::assumed(id, self.requested);
             let _ = self.pool.revocations.send(Revocation { lease, may_be_granted_later: true });
         }
     }

@@ -54,7 +54,7 @@ impl Subscriptions {
     /// has ended.
     pub(crate) async fn wait_for_key(
         &self,
-        subscription: &mut Subscription,
+        mut subscription: Subscription,
         key: &str,
         created: i64,
     ) -> Result<bool, Failure> {

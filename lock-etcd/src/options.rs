@@ -100,9 +100,7 @@ impl EtcdOptions {
         if !options.tls && (ca.is_some() || cert.is_some() || key.is_some()) {
             return Err(url.invalid("`ca`, `cert` and `key` need the scheme `etcds`"));
         }
-        if let Some(path) = ca {
-            options = options.root_certificates(path);
-        }
+        options.root_certificates = ca.map(PathBuf::from);
         match (cert, key) {
             (None, None) => {}
             (Some(cert), Some(key)) => options = options.client_certificate(cert, key),

@@ -36,11 +36,11 @@ pub(crate) enum Enqueued {
 
 /// Creates the own key of a claim unless the claim has a key, and reads the key before it in the same round trip.
 ///
-/// If the queue is watched, the key before it is not read. That read costs the server more, the more keys
+/// With `skip_predecessor`, the key before it is not read. That read costs the server more, the more keys
 /// have been created and deleted in the queue.
-pub(crate) fn enqueue(keys: &Keys, value: String, lease: Lease, is_watched: bool) -> Txn {
+pub(crate) fn enqueue(keys: &Keys, value: String, lease: Lease, skip_predecessor: bool) -> Txn {
     let mut requests = vec![put(&keys.own, value, lease)];
-    if !is_watched {
+    if !skip_predecessor {
         requests.push(TxnOp::get(&*keys.queue, Some(newest_two())));
     }
     Txn::new()

@@ -1,4 +1,4 @@
-use std::{future::Future, pin::pin, sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use etcd_client::{
     DeleteOptions, DeleteResponse, Error as DriverError, GetOptions, GetResponse, LeaseGrantOptions,
@@ -29,11 +29,7 @@ impl Requests {
     }
 
     pub(crate) async fn txn(&self, txn: Txn) -> Result<TxnResponse, Failure> {
-        self.send(|connection| {
-            let (mut kv, txn) = (connection.kv.clone(), txn.clone());
-            async move { kv.txn(txn).await }
-        })
-        .await
+        self.send(async |connection| connection.kv.clone().txn(txn.clone()).await).await
     }
 
     /// Sends a linearizable read.
@@ -43,52 +39,36 @@ impl Requests {
         options: GetOptions,
     ) -> Result<GetResponse, Failure> {
         let key = key.as_ref();
-        self.send(|connection| {
-            let (mut kv, options) = (connection.kv.clone(), options.clone());
-            async move { kv.get(key, Some(options)).await }
-        })
-        .await
+        self.send(async |connection| connection.kv.clone().get(key, Some(options.clone())).await).await
     }
 
     /// Deletes one key.
     pub(crate) async fn delete(&self, key: &str, options: &DeleteOptions) -> Result<DeleteResponse, Failure> {
-        self.send(|connection| {
-            let mut kv = connection.kv.clone();
-            async move { kv.delete(key, Some(options.clone())).await }
-        })
-        .await
+        self.send(async |connection| connection.kv.clone().delete(key, Some(options.clone())).await).await
     }
 
     /// Creates a lease with this id. The caller chooses the id, so it can revoke the lease even without an
     /// answer.
     pub(crate) async fn grant(&self, id: i64, seconds: i64) -> Result<Lease, Failure> {
         let since = Moment::now();
-        let answer = self
-            .send(|connection| {
-                let mut lease = connection.lease.clone();
-                async move { lease.grant(seconds, Some(LeaseGrantOptions::new().with_id(id))).await }
-            })
-            .await?;
-        Ok(Lease { id, requested: seconds, granted: answer.ttl(), since })
+        let options = Some(LeaseGrantOptions::new().with_id(id));
+        let answer =
+            self.send(async |connection| connection.lease.clone().grant(seconds, options.clone()).await);
+        Ok(Lease { id, requested: seconds, granted: answer.await?.ttl(), since })
     }
 
     /// Renews a lease. Returns `None` if it has expired.
     pub(crate) async fn keep_alive(&self, lease: Lease) -> Result<Option<Lease>, Failure> {
         let since = Moment::now();
-        let kept = self.send(|connection| {
-            let mut client = connection.lease.clone();
-            // Each keep-alive has a stream of its own, so none can delay the others.
-            async move { client.keep_alive(lease.id).await.map(drop) }
-        });
+        // Each keep-alive has a stream of its own, so none can delay the others.
+        let kept =
+            self.send(async |connection| connection.lease.clone().keep_alive(lease.id).await.map(drop));
         none_if_expired(kept.await.map(|()| Lease { since, ..lease }))
     }
 
     /// Returns the granted length of a lease and what is left of it, or `None` if it has expired.
     pub(crate) async fn time_to_live(&self, id: i64) -> Result<Option<LeaseTimeToLiveResponse>, Failure> {
-        let answer = self.send(|connection| {
-            let mut client = connection.lease.clone();
-            async move { client.time_to_live(id, None).await }
-        });
+        let answer = self.send(async |connection| connection.lease.clone().time_to_live(id, None).await);
         let answer = none_if_expired(answer.await)?;
         // The server returns 0 in the last second of a lease, and -1 when it has expired.
         Ok(answer.filter(|answer| answer.ttl() >= 0))
@@ -97,10 +77,7 @@ impl Requests {
     /// Revokes a lease. This deletes its keys, and makes every request fail that still wants to use the
     /// lease. Returns `false` if there was no such lease.
     pub(crate) async fn revoke(&self, id: i64) -> Result<bool, Failure> {
-        let revoked = self.send(|connection| {
-            let mut client = connection.lease.clone();
-            async move { client.revoke(id).await }
-        });
+        let revoked = self.send(async |connection| connection.lease.clone().revoke(id).await);
         Ok(none_if_expired(revoked.await)?.is_some())
     }
 
@@ -114,27 +91,21 @@ impl Requests {
         let mut attempts_left = self.connections.members() + 1;
         loop {
             attempts_left -= 1;
-            let failure = match self.connections.connection().await {
-                Err(failure) => failure,
+            let answer = match self.connections.connection().await {
                 Ok(connection) => {
                     let pending = PendingRequest::new(&self.connections, &connection);
-                    match self.answer(&pending, request(connection.clone())).await {
-                        Ok(answer) => {
-                            pending.answered();
-                            return Ok(answer);
-                        }
-                        Err(failure) => {
-                            match failure.outcome {
-                                Outcome::Refused | Outcome::LeaseExpired => pending.answered(),
-                                Outcome::NotSent | Outcome::Unknown => pending.failed(),
-                            }
-                            failure
-                        }
+                    let answer = self.answer(&pending, request(connection.clone())).await;
+                    match answer.as_ref().map_err(|failure| failure.outcome) {
+                        Ok(_) | Err(Outcome::Refused | Outcome::LeaseExpired) => pending.answered(),
+                        Err(Outcome::NotSent | Outcome::Unknown) => pending.failed(),
                     }
+                    answer
                 }
+                Err(failure) => Err(failure),
             };
-            if failure.outcome != Outcome::NotSent || attempts_left == 0 {
-                return Err(failure);
+            match answer {
+                Err(failure) if failure.outcome == Outcome::NotSent && attempts_left > 0 => {}
+                answer => return answer,
             }
         }
     }

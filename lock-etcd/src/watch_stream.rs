@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use etcd_client::{Event, GetResponse, WatchOptions, WatchRequestSender, WatchResponse, WatchResponseStream};
+use etcd_client::{Event, GetResponse, WatchOptions, WatchRequestSender, WatchResponse};
 use tokio::{
     sync::{mpsc, oneshot},
     task::JoinSet,
@@ -133,9 +133,12 @@ impl WatchStream {
         sweep.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                response = next_response(&mut responses) => {
-                    let Some(response) = response else { return StreamEnd::Broken };
-                    if is_refusal(&response) {
+                response = responses.message() => {
+                    let response =
+                        response.inspect_err(|error| debug!(%error, "the stream for watches has ended"));
+                    let Ok(Some(response)) = response else { return StreamEnd::Broken };
+                    if response.created() && response.canceled() {
+                        debug!(reason = response.cancel_reason(), "etcd refused a watch");
                         connections.discard(connection.number);
                         return if self.was_accepted { StreamEnd::Broken } else { StreamEnd::Refused };
                     }
@@ -229,24 +232,5 @@ impl WatchStream {
             let _ = answer.send(Some(subscription.clone()));
         }
         true
-    }
-}
-
-/// Returns `true` if the server did not create a watch.
-fn is_refusal(response: &WatchResponse) -> bool {
-    let is_refusal = response.created() && response.canceled();
-    if is_refusal {
-        debug!(reason = response.cancel_reason(), "etcd refused a watch");
-    }
-    is_refusal
-}
-
-async fn next_response(responses: &mut WatchResponseStream) -> Option<WatchResponse> {
-    match responses.message().await {
-        Ok(response) => response,
-        Err(error) => {
-            debug!(%error, "the stream for watches has ended");
-            None
-        }
     }
 }

@@ -21,58 +21,46 @@ struct WatchedQueue {
 
 impl WatchedQueues {
     pub(crate) fn subscribe(&self, queue: &str) -> Option<Subscription> {
-        self.with(|queues| queues.get(queue).map(|watched| watched.view.subscribe()))
+        self.0.lock().get(queue).map(|watched| watched.view.subscribe())
     }
 
     /// Adds a queue that is watched from now on.
     pub(crate) fn add(&self, queue: String, watch_id: i64, view: QueueView) -> Subscription {
         let (view, subscription) = watch::channel(view);
-        self.with(|queues| queues.insert(queue, WatchedQueue { watch_id, view, had_no_subscribers: false }));
+        self.0.lock().insert(queue, WatchedQueue { watch_id, view, had_no_subscribers: false });
         subscription
     }
 
     /// Applies events to the view of a queue, and notifies its subscribers.
     pub(crate) fn apply(&self, queue: &str, events: &[Event]) {
-        self.with(|queues| {
-            if let Some(watched) = queues.get(queue) {
-                watched.view.send_modify(|view| view.apply(events));
-            }
-        });
+        if let Some(watched) = self.0.lock().get(queue) {
+            watched.view.send_modify(|view| view.apply(events));
+        }
     }
 
     /// Removes a queue, and notifies its subscribers.
     pub(crate) fn remove(&self, queue: &str) {
-        self.with(|queues| queues.remove(queue));
+        self.0.lock().remove(queue);
     }
 
     /// Removes all queues, and notifies all subscribers.
     pub(crate) fn clear(&self) {
-        self.with(HashMap::clear);
+        self.0.lock().clear();
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.with(|queues| queues.is_empty())
+        self.0.lock().is_empty()
     }
 
     /// Removes the queues that have no subscribers, and had none at the last call. Returns their watches.
     pub(crate) fn remove_unused(&self) -> Vec<i64> {
-        let mut removed = Vec::new();
-        self.with(|queues| {
-            queues.retain(|_, watched| {
-                let has_none = watched.view.receiver_count() == 0;
-                let had_none = mem::replace(&mut watched.had_no_subscribers, has_none);
-                let is_unused = had_none && has_none;
-                if is_unused {
-                    removed.push(watched.watch_id);
-                }
-                !is_unused
-            });
+        let mut queues = self.0.lock();
+        let unused = queues.extract_if(|_, watched| {
+            let has_none = watched.view.receiver_count() == 0;
+            let had_none = mem::replace(&mut watched.had_no_subscribers, has_none);
+            had_none && has_none
         });
-        removed
-    }
-
-    fn with<T>(&self, f: impl FnOnce(&mut HashMap<String, WatchedQueue>) -> T) -> T {
-        f(&mut self.0.lock())
+        unused.map(|(_, watched)| watched.watch_id).collect()
     }
 }
 

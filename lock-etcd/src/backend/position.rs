@@ -36,7 +36,7 @@ impl EtcdBackend {
     /// Finds the claim's position. If its key does not exist, creates it.
     ///
     /// A claim is `is_repeated` if this is not its first request. Then its lease is renewed.
-    pub(super) async fn position(
+    pub(super) async fn ensure_enqueued(
         &self,
         claim: &Claim,
         keys: &Keys,
@@ -44,21 +44,16 @@ impl EtcdBackend {
         is_repeated: bool,
     ) -> Result<QueuePosition, Failure> {
         loop {
-            let position = match self.claims.get(claim) {
-                Some(state @ ClaimState { created: Some(created), .. }) => {
-                    match subscription.filter(|_| !state.is_held && !state.is_uncontended) {
-                        Some(subscription) => {
-                            let subscription = subscription.clone();
-                            self.reported_position(claim, keys, created, state, subscription, is_repeated)
-                                .await?
-                        }
-                        None => {
-                            self.read_position(claim, keys, created, state.lease, state.lease.is_fresh())
-                                .await?
-                        }
-                    }
+            let position = if let Some(state) = self.claims.get(claim)
+                && let Some(created) = state.created
+            {
+                if let Some(subscription) = subscription.filter(|_| !state.is_held && !state.is_uncontended) {
+                    self.reported_position(claim, keys, created, state, subscription, is_repeated).await?
+                } else {
+                    self.read_position(claim, keys, created, state.lease, state.lease.is_fresh()).await?
                 }
-                _ => self.enqueue(claim, keys, subscription).await?,
+            } else {
+                self.enqueue(claim, keys, subscription).await?
             };
             if let Some(position) = position {
                 return Ok(position);
@@ -77,7 +72,7 @@ impl EtcdBackend {
             // An earlier request was not answered. Repeating it is safe.
             Some(state) => match self.requests().keep_alive(state.lease).await? {
                 Some(lease) => ClaimState { in_doubt: true, ..ClaimState::new(lease) },
-                None => return Ok(self.expired(claim)),
+                None => return Ok(self.forget_expired(claim)),
             },
             None => ClaimState::new(self.leases.take(self.requests(), claim.lease).await?),
         };
@@ -85,7 +80,7 @@ impl EtcdBackend {
         self.claims.set(claim, state);
         let answer = match self.create_key(claim, keys, state.lease, subscription).await {
             Ok(answer) => answer,
-            Err(failure) if failure.outcome == Outcome::LeaseExpired => return Ok(self.expired(claim)),
+            Err(failure) if failure.outcome == Outcome::LeaseExpired => return Ok(self.forget_expired(claim)),
             Err(failure) => {
                 // If the claim may have a key, it keeps its lease. Otherwise its next request could find the key and
                 // hold the lock, while the lease is revoked in the background.
@@ -167,22 +162,22 @@ impl EtcdBackend {
     }
 
     /// Reads the position of a claim whose key was created. Renews the lease at the same time, unless
-    /// `keep_lease` is set. Returns `None` if the claim has expired.
+    /// `skip_renewal` is set. Returns `None` if the claim has expired.
     async fn read_position(
         &self,
         claim: &Claim,
         keys: &Keys,
         created: i64,
         lease: Lease,
-        keep_lease: bool,
+        skip_renewal: bool,
     ) -> Result<Option<QueuePosition>, Failure> {
         let position_read = Moment::now();
         let (kept, answer) = try_join!(
-            async { if keep_lease { Ok(Some(lease)) } else { self.requests().keep_alive(lease).await } },
+            async { if skip_renewal { Ok(Some(lease)) } else { self.requests().keep_alive(lease).await } },
             self.requests().get(&keys.queue, queue::own_and_older(created, claim.shares)),
         )?;
         let own = queue::own(keys, &answer).filter(|own| own.create_revision() == created);
-        let (Some(own), Some(lease)) = (own, kept) else { return Ok(self.expired(claim)) };
+        let (Some(own), Some(lease)) = (own, kept) else { return Ok(self.forget_expired(claim)) };
         if own.lease() != lease.id {
             return Err(error::key_overwritten(own.key()));
         }
@@ -204,25 +199,25 @@ impl EtcdBackend {
         keys: &Keys,
         created: i64,
         state: ClaimState,
-        mut subscription: Subscription,
+        subscription: &Subscription,
         is_repeated: bool,
     ) -> Result<Option<QueuePosition>, Failure> {
-        if !self.subscriptions.wait_for_key(&mut subscription, &keys.own, created).await? {
+        if !self.subscriptions.wait_for_key(subscription.clone(), &keys.own, created).await? {
             return self.read_position(claim, keys, created, state.lease, state.lease.is_fresh()).await;
         }
         if let Some(key) = subscription.borrow().older_without_lease(created) {
             return Err(error::key_without_lease(key));
         }
         let position = || subscription.borrow().position(&keys.own, created);
-        let keep_lease = match position() {
+        let skip_renewal = match position() {
             Position::Holds => state.lease.is_usable(),
             _ if !is_repeated => true,
             Position::Behind if state.position_age() > state.lease.length() => {
                 // If the watch ever misses an event, no claim waits for longer than this. The lease is
                 // renewed only if little of it is left. Otherwise the next request renews it, so that this is
                 // a single request, too.
-                let keep_lease = state.lease.age() <= state.lease.length() * 2 / 5;
-                let read = self.read_position(claim, keys, created, state.lease, keep_lease).await?;
+                let skip_renewal = state.lease.age() <= state.lease.length() * 2 / 5;
+                let read = self.read_position(claim, keys, created, state.lease, skip_renewal).await?;
                 if matches!(read, Some(QueuePosition::Holds(_))) && position() == Position::Behind {
                     self.subscriptions.reconnect();
                 }
@@ -230,18 +225,18 @@ impl EtcdBackend {
             }
             _ => false,
         };
-        let lease = if keep_lease {
+        let lease = if skip_renewal {
             Some(state.lease)
         } else {
             self.subscriptions.requests.keep_alive(state.lease).await?
         };
-        let Some(lease) = lease else { return Ok(self.expired(claim)) };
+        let Some(lease) = lease else { return Ok(self.forget_expired(claim)) };
         let state = ClaimState { lease, ..state };
         self.claims.set(claim, state);
         Ok(match position() {
             Position::Holds => Some(self.hold(claim, state)),
             Position::Behind | Position::Blocked => Some(QueuePosition::Behind(state, created)),
-            Position::Unknown | Position::Deleted => self.expired(claim),
+            Position::Unknown | Position::Deleted => self.forget_expired(claim),
         })
     }
 
@@ -256,7 +251,7 @@ impl EtcdBackend {
         if own.lease() == 0 {
             return Err(error::key_overwritten(own.key()));
         }
-        let lease = Lease { id: own.lease(), requested: 0, granted: 0, since: Moment::now() };
+        let lease = Lease::assumed(own.lease(), 0);
         let (kept, found) =
             try_join!(self.requests().keep_alive(lease), self.requests().time_to_live(lease.id))?;
         let (Some(lease), Some(found)) = (kept, found) else { return Ok(None) };
@@ -280,7 +275,7 @@ impl EtcdBackend {
     }
 
     /// Forgets a claim that has expired. Always returns `None`.
-    fn expired<T>(&self, claim: &Claim) -> Option<T> {
+    fn forget_expired(&self, claim: &Claim) -> Option<QueuePosition> {
         self.forget(claim);
         None
     }

@@ -3,7 +3,7 @@
 use etcd_client::{Compare, CompareOp, KeyValue, PutOptions, Txn, TxnOp, TxnOpResponse};
 use lock_core::{
     Name,
-    backend::{Claim, Moment, RecordNotification, RecordWrite, WriteDecision, Written},
+    backend::{Claim, RecordNotification, RecordWrite, WriteDecision, Written},
     state::{Record, RecordVersion},
 };
 
@@ -125,8 +125,7 @@ impl EtcdBackend {
     async fn record_lease(&self, record_key: &str) -> Result<Lease, Failure> {
         let length = seconds(Record::LIFETIME) + MARGIN;
         let id = lease_id(record_key);
-        let lease = Lease { id, requested: length, granted: length, since: Moment::now() };
-        match self.requests().keep_alive(lease).await? {
+        match self.requests().keep_alive(Lease::assumed(id, length)).await? {
             Some(lease) => Ok(lease),
             None => self.requests().grant(id, length).await,
         }

@@ -1,7 +1,7 @@
 //! Deletes the key of a claim, and decides whether another claim may use its lease.
 
 use etcd_client::{Compare, CompareOp, DeleteOptions, GetOptions, Txn, TxnOp, TxnOpResponse};
-use lock_core::backend::{Claim, Moment};
+use lock_core::backend::Claim;
 
 use super::EtcdBackend;
 use crate::{
@@ -28,25 +28,19 @@ impl EtcdBackend {
         };
         let existed = answer.deleted() > 0
             || state.is_some_and(|state| state.is_uncontended) && self.delete_overwritten(keys).await?;
-        match self.claims.get(claim) {
-            Some(state) => {
-                if state.in_doubt || state.created.is_none() {
-                    // A request that creates the key may still be under way. It fails if its lease is
-                    // revoked.
-                    self.requests().revoke(state.lease.id).await?;
-                } else if existed {
-                    self.leases.put(state.lease);
-                } else {
-                    self.leases.revoke(state.lease);
-                }
-                self.claims.remove(claim);
+        if let Some(state) = self.claims.get(claim) {
+            if state.in_doubt || state.created.is_none() {
+                // A request that creates the key may still be under way. It fails if its lease is
+                // revoked.
+                self.requests().revoke(state.lease.id).await?;
+            } else if existed {
+                self.leases.put(state.lease);
+            } else {
+                self.leases.revoke(state.lease);
             }
-            None => {
-                if let Some(own) = answer.prev_kvs().first().filter(|own| own.lease() != 0) {
-                    let lease = Lease { id: own.lease(), requested: 1, granted: 1, since: Moment::now() };
-                    self.leases.revoke(lease);
-                }
-            }
+            self.claims.remove(claim);
+        } else if let Some(own) = answer.prev_kvs().first().filter(|own| own.lease() != 0) {
+            self.leases.revoke(Lease::assumed(own.lease(), 1));
         }
         Ok(existed)
     }
