@@ -75,6 +75,7 @@ pub(crate) fn enqueue_if_it_fits(
     let exists = present.kvs().iter().any(|key| key.key() == keys.own.as_bytes());
     let wanted = present.kvs().iter().map(KeyValue::key).chain([keys.own.as_bytes()]).map(keys::shares);
     if !exists && !Shares::fit(wanted) {
+        present.kvs().iter().try_for_each(require_lease)?;
         return Ok(None);
     }
     let is_unchanged = Compare::create_revision(&*keys.queue, CompareOp::Less, revision + 1).with_prefix();

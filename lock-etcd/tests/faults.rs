@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use lock_conformance::logs::Log;
 use lock_core::{
     ErrorKind, Locks, Options,
-    backend::{Attempt, Backend, Claim, Release, Renewal},
+    backend::{Attempt, Backend, Claim, Release, Renewal, Shares},
 };
 use lock_etcd::{EtcdBackend, EtcdOptions};
 use support::{
@@ -207,6 +207,7 @@ async fn a_key_without_a_lease_is_reported_to_the_claims_behind_it() {
     // Now it is the oldest key. New claims get the error as well, whether they wait or not.
     refused(&claim("a")).await;
     refused(&claim("a").queued(false)).await;
+    refused(&claim("a").queued(false).sharing(Shares::ONE)).await;
     admin.delete("polylock/a/by-hand", None).await.unwrap();
     held(&backend, &late).await;
 }
