@@ -66,7 +66,7 @@ impl Entrant {
     /// Its connection, or what is recorded instead of figures.
     fn client_for(&self, workload: Workload) -> std::result::Result<Arc<dyn Client>, Without> {
         if let Some(why) = self.contender.lacks(workload) {
-            return Err(Without::Place(why.into()));
+            return Err(Without::Skipped(why.into()));
         }
         Ok(self.client.clone()?)
     }
@@ -82,22 +82,22 @@ async fn opened(contender: &dyn Contender, place: &Place) -> Result<Arc<dyn Clie
 /// Why there are no figures.
 enum Without {
     /// The contender does not take part in this workload.
-    Place(String),
+    Skipped(String),
     /// It failed.
-    Success(Failure),
+    Failed(Failure),
 }
 
 impl From<Failure> for Without {
     fn from(failure: Failure) -> Self {
-        Self::Success(failure)
+        Self::Failed(failure)
     }
 }
 
 impl From<Without> for Outcome {
     fn from(without: Without) -> Self {
         match without {
-            Without::Place(why) => Self::Absent(why),
-            Without::Success(failure) => Self::Failed(failure.text().into()),
+            Without::Skipped(why) => Self::Absent(why),
+            Without::Failed(failure) => Self::Failed(failure.text().into()),
         }
     }
 }

@@ -49,7 +49,7 @@ fn a_servers_guarantees_are_those_of_its_configuration() {
     let redis = Redis::start();
     let shown = stdout(polylock().args(["guarantees", &redis.url()]));
     assert!(shown.lines().next().unwrap().trim() == "redis", "{shown}");
-    // Noticed by support: without it, a notification of a release cannot be promised.
+    // Read from the server: without it, a notification of a release cannot be promised.
     assert!(shown.contains("are notified"), "{shown}");
     assert!(shown.contains("exclusion despite server restart: set `appendonly yes`"), "{shown}");
     let require = |guarantee: &str| {
