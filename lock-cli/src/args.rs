@@ -63,6 +63,8 @@ pub(crate) enum Action {
     Guarantees(Guarantees),
     /// Show the key, file or row of a lock, without asking the server
     Key(Key),
+    /// Print the SQL that creates the tables on PostgreSQL, MySQL or MariaDB
+    Schema(Server),
     /// Measure how fast locks are on your servers
     Bench(Bench),
     /// Print shell completions

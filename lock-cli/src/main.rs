@@ -61,6 +61,7 @@ fn act(args: Args) -> Result<Exit, Failure> {
         Action::Release(what) => return status::release(&what),
         Action::Guarantees(what) => show::guarantees(&what),
         Action::Key(what) => show::key(&what),
+        Action::Schema(server) => show::schema(&server),
         Action::Bench(what) => bench::bench(&what, args.verbose),
         Action::Completions { shell } => show::completions(shell),
         Action::Manual { directory } => show::manual(&directory),

@@ -1,4 +1,4 @@
-//! The commands that only print something: guarantees, keys, completions.
+//! The commands that only print something: guarantees, keys, schemas, completions.
 
 use std::{
     fmt::Display,
@@ -53,6 +53,24 @@ pub(crate) fn key(what: &args::Key) -> Result<u8, Failure> {
     let location = wait_for(Location::find(&what.server))?;
     let key = (location.driver.key)(&location.url, &name)?;
     print(|out| writeln!(out, "{key}"))
+}
+
+/// `polylock schema`
+pub(crate) fn schema(server: &args::Server) -> Result<u8, Failure> {
+    let statements = migration(wait_for(Location::find(server))?)?;
+    print(|out| writeln!(out, "{}", statements.trim_end()))
+}
+
+fn migration(location: Location) -> Result<String, Failure> {
+    match location.driver.name {
+        #[cfg(feature = "mysql")]
+        "mysql" => Ok(polylock::backend::mysql::MysqlOptions::from_url(location.url)?.migration()),
+        #[cfg(feature = "postgres")]
+        "postgres" => Ok(polylock::backend::postgres::PostgresOptions::from_url(location.url)?.migration()),
+        other => Err(Failure::usage(format!(
+            "{other} needs no schema; only PostgreSQL, MySQL and MariaDB have one"
+        ))),
+    }
 }
 
 /// `polylock completions SHELL`

@@ -45,7 +45,7 @@ pub(crate) async fn set_up(pool: &Arc<Pool>, table: &Table) -> Result<(Guarantee
 ///
 /// # Errors
 ///
-/// `Denied` if this user may not create them. The error contains the statements to run.
+/// `Denied` if this user may not create them.
 pub(crate) async fn create_tables(
     connection: &mut PooledConnection,
     server: &Address,
@@ -59,8 +59,11 @@ pub(crate) async fn create_tables(
             Ok(_) => break,
             Err(failure) if failure.is_conflict() && retries_left > 0 => {}
             Err(failure) => {
-                let (error, migration) = (failure.into_error(server), table.migration());
-                let text = format!("{error}\nTo create the tables as another user, run:\n{migration}");
+                let error = failure.into_error(server);
+                let text = format!(
+                    "{error}; to create the tables as another user, run the SQL from `polylock schema` or \
+                     `MysqlOptions::migration`"
+                );
                 return Err(Error::new(error.kind(), text));
             }
         }

@@ -94,7 +94,7 @@ async fn a_user_who_may_not_create_the_tables_gets_the_statements(kind: Kind) {
     server.sql("CREATE TABLE other (x INT); GRANT SELECT ON app.other TO 'locks'@'127.0.0.1'");
     let error = MysqlBackend::connect(server.options()).await.unwrap_err();
     assert_eq!((error.kind(), error.is_transient()), (ErrorKind::Denied, false), "{error}");
-    assert!(error.to_string().contains(&server.options().migration()), "{error}");
+    assert!(error.to_string().contains("`polylock schema`"), "{error}");
     // These statements are enough.
     server.sql(&server.options().migration());
     server.sql(&LEAST.replace('%', "127.0.0.1"));
@@ -105,7 +105,7 @@ async fn a_user_who_may_not_create_the_tables_gets_the_statements(kind: Kind) {
     let backend = server.backend().await;
     let error = backend.read_record(&claim("a").name, "").await.unwrap_err();
     assert_eq!((error.kind(), error.is_transient()), (ErrorKind::Denied, false), "{error}");
-    assert!(error.to_string().contains(&server.options().migration()), "{error}");
+    assert!(error.to_string().contains("`polylock schema`"), "{error}");
 }
 
 on_both!(a_missing_right_is_a_permanent_error);

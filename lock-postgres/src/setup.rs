@@ -40,15 +40,18 @@ pub(crate) async fn set_up(pool: &Arc<Pool>, statements: &Statements, listens: b
 ///
 /// # Errors
 ///
-/// `Denied` if this user may not create them. The error contains the statements to run.
+/// `Denied` if this user may not create them.
 pub(crate) async fn create(
     connection: &mut PooledConnection,
     server: &Address,
     schema: &Schema,
 ) -> Result<()> {
     try_create(connection, schema).await.map_err(|failure| {
-        let (error, migration) = (failure.into_error(server), schema.migration());
-        let text = format!("{error}\nTo create the schema as another user, run:\n{migration}");
+        let error = failure.into_error(server);
+        let text = format!(
+            "{error}; to create the schema as another user, run the SQL from `polylock schema` or \
+             `PostgresOptions::migration`"
+        );
         Error::new(error.kind(), text)
     })
 }

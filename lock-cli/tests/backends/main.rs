@@ -8,7 +8,7 @@ mod support;
 
 use std::{process::ExitCode, time::Duration};
 
-use libtest_mimic::{Arguments, Trial};
+use libtest_mimic::{Arguments, Failed, Trial};
 use lock_conformance::{
     Server,
     servers::{Etcd, Memcached, Mysql, Postgres, Redis, ZooKeeper, reexecuted},
@@ -35,6 +35,7 @@ fn main() -> ExitCode {
         trial("mariadb", || runs_as_on_a_directory(&Mysql::mariadb(&[]).unwrap())),
         trial("postgres", || runs_as_on_a_directory(&Postgres::start(&[]).unwrap())),
         trial("memcached", || runs_as_on_a_directory(&Memcached::start().unwrap())),
+        Trial::test("the_printed_schema_creates_the_tables", the_printed_schema_creates_the_tables),
     ];
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }
@@ -51,6 +52,17 @@ fn once(server: &str, run: fn()) -> Trial {
         run();
         Ok(())
     })
+}
+
+fn the_printed_schema_creates_the_tables() -> Result<(), Failed> {
+    let schema = |url: &str| polylock().args(["schema", "--url", url]).output().unwrap();
+    let server = Postgres::start(&[])?;
+    server.sql(text(&schema("postgres://locks@db.invalid/app?schema=printed").stdout))?;
+    assert_eq!(server.sql("SELECT count(*) FROM printed.locks")?.trim(), "0");
+    let mysql = schema("mysql://locks@db.invalid/app?table=printed");
+    assert!(text(&mysql.stdout).contains("printed_record"), "{mysql:?}");
+    assert_eq!(schema("redis://db.invalid").status.code(), Some(64));
+    Ok(())
 }
 
 /// Holds against a second run, passes its code on, gives growing tokens, and names its key.

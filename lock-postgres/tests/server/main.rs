@@ -134,7 +134,7 @@ async fn the_documented_rights_are_enough(server: &Postgres) {
     let error = PostgresBackend::connect(options.clone()).await.unwrap_err();
     let text = error.to_string();
     assert_eq!(error.kind(), ErrorKind::Denied, "{text}");
-    assert!(text.ends_with(&options.migration()) && !text.contains("secret"), "{text}");
+    assert!(text.contains("`polylock schema`") && !text.contains("secret"), "{text}");
 
     server.sql(&options.migration()).unwrap();
     let grants = include_str!("../../README.md").lines().filter(|line| line.starts_with("GRANT "));
