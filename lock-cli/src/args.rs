@@ -194,7 +194,7 @@ pub(crate) struct Release {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Guarantees {
-    /// URL of a server [default: list all backends]
+    /// URL of a server [default: list all backends; with --require, the server that `polylock run` uses]
     #[arg(conflicts_with = "url_file")]
     pub(crate) url: Option<String>,
     /// File that contains the URL

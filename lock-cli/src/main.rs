@@ -54,7 +54,8 @@ fn run() -> Exit {
 }
 
 fn act(args: Args) -> Result<Exit, Failure> {
-    tell(args.verbose);
+    // Warnings about a server, such as a version with a known bug, limit what it guarantees.
+    start_logging(args.verbose, matches!(args.action, Action::Guarantees(_)));
     let code = match args.action {
         Action::Run(run) => return run::run(&run, args.verbose),
         Action::Status(what) => status::status(&what),
@@ -70,9 +71,10 @@ fn act(args: Args) -> Result<Exit, Failure> {
 }
 
 /// Sends the events of the library and of this command to stderr, as far as `-v` asks for them.
-fn tell(verbose: u8) {
+fn start_logging(verbose: u8, always_warn: bool) {
     use tracing::level_filters::LevelFilter;
     let level = match verbose {
+        0 if always_warn => LevelFilter::WARN,
         0 => return,
         1 => LevelFilter::INFO,
         2 => LevelFilter::DEBUG,

@@ -23,7 +23,7 @@ use crate::{
 
 /// `polylock guarantees [URL]`
 pub(crate) fn guarantees(what: &args::Guarantees) -> Result<u8, Failure> {
-    let of_server = what.url.is_some() || what.url_file.is_some();
+    let of_server = what.url.is_some() || what.url_file.is_some() || !what.require.is_empty();
     let columns: Vec<_> = if of_server {
         let server = args::Server { url: what.url.clone(), url_file: what.url_file.clone(), local: false };
         vec![wait_for(ask(&server))?]
@@ -34,7 +34,14 @@ pub(crate) fn guarantees(what: &args::Guarantees) -> Result<u8, Failure> {
         true => json_lines(out, &columns),
         false => {
             table(out, &columns)?;
-            if of_server { remedies(out, &columns[0]) } else { Ok(()) }
+            if of_server {
+                remedies(out, &columns[0])
+            } else {
+                writeln!(
+                    out,
+                    "\nYour server may guarantee more, depending on its settings: polylock guarantees URL"
+                )
+            }
         }
     })?;
     let mut missing = false;

@@ -36,6 +36,7 @@ fn main() -> ExitCode {
         trial("postgres", || runs_as_on_a_directory(&Postgres::start(&[]).unwrap())),
         trial("memcached", || runs_as_on_a_directory(&Memcached::start().unwrap())),
         Trial::test("the_printed_schema_creates_the_tables", the_printed_schema_creates_the_tables),
+        Trial::test("the_configured_etcd_is_checked", the_configured_etcd_is_checked),
     ];
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }
@@ -62,6 +63,21 @@ fn the_printed_schema_creates_the_tables() -> Result<(), Failed> {
     let mysql = schema("mysql://locks@db.invalid/app?table=printed");
     assert!(text(&mysql.stdout).contains("printed_record"), "{mysql:?}");
     assert_eq!(schema("redis://db.invalid").status.code(), Some(64));
+    Ok(())
+}
+
+/// The warning appears without `-v` if the installed version is one that the library warns of.
+fn the_configured_etcd_is_checked() -> Result<(), Failed> {
+    let server = Etcd::start()?;
+    let url = format!("etcd://{}?connect_timeout=30s", server.wire().unwrap());
+    let warns = |verbosity: &[&str]| {
+        let mut command = polylock();
+        command.args(verbosity).args(["guarantees", "--require", "exclusion:failover"]);
+        let output = command.env("POLYLOCK_URL", &url).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        text(&output.stderr).contains("can expire a lease too early")
+    };
+    assert_eq!(warns(&[]), warns(&["-v"]));
     Ok(())
 }
 
