@@ -1,5 +1,5 @@
 use lock_core::{Result, backend::Moment};
-use redis::{Cmd, FromRedisValue, RedisResult, Script, ToRedisArgs, Value, cmd};
+use redis::{Cmd, FromRedisValue, RedisResult, Script, ToRedisArgs, Value};
 
 use crate::{error, route::Route};
 
@@ -103,7 +103,8 @@ impl LuaScript {
 }
 
 fn call(command: &str, script: &str, keys: &[&str], args: &[impl ToRedisArgs]) -> Cmd {
-    let mut cmd = cmd(command);
-    cmd.arg(script).arg(keys.len()).arg(keys).arg(args);
+    // Enough for a usual request, which would otherwise be moved in memory at almost every argument.
+    let mut cmd = Cmd::with_capacity(12, 512);
+    cmd.arg(command).arg(script).arg(keys.len()).arg(keys).arg(args);
     cmd
 }
