@@ -159,10 +159,10 @@ async fn a_key_can_be_released_after_the_password_changed_during_an_acquire() {
     let backend = connect(&url).await.unwrap();
     let (holder, warm) = (claim("a"), claim("b"));
     held(&backend, &holder).await;
-    // The next claim uses the same lease, so its first request creates the key.
+    // The next claim uses the same lease, and a reader joins the queue at once. So its first request creates the key.
     held(&backend, &warm).await;
     backend.release(&warm).await.unwrap();
-    let ours = claim("a").fresh(true);
+    let ours = claim("a").fresh(true).sharing(lock_core::backend::Shares::ONE);
     let mut acquiring = pin!(backend.acquire(&ours));
     assert!(acquiring.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
     let options = ConnectOptions::new().with_user("root", "r00t");
