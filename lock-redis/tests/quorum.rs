@@ -29,6 +29,7 @@ fn main() -> ExitCode {
     };
     let tests = vec![
         trial!(locks_survive_the_failure_of_two_of_five_servers),
+        trial!(a_renewal_waits_for_a_slow_server_that_decides),
         trial!(without_a_majority_nobody_gets_a_lock),
         trial!(a_holder_loses_its_lock_when_three_of_five_servers_fail),
         trial!(a_server_that_forgets_its_locks_grants_none_for_a_while),
@@ -48,10 +49,10 @@ fn claim(name: &str) -> Claim {
     Claim::new(Name::new(name).unwrap(), Owner::random().unwrap(), Duration::from_mins(1))
 }
 
-/// Renews a claim on the lock `a` until all servers have it.
+/// Renews a claim until all servers have it.
 async fn until_on_all(servers: &Servers, backend: &RedisQuorum, claim: &Claim) {
-    let owner = claim.owner.to_hex();
-    let is_on = |server: &Redis| server.command(&["GET", "polylock:{a}"]).unwrap().starts_with(&owner);
+    let (key, owner) = (format!("polylock:{{{}}}", claim.name.as_str()), claim.owner.to_hex());
+    let is_on = |server: &Redis| server.command(&["GET", &key]).unwrap().starts_with(&owner);
     let on_all = async {
         while !servers.servers().iter().all(is_on) {
             assert!(matches!(backend.renew(claim).await, Ok(Renewal::Kept(_))));
@@ -65,6 +66,7 @@ async fn locks_survive_the_failure_of_two_of_five_servers() {
     let (holder, other) = (connect(&servers, "").await, connect(&servers, "").await);
     let (first, second) = (claim("a"), claim("a"));
     let token = held(&holder, &first).await.token;
+    until_on_all(&servers, &holder, &first).await;
     for server in &servers.servers()[..2] {
         server.act(ServerAction::Kill).unwrap();
     }
@@ -85,6 +87,18 @@ async fn locks_survive_the_failure_of_two_of_five_servers() {
     let renewal = other.renew(&second).await;
     assert!(matches!(renewal, Ok(Renewal::Kept(_))), "{renewal:?}");
     busy(&holder, &first).await;
+}
+
+/// The two fast servers are a majority, but only one of them has the lock.
+async fn a_renewal_waits_for_a_slow_server_that_decides() {
+    let servers = Servers::start(3, Redis::DURABLE).unwrap();
+    let (holder, claim) = (connect(&servers, "").await, claim("a"));
+    held(&holder, &claim).await;
+    until_on_all(&servers, &holder, &claim).await;
+    servers.servers()[0].act(ServerAction::DeleteRecord("polylock:{a}")).unwrap();
+    servers.servers()[2].command(&["CLIENT", "PAUSE", "300"]).unwrap();
+    let renewal = holder.renew(&claim).await;
+    assert!(matches!(renewal, Ok(Renewal::Kept(_))), "{renewal:?}");
 }
 
 async fn without_a_majority_nobody_gets_a_lock() {
@@ -152,6 +166,8 @@ async fn a_clock_that_steps_on_one_server_frees_only_a_bare_majority() {
     let (on_four, on_three) = (claim("four"), claim("three"));
     held(&holder, &on_four).await;
     let token = held(&holder, &on_three).await.token;
+    until_on_all(&servers, &holder, &on_four).await;
+    until_on_all(&servers, &holder, &on_three).await;
     delete(4, "polylock:{four}");
     delete(4, "polylock:{three}");
     delete(3, "polylock:{three}");
@@ -159,7 +175,7 @@ async fn a_clock_that_steps_on_one_server_frees_only_a_bare_majority() {
     servers.servers()[0].act(ServerAction::StepClock(120)).unwrap();
     busy(&other, &claim("four")).await;
     // Now there are two holders. Their tokens still tell who came later.
-    let next = held(&other, &claim("three")).await.token;
+    let next = held_eventually(&other, &claim("three")).await.token;
     assert!(next > token, "{next} is not larger than {token}");
     assert_eq!(holder.renew(&on_three).await.unwrap(), Renewal::Lost);
 }

@@ -158,7 +158,13 @@ impl Backend for RedisQuorum {
 
     async fn renew(&self, claim: &Claim) -> Result<Renewal> {
         let sent = Moment::now();
-        let answers = self.ask(|member| member.renew(claim)).await;
+        // If the fastest servers disagree, a slow one decides whether the lock is still held.
+        let is_decided = |answers: &Answers<Renewed>| {
+            let answered = || answers.iter().flatten().flatten();
+            let lost = answered().filter(|answer| **answer == Renewed::Lost).count();
+            lost.max(answered().count() - lost) >= self.majority_size()
+        };
+        let answers = self.ask_until(is_decided, as_long_again, |member| member.renew(claim)).await;
         let answered =
             |renewed: Renewed| answers.iter().flatten().flatten().filter(move |answer| **answer == renewed);
         if answered(Renewed::Evicted).next().is_some() {
@@ -321,7 +327,7 @@ impl RedisQuorum {
         &'a self,
         request: impl Fn(&'a Member) -> F,
     ) -> Answers<T> {
-        self.ask_with(|so_far| so_far.max(TIME_FOR_OTHERS), request).await
+        self.ask_with(as_long_again, request).await
     }
 
     /// Like [`ask`](Self::ask). `time_for_others` gets how long the majority took.
@@ -330,15 +336,25 @@ impl RedisQuorum {
         time_for_others: impl Fn(Duration) -> Duration,
         request: impl Fn(&'a Member) -> F,
     ) -> Answers<T> {
+        let has_majority =
+            |answers: &Answers<T>| answers.iter().flatten().flatten().count() >= self.majority_size();
+        self.ask_until(has_majority, time_for_others, request).await
+    }
+
+    /// Like [`ask_with`](Self::ask_with). The time for the other servers begins when the answers `are_enough`.
+    async fn ask_until<'a, T, F: Future<Output = Result<T>>>(
+        &'a self,
+        are_enough: impl Fn(&Answers<T>) -> bool,
+        time_for_others: impl Fn(Duration) -> Duration,
+        request: impl Fn(&'a Member) -> F,
+    ) -> Answers<T> {
         let began = Moment::now();
         let mut answers: Answers<T> = self.members.iter().map(|_| None).collect();
         let requests = self.members.iter().map(request).enumerate();
         let mut pending: FuturesUnordered<_> =
             requests.map(|(number, request)| async move { (number, request.await) }).collect();
-        let mut successes = 0;
-        while successes < self.majority_size() {
+        while !are_enough(&answers) {
             let Some((number, answer)) = pending.next().await else { return answers };
-            successes += usize::from(answer.is_ok());
             answers[number] = Some(answer);
         }
         let others = async {
@@ -387,6 +403,11 @@ impl RedisQuorum {
             None => Error::new(ErrorKind::Unavailable, "the servers of the Redis quorum did not answer"),
         })
     }
+}
+
+/// How long the other servers may take, if the first ones took this long.
+fn as_long_again(so_far: Duration) -> Duration {
+    so_far.max(TIME_FOR_OTHERS)
 }
 
 impl fmt::Debug for RedisQuorum {
