@@ -259,7 +259,9 @@ async fn tls_is_verified_against_the_given_roots(kind: Kind) {
     held(&backend, &ours).await;
     let busy = busy(&backend, &waiter).await;
     assert_eq!(backend.release(&ours).await.unwrap(), Release::Removed);
-    assert!(busy.notification.expect("a notification").await.is_none());
+    // It has the grant if the listener was faster than the answer to the release.
+    busy.notification.expect("a notification").await;
+    held(&backend, &waiter).await;
     connect(&at("127.0.0.1", "tls=encrypt")).await.unwrap();
     for untrusted in [
         at("localhost", "tls=verify"),
