@@ -16,8 +16,6 @@ pub(crate) struct QueueView {
     entries: HashMap<Vec<u8>, Entry>,
     /// The view has all changes up to this revision.
     revision: i64,
-    /// Whether there were other keys when the last key was written.
-    pub(crate) is_contended: bool,
 }
 
 /// A key in the queue.
@@ -49,7 +47,7 @@ impl QueueView {
     /// Makes a view of all keys in the queue, as they were at this revision.
     pub(crate) fn new(keys: &[KeyValue], revision: i64) -> Self {
         let entries = keys.iter().map(|kv| (kv.key().to_vec(), Entry::new(kv))).collect();
-        Self { entries, revision, is_contended: keys.len() > 1 }
+        Self { entries, revision }
     }
 
     /// Applies the events of the watch. Skips those that the view has already.
@@ -68,9 +66,6 @@ impl QueueView {
             Some(entry) => self.entries.insert(key.to_vec(), entry),
             None => self.entries.remove(key),
         };
-        if entry.is_some() {
-            self.is_contended = self.entries.len() > 1;
-        }
         self.revision = self.revision.max(revision);
     }
 
@@ -117,7 +112,7 @@ mod tests {
     /// A view at revision 6, with keys that were created by the revisions 3 and 5.
     fn view() -> QueueView {
         let entries = [(b"a".to_vec(), entry(3)), (b"b".to_vec(), entry(5))].into();
-        QueueView { entries, revision: 6, is_contended: true }
+        QueueView { entries, revision: 6 }
     }
 
     fn entry(created: i64) -> Entry {

@@ -23,20 +23,14 @@ async fn all_clients_take_a_free_lock_with_the_same_key() {
 }
 
 #[tokio::test]
-async fn the_key_is_used_again_when_nobody_waits_any_more() {
+async fn a_new_claim_joins_a_watched_queue_with_one_write() {
     let server = Server::start(&[]);
-    let (backend, mut admin) = (server.backend().await, server.admin().await);
-    let (holder, waiter) = (claim("a"), claim("a"));
-    held(&backend, &holder).await;
-    // This keeps the queue watched, as a client does that acquires the lock all the time.
-    let _subscribed = busy(&backend, &waiter).await;
-    let [alone, next] = [(); 2].map(|()| claim("a").fresh(true));
-    backend.release(&waiter).await.unwrap();
-    backend.release(&holder).await.unwrap();
-    held(&backend, &alone).await;
-    backend.release(&alone).await.unwrap();
-    held(&backend, &next).await;
-    assert_eq!(keys(&mut admin).await, [KEY]);
+    let backend = server.backend().await;
+    held(&backend, &claim_for("a", TIMEOUT)).await;
+    let _subscribed = busy(&backend, &claim("a")).await;
+    let before = server.messages_of("Txn");
+    busy(&backend, &claim("a").fresh(true)).await;
+    assert_eq!(server.messages_of("Txn") - before, 1);
 }
 
 #[tokio::test]

@@ -53,7 +53,7 @@ impl EtcdBackend {
                     self.read_position(claim, keys, created, state.lease, state.lease.is_fresh()).await?
                 }
             } else {
-                self.enqueue(claim, keys, subscription).await?
+                self.enqueue(claim, keys, subscription.is_some()).await?
             };
             if let Some(position) = position {
                 return Ok(position);
@@ -66,7 +66,7 @@ impl EtcdBackend {
         &self,
         claim: &Claim,
         keys: &Keys,
-        subscription: Option<&Subscription>,
+        is_watched: bool,
     ) -> Result<Option<QueuePosition>, Failure> {
         let state = match self.claims.get(claim) {
             // An earlier request was not answered. Repeating it is safe.
@@ -78,7 +78,7 @@ impl EtcdBackend {
         };
         // From here on, a release finds the claim, even if this future is dropped.
         self.claims.set(claim, state);
-        let answer = match self.create_key(claim, keys, state.lease, subscription).await {
+        let answer = match self.create_key(claim, keys, state.lease, is_watched).await {
             Ok(answer) => answer,
             Err(failure) if failure.outcome == Outcome::LeaseExpired => return Ok(self.forget_expired(claim)),
             Err(failure) => {
@@ -131,14 +131,15 @@ impl EtcdBackend {
         claim: &Claim,
         keys: &Keys,
         lease: Lease,
-        subscription: Option<&Subscription>,
+        is_watched: bool,
     ) -> Result<Enqueued, Failure> {
         let value = || ClaimValue::new(claim, lease).to_string();
         let send = async |request| queue::enqueued(keys, &self.requests().txn(request).await?);
         let is_part = claim.shares != Shares::ALL;
-        // If the last claim had to wait, a new one joins the queue at once.
-        let expects_to_wait = claim.fresh && subscription.is_some_and(|view| view.borrow().is_contended);
-        if !is_part && !expects_to_wait {
+        // A new claim joins a watched queue at once. Asking whether it is empty would scan the deleted keys of all
+        // claims that have waited there.
+        let joins_at_once = is_part || claim.fresh && is_watched;
+        if !joins_at_once {
             match send(queue::enqueue_if_free(keys, value(), lease)).await? {
                 Enqueued::Created(created) => return Ok(Enqueued::Uncontended(created)),
                 Enqueued::Taken(_) if claim.queue => {}
@@ -146,7 +147,7 @@ impl EtcdBackend {
             }
         }
         if claim.queue {
-            return send(queue::enqueue(keys, value(), lease, subscription.is_some() || is_part)).await;
+            return send(queue::enqueue(keys, value(), lease, is_watched || is_part)).await;
         }
         loop {
             let present = self.requests().get(&keys.queue, queue::all()).await?;
