@@ -80,7 +80,8 @@ fn memory() -> Result<(), Failed> {
 
 #[cfg(feature = "file")]
 fn directory() -> Result<(), Failed> {
-    let folder = tempfile::tempdir()?;
+    // A busy disk can take longer than these short leases.
+    let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir())?;
     let record = run(&quick(&format!("file://{}", folder.path().display())));
     judge(&record);
     assert!(matches!(ours(&record, Workload::Crash).outcome, Outcome::Measured(_)));
