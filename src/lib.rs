@@ -134,6 +134,15 @@ pub use lock_core::{
 /// the lock is released in the background.
 ///
 /// A function that calls another one with the same lock waits for ever.
+///
+/// A function that is not `async`, or an invalid argument, is an error at compile time:
+///
+/// ```compile_fail
+/// #[polylock::locked("report", ttl = "soon")]
+/// async fn report(locks: &polylock::Locks) -> polylock::Result<()> {
+///     Ok(())
+/// }
+/// ```
 #[cfg(feature = "macros")]
 #[doc(inline)]
 pub use lock_macros::locked;
