@@ -13,6 +13,7 @@ use lock_core::{
 use lock_zookeeper::{ZookeeperBackend, ZookeeperOptions};
 use support::{Ensemble, TIMEOUT, Tap, busy, claim, held, name};
 use tokio::{task::JoinSet, time::timeout};
+use zookeeper_client::{Acls, Client, CreateMode};
 
 const TTL: Duration = Duration::from_secs(30);
 
@@ -43,6 +44,10 @@ async fn an_uncontended_pair_is_three_requests_in_two_round_trips() {
     let backend = backend(&tap).await;
     // A long lease, so that the driver does not reconnect while the answers are held back.
     let claim = || Claim::new(name("a"), Owner::random().unwrap(), Duration::from_mins(2));
+    // The server may delete an empty container at any moment, and creating it again takes more requests.
+    let admin =
+        Client::connector().with_session_timeout(TIMEOUT).connect(&server.servers()[0]).await.unwrap();
+    admin.mkdir("/locks/a", &CreateMode::Persistent.with_acls(Acls::anyone_all())).await.unwrap();
     let warm = claim();
     held(&backend, &warm).await;
     backend.release(&warm).await.unwrap();
