@@ -96,7 +96,14 @@ async fn idle_leases_that_are_being_renewed_count_too() {
     let mut releases = JoinSet::new();
     for claim in second {
         let backend = backend.clone();
-        releases.spawn(async move { backend.release(&claim).await.unwrap() });
+        releases.spawn(async move {
+            // While no answer arrives, the backend opens another connection. If that one answers first, the
+            // requests on the old one fail, and must be repeated.
+            if let Err(error) = backend.release(&claim).await {
+                assert!(error.is_transient(), "{error:?}");
+                until_answered(|| backend.release(&claim)).await;
+            }
+        });
     }
     // These requests are answered first.
     soon("the second eight keys deleted", async {

@@ -4,7 +4,7 @@
 mod support;
 
 use etcd_client::PutOptions;
-use lock_core::backend::{Backend, Release, Renewal};
+use lock_core::backend::{Attempt, Backend, Release, Renewal};
 use lock_etcd::{EtcdBackend, EtcdOptions};
 use support::{Relay, Server, TIMEOUT, busy, claim, claim_for, held, keys, soon};
 
@@ -76,7 +76,15 @@ async fn a_claim_whose_earlier_request_arrives_late_does_not_wait_behind_itself(
 
     relay.hold_answers(true);
     let applied = admin.status().await.unwrap().raft_applied_index();
-    tokio::join!(held(&backend, &ours), async {
+    let acquired = async {
+        // On a slow machine, the answers are held back for so long that the backend replaces the connection.
+        let answer = match backend.acquire(&ours).await {
+            Err(error) if error.is_transient() => backend.acquire(&ours).await,
+            answer => answer,
+        };
+        assert!(matches!(answer, Ok(Attempt::Held(_))), "{answer:?}");
+    };
+    tokio::join!(acquired, async {
         soon("the first request", async {
             while admin.status().await.unwrap().raft_applied_index() == applied {}
         })
