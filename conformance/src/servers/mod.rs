@@ -17,7 +17,8 @@ mod zookeeper;
 
 use std::{
     io,
-    net::{Ipv4Addr, SocketAddr, TcpListener},
+    net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
+    sync::{Mutex, PoisonError},
     thread,
     time::{Duration, Instant},
 };
@@ -61,20 +62,28 @@ pub fn free_address() -> io::Result<SocketAddr> {
 
 /// Returns `count` distinct, free addresses on 127.0.0.1.
 ///
-/// The ports are below Linux's default ephemeral range, so no client takes one while its server restarts.
+/// The ports are below Linux's default ephemeral range, so no client takes one while its server restarts. No other
+/// caller gets them until this process ends, not even in another process.
 ///
 /// # Errors
 ///
 /// This machine has no address 127.0.0.1.
 pub fn free_addresses(count: usize) -> io::Result<Vec<SocketAddr>> {
-    let mut listeners = Vec::new();
-    while listeners.len() < count {
-        match TcpListener::bind((Ipv4Addr::LOCALHOST, fastrand::u16(10_000..32_000))) {
+    /// A UDP socket with the same number marks a port as taken while no server listens on it.
+    static RESERVED: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
+
+    let mut addresses = Vec::new();
+    while addresses.len() < count {
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, fastrand::u16(10_000..32_000)));
+        match UdpSocket::bind(address).and_then(|socket| TcpListener::bind(address).map(|_| socket)) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
-            listener => listeners.push(listener?),
+            socket => {
+                RESERVED.lock().unwrap_or_else(PoisonError::into_inner).push(socket?);
+                addresses.push(address);
+            }
         }
     }
-    listeners.iter().map(TcpListener::local_addr).collect()
+    Ok(addresses)
 }
 
 /// The end of a server's log, for an error.
@@ -100,6 +109,14 @@ pub fn reexecuted() -> Option<std::process::ExitCode> {
 
 #[cfg(test)]
 mod tests {
+    /// Among so many random ports, two would almost certainly be the same.
+    #[test]
+    fn a_port_is_given_out_once_although_nobody_listens_on_it() {
+        let addresses: std::collections::HashSet<_> =
+            (0..500).map(|_| super::free_address().unwrap()).collect();
+        assert_eq!(addresses.len(), 500);
+    }
+
     #[test]
     fn a_version_is_found_in_what_programs_say() {
         let version = |text: &str| super::first_number(text.as_bytes());

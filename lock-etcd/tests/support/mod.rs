@@ -4,7 +4,7 @@
 
 use std::{
     io::{Read, Write},
-    net::{Ipv4Addr, TcpListener, TcpStream},
+    net::TcpStream,
     path::Path,
     process::{Child, Command, Output, Stdio},
     time::{Duration, Instant},
@@ -13,7 +13,10 @@ use std::{
 use etcd_client::{Client, GetOptions};
 pub use lock_conformance::relay::Relay;
 pub use lock_conformance::support::{TIMEOUT, busy, held, held_eventually, until_answered};
-use lock_conformance::support::{pause, resume};
+use lock_conformance::{
+    servers::free_address,
+    support::{pause, resume},
+};
 use lock_core::{
     Name,
     backend::{Backend, Claim, Owner, Url},
@@ -42,20 +45,13 @@ impl Server {
     }
 
     fn cluster_with<const N: usize>(program: &str, arguments: &[&str]) -> [Self; N] {
-        for _ in 0..5 {
-            let mut servers = Self::spawn_cluster(program, arguments);
-            // Another process may have taken one of the ports in the meantime.
-            if servers.iter_mut().all(Self::becomes_ready) {
-                return servers;
-            }
-        }
-        panic!("etcd exits immediately");
+        let mut servers = Self::spawn_cluster(program, arguments);
+        assert!(servers.iter_mut().all(Self::becomes_ready), "etcd exited immediately");
+        servers
     }
 
     fn spawn_cluster<const N: usize>(program: &str, arguments: &[&str]) -> [Self; N] {
-        // Binds all ports at the same time, so that they differ.
-        let listeners: [_; N] = std::array::from_fn(|_| (listener(), listener()));
-        let ports = listeners.map(|(clients, peers)| (port(&clients), port(&peers)));
+        let ports: [_; N] = std::array::from_fn(|_| (free_port(), free_port()));
         let members: Vec<_> =
             ports.iter().map(|(name, peers)| format!("n{name}=http://127.0.0.1:{peers}")).collect();
         ports.map(|(clients, peers)| {
@@ -210,12 +206,8 @@ pub fn scratch() -> TempDir {
     if memory.is_dir() { tempfile::tempdir_in(memory).unwrap() } else { tempfile::tempdir().unwrap() }
 }
 
-fn listener() -> TcpListener {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap()
-}
-
-fn port(listener: &TcpListener) -> u16 {
-    listener.local_addr().unwrap().port()
+fn free_port() -> u16 {
+    free_address().unwrap().port()
 }
 
 pub async fn connect(url: &str) -> lock_core::Result<Box<dyn Backend>> {
