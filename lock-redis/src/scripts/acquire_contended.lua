@@ -49,19 +49,19 @@ end
 if ARGV[5] == '' then return {tonumber(token), remaining} end
 
 -- One more, because `now` is rounded down: the entry must be kept for at least as long as requested.
-local deadline = now + ARGV[5] + 1
+local keep_for = ARGV[5] + 1
 local entry = ARGV[1] .. ARGV[4] .. ARGV[3]
-local queued_at = redis.call('ZSCORE', KEYS[3], entry)
-if queued_at then
-  queued_at = queued_at % SKIPPED
-else
-  queued_at = time[1] * 1000000 + time[2]
+local queued_at = string.format('%s%06d', time[1], time[2])
+if redis.call('ZADD', KEYS[3], 'NX', queued_at, entry, -(now + keep_for), '-' .. entry) == 2 then
   -- Each new claim removes a few expired entries. Otherwise they would pile up while the same holder keeps
   -- the lock.
-  for _, expired in ipairs(redis.call('ZRANGEBYSCORE', KEYS[3], -now, '(0', 'LIMIT', 0, 4)) do
+  for _, expired in ipairs(redis.call('ZRANGEBYSCORE', KEYS[3], -now, '(0', 'LIMIT', '0', '4')) do
     redis.call('ZREM', KEYS[3], expired, string.sub(expired, 2))
   end
+else
+  -- The claim is in the queue already. It keeps its place, and is no longer skipped.
+  queued_at = redis.call('ZSCORE', KEYS[3], entry) % SKIPPED
+  redis.call('ZADD', KEYS[3], queued_at, entry, -(now + keep_for), '-' .. entry)
 end
-redis.call('ZADD', KEYS[3], queued_at, entry, -deadline, '-' .. entry)
-if redis.call('PTTL', KEYS[3]) < deadline - now then redis.call('PEXPIRE', KEYS[3], deadline - now) end
+if redis.call('PTTL', KEYS[3]) < keep_for then redis.call('PEXPIRE', KEYS[3], keep_for) end
 return {tonumber(token), remaining}

@@ -15,15 +15,16 @@ end
 
 -- How many shares a claim with this label wants.
 local function wanted_shares(label)
-  return tonumber(string.match(label, ' (%d+)$')) or ALL
+  local space = string.find(label, ' ', 1, true)
+  return space and tonumber(string.sub(label, space + 1)) or ALL
 end
 
 -- Gives the lock, or a part of it beside its other holders, to an owner. Returns the lock's new value.
 local function grant_part(value, owner, token, label, lease, now)
-  local bare_label, shares = string.match(label, '^(%S*) (%d+)$')
-  if not shares then
+  if not string.find(label, ' ', 1, true) then
     value = owner .. token .. label
   else
+    local bare_label, shares = string.match(label, '^(%S*) (%d+)$')
     -- The mark is empty.
     value = (value or 'shared') ..
       ' ' .. owner .. token .. ':' .. deadline_after(lease, now) .. ':' .. shares .. ':' .. bare_label
@@ -41,15 +42,14 @@ local function hand_over(me, value, time)
   local now, free = milliseconds(time), ALL
   if value then value, free = without_expired(value, now) end
   while true do
-    local entry, queued_at = unpack(
-      redis.call('ZRANGEBYSCORE', KEYS[3], 0, '(4503599627370496', 'WITHSCORES', 'LIMIT', 0, 1))
+    local entry = redis.call('ZRANGEBYSCORE', KEYS[3], '0', '(4503599627370496', 'LIMIT', '0', '1')[1]
     if not entry or string.sub(entry, 1, 33) == me then return value, free end
     local remaining = -(redis.call('ZSCORE', KEYS[3], '-' .. entry) or 0) - now
     local owner, channel, label = string.match(entry, '^(%x+:)(%x*)(:.*)$')
     channel = channel ~= '' and string.match(KEYS[1], '^[^{]*') .. 'wake:' .. channel
+    local wanted = wanted_shares(label)
     -- Asks first, because a message also reaches the clients of replicas and of other nodes of a cluster. They
     -- would take it for a grant, while the next claim gets the lock.
-    local wanted = wanted_shares(label)
     local is_gone = remaining > 0 and channel and redis.pcall('PUBSUB', 'NUMSUB', channel)[2] == 0
     if remaining > 0 and not is_gone and wanted > free then return value, 0 end
     local token = next_token(time)
@@ -57,6 +57,7 @@ local function hand_over(me, value, time)
     -- Both branches begin with ZREM. A server that refuses writes still publishes, so it must refuse before anybody is
     -- notified. If its memory is full, it allows ZREM, and then all other writes.
     if is_gone then
+      local queued_at = redis.call('ZSCORE', KEYS[3], entry)
       redis.call('ZREM', KEYS[3], entry)
       -- Nobody is subscribed any more, because the process has lost its connection. The claim is skipped
       -- until it asks again. Then it has its old place.
