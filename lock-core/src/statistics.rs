@@ -15,6 +15,9 @@ pub struct Statistics {
     pub held: usize,
     /// Calls of `acquire` and `acquire_within` that wait now.
     pub waiting: usize,
+    /// Claims that are being released in the background now: of dropped guards, and of acquires that were cancelled or
+    /// failed.
+    pub releasing: usize,
     /// Locks that were acquired.
     pub acquired: u64,
     /// Locks that were released, or whose guards were dropped.
@@ -90,10 +93,11 @@ impl Counters {
         self.handover_max_nanos.fetch_max(nanos, Relaxed);
     }
 
-    pub(crate) fn snapshot(&self, waiting: usize) -> Statistics {
+    pub(crate) fn snapshot(&self, waiting: usize, releasing: usize) -> Statistics {
         Statistics {
             held: self.held.load(Relaxed),
             waiting,
+            releasing,
             acquired: self.acquired.load(Relaxed),
             released: self.released.load(Relaxed),
             lost: self.lost.load(Relaxed),

@@ -250,7 +250,7 @@ fn no_runtime() -> Error {
 /// The names that are being released in the background.
 #[derive(Debug, Default)]
 pub(crate) struct PendingReleases {
-    /// How many names there are. Most of the time there is none.
+    /// How many releases are under way. Most of the time there is none.
     count: AtomicUsize,
     names: Mutex<Names>,
 }
@@ -278,9 +278,13 @@ struct PendingRelease {
 }
 
 impl PendingReleases {
+    pub(crate) fn count(&self) -> usize {
+        self.count.load(Relaxed)
+    }
+
     /// Waits until no release of the name is under way.
     pub(crate) async fn none_of(&self, name: &Name) {
-        if self.count.load(Relaxed) == 0 {
+        if self.count() == 0 {
             return;
         }
         loop {
@@ -313,7 +317,7 @@ impl PendingRelease {
         let (turns, count) = names.pending.entry(name.clone()).or_default();
         *count += 1;
         let turns = turns.clone();
-        all.count.store(names.pending.len(), Relaxed);
+        all.count.fetch_add(1, Relaxed);
         drop(names);
         Self { all: all.clone(), turns, name: name.clone() }
     }
@@ -331,9 +335,9 @@ impl Drop for PendingRelease {
         let mut names = self.all.names.lock();
         if let Some((_, count)) = names.pending.get_mut(&self.name) {
             *count -= 1;
+            self.all.count.fetch_sub(1, Relaxed);
             if *count == 0 {
                 names.pending.remove(&self.name);
-                self.all.count.store(names.pending.len(), Relaxed);
                 self.turns.all_done.cancel();
             }
         }

@@ -94,7 +94,7 @@ impl Engine {
     }
 
     pub(crate) fn statistics(&self) -> Statistics {
-        self.requests.counters.snapshot(self.queues.waiting())
+        self.requests.counters.snapshot(self.queues.waiting(), self.cleanup.pending.count())
     }
 
     /// Fails all acquires, ends all held locks, and releases each when its guard is dropped, or after
