@@ -10,7 +10,7 @@ use std::sync::{
 
 use async_trait::async_trait;
 use lock_core::{
-    Ended, Error, ErrorKind, Locks, Loss, Result,
+    Ended, Error, ErrorKind, Locks, Loss, Name, Result,
     backend::{Attempt, Backend, Claim, Release, Renewal},
     guarantees::Guarantees,
     memory::Memory,
@@ -32,7 +32,7 @@ impl Backend for Troubled {
         self.backend.guarantees()
     }
 
-    async fn ready(&self) -> Result<()> {
+    async fn ready(&self, _name: &Name) -> Result<()> {
         if self.connected.load(SeqCst) {
             return Ok(());
         }

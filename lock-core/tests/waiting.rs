@@ -10,7 +10,7 @@ use std::{
 
 use async_trait::async_trait;
 use lock_core::{
-    ErrorKind, Locks, Result,
+    ErrorKind, Locks, Name, Result,
     backend::{Attempt, Backend, Claim, Owner, Release, Renewal},
     guarantees::Guarantees,
 };
@@ -329,8 +329,8 @@ impl<B: Backend> Backend for Noting<B> {
         self.backend.guarantees()
     }
 
-    async fn ready(&self) -> Result<()> {
-        self.backend.ready().await
+    async fn ready(&self, name: &Name) -> Result<()> {
+        self.backend.ready(name).await
     }
 
     async fn acquire(&self, claim: &Claim) -> Result<Attempt> {

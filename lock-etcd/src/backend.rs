@@ -113,7 +113,7 @@ impl Backend for EtcdBackend {
         guarantees::least()
     }
 
-    async fn ready(&self) -> Result<()> {
+    async fn ready(&self, _name: &Name) -> Result<()> {
         self.requests().connections.connection().await?;
         Ok(())
     }

@@ -2,7 +2,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use lock_core::{
-    Error, ErrorKind, FencingToken, Result,
+    Error, ErrorKind, FencingToken, Name, Result,
     backend::{
         Attempt, Backend, Busy, Claim, Connections, Grant, Lease, Moment, Mutex, Owner, Release, Renewal,
     },
@@ -147,7 +147,7 @@ impl Backend for MemcachedBackend {
         guarantees::guarantees()
     }
 
-    async fn ready(&self) -> Result<()> {
+    async fn ready(&self, _name: &Name) -> Result<()> {
         self.connection().await.map(drop)
     }
 

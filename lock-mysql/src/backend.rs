@@ -93,7 +93,7 @@ impl Backend for MysqlBackend {
         self.guarantees
     }
 
-    async fn ready(&self) -> Result<()> {
+    async fn ready(&self, _name: &Name) -> Result<()> {
         self.requests.pool().ready().await
     }
 

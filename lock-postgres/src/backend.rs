@@ -119,7 +119,7 @@ impl Backend for PostgresBackend {
         self.guarantees
     }
 
-    async fn ready(&self) -> Result<()> {
+    async fn ready(&self, _name: &Name) -> Result<()> {
         self.requests.pool().ready().await
     }
 

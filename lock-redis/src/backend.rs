@@ -112,12 +112,8 @@ impl Backend for RedisBackend {
         self.guarantees
     }
 
-    async fn ready(&self) -> Result<()> {
-        match &self.primaries {
-            Primaries::One(primary) => primary.ready().await,
-            // It depends on the name which primary must be ready.
-            Primaries::Cluster(_) => Ok(()),
-        }
+    async fn ready(&self, name: &Name) -> Result<()> {
+        self.ask(name, |primary| async move { primary.ready().await }).await
     }
 
     async fn acquire(&self, claim: &Claim) -> Result<Attempt> {

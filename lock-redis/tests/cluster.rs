@@ -36,6 +36,7 @@ fn main() -> ExitCode {
         trial!(locks_stay_held_while_they_move),
         trial!(a_node_that_was_removed_is_not_asked_for_the_others),
         trial!(a_primary_that_hangs_delays_no_lock_of_the_others),
+        trial!(tries_on_a_primary_that_is_down_need_no_release),
         trial!(a_replica_that_takes_over_knows_confirmed_locks),
         trial!(a_failover_without_the_last_writes_gives_two_holders_whose_tokens_grow),
     ];
@@ -157,6 +158,21 @@ async fn a_primary_that_hangs_delays_no_lock_of_the_others() {
     }
     assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
     hangs.act(ServerAction::Continue).unwrap();
+}
+
+async fn tries_on_a_primary_that_is_down_need_no_release() {
+    let cluster = RedisCluster::start(&[]).unwrap();
+    let locks = Locks::new(connect(&cluster, 0).await).unwrap();
+    let [primary, _, _, replica, ..] = cluster.nodes() else { unreachable!() };
+    let names: Vec<_> = names_on(primary).take(10).collect();
+    replica.act(ServerAction::Kill).unwrap();
+    primary.act(ServerAction::Kill).unwrap();
+    for name in names {
+        assert!(locks.lock(name).unwrap().try_acquire().await.unwrap_err().is_transient());
+    }
+    // The first try may be sent before the client notices that its connection is closed.
+    let statistics = locks.statistics();
+    assert!(statistics.releasing <= 1, "{statistics:?}");
 }
 
 async fn a_replica_that_takes_over_knows_confirmed_locks() {

@@ -88,7 +88,7 @@ impl Backend for ZookeeperBackend {
         guarantees::with_tick(self.options.tick)
     }
 
-    async fn ready(&self) -> Result<()> {
+    async fn ready(&self, _name: &Name) -> Result<()> {
         self.sessions.ready().await.map(drop)
     }
 

@@ -8,7 +8,7 @@ use std::{
 
 use async_trait::async_trait;
 use polylock::{
-    Guard, Locks, Options,
+    Guard, Locks, Name, Options,
     backend::{Attempt, Backend, Claim, Lease, Moment, Owner, Release, Renewal, Url},
     guarantees::Guarantees,
 };
@@ -156,8 +156,8 @@ impl Backend for Watched {
         self.backend.guarantees()
     }
 
-    async fn ready(&self) -> polylock::Result<()> {
-        self.backend.ready().await
+    async fn ready(&self, name: &Name) -> polylock::Result<()> {
+        self.backend.ready(name).await
     }
 
     async fn acquire(&self, claim: &Claim) -> polylock::Result<Attempt> {
@@ -184,7 +184,6 @@ impl Backend for Watched {
 
 #[cfg(test)]
 mod tests {
-    use polylock::Name;
 
     use super::*;
 

@@ -21,6 +21,7 @@ use crate::{
 pub(crate) const CASES: &[Case] = &[
     case!(a_burst_of_acquires_costs_no_lock),
     case!(an_outage_shorter_than_the_lease_costs_no_lock),
+    case!(tries_during_an_outage_need_no_release),
     case!(a_request_that_arrives_late_takes_no_lock),
 ];
 
@@ -117,6 +118,23 @@ async fn an_outage_shorter_than_the_lease_costs_no_lock(test: Test) -> Outcome {
 async fn served_after(client: &Client, name: &Name, over: &AtomicBool) -> bool {
     let over = over.load(SeqCst);
     matches!(client.lock(name).try_acquire().await, Ok(Some(_))) && over
+}
+
+/// Once the client knows that it has no connection, it sends no claims. So it has none to release afterwards.
+async fn tries_during_an_outage_need_no_release(test: Test) -> Outcome {
+    const TRIES: usize = 20;
+    let client = test.client_with(test.options().with_ttl(Test::LONG)).await?;
+    client.link.down();
+    for _ in 0..4 {
+        let locks = (0..TRIES).map(|_| client.lock(&test.name()));
+        let tries: JoinSet<_> = locks.map(|lock| async move { lock.try_acquire().await }).collect();
+        let answers = tries.join_all().await;
+        assert!(answers.iter().all(Result::is_err), "{answers:?}, without a connection");
+    }
+    // The first tries may be sent before the client notices that its connections are closed.
+    let statistics = client.locks.statistics();
+    assert!(statistics.releasing <= 2 * TRIES, "{statistics:?}");
+    Ok(())
 }
 
 /// The client abandons an acquire while the server is unreachable. If the request arrives later on a replaced

@@ -112,8 +112,11 @@ impl Backend for Gate {
         self.backend.guarantees()
     }
 
-    async fn ready(&self) -> Result<()> {
-        self.backend.ready().await
+    async fn ready(&self, name: &Name) -> Result<()> {
+        if self.link.state.borrow().refusing {
+            return Err(cut());
+        }
+        self.backend.ready(name).await
     }
 
     async fn acquire(&self, claim: &Claim) -> Result<Attempt> {

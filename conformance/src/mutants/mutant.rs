@@ -174,8 +174,8 @@ impl Backend for Mutant {
         self.backend.guarantees()
     }
 
-    async fn ready(&self) -> Result<()> {
-        self.backend.ready().await
+    async fn ready(&self, name: &Name) -> Result<()> {
+        self.backend.ready(name).await
     }
 
     async fn acquire(&self, claim: &Claim) -> Result<Attempt> {

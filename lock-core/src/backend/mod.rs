@@ -97,7 +97,7 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
     /// What is guaranteed, as far as the server's configuration can be read.
     fn guarantees(&self) -> Guarantees;
 
-    /// Waits until a request can be sent. For backends that may have to connect first.
+    /// Waits until a request for this lock can be sent. For backends that may have to connect first.
     ///
     /// polylock calls this before each [`acquire`](Self::acquire). If it fails or takes too long, nothing was
     /// sent, and nothing has to be released. This spares the server a release for every attempt that was made
@@ -106,7 +106,7 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
     /// # Errors
     ///
     /// There is no connection. The error says why.
-    async fn ready(&self) -> Result<()> {
+    async fn ready(&self, _name: &Name) -> Result<()> {
         Ok(())
     }
 
@@ -204,8 +204,8 @@ macro_rules! forward {
             fn guarantees(&self) -> Guarantees {
                 (**self).guarantees()
             }
-            async fn ready(&self) -> Result<()> {
-                (**self).ready().await
+            async fn ready(&self, name: &Name) -> Result<()> {
+                (**self).ready(name).await
             }
             async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
                 (**self).acquire(claim).await

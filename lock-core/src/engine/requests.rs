@@ -66,7 +66,8 @@ impl Requests {
     pub(crate) async fn acquire(&self, claim: &mut ReleaseOnDrop, permit: Permit<'_>) -> Result<Attempt> {
         let began = self.clock.now();
         let timeout_at = began + self.timeout;
-        self.until(timeout_at, "acquiring", &claim.claim.name, self.backend().ready()).await?;
+        let name = &claim.claim.name;
+        self.until(timeout_at, "acquiring", name, self.backend().ready(name)).await?;
         claim.sending();
         let Claim { name, owner, queue, .. } = &claim.claim;
         let span = debug_span!("acquire", %name, ?owner, queue);

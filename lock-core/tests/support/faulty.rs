@@ -162,8 +162,8 @@ impl<B: Backend> Backend for Faulty<B> {
         self.backend.guarantees()
     }
 
-    async fn ready(&self) -> Result<()> {
-        self.backend.ready().await
+    async fn ready(&self, name: &Name) -> Result<()> {
+        self.backend.ready(name).await
     }
 
     async fn acquire(&self, claim: &Claim) -> Result<Attempt> {

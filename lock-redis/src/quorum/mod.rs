@@ -126,7 +126,7 @@ impl Backend for RedisQuorum {
         self.guarantees
     }
 
-    async fn ready(&self) -> Result<()> {
+    async fn ready(&self, _name: &Name) -> Result<()> {
         let answers = self.ask_with(|_| Duration::ZERO, |member| member.primary().ready()).await;
         self.require_majority(answers).map(drop)
     }
