@@ -84,6 +84,11 @@ impl Fault {
         matches!(self, Self::ClientStop | Self::ClientKill)
     }
 
+    /// Returns `true` if an affected client cannot send any request while the fault lasts.
+    pub(super) fn refuses_connections(self) -> bool {
+        matches!(self, Self::Down | Self::ServerKill)
+    }
+
     /// Returns `true` if the fault affects all clients.
     pub(super) fn affects_all(self) -> bool {
         use Fault::{ConnectionKill, Move, RenewalsRefused, ServerKill, ServerStop};

@@ -55,6 +55,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 struct LocalClient {
     number: usize,
     link: Link,
+    locks: Locks,
+    tasks: usize,
     work: AbortOnDropHandle<Vec<Name>>,
 }
 
@@ -80,9 +82,9 @@ impl Round {
             self.start_process(work).await?;
         }
         for (client, link) in connected {
-            let number = client.number;
+            let (number, locks, tasks) = (client.number, client.locks.clone(), client.work.all_tasks());
             let work = AbortOnDropHandle::new(tokio::spawn(client.run()));
-            self.clients.push(LocalClient { number, link, work });
+            self.clients.push(LocalClient { number, link, locks, tasks, work });
         }
         for strike in plan.strikes {
             sleep(strike.after).await;
@@ -172,8 +174,13 @@ impl Round {
                 self.start_process(work).await?;
             }
         }
-        sleep(length).await;
         let client = &self.clients[victim % self.clients.len()];
+        let releasing_before = client.locks.statistics().releasing;
+        sleep(length).await;
+        if fault.refuses_connections() {
+            let added = client.locks.statistics().releasing.saturating_sub(releasing_before);
+            self.checker.releases_added_in_outage(client.number, added, client.tasks);
+        }
         match fault {
             Fault::ServerStop => self.act(ServerAction::Continue).await?,
             Fault::ServerKill => self.act(ServerAction::Start).await?,

@@ -61,6 +61,11 @@ impl Work {
         Self { seed: rng.u64(..), ttl, pattern, tasks, names, hold, shared, kept: 5, burst }
     }
 
+    /// Returns how many tasks can want a lock at the same time.
+    pub(super) fn all_tasks(&self) -> usize {
+        self.kept + self.tasks + self.burst
+    }
+
     /// Returns one of the names that all clients compete for.
     pub(super) fn name(&self, rng: &mut Rng) -> String {
         format!("wanted/{}/{}", self.names, rng.usize(0..self.names))

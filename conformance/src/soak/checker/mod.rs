@@ -27,6 +27,7 @@ use state::{Attempt, AttemptState, RECOVERY, State};
 /// 3. A held lock is renewed soon after a third of its lease, or soon after an outage.
 /// 4. A waiter gets an error only if its client was cut off or kept from running, as in rule 2.
 /// 5. While no fault lasts, a name that somebody waits for and nobody holds is granted within a bound.
+/// 6. A client that cannot connect has nothing to release for the attempts that it makes in that time.
 #[derive(Debug)]
 pub(super) struct Checker {
     history: History,
@@ -183,6 +184,17 @@ impl Checker {
             self.violated(state, &name, text);
         } else {
             self.violated_unless_slow(state, &name, at, Duration::ZERO, text);
+        }
+    }
+
+    /// Checks by how many the pending releases of a client have grown while it could not connect.
+    pub(super) fn releases_added_in_outage(&self, client: usize, added: usize, tasks: usize) {
+        // Each task may have had a claim, and may have sent another before the client noticed the outage.
+        if added > 2 * tasks {
+            let text = format!(
+                "client {client} has {added} more claims to release after an outage, but only {tasks} tasks"
+            );
+            self.violated(&self.state(), "", text);
         }
     }
 

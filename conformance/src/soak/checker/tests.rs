@@ -237,3 +237,12 @@ fn who_leaves_waits_no_more_and_silence_is_a_mistake() {
     game.passes((TIMEOUT + TTL) * 2);
     game.is_bad("no client did anything");
 }
+
+#[test]
+fn an_outage_leaves_few_releases_for_each_task() {
+    let game = Judged::new();
+    game.checker.releases_added_in_outage(1, 100, 100);
+    game.is_good();
+    game.checker.releases_added_in_outage(1, 500, 100);
+    game.is_bad("500 more claims to release");
+}
