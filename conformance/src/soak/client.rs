@@ -21,6 +21,9 @@ const LOOK: Duration = Duration::from_millis(100);
 /// How long after an error a task tries again.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
+/// How long after an answer a polling task tries again.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
 /// One client of a soak. Its tasks acquire locks at random and report to an event writer.
 #[derive(Debug)]
 pub(super) struct Client {
@@ -43,6 +46,9 @@ impl Client {
         let mut tasks = JoinSet::new();
         for number in 0..client.work.kept {
             tasks.spawn(client.clone().keep(number));
+        }
+        for number in 0..client.work.polling {
+            tasks.spawn(client.clone().poll(number));
         }
         for _ in 0..client.work.tasks {
             tasks.spawn(client.clone().want(rng.fork()));
@@ -73,6 +79,14 @@ impl Client {
             if let Some(guard) = self.granted(entry, &name, Shares::ALL, asked.map(Some)) {
                 self.hold(entry, &name, guard, self.finish.cancelled()).await;
             }
+        }
+    }
+
+    /// Tries a lock that nobody else wants from time to time.
+    async fn poll(self: Arc<Self>, number: usize) {
+        while !self.finish.is_cancelled() {
+            self.clone().try_until_served(format!("polled/{}/{number}", self.number)).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 

@@ -19,6 +19,8 @@ pub(crate) struct Work {
     pub(super) shared: bool,
     /// Number of uncontended locks that are held for the whole round.
     pub(super) kept: usize,
+    /// Number of tasks that each try a separate lock again and again, also during an outage.
+    pub(super) polling: usize,
     /// Number of tasks that each acquire a separate lock at the same time, every few seconds.
     pub(super) burst: usize,
 }
@@ -58,12 +60,12 @@ impl Work {
             // Most bursts are small, and some have thousands of tasks.
             Pattern::Bursts => (4, 4, millis(20), 200 + (4000.0 * rng.f64().powi(3)) as usize),
         };
-        Self { seed: rng.u64(..), ttl, pattern, tasks, names, hold, shared, kept: 5, burst }
+        Self { seed: rng.u64(..), ttl, pattern, tasks, names, hold, shared, kept: 5, polling: 10, burst }
     }
 
     /// Returns how many tasks can want a lock at the same time.
     pub(super) fn all_tasks(&self) -> usize {
-        self.kept + self.tasks + self.burst
+        self.kept + self.polling + self.tasks + self.burst
     }
 
     /// Returns one of the names that all clients compete for.
