@@ -136,7 +136,7 @@ async fn a_lock_stays_held_when_all_old_connections_fall_silent(kind: Kind) {
         relay.hold_answers(false);
     };
     join!(join_all(claims.iter().map(|claim| backend.renew(claim))), all_connected);
-    // The pool may have closed some that opened late. The lease would end before five have timed out.
+    // The lease would end before five have timed out.
     until("idle connections", || server.connections() > 6).await;
 
     let options = Options::default().with_ttl(Duration::from_secs(10));

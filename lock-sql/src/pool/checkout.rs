@@ -76,6 +76,8 @@ impl<C: Connector> Pool<C> {
             }
         });
         tokio::select! {
+            // A new connection that has arrived here would be closed if the other branch were taken.
+            biased;
             connected = connected => connected.map_err(runtime_shut_down)?,
             connection = self.next_returned() => Ok(connection),
         }
