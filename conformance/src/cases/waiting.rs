@@ -231,8 +231,8 @@ async fn a_hundred_waiters_cost_what_one_costs(test: Test) -> Outcome {
     tokio::time::sleep(Duration::from_secs(seconds.into())).await;
     let (sent, ran) = (sent() - sent_before, commands(&test)? - ran_before);
     let most = u64::from(2 * seconds);
-    assert!(sent < most, "{sent} requests in {seconds} s");
-    assert!(ran < most, "{ran} commands in {seconds} s");
+    let statistics = [holder.locks.statistics(), waiter.locks.statistics()];
+    assert!(sent < most && ran < most, "{sent} requests and {ran} commands in {seconds} s: {statistics:?}");
     let asked = waiter.link.requests().total - asked_before;
     assert!(asked < most + 8, "{asked} requests for a hundred waiters");
 

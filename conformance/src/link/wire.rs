@@ -36,7 +36,12 @@ pub(super) fn listen(
     shared: Arc<Shared>,
 ) -> io::Result<(SocketAddr, AbortOnDropHandle<()>)> {
     let runtime = RUNTIME.as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))?;
-    let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+    // A client may go on connecting after its link is gone. It must not reach another test's link that has got the
+    // same port, so each link has a loopback address of its own, if the system has more than one.
+    let host = Ipv4Addr::new(127, fastrand::u8(1..255), fastrand::u8(..), fastrand::u8(1..255));
+    let listener = std::net::TcpListener::bind(
+        &[host, Ipv4Addr::LOCALHOST].map(|host| SocketAddr::from((host, 0)))[..],
+    )?;
     listener.set_nonblocking(true)?;
     let address = listener.local_addr()?;
     let _context = runtime.enter();
