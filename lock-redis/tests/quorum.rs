@@ -30,7 +30,6 @@ fn main() -> ExitCode {
     let tests = vec![
         trial!(locks_survive_the_failure_of_two_of_five_servers),
         trial!(a_renewal_waits_for_a_slow_server_that_decides),
-        trial!(a_try_waits_for_a_slow_server_that_decides_but_not_for_ever),
         trial!(without_a_majority_nobody_gets_a_lock),
         trial!(a_holder_loses_its_lock_when_three_of_five_servers_fail),
         trial!(a_server_that_forgets_its_locks_grants_none_for_a_while),
@@ -100,20 +99,6 @@ async fn a_renewal_waits_for_a_slow_server_that_decides() {
     servers.servers()[2].command(&["CLIENT", "PAUSE", "300"]).unwrap();
     let renewal = holder.renew(&claim).await;
     assert!(matches!(renewal, Ok(Renewal::Kept(_))), "{renewal:?}");
-}
-
-/// One of the two fast servers still has the key of an earlier holder.
-async fn a_try_waits_for_a_slow_server_that_decides_but_not_for_ever() {
-    let servers = Servers::start(3, Redis::DURABLE).unwrap();
-    let backend = connect(&servers, "").await;
-    let leftover = format!("{}:1:", Owner::random().unwrap().to_hex());
-    for key in ["polylock:{slow}", "polylock:{stopped}"] {
-        servers.servers()[0].command(&["SET", key, &leftover, "EX", "300"]).unwrap();
-    }
-    servers.servers()[2].command(&["CLIENT", "PAUSE", "100"]).unwrap();
-    held(&backend, &claim("slow")).await;
-    servers.servers()[2].act(ServerAction::Stop).unwrap();
-    tokio::time::timeout(TIMEOUT, busy(&backend, &claim("stopped"))).await.unwrap();
 }
 
 async fn without_a_majority_nobody_gets_a_lock() {

@@ -29,15 +29,15 @@ impl RedisQuorum {
         time_for_others: impl Fn(Duration) -> Duration,
         request: impl Fn(&'a Member) -> F,
     ) -> Answers<T> {
-        self.ask_until(|_| true, Duration::ZERO, time_for_others, request).await
+        let has_majority =
+            |answers: &Answers<T>| answers.iter().flatten().flatten().count() >= self.majority_size();
+        self.ask_until(has_majority, time_for_others, request).await
     }
 
-    /// Like [`ask_with`](Self::ask_with). If the answers of the first majority do not decide, waits for more of them
-    /// until they do, but at most for `time_to_decide`.
+    /// Like [`ask_with`](Self::ask_with). The time for the other servers begins when the answers `are_enough`.
     pub(super) async fn ask_until<'a, T, F: Future<Output = Result<T>>>(
         &'a self,
-        is_decided: impl Fn(&Answers<T>) -> bool + Sync,
-        time_to_decide: Duration,
+        are_enough: impl Fn(&Answers<T>) -> bool,
         time_for_others: impl Fn(Duration) -> Duration,
         request: impl Fn(&'a Member) -> F,
     ) -> Answers<T> {
@@ -46,26 +46,17 @@ impl RedisQuorum {
         let requests = self.members.iter().map(request).enumerate();
         let mut pending: FuturesUnordered<_> =
             requests.map(|(number, request)| async move { (number, request.await) }).collect();
-        while answers.iter().flatten().flatten().count() < self.majority_size() {
+        while !are_enough(&answers) {
             let Some((number, answer)) = pending.next().await else { return answers };
             answers[number] = Some(answer);
         }
-        let time_for_others = time_for_others(Moment::now().saturating_since(began));
-        let decided = async {
-            while !is_decided(&answers)
-                && let Some((number, answer)) = pending.next().await
-            {
-                answers[number] = Some(answer);
-            }
-        };
-        self.within(time_to_decide, decided).await;
         let others = async {
             while let Some((number, answer)) = pending.next().await {
                 answers[number] = Some(answer);
             }
         };
         // Whoever has not answered by then counts as failed.
-        self.within(time_for_others, others).await;
+        self.within(time_for_others(Moment::now().saturating_since(began)), others).await;
         answers
     }
 
@@ -76,7 +67,6 @@ impl RedisQuorum {
             tokio::time::sleep(length)
         };
         tokio::select! {
-            biased;
             () = work => {}
             () = over => {}
         }

@@ -161,8 +161,7 @@ impl Backend for RedisQuorum {
             let lost = answered().filter(|answer| **answer == Renewed::Lost).count();
             lost.max(answered().count() - lost) >= self.majority_size()
         };
-        let answers =
-            self.ask_until(is_decided, claim.lease, as_long_again, |member| member.renew(claim)).await;
+        let answers = self.ask_until(is_decided, as_long_again, |member| member.renew(claim)).await;
         let answered =
             |renewed: Renewed| answers.iter().flatten().flatten().filter(move |answer| **answer == renewed);
         if answered(Renewed::Evicted).next().is_some() {
@@ -215,9 +214,6 @@ impl Backend for RedisQuorum {
     }
 }
 
-/// How long a single try waits for a slow server that decides. The claim keeps others from the lock in that time.
-const TIME_TO_DECIDE: Duration = Duration::from_secs(1);
-
 /// What became of a request for a lock.
 enum Outcome {
     Held(Grant),
@@ -241,20 +237,12 @@ impl RedisQuorum {
         let mut token = u64::try_from(now.as_micros()).unwrap_or(0);
         // An earlier request of this claim may have got the lock. Then it keeps its token.
         let mut smallest = 0;
-        // A minority may still have the key of an earlier holder. Then a slow server decides whether the lock is free.
-        // A claim that waits does not need that answer, because it asks again.
-        let is_decided = |answers: &Answers<Answer>| {
-            let held = answers.iter().filter(|answer| matches!(answer, Some(Ok(Answer::Held(_))))).count();
-            let pending = answers.iter().filter(|answer| answer.is_none()).count();
-            claim.queue || held >= self.majority_size() || held + pending < self.majority_size()
-        };
-        let time_to_decide = TIME_TO_DECIDE.min(claim.lease / 10);
         loop {
             let sent = Moment::now();
-            let answers = self.ask_until(is_decided, time_to_decide, as_long_again, |member| {
-                member.acquire(claim, token, smallest)
-            });
-            let answers = self.require_majority(answers.await)?;
+            // Unlike a renewal, this does not wait for a slow server that would decide. If that server hangs,
+            // overlapping tries would each keep some of the others, and none would ever get a majority.
+            let answers =
+                self.require_majority(self.ask(|member| member.acquire(claim, token, smallest)).await)?;
             let (mut tokens, mut others, mut remaining) = (Vec::new(), Vec::new(), Duration::ZERO);
             for answer in answers {
                 match answer {
