@@ -30,6 +30,7 @@ fn main() -> ExitCode {
     let tests = vec![
         trial!(locks_survive_the_failure_of_two_of_five_servers),
         trial!(a_renewal_waits_for_a_slow_server_that_decides),
+        trial!(a_missed_release_does_not_delete_a_lock_that_was_acquired_later),
         trial!(without_a_majority_nobody_gets_a_lock),
         trial!(a_holder_loses_its_lock_when_three_of_five_servers_fail),
         trial!(a_server_that_forgets_its_locks_grants_none_for_a_while),
@@ -99,6 +100,27 @@ async fn a_renewal_waits_for_a_slow_server_that_decides() {
     servers.servers()[2].command(&["CLIENT", "PAUSE", "300"]).unwrap();
     let renewal = holder.renew(&claim).await;
     assert!(matches!(renewal, Ok(Renewal::Kept(_))), "{renewal:?}");
+}
+
+/// A claim that finds the lock busy is released on all servers. For one that is down, this is repeated until it is back.
+async fn a_missed_release_does_not_delete_a_lock_that_was_acquired_later() {
+    let servers = Servers::start(3, Redis::DURABLE).unwrap();
+    let (backend, first, second) = (connect(&servers, "").await, claim("a"), claim("a"));
+    let server = &servers.servers()[0];
+    server.act(ServerAction::Kill).unwrap();
+    held(&backend, &first).await;
+    busy(&backend, &second).await;
+    for other in &servers.servers()[1..] {
+        other.act(ServerAction::DeleteRecord("polylock:{a}")).unwrap();
+    }
+    held(&backend, &second).await;
+    // The first repetition has failed by then, and the next one is not due yet.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    server.act(ServerAction::Start).unwrap();
+    until_on_all(&servers, &backend, &second).await;
+    // Longer than the pause between two repetitions.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(server.command(&["EXISTS", "polylock:{a}"]).unwrap(), "1");
 }
 
 async fn without_a_majority_nobody_gets_a_lock() {

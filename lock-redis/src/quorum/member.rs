@@ -124,12 +124,8 @@ impl Member {
     /// Takes the lock if it is free, with this token or a larger one. If the claim has it, renews it, and raises its
     /// token if that is smaller than `smallest`.
     pub(super) async fn acquire(&self, claim: &Claim, token: u64, smallest: u64) -> Result<Answer> {
-        let Requests { prefix, scripts, server, .. } = &*self.requests;
-        if self.requests.unreleased.lock().contains_key(&claim.owner) {
-            // It would be released after it was acquired.
-            let text = format!("Redis at {server} has not released this claim yet");
-            return Err(Error::new(ErrorKind::Unavailable, text));
-        }
+        let Requests { prefix, scripts, .. } = &*self.requests;
+        self.requests.check_is_released(claim)?;
         let keys = prefix.keys(&claim.name);
         let route = self.requests.route().await?;
         let args = [
@@ -163,6 +159,7 @@ impl Member {
     /// Gives the server a lock that it has missed or forgotten, with the token that the others have.
     pub(super) async fn restore(&self, claim: &Claim, token: u64) -> Result<()> {
         let Requests { prefix, scripts, .. } = &*self.requests;
+        self.requests.check_is_released(claim)?;
         let (keys, route) = (prefix.keys(&claim.name), self.requests.route().await?);
         let args = [
             &*owner_tag(claim.owner),
@@ -193,6 +190,15 @@ impl Member {
 }
 
 impl Requests {
+    /// Returns an error if a release of the claim is still being repeated. It would delete a key that is written now.
+    fn check_is_released(&self, claim: &Claim) -> Result<()> {
+        if !self.unreleased.lock().contains_key(&claim.owner) {
+            return Ok(());
+        }
+        let text = format!("Redis at {} has not released this claim yet", self.server);
+        Err(Error::new(ErrorKind::Unavailable, text))
+    }
+
     /// Returns an error if the server must not grant locks now.
     async fn route(&self) -> Result<Route> {
         let route = self.primary.route().await?;
