@@ -69,18 +69,27 @@ impl<C: Connector> Pool<C> {
         }
         // Connecting is a task of its own. On a slow network, a connection may open only after its caller has
         // given up. The next caller gets it then.
-        let (pool, (caller, connected)) = (self.clone(), oneshot::channel());
+        let (pool, (caller, mut connected)) = (self.clone(), oneshot::channel());
         self.runtime.spawn(async move {
-            if let Err(Ok(unused)) = caller.send(pool.connector.connect().await) {
+            let connected = pool.connector.connect().await;
+            if connected.is_err() {
+                // The next call of `ready` must find out whether the server can still be reached.
+                pool.state.lock().last_success = None;
+            }
+            if let Err(Ok(unused)) = caller.send(connected) {
                 pool.put_back(unused);
             }
         });
-        tokio::select! {
-            // A new connection that has arrived here would be closed if the other branch were taken.
-            biased;
-            connected = connected => connected.map_err(runtime_shut_down)?,
-            connection = self.next_returned() => Ok(connection),
+        let returned = tokio::select! {
+            connected = &mut connected => return connected.map_err(runtime_shut_down)?,
+            returned = self.next_returned() => returned,
+        };
+        // The new connection may be in the channel already. Dropping the channel would close it.
+        connected.close();
+        if let Ok(Ok(unused)) = connected.try_recv() {
+            self.put_back(unused);
         }
+        Ok(returned)
     }
 
     async fn next_returned(&self) -> C::Connection {

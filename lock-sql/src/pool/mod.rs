@@ -51,7 +51,7 @@ pub struct Pool<C: Connector> {
 struct State<C> {
     /// The one that was used last is at the end.
     idle: Vec<Idle<C>>,
-    /// When a request last ended well, unless a connection has broken since.
+    /// When a request last ended well, unless a connection has broken or failed to open since.
     last_success: Option<Moment>,
     last_refusal: Option<(Moment, Error)>,
 }

@@ -84,6 +84,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_pool_that_has_failed_to_connect_is_not_ready() {
+        let pool = Pool::new(Arc::new(Silent::default()), 10);
+        pool.put_back(Box::new(()));
+        // A cancelled request closes the only connection.
+        drop(pool.checkout().await.unwrap());
+        pool.checkout().await.unwrap_err();
+        pool.ready().await.unwrap_err();
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn callers_that_give_up_share_one_attempt_to_connect() {
         let connector = Arc::new(Silent::default());
         let pool = Pool::new(connector.clone(), 10);
