@@ -16,14 +16,14 @@ fn machine(redis: &Redis, place: &Place, name: &str, arguments: &[&str], script:
 #[test]
 fn three_machines_send_one_report() {
     let (redis, place) = (Redis::start(), Place::new());
-    let start = |name| Process::start(&mut machine(&redis, &place, name, &["--once-per", "1h"], "sleep 0.3"));
+    let start = |name| Process::start(&mut machine(&redis, &place, name, &["--once-per", "1d"], "sleep 0.3"));
     let mut machines = ["one", "two", "three"].map(start);
     assert_eq!(machines.each_mut().map(Process::code), [Some(0); 3]);
     assert_eq!(machines.each_ref().map(Process::errors), [""; 3]);
     assert_eq!(place.read("reports").lines().count(), 1, "{}", place.read("reports"));
 
     // A fourth that comes later learns who did it. Another key is another job.
-    let late = machine(&redis, &place, "late", &["--once-per", "1h", "-v"], "true").output().unwrap();
+    let late = machine(&redis, &place, "late", &["--once-per", "1d", "-v"], "true").output().unwrap();
     assert!(code(&late) == 0 && text(&late.stderr).contains("already done by"), "{late:?}");
     for _ in 0..2 {
         assert!(machine(&redis, &place, "key", &["--once", "v42"], "true").status().unwrap().success());
@@ -70,11 +70,7 @@ fn a_server_without_memory_does_not_keep_the_lock_for_ever() {
     assert!(redis.ask("CONFIG SET maxmemory 1").contains("+OK"));
     fs::write(place.path("enough"), "").unwrap();
     assert_eq!(run.code(), Some(69), "{}", run.errors());
-    assert!(
-        run.errors().contains("COMMAND has succeeded, but this could not be recorded"),
-        "{}",
-        run.errors()
-    );
+    run.says("COMMAND has succeeded, but this could not be recorded");
 }
 
 /// Their days begin at different times, so one of them would skip a day or send two reports.

@@ -139,7 +139,7 @@ fn an_exit_code_that_is_no_signal_ends_nobody() {
 #[test]
 fn a_signal_long_before_the_end_does_not_end_what_is_left_in_the_background() {
     let place = Place::new();
-    let script = "trap 'touch reloaded' HUP; (trap '' HUP; exec sleep 60) & echo $! > child; until [ -e enough ]; do sleep 0.1; done";
+    let script = "trap '' HUP; sleep 60 & trap 'touch reloaded' HUP; echo $! > child; until [ -e enough ]; do sleep 0.1; done";
     let mut run = Process::start(&mut place.run(&["n", "--", "sh", "-c", script]));
     let child = pid_in(&place.path("child"));
     run.signal(Signal::HUP);

@@ -17,7 +17,7 @@ use rustix::{
     pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt},
 };
 
-use crate::support::{Place, Process, hold, pid_in, until};
+use crate::support::{Place, Process, hold, is_stopped, pid_in, until};
 
 #[test]
 fn a_command_reads_the_terminal_and_the_shell_has_it_back_afterwards() {
@@ -139,16 +139,18 @@ fn a_job_whose_command_alone_is_stopped_and_continued_keeps_its_lock() {
 #[test]
 fn a_command_that_makes_a_group_of_its_own_if_it_leads_none_has_the_terminal() {
     let mut shell = Shell::start();
-    shell.types("polylock run n -- timeout 60 sh -c 'read line; echo got:$line; exec sleep 30'\n");
+    shell.types(
+        "polylock run n -- timeout 60 sh -c 'echo $PPID > pid; read line; echo got:$line; exec sleep 30'\n",
+    );
     shell.types("hello\n");
     shell.shows("got:hello");
     shell.types("\x1a");
     shell.shows("Stopped");
     shell.prompts();
     shell.types("fg\n");
-    shell.waits_for("the job is continued", |screen| {
-        screen.rsplit_once("fg\r\n").is_some_and(|(_, after)| after.contains("exec sleep 30'"))
-    });
+    // polylock gives the terminal to the command before it continues it.
+    let command = pid_in(&shell.place.path("pid"));
+    until("the job is continued", || !is_stopped(command));
     shell.types("\x03");
     shell.waits_for("a prompt after ^C", |screen| screen.ends_with("^C\r\n$ ") || screen.ends_with("^C$ "));
     shell.types("echo code:$?\n");
