@@ -271,7 +271,8 @@ async fn requests_that_are_given_up_do_not_close_the_connection() {
         backend.release(&ours).await.unwrap();
     }
     let text = log.text();
-    assert_eq!(text.matches("connected to etcd").count(), 1, "{text}");
+    // If the server stalls, the backend may rightly open another one. It must not open one for each request.
+    assert!((1..=3).contains(&text.matches("connected to etcd").count()), "{text}");
 }
 
 /// Nothing is sent during the outage. Only requests that reach the server while it starts may fail and leave a

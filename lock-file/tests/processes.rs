@@ -295,6 +295,8 @@ async fn child_without_descriptors() {
     let Some(path) = env::var_os("LOCK_FILE_TEST") else { return };
     let (backend, claim) = (connect(Path::new(&path)).await, claim("x", LONG));
     held(&backend, &claim).await;
+    // The cleanup opens files, too, and could take the descriptor that is kept in reserve.
+    lock_conformance::support::until("the first cleanup", || Path::new(&path).join(".floor").exists()).await;
     setrlimit(Resource::Nofile, Rlimit { current: Some(64), maximum: Some(64) }).unwrap();
     let mut files = Vec::new();
     for _ in 0..5 {

@@ -35,7 +35,7 @@ impl<'a> Requests<'a> {
     async fn during(&self, work: impl Future<Output = ()>) -> u32 {
         let before = self.count();
         work.await;
-        self.count() - before - self.own
+        (self.count() - before).saturating_sub(self.own)
     }
 }
 
@@ -51,7 +51,13 @@ async fn an_uncontended_acquire_and_its_release_are_two_requests(kind: Kind) {
     // The first time creates the row and prepares the statements.
     acquire_and_release().await;
     acquire_and_release().await;
-    assert_eq!(Requests::of(&server).during(acquire_and_release()).await, 2);
+    // The server may count the logout of a client that reads the counter too late, so this takes the median.
+    let mut counts = [0; 5];
+    for count in &mut counts {
+        *count = Requests::of(&server).during(acquire_and_release()).await;
+    }
+    counts.sort_unstable();
+    assert_eq!(counts[2], 2, "{counts:?}");
 }
 
 #[tokio::test]

@@ -18,7 +18,6 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     join,
     sync::watch,
-    time::timeout,
 };
 
 /// What the relay does with the next request.
@@ -69,9 +68,10 @@ async fn an_acquire_that_arrives_after_its_release_takes_no_lock(kind: Kind) {
 
     let ours = claim("a");
     next.send_replace(Next::Hold);
-    let given_up = timeout(Duration::from_millis(100), backend.acquire(&ours)).await;
-    assert!(given_up.is_err(), "{given_up:?}");
-    assert_eq!(*next.borrow(), Next::Held);
+    tokio::select! {
+        answer = backend.acquire(&ours) => panic!("{answer:?}"),
+        () = until("the request is held back", || *next.borrow() == Next::Held) => {}
+    }
     until_answered(|| backend.release(&ours)).await;
     drop(backend);
     next.send_replace(Next::Deliver);
@@ -136,7 +136,7 @@ async fn a_lock_stays_held_when_all_old_connections_fall_silent(kind: Kind) {
         relay.hold_answers(false);
     };
     join!(join_all(claims.iter().map(|claim| backend.renew(claim))), all_connected);
-    // The lease would end before five have timed out.
+    // If the renewal tried each idle connection in turn, the lease would end before five of them had timed out.
     until("idle connections", || server.connections() > 6).await;
 
     let options = Options::default().with_ttl(Duration::from_secs(10));
