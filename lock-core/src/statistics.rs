@@ -15,8 +15,8 @@ pub struct Statistics {
     pub held: usize,
     /// Calls of `acquire` and `acquire_within` that wait now.
     pub waiting: usize,
-    /// Claims that are being released in the background now: of dropped guards, and of acquires that were cancelled or
-    /// failed.
+    /// Releases that are pending in the background. Dropping a guard starts one. So does an acquire that fails or is
+    /// cancelled after it has sent a request.
     pub releasing: usize,
     /// Locks that were acquired.
     pub acquired: u64,

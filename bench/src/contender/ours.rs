@@ -184,7 +184,6 @@ impl Backend for Watched {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
 
     #[test]

@@ -48,7 +48,7 @@ impl Client {
             tasks.spawn(client.clone().keep(number));
         }
         for number in 0..client.work.polling {
-            tasks.spawn(client.clone().poll(number));
+            tasks.spawn(client.clone().try_periodically(number));
         }
         for _ in 0..client.work.tasks {
             tasks.spawn(client.clone().want(rng.fork()));
@@ -82,8 +82,8 @@ impl Client {
         }
     }
 
-    /// Tries a lock that nobody else wants from time to time.
-    async fn poll(self: Arc<Self>, number: usize) {
+    /// Periodically tries to acquire an uncontended lock, so that the client makes attempts during outages.
+    async fn try_periodically(self: Arc<Self>, number: usize) {
         while !self.finish.is_cancelled() {
             self.clone().try_until_served(format!("polled/{}/{number}", self.number)).await;
             sleep(POLL_INTERVAL).await;

@@ -97,7 +97,8 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
     /// What is guaranteed, as far as the server's configuration can be read.
     fn guarantees(&self) -> Guarantees;
 
-    /// Waits until a request for this lock can be sent. For backends that may have to connect first.
+    /// Waits until the backend can send a request for the lock `name`. A backend that connects to a server must
+    /// implement this.
     ///
     /// polylock calls this before each [`acquire`](Self::acquire). If it fails or takes too long, nothing was
     /// sent, and nothing has to be released. This spares the server a release for every attempt that was made
@@ -106,7 +107,7 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
     /// # Errors
     ///
     /// There is no connection. The error says why.
-    async fn ready(&self, _name: &Name) -> Result<()> {
+    async fn ready(&self, name: &Name) -> Result<()> {
         Ok(())
     }
 

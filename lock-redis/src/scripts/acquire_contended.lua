@@ -52,6 +52,7 @@ if ARGV[5] == '' then return {tonumber(token), remaining} end
 local keep_for = ARGV[5] + 1
 local entry = ARGV[1] .. ARGV[4] .. ARGV[3]
 local queued_at = string.format('%s%06d', time[1], time[2])
+-- The claim is new if this adds both its entry and its deadline.
 if redis.call('ZADD', KEYS[3], 'NX', queued_at, entry, -(now + keep_for), '-' .. entry) == 2 then
   -- Each new claim removes a few expired entries. Otherwise they would pile up while the same holder keeps
   -- the lock.

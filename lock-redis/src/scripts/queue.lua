@@ -5,6 +5,7 @@
 --   "-owner:channel:label"   Its deadline. The score is minus the millisecond at which the entry expires.
 -- "channel" is the ID of the channel to which the claim's process is subscribed. It is empty if the process
 -- polls. A claim that wants a part of the lock has " shares" behind its label.
+-- Constant arguments are strings, because the server formats each Lua number as a float, which is slow.
 local SKIPPED = 4503599627370496
 
 -- Removes every entry of the claim. Returns whether there was one.

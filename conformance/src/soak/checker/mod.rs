@@ -27,7 +27,7 @@ use state::{Attempt, AttemptState, RECOVERY, State};
 /// 3. A held lock is renewed soon after a third of its lease, or soon after an outage.
 /// 4. A waiter gets an error only if its client was cut off or kept from running, as in rule 2.
 /// 5. While no fault lasts, a name that somebody waits for and nobody holds is granted within a bound.
-/// 6. A client that cannot connect has nothing to release for the attempts that it makes in that time.
+/// 6. While a client cannot connect, its pending releases grow by at most two per task.
 #[derive(Debug)]
 pub(super) struct Checker {
     history: History,
