@@ -5,7 +5,7 @@
 
 mod support;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use lock_core::{
     Locks, Options,
@@ -104,11 +104,16 @@ async fn each_waiting_process_asks_three_times_in_a_ttl() {
         })
         .collect();
     until("all listeners", || server.listeners() == processes).await;
-    let span = ttl * 2;
-    let requests = Requests::of(&server).during(tokio::time::sleep(span)).await;
-    let rate = f64::from(requests) / span.as_secs_f64();
-    let most = processes as f64 * 3.0 / ttl.as_secs_f64() + 1.0;
-    assert!(rate <= most, "{requests} requests in {span:?}, which is more than {most} a second");
+    // The first requests open connections and prepare statements.
+    until("a renewal", || clients[0].statistics().renewals > 0).await;
+    until("all have asked again", || clients[1..].iter().all(|locks| locks.statistics().acquire.answers > 1))
+        .await;
+    let since = Instant::now();
+    let requests = Requests::of(&server).during(tokio::time::sleep(ttl * 2)).await;
+    let span = since.elapsed();
+    // Each client may ask both at the start and at the end of that time. The holder renews a little more often.
+    let most = clients.len() as f64 * (3.0 * span.div_duration_f64(ttl) + 1.0) + 1.0;
+    assert!(f64::from(requests) <= most, "{requests} requests in {span:?}, expected at most {most:.0}");
     guard.release().await.unwrap();
     for task in waiting {
         task.await.unwrap();
