@@ -90,7 +90,7 @@ impl RedisQuorum {
         Err(match errors.get(worst) {
             Some(error) => {
                 let text =
-                    format!("only {answered} of the {of} servers of the Redis quorum answered: {error}");
+                    format!("only {answered} of the {of} servers of the Redis quorum are available: {error}");
                 Error::new(error.kind(), text)
             }
             None => Error::new(ErrorKind::Unavailable, "the servers of the Redis quorum did not answer"),

@@ -102,6 +102,7 @@ impl RedisQuorum {
 /// What a quorum guarantees, whatever the configuration of its servers.
 pub(crate) fn minimum() -> Guarantees {
     let mut guarantees = guarantees::minimum();
+    guarantees.backend = "Redis quorum";
     // A server that may have forgotten its locks does not count until they have expired. If a server fails, the others
     // take over, and they know all locks.
     guarantees.exclusion = guarantees.exclusion.with(Fault::ServerRestart).with(Fault::Failover);
