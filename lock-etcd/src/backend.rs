@@ -100,7 +100,7 @@ impl EtcdBackend {
         Ok(Self {
             prefix,
             claims: Claims::default(),
-            subscriptions: Subscriptions::new(background.clone(), &thread),
+            subscriptions: Subscriptions::new(application.clone()),
             leases: LeasePool::new(background.clone(), thread),
             requests,
         })

@@ -1,4 +1,3 @@
-use lock_core::backend::BackgroundThread;
 use tokio::sync::{mpsc, oneshot};
 use tracing::debug;
 
@@ -24,12 +23,12 @@ pub(crate) struct Subscriptions {
 }
 
 impl Subscriptions {
-    /// All watches are on one stream, which lives on the background thread. It is opened for the first
-    /// request.
-    pub(crate) fn new(requests: Requests, thread: &BackgroundThread) -> Self {
+    /// All watches are on one stream, which is opened for the first request. It lives on the current runtime, as the
+    /// waiting tasks do. On another thread, each change of a queue would wake two threads in every waiting process.
+    pub(crate) fn new(requests: Requests) -> Self {
         let (to_watch, received) = mpsc::unbounded_channel();
         let watched = WatchedQueues::default();
-        thread.runtime().spawn(watch_stream::run(requests.clone(), watched.clone(), received));
+        tokio::spawn(watch_stream::run(requests.clone(), watched.clone(), received));
         Self { requests, watched, to_watch }
     }
 
@@ -43,7 +42,7 @@ impl Subscriptions {
         let connection = self.requests.connections.connection().await?;
         let pending = PendingRequest::new(&self.requests.connections, &connection);
         let (answer, subscription) = oneshot::channel();
-        // If the background runtime has shut down, there is no answer.
+        // If the runtime has shut down, there is no answer.
         let _ = self.to_watch.send(WatchRequest { queue: queue.to_owned(), answer });
         let subscription = subscription.await.ok().flatten();
         pending.answered();
