@@ -247,6 +247,9 @@ impl LockState {
         drop(changing);
         if let Some(ended) = ended {
             self.announce(ended);
+        } else if matches!(before, Some(Ended::Lost(_))) {
+            // The thread that found the loss may not have announced it yet.
+            self.end.cancel();
         }
         answer
     }
