@@ -293,7 +293,7 @@ pub(crate) struct RawClient {
 
 impl RawClient {
     /// Retries until the server answers, as core does. A connection may time out on a loaded machine.
-    async fn answer<T, F>(&self, request: impl Fn() -> F) -> Result<T, Failure>
+    pub(crate) async fn answer<T, F>(&self, request: impl Fn() -> F) -> Result<T, Failure>
     where
         F: Future<Output = lock_core::Result<T>>,
     {

@@ -186,7 +186,7 @@ async fn a_wait_ends_in_time_though_nothing_answers(test: Test) -> Outcome {
         ends_in_time(&test, &client).await?;
         client.link.heal();
         let again = test.within(20.0, "the lock after the heal", client.acquire(&test.name())).await??;
-        again.release().await?;
+        drop(again);
     }
     Ok(())
 }

@@ -68,7 +68,7 @@ async fn locks_that_are_held_for_no_time_never_overlap(test: Test) -> Outcome {
     let times = test.rounds(60, 3000);
     let mut clients = JoinSet::new();
     for _ in 0..3 {
-        let client = test.client().await?;
+        let client = test.steady_client().await?;
         let (name, inside) = (name.clone(), inside.clone());
         clients.spawn(async move { snatch(&client, &name, &inside, times).await });
     }

@@ -159,7 +159,7 @@ async fn droppable(test: Test) -> Outcome {
         let released = test.claim_for(&test.name(), 20.0);
         let left = test.claim(&test.name());
         poll_times(bare.backend.acquire(&released), polls).await.transpose()?;
-        bare.release(&released).await?;
+        bare.answer(|| bare.backend.release(&released)).await?;
         other.held(&test.claim_for(&released.name, 20.0)).await?;
 
         let acquired = poll_times(bare.backend.acquire(&left), polls).await.transpose()?;
@@ -195,7 +195,7 @@ async fn renew_and_release_dropped(
     poll_times(bare.backend.renew(&claim), polls).await.transpose()?;
     bare.held(&claim).await?;
     poll_times(bare.backend.release(&claim), polls).await.transpose()?;
-    bare.release(&claim).await?;
+    bare.answer(|| bare.backend.release(&claim)).await?;
     other.held(&test.claim_for(&claim.name, 20.0)).await?;
     Ok(())
 }

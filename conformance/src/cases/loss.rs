@@ -200,8 +200,9 @@ async fn a_grant_whose_reply_is_late_is_no_longer_than_its_lease(test: Test) -> 
     let late = test.part(0.4);
     client.link.delay(Direction::ToClient, late);
     let held = client.acquire(&test.name()).await?;
-    client.link.heal();
+    // A renewal is due already. Its reply must not arrive before this.
     let (left, ttl) = (held.remaining(), test.ttl());
+    client.link.heal();
     assert!(left <= ttl - late, "{left:?} left after a reply that was {late:?} late, of {ttl:?}");
     Ok(())
 }
@@ -212,6 +213,8 @@ async fn a_late_renewal_revives_nothing(test: Test) -> Outcome {
         let client = test.client().await?;
         let held = client.acquire(&test.name()).await?;
         client.link.blackhole(Direction::ToClient);
+        // The reply to a renewal may have passed the link just before.
+        test.pass(0.3).await;
         let deadline = deadline(&held);
         tokio::time::sleep((deadline + test.part(after)).saturating_since(Moment::now())).await;
         assert!(!held.seen());

@@ -47,7 +47,7 @@ async fn answers(test: &Test, client: &Client) -> Outcome {
 
 /// Waits until another client gets the lock. The lease is too long to expire in that time.
 async fn freed(test: &Test, rival: &RawClient, name: &lock_core::Name) -> Outcome {
-    let claim = test.claim(name);
+    let claim = test.long_claim(name);
     test.within(6.0, "a free lock", rival.held_eventually(&claim)).await??;
     assert_eq!(rival.release(&claim).await?, Release::Removed);
     Ok(())

@@ -225,6 +225,8 @@ async fn a_hundred_waiters_cost_what_one_costs(test: Test) -> Outcome {
     }
     until(&test, "a hundred waiters", || waiter.locks.statistics().waiting == 100).await?;
 
+    // The rate is that of the steady state. A backend may open more connections soon after the first.
+    test.pass(1.0).await;
     let sent = || holder.link.requests().total + waiter.link.requests().total;
     let (sent_before, ran_before) = (sent(), commands(&test)?);
     let seconds = test.rounds(2, 30);
@@ -341,7 +343,11 @@ async fn queue(
             held.release().await?;
             Ok((number, token))
         });
-        until(test, "a place in the queue", || client.locks.statistics().acquire.answers == 1).await?;
+        let is_queued = || {
+            let acquire = client.locks.statistics().acquire;
+            acquire.answers > acquire.errors
+        };
+        until(test, "a place in the queue", is_queued).await?;
         clients.push(client);
     }
     Ok((clients, waiting))

@@ -194,7 +194,7 @@ async fn a_dropped_link_and_a_missing_server_are_a_reset() {
     drop(link);
     assert!(stream.read_u8().await.is_err());
 
-    let nobody: SocketAddr = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let nobody: SocketAddr = crate::servers::free_address().unwrap();
     let link = Link::to(nobody).unwrap();
     assert!(connect_and_ask(&link).await.is_err());
 }
