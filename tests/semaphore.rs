@@ -82,8 +82,9 @@ async fn work(locks: Locks, file: PathBuf) {
 
 /// How many workers have a permit. One that a busy machine has stopped may have lost it, and left its file.
 fn at_work(folder: &Path) -> usize {
-    let files = fs::read_dir(folder).unwrap().flatten();
-    let deadlines = files.filter_map(|file| fs::read_to_string(file.path()).ok());
+    // All are listed before any is read. Otherwise a holder that leaves and its successor could both count.
+    let files: Vec<_> = fs::read_dir(folder).unwrap().flatten().collect();
+    let deadlines = files.iter().filter_map(|file| fs::read_to_string(file.path()).ok());
     // An empty file is just being written.
     deadlines
         .filter(|deadline| {

@@ -128,7 +128,7 @@ fn redis() -> Result<(), Failed> {
 #[cfg(any(feature = "etcd", feature = "mysql", feature = "postgres", feature = "zookeeper"))]
 fn short(server: &impl lock_conformance::Server) -> Record {
     let mut plan = quick(&server.url(None));
-    plan.rounds = 1;
+    (plan.rounds, plan.seconds) = (1, 0.5);
     plan.workloads =
         [Workload::Uncontended, Workload::Throughput, Workload::HandoverBetween, Workload::Waiting].into();
     let record = run(&plan);

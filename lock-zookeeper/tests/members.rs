@@ -159,6 +159,7 @@ async fn a_request_that_is_forwarded_after_the_release_has_no_effect() {
     admin.mkdir("/locks/a", &persistent).await.unwrap();
     let (first, late) = (claim("a"), claim("a"));
     held(&backend, &first).await;
+    admin.sync("/locks/a").await.unwrap();
     let node = admin.list_children("/locks/a").await.unwrap().remove(0);
     let stat = admin.check_stat(&format!("/locks/a/{node}")).await.unwrap().unwrap();
     let member = ensemble.member_of(stat.ephemeral_owner);
@@ -169,8 +170,20 @@ async fn a_request_that_is_forwarded_after_the_release_has_no_effect() {
     until_answered(|| backend.release(&late)).await;
     ensemble.resume(member);
     // The server answers again, so it has processed the earlier request.
-    let reader = Client::connect(&ensemble.servers()[member]).await.unwrap();
-    reader.sync("/locks/a").await.unwrap();
-    assert_eq!(reader.list_children("/locks/a").await.unwrap(), [""; 0]);
+    let read = async || {
+        let reader = Client::connect(&ensemble.servers()[member]).await?;
+        reader.sync("/locks/a").await?;
+        reader.list_children("/locks/a").await
+    };
+    let answered = async {
+        loop {
+            match read().await {
+                Ok(nodes) => break nodes,
+                // The server closes its connections while it joins the ensemble again.
+                Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
+            }
+        }
+    };
+    assert_eq!(timeout(TIMEOUT, answered).await.unwrap(), [""; 0]);
     held_eventually(&backend, &claim("a")).await;
 }

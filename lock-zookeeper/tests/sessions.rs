@@ -154,7 +154,9 @@ async fn a_denied_renewal_is_repeated() {
             permissions.iter().map(|permission| Acl::new(*permission, AuthId::anyone())).collect();
         for node in admin.list_children("/locks").await.unwrap() {
             if node.starts_with("%session-") {
-                admin.set_acl(&format!("/locks/{node}"), &acls, None).await.unwrap();
+                // The node of a session that is being closed may be gone by now.
+                let set = admin.set_acl(&format!("/locks/{node}"), &acls, None).await;
+                assert!(matches!(set, Ok(_) | Err(zookeeper_client::Error::NoNode)), "{set:?}");
             }
         }
     };

@@ -37,6 +37,8 @@ pub(crate) async fn a_synchronous_standby_has_every_lock(_server: &Postgres) {
     primary.sql("SELECT pg_reload_conf()").unwrap();
     let synchronous = "SELECT sync_state FROM pg_stat_replication";
     until("the standby is synchronous", || primary.sql(synchronous).unwrap() == "sync\n").await;
+    // Commits wait for the standby only after the checkpointer has read the setting, too.
+    primary.sql("CHECKPOINT").unwrap();
     let old = backend(&primary, "polylock").await;
     assert!(old.guarantees().meets(FAILOVER) && old.guarantees().meets(Promise::Fencing(Fault::Failover)));
     let (ours, late) = (claim("a"), claim("b"));

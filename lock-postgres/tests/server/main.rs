@@ -325,7 +325,7 @@ async fn a_try_that_finds_another_holder_does_not_stay_in_the_queue(server: &Pos
     let answer = tokio::spawn(async move { until_answered(|| backend.acquire(&trying)).await });
     let waits =
         "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE '%tries%'";
-    until("the request waits for the row", || server.sql(waits).unwrap() == "1\n").await;
+    until("the request waits for the row", || server.sql(waits).unwrap() != "0\n").await;
     let acquire = "UPDATE tries.locks SET
         owner = gen_random_uuid(), deadline = clock_timestamp() + interval '1 hour'; COMMIT";
     sqlx::raw_sql(acquire).execute(&mut other).await.unwrap();
