@@ -94,9 +94,12 @@ impl Round {
         sleep(plan.terms.renewed_within() + PAUSE).await;
         self.finish.cancel();
         self.processes.iter_mut().for_each(|(_, _, process)| process.finish());
+        // Only the links are kept, so that each backend can clean up through its link when its client ends.
+        let (links, clients): (Vec<_>, Vec<_>) =
+            self.clients.drain(..).map(|client| (client.link, client.work)).unzip();
         let mut unconfirmed = Vec::new();
-        for client in &mut self.clients {
-            unconfirmed.extend((&mut client.work).await?.iter().map(ToString::to_string));
+        for client in clients {
+            unconfirmed.extend(client.await?.iter().map(ToString::to_string));
         }
         for (_, number, process) in self.processes.drain(..) {
             unconfirmed.extend(process.finished().await?);
@@ -105,7 +108,7 @@ impl Round {
         if !unconfirmed.is_empty() {
             self.checker.unconfirmed(&unconfirmed);
         }
-        self.clients.clear();
+        drop(links);
         self.nothing_left(plan.terms.patience + 2 * plan.terms.ttl).await
     }
 
