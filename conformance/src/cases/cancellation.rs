@@ -130,10 +130,21 @@ async fn an_acquire_dropped_while_its_reply_is_lost_leaves_nothing(test: Test) -
     // Others must not try before: the request would find the lock busy, and the client would not learn that.
     let replied = client.link.sent(|requests| requests.replies > replies);
     test.within(8.0, "a reply that is lost", replied).await?;
-    // The lock is granted when others find it busy.
+    // That reply may belong to another connection that is being opened. So this reads the status if the backend has one,
+    // because a try could still get in the way of the request.
     let busy = async {
-        while other.try_acquire(&name).await?.is_some() {}
-        Outcome::Ok(())
+        loop {
+            let is_free = match other.lock(&name).status().await {
+                Err(error) if error.kind() == ErrorKind::Unsupported => {
+                    other.try_acquire(&name).await?.is_some()
+                }
+                status => status?.holders.is_empty(),
+            };
+            if !is_free {
+                return Outcome::Ok(());
+            }
+            test.pass(0.01).await;
+        }
     };
     test.within(8.0, "the grant whose reply is lost", busy).await??;
     drop(support);
