@@ -1,13 +1,15 @@
 use std::{
     future::poll_fn,
     ops::Deref,
-    pin::{Pin, pin},
+    pin::pin,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
-use spawns_core::{Spawn, Task};
+use tokio::runtime::Handle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use zookeeper_client::{Client, Connector, Error};
+
+use crate::driver_task::DriverSpawner;
 
 /// The authentication scheme for `user:password`.
 const SCHEME: &str = "digest";
@@ -19,18 +21,11 @@ const SCHEME: &str = "digest";
 /// first attempts, and opens another connection for the same session.
 pub(crate) struct Connection {
     client: Client,
-    driver: DriverTask,
+    driver: DriverSpawner,
     replaced: CancellationToken,
     /// How many of the user's credentials the servers have received.
     authenticated: AtomicUsize,
     _in_use: DropGuard,
-}
-
-/// Spawns the driver's task in a way that lets us stop it.
-#[derive(Clone, Default)]
-struct DriverTask {
-    stopped: CancellationToken,
-    unused: CancellationToken,
 }
 
 impl Connection {
@@ -39,11 +34,12 @@ impl Connection {
         mut connector: Connector,
         servers: &str,
         credentials: &[String],
+        application: Option<Handle>,
     ) -> Result<Self, Error> {
         for credentials in credentials {
             connector = connector.with_auth(SCHEME, credentials.as_bytes());
         }
-        let driver = DriverTask::default();
+        let driver = DriverSpawner::new(application);
         let _in_use = driver.unused.clone().drop_guard();
         let mut connecting = pin!(connector.connect(servers));
         // The driver spawns its task with the spawner that is entered while the future is polled.
@@ -87,21 +83,5 @@ impl Deref for Connection {
 
     fn deref(&self) -> &Client {
         &self.client
-    }
-}
-
-impl Spawn for DriverTask {
-    fn spawn(&self, task: Task) {
-        let Self { stopped, unused } = self.clone();
-        let mut task: Pin<Box<_>> = task.future.into();
-        tokio::spawn(async move {
-            tokio::select! {
-                biased;
-                () = stopped.cancelled() => {}
-                () = &mut task => return,
-            }
-            // The driver's watchers panic if the task is dropped while somebody waits for an event.
-            unused.cancelled().await;
-        });
     }
 }

@@ -22,11 +22,14 @@ pub(crate) struct Connector {
     credentials: Mutex<Vec<String>>,
     /// Keeps the thread running until all sessions are closed.
     thread: Arc<BackgroundThread>,
+    /// The runtime in which the backend was opened.
+    application: Option<Handle>,
 }
 
 impl Connector {
     pub(crate) fn new(options: ZookeeperOptions) -> Result<Self> {
-        Ok(Self { options, credentials: Mutex::default(), thread: BackgroundThread::shared()? })
+        let (thread, application) = (BackgroundThread::shared()?, Handle::try_current().ok());
+        Ok(Self { options, credentials: Mutex::default(), thread, application })
     }
 
     /// The runtime on which all connections live.
@@ -57,7 +60,7 @@ impl Connector {
             if let Some(session) = session {
                 connector = connector.with_session(session.clone());
             }
-            Connection::open(connector, &self.options.servers, &credentials)
+            Connection::open(connector, &self.options.servers, &credentials, self.application.clone())
         };
         // A server that accepts connections but answers nothing must not use up the time of the others. The driver chooses
         // a server at random, so it may choose this one several times. An abandoned attempt leaves a new session on the

@@ -6,6 +6,7 @@ mod options;
 mod claim_data;
 mod connection;
 mod connector;
+mod driver_task;
 mod error;
 mod guarantees;
 mod queue;

@@ -204,6 +204,7 @@ impl Ensemble {
     /// Moves a session to a new connection, and sends one request on it.
     ///
     /// The background thread is blocked meanwhile, because the session's client would move the session back.
+    /// For the same reason the test needs a runtime with one thread, which this call blocks.
     fn request_in_session<T>(&self, id: i64, request: Vec<u8>, read: impl FnOnce(TcpStream) -> T) -> T {
         let thread = BackgroundThread::shared().unwrap();
         let ((_resume, resumed), (block, blocked)) = (mpsc::channel::<()>(), mpsc::channel());
