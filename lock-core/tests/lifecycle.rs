@@ -284,7 +284,7 @@ async fn a_backend_has_one_verb_of_a_claim_at_a_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_that_is_held_for_a_moment_costs_no_task() {
+async fn locks_that_are_held_for_a_moment_share_one_task() {
     let world = World::new();
     let (locks, _) = world.client();
     let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
@@ -292,7 +292,7 @@ async fn a_lock_that_is_held_for_a_moment_costs_no_task() {
     let lock = locks.lock("x").unwrap();
     for _ in 0..100 {
         let guard = lock.acquire().await.unwrap();
-        assert_eq!(tasks(), before);
+        assert_eq!(tasks(), before + 1);
         guard.release().await.unwrap();
     }
     let guard = lock.acquire().await.unwrap();

@@ -68,7 +68,7 @@ impl Engine {
         Ok(Self {
             queues: Arc::new(LocalQueues::new(settings.options.max_waiters)),
             cleanup: Cleanup::start(requests.clone(), tasks.clone(), application.clone(), background),
-            renewals: Renewals::start(tasks.clone(), background),
+            renewals: Renewals::new(tasks.clone(), background),
             requests,
             application,
             tasks,

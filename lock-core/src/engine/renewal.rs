@@ -3,32 +3,34 @@ use std::{
     time::Duration,
 };
 
-use tokio::{
-    runtime::Handle,
-    sync::{
-        mpsc::{self, UnboundedReceiver, UnboundedSender},
-        watch,
-    },
-};
+use tokio::{runtime::Handle, sync::watch};
 use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
 use super::{Closing, HeldLock, backoff::Backoff, close_called, held_lock::LockState};
 use crate::{
     Ended, Loss,
-    backend::{Moment, RenewSignal, Renewal},
+    backend::{Clock, Moment, Mutex, RenewSignal, Renewal},
 };
 
-/// A lock that is released sooner than this gets no task that renews it.
+/// A new lock gets the task that renews it after this time at the latest.
 const START_AFTER: Duration = Duration::from_millis(10);
 
 /// Renews the locks that are held, each in a task on the background runtime.
 #[derive(Debug)]
 pub(crate) struct Renewals {
-    new: UnboundedSender<(Renewer, Moment)>,
+    new: NewLocks,
     tasks: TaskTracker,
     background: Handle,
 }
+
+/// The locks that have no task yet. `Some` while a [`Batch`] waits to start their tasks.
+type NewLocks = Arc<Mutex<Option<Vec<Renewer>>>>;
+
+/// The locks that are acquired within one [`START_AFTER`].
+///
+/// Most locks are held for a moment, and then cost neither a task nor a wake-up of the background thread.
+struct Batch(Option<NewLocks>);
 
 /// Renews one lock until it has ended.
 #[derive(Debug)]
@@ -47,10 +49,8 @@ impl Drop for Renewer {
 }
 
 impl Renewals {
-    pub(crate) fn start(tasks: TaskTracker, background: &Handle) -> Self {
-        let (new, added) = mpsc::unbounded_channel();
-        background.spawn(start_renewers(added, tasks.clone()));
-        Self { new, tasks, background: background.clone() }
+    pub(crate) fn new(tasks: TaskTracker, background: &Handle) -> Self {
+        Self { new: NewLocks::default(), tasks, background: background.clone() }
     }
 
     /// Renews the lock from now on.
@@ -68,35 +68,51 @@ impl Renewals {
         let renewer = Renewer { lock, closing: closing.subscribe(), renew_signal, max_hold };
         if is_urgent {
             self.tasks.spawn_on(renewer.run(), &self.background);
-        } else {
-            // If the runtime has shut down, the renewer comes back with the error, and dropping it ends the
-            // lock.
-            let _ = self.new.send((renewer, start));
+            return;
         }
+        let mut new = self.new.lock();
+        if let Some(renewers) = &mut *new {
+            // Memory is freed faster by the thread that has allocated it.
+            renewers.pop_if(|last| last.has_ended());
+            renewers.push(renewer);
+            return;
+        }
+        let clock = renewer.lock.requests.clock.clone();
+        *new = Some(vec![renewer]);
+        drop(new);
+        let batch = Batch(Some(self.new.clone()));
+        self.background.spawn(batch.start_at(start, clock, closing.subscribe(), self.tasks.clone()));
     }
 }
 
-/// Starts a task for each lock that is still held after [`START_AFTER`].
-///
-/// Most locks are held for a moment, and then cost neither a task nor a wake-up of the background thread.
-/// They come and start in the same order. If the runtime drops this task, it drops the queue, and so ends the
-/// locks in it.
-async fn start_renewers(mut added: UnboundedReceiver<(Renewer, Moment)>, tasks: TaskTracker) {
-    loop {
-        let idle = added.is_empty();
-        let Some((mut renewer, start)) = added.recv().await else { return };
-        // After a pause this sleeps for a lock that was released already, too. So frequent short locks wake
-        // the thread at most a hundred times a second.
-        if renewer.has_ended() && !idle {
-            continue;
-        }
+impl Batch {
+    /// Starts a task for each lock that is still held at `start`, or when the locks are closed.
+    async fn start_at(
+        mut self,
+        start: Moment,
+        clock: Arc<dyn Clock>,
+        mut closing: watch::Receiver<Option<Moment>>,
+        tasks: TaskTracker,
+    ) {
         tokio::select! {
-            _ = close_called(&mut renewer.closing) => {}
-            () = renewer.lock.requests.clock.sleep_until(start) => {}
+            _ = close_called(&mut closing) => {}
+            () = clock.sleep_until(start) => {}
         }
-        if !renewer.has_ended() {
+        for renewer in self.take().into_iter().filter(|renewer| !renewer.has_ended()) {
             tasks.spawn(renewer.run());
         }
+    }
+
+    /// Takes the locks of this batch. The next lock begins another one.
+    fn take(&mut self) -> Vec<Renewer> {
+        self.0.take().and_then(|new| new.lock().take()).unwrap_or_default()
+    }
+}
+
+/// If the runtime has shut down, this ends the locks that nobody will renew.
+impl Drop for Batch {
+    fn drop(&mut self) {
+        drop(self.take());
     }
 }
 
@@ -195,8 +211,9 @@ async fn renew_until_lost(lock: &LockState, renew_signal: &mut Option<RenewSigna
 /// When a third of the usable lease is over, or up to a tenth of that earlier, so that ten thousand locks
 /// that were acquired together are not renewed together. The first byte of the owner is random.
 fn next_renewal(lock: &LockState) -> Moment {
-    let random = f64::from(lock.claim.owner.as_bytes()[0]) / 256.0;
-    lock.lease().since + (lock.usable() / 3).mul_f64(1.0 - random / 10.0)
+    let (random, lease) = (u32::from(lock.claim.owner.as_bytes()[0]), lock.lease());
+    let third = lock.settings.usable(lease.length) / 3;
+    lease.since + (third - third / 10 * random / 256)
 }
 
 async fn notified(renew_signal: &mut Option<RenewSignal>) {
