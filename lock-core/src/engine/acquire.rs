@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// How long the next task of this process waits for the guard before it, instead of asking the server at
-/// once.
+/// once. The lock cannot be free before that guard has ended, and an earlier request would delay its release.
 const WAIT_FOR_GUARD: Duration = Duration::from_millis(1);
 
 impl Engine {
@@ -95,8 +95,15 @@ impl Engine {
         queue: bool,
         deadline: Option<Moment>,
     ) -> Result<Option<HeldLock>> {
-        let claim = Claim::new(head.name().clone(), Owner::random()?, settings.lease());
-        let claim = claim.queued(queue).fresh(true).sharing(settings.shares).labelled(settings.label.clone());
+        let claim = Claim {
+            name: head.name().clone(),
+            owner: Owner::random()?,
+            lease: settings.lease(),
+            queue,
+            fresh: true,
+            shares: settings.shares,
+            label: settings.label.clone(),
+        };
         let mut claim = ReleaseOnDrop::new(claim, self.cleanup.clone());
 
         let answer = match self.requests.admission.direct() {
@@ -164,12 +171,17 @@ impl Engine {
             }
         }
         let mut head = ticket.into_head();
-        if let Some(guard_ended) = head.take_guard_end() {
+        if let Some(guard) = head.take_previous_guard() {
             tokio::select! {
                 biased;
                 _ = close_called(&mut closing) => return Err(closed()),
-                () = guard_ended.cancelled() => head.notified_at = Some(requests.clock.now()),
+                () = guard.ended.cancelled() => head.notified_at = Some(requests.clock.now()),
                 () = requests.sleep(WAIT_FOR_GUARD) => {}
+            }
+            if !guard.found_free {
+                // Lets the release be sent alone, because another process waits for it. Redis, for one, runs all
+                // requests that arrive together before it notifies anybody.
+                tokio::task::yield_now().await;
             }
         }
         Ok(Some(head))

@@ -1,4 +1,7 @@
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    sync::Arc,
+};
 
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio_util::sync::CancellationToken;
@@ -7,9 +10,6 @@ use crate::{
     Error, ErrorKind, Name, Result,
     backend::{Moment, Mutex, Shares},
 };
-
-/// While other processes want the lock too, one head in this many checks whether they still do.
-const CHECK_EVERY: u32 = 16;
 
 /// The tasks of this process that want a lock, in one queue for each name.
 ///
@@ -43,10 +43,17 @@ struct LastHead {
     /// The server's last answer: `None` before the first, `Ok` if the lock is busy for those who want at least so much
     /// of it.
     answer: Option<Result<Shares>>,
-    /// Cancelled when the head's guard has ended; `None` if it got no guard.
-    guard_ended: Option<CancellationToken>,
-    /// How many heads in a row, up to this one, did not find the lock free.
-    found_busy: u32,
+    /// `None` if the head got no guard.
+    guard: Option<PreviousGuard>,
+}
+
+/// The guard that the previous head of a queue got.
+#[derive(Debug)]
+pub(crate) struct PreviousGuard {
+    /// Cancelled when the guard has ended.
+    pub(crate) ended: CancellationToken,
+    /// Whether the lock was free when that head asked. If it was not, other processes probably want it, too.
+    pub(crate) found_free: bool,
 }
 
 /// A place in the queue of a name. Dropping it leaves the queue.
@@ -73,7 +80,8 @@ impl LocalQueues {
     /// Joins the queue of a name, at its end.
     pub(crate) fn enter(self: &Arc<Self>, name: &Name) -> Result<Ticket> {
         let Queues { by_name, tickets: total } = &mut *self.queues.lock();
-        let here = by_name.get(name).map_or(0, |(_, tickets)| *tickets);
+        let entry = by_name.entry(name.clone());
+        let here = if let Entry::Occupied(queue) = &entry { queue.get().1 } else { 0 };
         // Checked before the queue is made: an empty one would look as if somebody waited in it.
         if here >= self.max_per_name || *total >= self.max_per_name.saturating_mul(10) {
             let text = format!(
@@ -82,8 +90,7 @@ impl LocalQueues {
             );
             return Err(Error::new(ErrorKind::TooManyWaiters, text));
         }
-        let (queue, tickets) =
-            by_name.entry(name.clone()).or_insert_with(|| (Arc::new(LocalQueue::new()), 0));
+        let (queue, tickets) = entry.or_insert_with(|| (Arc::new(LocalQueue::new()), 0));
         *tickets += 1;
         *total += 1;
         Ok(Ticket { queues: self.clone(), queue: queue.clone(), name: name.clone() })
@@ -159,12 +166,11 @@ impl Head {
     /// Tells the tasks behind that this head holds the lock until `guard_ended` is cancelled, and whether the
     /// lock was free when it asked.
     pub(crate) fn acquired(&self, guard_ended: &CancellationToken, found_free: bool) {
-        let mut last = self.ticket.queue.last_head.lock();
-        last.found_busy = if found_free { 0 } else { last.found_busy.wrapping_add(1) };
         // One reference is in the map and one in each ticket. With nobody behind, nobody asks.
-        last.guard_ended = (Arc::strong_count(&self.ticket.queue) > 2).then(|| guard_ended.clone());
-        drop(last);
-        self.answered(Ok(Shares::ONE));
+        let others_wait = Arc::strong_count(&self.ticket.queue) > 2;
+        let guard = others_wait.then(|| PreviousGuard { ended: guard_ended.clone(), found_free });
+        *self.ticket.queue.last_head.lock() = LastHead { answer: Some(Ok(Shares::ONE)), guard };
+        self.ticket.queue.answered.notify_waiters();
     }
 
     /// Tells the tasks behind that this head holds a part of the lock. Only the server knows whether the rest is enough
@@ -174,15 +180,9 @@ impl Head {
         self.answered(Ok(Shares::ALL));
     }
 
-    /// A token that is cancelled when the previous head's guard has ended. `None` if this head should ask the
-    /// server without waiting for that.
-    ///
-    /// The lock cannot be free before. Asking earlier takes a place in the server's queue, which is right
-    /// while other processes want the lock, too: heads do not find it free then. Otherwise it is work that
-    /// delays the release, and without it a lock passes from task to task up to twice as fast.
-    pub(crate) fn take_guard_end(&self) -> Option<CancellationToken> {
-        let LastHead { guard_ended, found_busy, .. } = &mut *self.ticket.queue.last_head.lock();
-        guard_ended.take().filter(|_| *found_busy <= 1 || found_busy.is_multiple_of(CHECK_EVERY))
+    /// Returns the guard of the previous head, to the first head that asks.
+    pub(crate) fn take_previous_guard(&self) -> Option<PreviousGuard> {
+        self.ticket.queue.last_head.lock().guard.take()
     }
 }
 
@@ -196,10 +196,11 @@ impl Drop for Ticket {
     fn drop(&mut self) {
         let Queues { by_name, tickets: total } = &mut *self.queues.queues.lock();
         *total -= 1;
-        if let Some((_, tickets)) = by_name.get_mut(&self.name) {
+        if let Entry::Occupied(mut entry) = by_name.entry(self.name.clone()) {
+            let (_, tickets) = entry.get_mut();
             *tickets -= 1;
             if *tickets == 0 {
-                by_name.remove(&self.name);
+                entry.remove();
             }
         }
     }
@@ -243,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_head_waits_for_the_guard_before_it_unless_other_processes_want_the_lock() {
+    fn only_the_next_head_learns_of_a_guard() {
         let queues = Arc::new(LocalQueues::new(10));
         let head = || {
             let ticket = queues.enter(&name("x")).unwrap();
@@ -251,18 +252,11 @@ mod tests {
             ticket.into_head()
         };
         let _behind = queues.enter(&name("x")).unwrap();
-        let waits_after = |found_free: bool| {
+        for found_free in [true, false] {
+            assert!(head().take_previous_guard().is_none());
             head().acquired(&CancellationToken::new(), found_free);
-            head().take_guard_end().is_some()
-        };
-        assert!(head().take_guard_end().is_none(), "there was no guard before");
-        assert!(waits_after(true) && waits_after(true));
-        // The first may have waited for this process alone.
-        let waits: Vec<bool> = (0..33).map(|_| waits_after(false)).collect();
-        let checks = waits.iter().enumerate().filter_map(|(i, waits)| waits.then_some(i + 1));
-        assert_eq!(checks.collect::<Vec<_>>(), [1, 16, 32]);
-        assert!(waits_after(true));
-        assert!(head().take_guard_end().is_none(), "one head waits for a guard, not two");
+            assert_eq!(head().take_previous_guard().unwrap().found_free, found_free);
+        }
     }
 
     #[test]
