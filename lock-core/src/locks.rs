@@ -4,7 +4,7 @@ use tokio::runtime::Handle;
 
 use crate::{
     Error, ErrorKind, Lock, Name, Options, Result,
-    backend::{Backend, BackgroundThread, Clock, Shares, SystemClock},
+    backend::{Backend, BackgroundThread, Clock, Shares, SystemClock, boxed},
     engine::{Engine, Settings, current_runtime},
     guarantees::{Guarantees, Promise},
     statistics::Statistics,
@@ -78,7 +78,7 @@ impl Locks {
         thread: Option<Arc<BackgroundThread>>,
     ) -> Result<Self> {
         let settings = Settings::new(options)?;
-        let engine = Engine::new(Box::new(backend), &settings, clock, background, thread)?;
+        let engine = Engine::new(boxed(backend), &settings, clock, background, thread)?;
         Ok(Self { engine: Arc::new(engine), settings: Arc::new(settings) })
     }
 

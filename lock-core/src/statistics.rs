@@ -52,7 +52,7 @@ pub struct Handover {
     pub max: Duration,
 }
 
-/// How many requests of one kind were sent, and how long the server took to answer.
+/// How many requests of one kind were sent, and how long it took to get their answers, including the time to connect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RequestStatistics {

@@ -19,7 +19,7 @@ mod renew_signal;
 mod shares;
 mod url;
 
-use std::{fmt, sync::Arc};
+use std::{any::Any, fmt, sync::Arc};
 
 use async_trait::async_trait;
 
@@ -195,6 +195,14 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
 fn unsupported(guarantees: Guarantees, what: &str) -> Error {
     let text = format!("{} does not support {what}", guarantees.backend);
     Error::new(ErrorKind::Unsupported, text)
+}
+
+/// Boxes a backend, unless it is boxed already. A second box would cost every request another allocation.
+pub(crate) fn boxed(backend: impl Backend) -> Box<dyn Backend> {
+    let mut backend = Some(backend);
+    let already = (&mut backend as &mut dyn Any).downcast_mut::<Option<Box<dyn Backend>>>();
+    // Only one of the two takes the backend.
+    already.and_then(Option::take).unwrap_or_else(|| Box::new(backend.expect("the backend was not taken")))
 }
 
 macro_rules! forward {

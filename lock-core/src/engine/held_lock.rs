@@ -86,8 +86,8 @@ impl HeldLock {
 
     /// Releases the lock and waits for the server's answer.
     pub(crate) async fn release(self) -> Result<Ended> {
-        let claim = self.leave();
-        if let Some(ended @ Ended::Lost(_)) = self.ended() {
+        let (ended, claim) = self.leave();
+        if ended != Ended::Released {
             // What is left on the server is released in the background. Nobody has to wait for that.
             return Ok(ended);
         }
@@ -101,11 +101,15 @@ impl HeldLock {
         })
     }
 
-    /// Ends the lock. Returns the claim, unless somebody else releases it already.
-    fn leave(&self) -> Option<ReleaseOnDrop> {
-        self.end(Ended::Released);
-        self.guard_dropped.notify_one();
-        self.take_claim()
+    /// Ends the lock. Returns how it has ended, and the claim, unless somebody else releases it already.
+    fn leave(&self) -> (Ended, Option<ReleaseOnDrop>) {
+        let (ended, claim) =
+            self.change(|changing| (*changing.ended.get_or_insert(Ended::Released), changing.claim.take()));
+        // The task that renews waits for this only after a loss.
+        if ended != Ended::Released {
+            self.guard_dropped.notify_one();
+        }
+        (ended, claim)
     }
 }
 
@@ -220,7 +224,7 @@ impl LockState {
         claim.is_some()
     }
 
-    /// Resolves when the guard was released or dropped. Only one task may wait.
+    /// Resolves when the guard of a lost lock was released or dropped. Only one task may wait.
     pub(crate) async fn guard_dropped(&self) {
         self.guard_dropped.notified().await;
     }

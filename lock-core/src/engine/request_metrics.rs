@@ -2,12 +2,16 @@ use std::{
     fmt,
     future::Future,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use tracing::debug;
 
-use crate::{Result, statistics::RequestStatistics};
+use crate::{
+    Result,
+    backend::{Clock, Moment},
+    statistics::RequestStatistics,
+};
 
 /// Counts and times the requests of one kind.
 #[derive(Debug, Default)]
@@ -20,11 +24,16 @@ pub(crate) struct RequestMetrics {
 }
 
 impl RequestMetrics {
-    pub(crate) async fn time<T: fmt::Debug>(&self, request: impl Future<Output = Result<T>>) -> Result<T> {
+    /// Counts a request that begins at `began`.
+    pub(crate) async fn time<T: fmt::Debug>(
+        &self,
+        clock: &dyn Clock,
+        began: Moment,
+        request: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
         self.requests.fetch_add(1, Relaxed);
-        let start = Instant::now();
         let answer = request.await;
-        let took = start.elapsed();
+        let took = clock.now().saturating_since(began);
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         self.answers.fetch_add(1, Relaxed);
         self.nanos.fetch_add(nanos, Relaxed);

@@ -71,7 +71,11 @@ impl Requests {
         claim.sending();
         let Claim { name, owner, queue, .. } = &claim.claim;
         let span = debug_span!("acquire", %name, ?owner, queue);
-        let request = self.counters.acquire.time(self.backend().acquire(&claim.claim)).instrument(span);
+        let request = self
+            .counters
+            .acquire
+            .time(&*self.clock, began, self.backend().acquire(&claim.claim))
+            .instrument(span);
         let answer = self.until(timeout_at, "acquiring", name, request).await;
         let now = self.clock.now();
         permit.end(self.speed(began, now));
@@ -94,16 +98,20 @@ impl Requests {
     pub(crate) async fn renew(&self, claim: &Claim, timeout: Duration) -> Result<Renewal> {
         let Claim { name, owner, .. } = claim;
         let span = debug_span!("renew", %name, ?owner);
-        let request = self.counters.renew.time(self.backend().renew(claim)).instrument(span);
-        self.until(self.clock.now() + timeout, "renewing", name, request).await
+        let began = self.clock.now();
+        let request =
+            self.counters.renew.time(&*self.clock, began, self.backend().renew(claim)).instrument(span);
+        self.until(began + timeout, "renewing", name, request).await
     }
 
     /// Releases a claim, held or queued. Gives up after the timeout, or at `until` if that is sooner.
     pub(crate) async fn release(&self, claim: &Claim, until: Moment) -> Result<Release> {
-        let timeout_at = until.min(self.clock.now() + self.timeout);
+        let began = self.clock.now();
+        let timeout_at = until.min(began + self.timeout);
         let Claim { name, owner, .. } = claim;
         let span = debug_span!("release", %name, ?owner);
-        let request = self.counters.release.time(self.backend().release(claim)).instrument(span);
+        let request =
+            self.counters.release.time(&*self.clock, began, self.backend().release(claim)).instrument(span);
         self.until(timeout_at, "releasing", name, request).await
     }
 
@@ -127,7 +135,8 @@ impl Requests {
         let answer = tokio::select! {
             biased;
             answer = request => answer,
-            () = self.clock.sleep_until(timeout_at) => {
+            // The block makes a timer only if the request has to wait.
+            () = async { self.clock.sleep_until(timeout_at).await } => {
                 Err(Error::new(ErrorKind::Timeout, "the server did not answer in time"))
             }
         };
@@ -152,9 +161,9 @@ impl Requests {
                 Some(at_once) => at_once.acquire().await.ok(),
                 None => None,
             };
-            let began = self.clock.now();
+            let permit = permit.map(|permit| (permit, self.clock.now()));
             let answer = self.release(claim, until).await;
-            if let Some(permit) = permit {
+            if let Some((permit, began)) = permit {
                 permit.end(self.speed(began, self.clock.now()));
             }
             let error = match answer {

@@ -78,8 +78,11 @@ impl Settings {
     /// The grace in a lease of this length. It shrinks in proportion if the server granted less than it was
     /// asked for.
     pub(crate) fn grace(&self, length: Duration) -> Duration {
-        let part = length.as_secs_f64() / self.lease().as_secs_f64();
-        if part < 1.0 { self.grace.mul_f64(part) } else { self.grace }
+        if length < self.lease() {
+            self.grace.mul_f64(length.div_duration_f64(self.lease()))
+        } else {
+            self.grace
+        }
     }
 
     /// How long the holder may use a lease of this length.

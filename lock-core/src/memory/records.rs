@@ -46,6 +46,9 @@ impl Records {
 
     /// Must be called when a record of the lock was written, and when its holder has lost the lock.
     pub(super) fn notify_observers(&mut self, name: &Name) {
-        self.observers.remove(name);
+        // Saves hashing the name in each release.
+        if !self.observers.is_empty() {
+            self.observers.remove(name);
+        }
     }
 }

@@ -1,5 +1,5 @@
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{HashMap, VecDeque, hash_map::Entry},
     time::SystemTime,
 };
 
@@ -92,7 +92,8 @@ impl Store {
     }
 
     pub(super) fn release(&mut self, claim: &Claim, now: Moment) -> Release {
-        let Some(slot) = self.slots.get_mut(&claim.name) else { return Release::Absent };
+        let Entry::Occupied(mut entry) = self.slots.entry(claim.name.clone()) else { return Release::Absent };
+        let slot = entry.get_mut();
         slot.settle(now, &mut self.tokens);
         let claims = slot.holders.len() + slot.queue.len();
         slot.holders.retain(|holder| holder.claim.owner != claim.owner);
@@ -103,7 +104,7 @@ impl Store {
             self.records.notify_observers(&claim.name);
         }
         if slot.holders.is_empty() {
-            self.slots.remove(&claim.name);
+            entry.remove();
         }
         if removed { Release::Removed } else { Release::Absent }
     }
