@@ -16,16 +16,17 @@ SET
     @queue = 1,             -- whether this claim waits
     @known = 0,             -- whether the lock has a row
     @held = 0,              -- whether somebody holds the lock
-    @mine = 0,              -- whether this claim holds it
+    @granted = 0,           -- whether this claim holds it, or gets it now
     @left = 0,              -- how many microseconds are left of the holder's lease
     @ticket = 0,            -- the place in the queue of a claim that enters it now
     @waiting = 0,           -- how many claims are in the queue
     @first = NULL,          -- the claim that gets the lock if it is free: the first in the queue
+    @other = NULL,          -- the same claim, unless it is this one
     @their_label = NULL,
     @until = NULL,          -- when its lease ends
     @nonce = NULL,          -- by which its process is notified
     @placed = 0,            -- 1 if this claim has entered the queue, more if it was there
-    @gone = 0,              -- how many claims have left the queue
+    @gone = 0,              -- how many expired claims were removed from the queue
     @new = 0;               -- 1 if the row was created
 
 -- This step is left out if the row is known to exist.
@@ -38,24 +39,24 @@ START TRANSACTION;
 SELECT
     1,
     deadline > UTC_TIMESTAMP(6),
-    deadline > UTC_TIMESTAMP(6) AND owner <=> @me,
+    deadline <= UTC_TIMESTAMP(6) OR owner <=> @me,
     TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), deadline),
     version,
     waiting
-INTO @known, @held, @mine, @left, @ticket, @waiting
+INTO @known, @held, @granted, @left, @ticket, @waiting
 FROM `polylock` WHERE name = @name FOR UPDATE;
 
 -- Reads the first claim in the queue, to which a free lock goes.
-IF NOT @held THEN
-    SELECT owner, label, deadline, nonce
-    INTO @first, @their_label, @until, @nonce
+IF @known AND NOT @held THEN
+    SELECT owner, NULLIF(owner, @me), owner = @me, label, deadline, nonce
+    INTO @first, @other, @granted, @their_label, @until, @nonce
     FROM `polylock_queue` FORCE INDEX (turn)
-    WHERE name = @name AND deadline > UTC_TIMESTAMP(6) AND NOT @held
+    WHERE name = @name AND deadline > UTC_TIMESTAMP(6)
     ORDER BY ticket LIMIT 1;
 END IF;
 
 -- A claim that has to wait enters the queue, or keeps its place. ROW_COUNT() is 2 if it was there.
-IF @queue AND @known AND NOT @mine AND NOT (NOT @held AND COALESCE(@first = @me, @known)) THEN
+IF @queue AND @known AND NOT @granted THEN
     INSERT INTO `polylock_queue` (name, owner, label, ticket, deadline, nonce)
     VALUES (@name, @me, @label, @ticket, UTC_TIMESTAMP(6) + INTERVAL @lease MICROSECOND, @bell)
     ON DUPLICATE KEY UPDATE
@@ -68,41 +69,48 @@ END IF;
 -- Removes expired claims from the queue: when a waiting claim asks again, and when nobody else waits.
 IF (@placed > 1 OR @waiting > 0 AND NOT @held AND @first IS NULL) THEN
     DELETE FROM `polylock_queue` WHERE name = @name AND deadline <= UTC_TIMESTAMP(6);
-    SET @gone = @gone + ROW_COUNT();
+    SET @gone = ROW_COUNT();
 END IF;
 
--- Removes the claim that gets the lock from the queue.
-IF @first IS NOT NULL THEN
-    DELETE FROM `polylock_queue` WHERE name = @name AND owner = @first;
-    SET @gone = @gone + ROW_COUNT();
+IF @known AND NOT @held THEN
+    -- Removes the claim that gets the lock from the queue.
+    IF @first IS NOT NULL THEN
+        DELETE FROM `polylock_queue` WHERE name = @name AND owner = @first;
+    END IF;
+    -- A new token is at least the server's clock in microseconds, so tokens grow even if the table was lost.
+    UPDATE `polylock` SET
+        fence = LAST_INSERT_ID(
+            GREATEST(fence + 1, CAST(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) AS UNSIGNED))
+        ),
+        owner = COALESCE(@first, @me),
+        label = IF(@granted, @label, @their_label),
+        deadline = IF(@granted, UTC_TIMESTAMP(6) + INTERVAL @lease MICROSECOND, @until),
+        waiting = IF(@first IS NULL, 0, GREATEST(CAST(waiting AS SIGNED) + (@placed = 1) - 1 - @gone, 0)),
+        called = IF(@other IS NULL, called, fence),
+        nonce = IF(@other IS NULL, nonce, @nonce),
+        used = UTC_DATE(),
+        version = version + 1
+    WHERE name = @name;
+ELSEIF @granted THEN
+    -- This claim holds the lock already.
+    UPDATE `polylock` SET
+        fence = LAST_INSERT_ID(fence),
+        deadline = UTC_TIMESTAMP(6) + INTERVAL @lease MICROSECOND,
+        used = UTC_DATE(),
+        version = version + 1
+    WHERE name = @name;
+ELSEIF @held AND @queue THEN
+    UPDATE `polylock` SET
+        waiting = GREATEST(CAST(waiting AS SIGNED) + (@placed = 1) - @gone, 0),
+        used = UTC_DATE(),
+        version = version + 1
+    WHERE name = @name;
 END IF;
-
--- From here on, two expressions are used repeatedly:
---   (NOT @held AND COALESCE(@first = @me, @known))    this claim gets the free lock
---   IF(@held, NULL, NULLIF(@first, @me))              the other claim that gets it, or NULL
--- A new token is at least the server's clock in microseconds, so tokens grow even if the table was lost.
-UPDATE `polylock` SET
-    fence = LAST_INSERT_ID(IF(@held, fence,
-        GREATEST(fence + 1, CAST(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) AS UNSIGNED)))),
-    owner = IF(@held, owner, COALESCE(@first, @me)),
-    label = IF(@held, label,
-        IF((NOT @held AND COALESCE(@first = @me, @known)), @label, @their_label)),
-    deadline = IF(@mine OR (NOT @held AND COALESCE(@first = @me, @known)),
-        UTC_TIMESTAMP(6) + INTERVAL @lease MICROSECOND,
-        IF(@held, deadline, @until)),
-    waiting = IF(@held OR @first IS NOT NULL,
-        GREATEST(CAST(waiting AS SIGNED) + (@placed = 1) - @gone, 0),
-        0),
-    called = IF(IF(@held, NULL, NULLIF(@first, @me)) IS NULL, called, fence),
-    nonce = IF(IF(@held, NULL, NULLIF(@first, @me)) IS NULL, nonce, @nonce),
-    used = UTC_DATE(),
-    version = version + 1
-WHERE name = @name AND (@queue OR @mine OR NOT @held);
 COMMIT;
 
 SELECT
     -- Whether this claim holds the lock now.
-    @mine OR (NOT @held AND COALESCE(@first = @me, @known)),
+    @granted,
     -- Its fencing token.
     LAST_INSERT_ID(),
     -- How many microseconds are left of the other holder's lease.
@@ -112,14 +120,11 @@ SELECT
     -- Whether more claims wait.
     @waiting > 1,
     -- The other claim that got the lock, and the nonce by which its process is notified.
-    IF(@held, NULL, NULLIF(@first, @me)),
-    IF(IF(@held, NULL, NULLIF(@first, @me)) IS NULL, NULL, @nonce);
+    @other,
+    @nonce;
 
 -- Notifies that process, unless it is this one.
-IF IF(@held, NULL, NULLIF(@first, @me)) IS NOT NULL AND @nonce IS NOT NULL AND NOT @nonce <=> @bell THEN
-    KILL QUERY IF(IF(@held, NULL, NULLIF(@first, @me)) IS NOT NULL
-            AND @nonce IS NOT NULL AND NOT @nonce <=> @bell,
-        IS_USED_LOCK(CONCAT('polylock_', @nonce)),
-        0);
+IF @other IS NOT NULL AND @nonce IS NOT NULL AND NOT @nonce <=> @bell THEN
+    KILL QUERY IS_USED_LOCK(CONCAT('polylock_', @nonce));
 END IF;
 END

@@ -70,8 +70,6 @@ SELECT
 
 -- Notifies that process, unless it is this one.
 IF @first IS NOT NULL AND @nonce IS NOT NULL AND NOT @nonce <=> @bell THEN
-    KILL QUERY IF(@first IS NOT NULL AND @nonce IS NOT NULL AND NOT @nonce <=> @bell,
-        IS_USED_LOCK(CONCAT('polylock_', @nonce)),
-        0);
+    KILL QUERY IS_USED_LOCK(CONCAT('polylock_', @nonce));
 END IF;
 END
