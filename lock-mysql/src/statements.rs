@@ -6,7 +6,7 @@ use lock_core::{
     state::{Record, RecordVersion},
 };
 use lock_sql::lease_in_microseconds;
-use sqlx::AssertSqlSafe;
+use sqlx::{AssertSqlSafe, MySql, mysql::MySqlArguments, query::Query};
 
 use crate::{
     session_lock::SessionLock,
@@ -30,6 +30,7 @@ pub(crate) struct Statements {
     pub(crate) dialect: Dialect,
     pub(crate) table: Table,
     acquire: Arc<str>,
+    acquire_again: Arc<str>,
     release: Arc<str>,
     acquire_contended: Acquire,
     try_acquire_contended: Acquire,
@@ -92,6 +93,7 @@ impl Statements {
             dialect,
             table: table.clone(),
             acquire: prepared(include_str!("statements/acquire.sql")),
+            acquire_again: prepared(include_str!("statements/acquire_again.sql")),
             release: prepared(include_str!("statements/release.sql")),
             acquire_contended: acquire_text(QUEUE[0]),
             try_acquire_contended: acquire_text(QUEUE[1]),
@@ -113,9 +115,16 @@ impl Statements {
         }
     }
 
-    /// Parameters: owner, owner, label, [lease](lease_in_microseconds), name, owner.
-    pub(crate) fn acquire(&self) -> AssertSqlSafe<Arc<str>> {
-        AssertSqlSafe(self.acquire.clone())
+    /// Acquires a lock that nobody waits for. The statement for a claim's first request costs the server less.
+    pub(crate) fn acquire<'a>(&self, claim: &'a Claim) -> Query<'a, MySql, MySqlArguments> {
+        let (name, owner) = (claim.name.as_str().as_bytes(), claim.owner.as_bytes().as_slice());
+        let (label, lease) = (&*claim.label, lease_in_microseconds(claim.lease));
+        if claim.fresh {
+            sqlx::query(AssertSqlSafe(self.acquire.clone())).bind(owner).bind(label).bind(lease).bind(name)
+        } else {
+            let query = sqlx::query(AssertSqlSafe(self.acquire_again.clone()));
+            query.bind(owner).bind(owner).bind(label).bind(lease).bind(name).bind(owner)
+        }
     }
 
     /// Parameters: name, owner.

@@ -68,14 +68,11 @@ struct RawLock {
 
 impl RawLock {
     async fn take(&self, connection: &mut MySqlConnection) -> Result<bool> {
-        let owner = self.owner.as_slice();
         let taken = sqlx::query(AssertSqlSafe(self.acquire.clone()))
-            .bind(owner)
-            .bind(owner)
+            .bind(self.owner.as_slice())
             .bind("host:1234")
             .bind(LEASE.as_micros() as u64)
             .bind(self.name.as_bytes())
-            .bind(owner)
             .execute(connection)
             .await?;
         Ok(taken.rows_affected() == 1)

@@ -4,7 +4,7 @@ use lock_core::{
     Error, ErrorKind, FencingToken, Result,
     backend::{Attempt, Busy, Claim, Grant, Moment},
 };
-use lock_sql::{lease, lease_in_microseconds};
+use lock_sql::lease;
 use sqlx::Row;
 use tokio::time::timeout;
 
@@ -28,6 +28,9 @@ impl Requests {
         since: Moment,
         pending: &Arc<PendingAcquire>,
     ) -> Result<Attempt> {
+        if !self.contended.contains(&claim.name) {
+            self.releases.wait_for(&claim.name).await;
+        }
         self.retry(Retries::IDEMPOTENT, || self.try_acquire(claim, since, pending)).await
     }
 
@@ -39,16 +42,8 @@ impl Requests {
     ) -> Result<Attempt, Failure> {
         let mut connection = self.pool().checkout().await?;
         if !self.contended.has_others_before(claim) {
-            let owner = claim.owner.as_bytes().as_slice();
             let session = connection.inner().lock.clone();
-            let request = sqlx::query(self.statements.acquire())
-                .bind(owner)
-                .bind(owner)
-                .bind(&*claim.label)
-                .bind(lease_in_microseconds(claim.lease))
-                .bind(claim.name.as_str().as_bytes())
-                .bind(owner)
-                .execute(&mut *connection);
+            let request = self.statements.acquire(claim).execute(&mut *connection);
             let acquired = self.answer_or_kill(session, pending, request).await?;
             if acquired.rows_affected() > 0 {
                 connection.put_back();

@@ -16,8 +16,9 @@ use lock_sql::UnusedRows;
 use sqlx::mysql::MySqlRow;
 
 use crate::{
-    contended_names::ContendedNames, error::Failure, notifications::Notifications, pool::Pool,
-    setup::create_tables, statements::Statements, transaction::Committed, unused_rows::delete_unused,
+    contended_names::ContendedNames, error::Failure, notifications::Notifications,
+    pending_releases::PendingReleases, pool::Pool, setup::create_tables, statements::Statements,
+    transaction::Committed, unused_rows::delete_unused,
 };
 
 /// Sends requests, and repeats them where that is safe.
@@ -29,6 +30,7 @@ pub(crate) struct Requests {
     statements: Arc<Statements>,
     notifications: Notifications,
     contended: Arc<ContendedNames>,
+    releases: PendingReleases,
     unused_rows: UnusedRows,
 }
 
@@ -56,7 +58,14 @@ impl Requests {
         let (statements, contended) = (Arc::new(statements), Arc::default());
         let notifications =
             Notifications::new(pools.here().clone(), statements.clone(), Arc::clone(&contended));
-        Self { pools, statements, notifications, contended, unused_rows: UnusedRows::default() }
+        Self {
+            pools,
+            statements,
+            notifications,
+            contended,
+            releases: PendingReleases::default(),
+            unused_rows: UnusedRows::default(),
+        }
     }
 
     /// The connections for a request that starts on this thread.

@@ -12,6 +12,7 @@ use crate::{error::Failure, pool::PooledConnection, transaction::Transaction};
 impl Requests {
     /// Releases the lock, or leaves the queue.
     pub(crate) async fn release(&self, claim: &Claim, sent: &AtomicBool) -> Result<Release> {
+        let _pending = self.releases.begin(&claim.name);
         self.retry(Retries::NOT_AFTER_DISCONNECT, || self.try_release(claim, sent)).await
     }
 

@@ -1,21 +1,14 @@
--- Acquires a lock that is free and that nobody waits for, or extends the lease of its holder.
--- LAST_INSERT_ID() returns the fencing token.
+-- Acquires a lock that is free and that nobody waits for. LAST_INSERT_ID() returns the fencing token.
 --
--- Assignments run from left to right: the token is chosen while `owner` and `deadline` have their old values.
 -- The row's own counter is enough while the row exists. The server's clock, in microseconds, keeps tokens
 -- growing after the table was lost or restored from a backup.
 UPDATE `polylock` SET
-    fence = LAST_INSERT_ID(IF(
-        owner = ? AND deadline > UTC_TIMESTAMP(6),
-        fence,
+    fence = LAST_INSERT_ID(
         GREATEST(fence + 1, CAST(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) AS UNSIGNED))
-    )),
+    ),
     owner = ?,
     label = ?,
     deadline = UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND,
     used = UTC_DATE(),
     version = version + 1
-WHERE name = ? AND (
-    (deadline <= UTC_TIMESTAMP(6) AND waiting = 0)
-    OR (owner = ? AND deadline > UTC_TIMESTAMP(6))
-)
+WHERE name = ? AND deadline <= UTC_TIMESTAMP(6) AND waiting = 0

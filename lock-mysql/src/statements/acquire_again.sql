@@ -1,0 +1,19 @@
+-- Like `acquire.sql`, for a claim that has asked before. If it holds the lock already, this extends its lease and
+-- returns the same token.
+--
+-- Assignments run from left to right: the token is chosen while `owner` and `deadline` have their old values.
+UPDATE `polylock` SET
+    fence = LAST_INSERT_ID(IF(
+        owner = ? AND deadline > UTC_TIMESTAMP(6),
+        fence,
+        GREATEST(fence + 1, CAST(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) AS UNSIGNED))
+    )),
+    owner = ?,
+    label = ?,
+    deadline = UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND,
+    used = UTC_DATE(),
+    version = version + 1
+WHERE name = ? AND (
+    (deadline <= UTC_TIMESTAMP(6) AND waiting = 0)
+    OR (owner = ? AND deadline > UTC_TIMESTAMP(6))
+)
