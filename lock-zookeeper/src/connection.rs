@@ -62,9 +62,13 @@ impl Connection {
         accepted
     }
 
-    /// Stops the driver. It sends and receives nothing more, and unanswered requests stay unanswered.
+    /// Stops the driver. It is not polled again, so unanswered requests stay unanswered.
     pub(crate) fn stop(&self) {
         self.driver.stopped.cancel();
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.driver.stopped.is_cancelled()
     }
 
     /// Notifies everybody who waits for an event on this connection that there will be none.

@@ -32,8 +32,8 @@ impl Connector {
         Ok(Self { options, credentials: Mutex::default(), thread, application })
     }
 
-    /// The runtime on which all connections live.
-    pub(crate) fn runtime(&self) -> &Handle {
+    /// The runtime of the background thread, which opens the connections and keeps them alive.
+    pub(crate) fn background(&self) -> &Handle {
         self.thread.runtime()
     }
 

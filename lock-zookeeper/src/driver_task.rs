@@ -6,16 +6,15 @@
 use std::{
     pin::Pin,
     sync::{
-        Arc, Weak,
+        Arc, Mutex, TryLockError, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    task::{Context, Wake, Waker},
+    task::{Context, Poll, Wake, Waker},
     time::Duration,
 };
 
-use lock_core::backend::Mutex;
 use spawns_core::{Spawn, Task};
-use tokio::{runtime::Handle, sync::Notify, time::sleep};
+use tokio::{runtime::Handle, sync::Notify, task::coop::consume_budget, time::sleep};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 /// How long the background thread pauses after the application's runtime has polled the task. If that runtime is
@@ -34,9 +33,11 @@ pub(crate) struct DriverSpawner {
     pub(crate) unused: CancellationToken,
 }
 
+type DriverFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
+
 struct DriverTask {
     /// `None` when it has finished.
-    future: Mutex<Option<Pin<Box<dyn Future<Output = ()> + Send>>>>,
+    future: Mutex<Option<DriverFuture>>,
     wakeups: Arc<Wakeups>,
     stopped: CancellationToken,
     polled_by_application: AtomicBool,
@@ -79,33 +80,46 @@ impl Spawn for DriverSpawner {
 async fn poll_in_application(task: Weak<DriverTask>, wakeups: Arc<Wakeups>) {
     loop {
         wakeups.application.notified().await;
-        let Some(task) = task.upgrade() else { return };
-        task.polled_by_application.store(true, Relaxed);
-        if task.poll_is_finished() {
-            wakeups.background.notify_one();
-            return;
+        if let Some(task) = task.upgrade() {
+            task.polled_by_application.store(true, Relaxed);
+            if !task.future.lock().is_ok_and(|mut future| task.poll_once(&mut future).is_pending()) {
+                // The background thread drops the task.
+                wakeups.background.notify_one();
+            }
         }
+        consume_budget().await;
     }
 }
 
+/// Never waits for the mutex, because this thread renews all locks of the process.
 async fn poll_in_background(task: &DriverTask) {
-    while !task.poll_is_finished() {
-        if task.polled_by_application.swap(false, Relaxed) {
+    loop {
+        let application_is_active = match task.future.try_lock().map(|mut future| task.poll_once(&mut future))
+        {
+            Ok(Poll::Ready(())) | Err(TryLockError::Poisoned(_)) => return,
+            Ok(Poll::Pending) => task.polled_by_application.swap(false, Relaxed),
+            Err(TryLockError::WouldBlock) => {
+                // The other poll may have begun before the wake-up, so try again.
+                task.wakeups.background.notify_one();
+                true
+            }
+        };
+        if application_is_active {
             sleep(PAUSE).await;
         }
         task.wakeups.background.notified().await;
+        consume_budget().await;
     }
 }
 
 impl DriverTask {
-    /// Polls the task once, unless it is stopped. Returns `true` if it has finished.
-    fn poll_is_finished(&self) -> bool {
-        let mut future = self.future.lock();
+    /// Polls the locked future, unless the task is stopped or has finished.
+    fn poll_once(&self, future: &mut Option<DriverFuture>) -> Poll<()> {
         if !self.stopped.is_cancelled() {
             let waker = Waker::from(self.wakeups.clone());
             future.take_if(|future| future.as_mut().poll(&mut Context::from_waker(&waker)).is_ready());
         }
-        future.is_none()
+        if future.is_some() { Poll::Pending } else { Poll::Ready(()) }
     }
 }
 

@@ -145,7 +145,7 @@ impl SessionPool {
     fn start_opening(&self, timeout: Duration, pause: Duration) -> watch::Receiver<Option<Opened>> {
         let (outcome, attempt) = watch::channel(None);
         let opener = self.opener.clone();
-        self.opener.connector.runtime().spawn(async move {
+        self.opener.connector.background().spawn(async move {
             let opened = async {
                 tokio::time::sleep(pause).await;
                 opener.open(timeout).await

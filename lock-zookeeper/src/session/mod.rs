@@ -133,7 +133,10 @@ impl Session {
             let connection = self.connection();
             let mut states = connection.state_watcher();
             match states.state() {
-                SessionState::SyncConnected | SessionState::ConnectedReadOnly => return Ok(()),
+                // The driver may have reconnected on another thread just before it was stopped.
+                SessionState::SyncConnected | SessionState::ConnectedReadOnly if !connection.is_stopped() => {
+                    return Ok(());
+                }
                 SessionState::AuthFailed => return Err(Error::AuthFailed),
                 _ => tokio::select! {
                     _ = states.changed() => {}
