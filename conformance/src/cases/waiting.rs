@@ -60,15 +60,15 @@ fn long(test: &Test) -> Options {
 
 /// Starts a waiter. Returns once the server has answered that the lock is busy, so the waiter is subscribed.
 async fn wait(test: &Test, client: &Arc<Client>, name: &Name, waiting: &mut JoinSet<Waited>) -> Outcome {
-    let before = replies(client);
+    let before = successful_answers(client);
     start(client, name, waiting);
-    until(test, "the reply that the lock is busy", || replies(client) > before).await
+    until(test, "the reply that the lock is busy", || successful_answers(client) > before).await
 }
 
 /// How many requests to acquire were answered without an error.
-fn replies(client: &Client) -> u64 {
+fn successful_answers(client: &Client) -> u64 {
     let acquire = client.locks.statistics().acquire;
-    acquire.answers.saturating_sub(acquire.errors)
+    acquire.answers - acquire.errors
 }
 
 fn start(client: &Arc<Client>, name: &Name, waiting: &mut JoinSet<Waited>) -> tokio::task::AbortHandle {
@@ -349,7 +349,7 @@ async fn queue(
             held.release().await?;
             Ok((number, token))
         });
-        until(test, "a place in the queue", || replies(&client) > 0).await?;
+        until(test, "a place in the queue", || successful_answers(&client) > 0).await?;
         clients.push(client);
     }
     Ok((clients, waiting))

@@ -17,14 +17,14 @@ use crate::{
 #[derive(Debug, Default)]
 pub(crate) struct RequestMetrics {
     requests: AtomicU64,
-    answers: AtomicU64,
+    successes: AtomicU64,
     errors: AtomicU64,
     nanos: AtomicU64,
     max_nanos: AtomicU64,
 }
 
 impl RequestMetrics {
-    /// Counts a request that begins at `began`.
+    /// Counts a request, and measures the time from `began` to its answer.
     pub(crate) async fn time<T: fmt::Debug>(
         &self,
         clock: &dyn Clock,
@@ -35,11 +35,13 @@ impl RequestMetrics {
         let answer = request.await;
         let took = clock.now().saturating_since(began);
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-        self.answers.fetch_add(1, Relaxed);
         self.nanos.fetch_add(nanos, Relaxed);
         self.max_nanos.fetch_max(nanos, Relaxed);
         match &answer {
-            Ok(answer) => debug!(?answer, ?took, "answered"),
+            Ok(answer) => {
+                self.successes.fetch_add(1, Relaxed);
+                debug!(?answer, ?took, "answered");
+            }
             Err(error) => {
                 self.errors.fetch_add(1, Relaxed);
                 debug!(%error, ?took, "failed");
@@ -49,10 +51,11 @@ impl RequestMetrics {
     }
 
     pub(crate) fn snapshot(&self) -> RequestStatistics {
+        let errors = self.errors.load(Relaxed);
         RequestStatistics {
             requests: self.requests.load(Relaxed),
-            answers: self.answers.load(Relaxed),
-            errors: self.errors.load(Relaxed),
+            answers: self.successes.load(Relaxed) + errors,
+            errors,
             total: Duration::from_nanos(self.nanos.load(Relaxed)),
             max: Duration::from_nanos(self.max_nanos.load(Relaxed)),
         }
