@@ -86,7 +86,7 @@ impl Engine {
         Err(Error::new(ErrorKind::Unsupported, text).during("acquiring", name))
     }
 
-    /// Sends the first request in the caller's task, so that a free lock costs no task and no change of
+    /// Sends the first request in the caller's task, so that it needs no other task and no change of
     /// threads.
     async fn request(
         self: &Arc<Self>,
@@ -178,9 +178,9 @@ impl Engine {
                 () = guard.ended.cancelled() => head.notified_at = Some(requests.clock.now()),
                 () = requests.sleep(WAIT_FOR_GUARD) => {}
             }
-            if !guard.found_free {
-                // Lets the release be sent alone, because another process waits for it. Redis, for one, runs all
-                // requests that arrive together before it notifies anybody.
+            if !guard.found_free && guard.ended.is_cancelled() {
+                // Another process probably waits, so let `Guard::release` send its request before this one. Redis,
+                // for example, runs all requests that arrive together before it notifies anybody.
                 tokio::task::yield_now().await;
             }
         }
