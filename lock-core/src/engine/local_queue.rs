@@ -180,7 +180,7 @@ impl Head {
         self.answered(Ok(Shares::ALL));
     }
 
-    /// Returns the guard of the previous head, to the first head that asks.
+    /// Takes the guard of the previous head, so that only one head waits for it.
     pub(crate) fn take_previous_guard(&self) -> Option<PreviousGuard> {
         self.ticket.queue.last_head.lock().guard.take()
     }

@@ -13,13 +13,13 @@ use crate::{
     backend::{Clock, Moment, Mutex, RenewSignal, Renewal},
 };
 
-/// A new lock gets the task that renews it after this time at the latest.
+/// How long a [`Batch`] collects locks. Those that are still held then get a task that renews them.
 const START_AFTER: Duration = Duration::from_millis(10);
 
 /// Renews the locks that are held, each in a task on the background runtime.
 #[derive(Debug)]
 pub(crate) struct Renewals {
-    new: NewLocks,
+    new_locks: NewLocks,
     tasks: TaskTracker,
     background: Handle,
 }
@@ -29,8 +29,12 @@ type NewLocks = Arc<Mutex<Option<Vec<Renewer>>>>;
 
 /// The locks that are acquired within one [`START_AFTER`].
 ///
-/// Most locks are held for a moment, and then cost neither a task nor a wake-up of the background thread.
-struct Batch(Option<NewLocks>);
+/// Most locks are released before the batch ends. They share its task, so the background thread is not woken for
+/// each of them.
+struct Batch {
+    /// `None` once they are taken, so that dropping this does not take those of the next batch.
+    locks: Option<NewLocks>,
+}
 
 /// Renews one lock until it has ended.
 #[derive(Debug)]
@@ -50,7 +54,7 @@ impl Drop for Renewer {
 
 impl Renewals {
     pub(crate) fn new(tasks: TaskTracker, background: &Handle) -> Self {
-        Self { new: NewLocks::default(), tasks, background: background.clone() }
+        Self { new_locks: NewLocks::default(), tasks, background: background.clone() }
     }
 
     /// Renews the lock from now on.
@@ -70,9 +74,9 @@ impl Renewals {
             self.tasks.spawn_on(renewer.run(), &self.background);
             return;
         }
-        let mut new = self.new.lock();
+        let mut new = self.new_locks.lock();
         if let Some(renewers) = &mut *new {
-            // Memory is freed faster by the thread that has allocated it.
+            // Drops the previous lock here if it has ended: freeing its memory on the background thread is slower.
             renewers.pop_if(|last| last.has_ended());
             renewers.push(renewer);
             return;
@@ -80,7 +84,7 @@ impl Renewals {
         let clock = renewer.lock.requests.clock.clone();
         *new = Some(vec![renewer]);
         drop(new);
-        let batch = Batch(Some(self.new.clone()));
+        let batch = Batch { locks: Some(self.new_locks.clone()) };
         self.background.spawn(batch.start_at(start, clock, closing.subscribe(), self.tasks.clone()));
     }
 }
@@ -105,7 +109,7 @@ impl Batch {
 
     /// Takes the locks of this batch. The next lock begins another one.
     fn take(&mut self) -> Vec<Renewer> {
-        self.0.take().and_then(|new| new.lock().take()).unwrap_or_default()
+        self.locks.take().and_then(|new| new.lock().take()).unwrap_or_default()
     }
 }
 

@@ -135,7 +135,7 @@ impl Requests {
         let answer = tokio::select! {
             biased;
             answer = request => answer,
-            // The block makes a timer only if the request has to wait.
+            // Inside `async`, the timer is created only if the request is not ready at once.
             () = async { self.clock.sleep_until(timeout_at).await } => {
                 Err(Error::new(ErrorKind::Timeout, "the server did not answer in time"))
             }

@@ -28,6 +28,7 @@ impl Requests {
         since: Moment,
         pending: &Arc<PendingAcquire>,
     ) -> Result<Attempt> {
+        // A claim for a contended lock has to enter the queue anyway.
         if !self.contended.contains(&claim.name) {
             self.releases.wait_for(&claim.name).await;
         }
@@ -50,6 +51,7 @@ impl Requests {
                 return held(claim, acquired.last_insert_id(), since);
             }
         }
+        // This also finds a fresh claim that got the lock before its connection broke.
         // Boxed, so that the future of an uncontended acquire stays small.
         Box::pin(self.acquire_contended(connection, claim, since, pending)).await
     }

@@ -21,7 +21,7 @@ SET
     @ticket = 0,            -- the place in the queue of a claim that enters it now
     @waiting = 0,           -- how many claims are in the queue
     @first = NULL,          -- the claim that gets the lock if it is free: the first in the queue
-    @other = NULL,          -- the same claim, unless it is this one
+    @other = NULL,          -- @first, or NULL if that is this claim
     @their_label = NULL,
     @until = NULL,          -- when its lease ends
     @nonce = NULL,          -- by which its process is notified
@@ -46,7 +46,7 @@ SELECT
 INTO @known, @held, @granted, @left, @ticket, @waiting
 FROM `polylock` WHERE name = @name FOR UPDATE;
 
--- Reads the first claim in the queue, to which a free lock goes.
+-- Reads the first claim in the queue, to which a free lock goes. If there is none, @granted keeps its value.
 SELECT owner, NULLIF(owner, @me), owner = @me, label, deadline, nonce
 INTO @first, @other, @granted, @their_label, @until, @nonce
 FROM `polylock_queue` FORCE INDEX (turn)
@@ -100,7 +100,7 @@ SELECT
     CAST(@known + @new AS SIGNED),
     -- Whether more claims wait.
     @waiting > 1,
-    -- The other claim that got the lock, and the nonce by which its process is notified.
+    -- The other claim that got the lock, or NULL. If there is one, the nonce by which its process is notified.
     @other,
     @nonce;
 
