@@ -31,7 +31,6 @@ pub(super) async fn delete_expired(claims: Arc<Claims>, session: Weak<Session>) 
         let added = claims.added.notified();
         let (expired, next) = claims.expire(Moment::now());
         if !expired.is_empty() {
-            let Some(session) = session.upgrade() else { return };
             for entry in expired {
                 if !delete(&session, &entry).await {
                     return;
@@ -46,11 +45,15 @@ pub(super) async fn delete_expired(claims: Arc<Claims>, session: Weak<Session>) 
     }
 }
 
-/// Returns `false` if the session has ended. The servers have deleted the node then.
-async fn delete(session: &Session, entry: &QueueEntry) -> bool {
+/// Returns `false` if the session has ended or was dropped. The servers delete the node with the session.
+async fn delete(session: &Weak<Session>, entry: &QueueEntry) -> bool {
     debug!(path = entry.path, "deleting a claim whose lease has ended");
     loop {
-        match timeout(TIMEOUT, session.delete_expired(entry)).await.unwrap_or(Err(Error::Timeout)) {
+        // Only for one attempt. Otherwise the session of a dropped backend would reconnect for as long as an outage lasts.
+        let Some(session) = session.upgrade() else { return false };
+        let deleted = timeout(TIMEOUT, session.delete_expired(entry)).await;
+        drop(session);
+        match deleted.unwrap_or(Err(Error::Timeout)) {
             Ok(()) => return true,
             Err(failure) if error::is_session_end(&failure) => return false,
             Err(failure) if error::is_refusal(&failure) => {
