@@ -49,6 +49,13 @@ impl Subscriptions {
         Ok(subscription)
     }
 
+    /// Starts to watch a queue for later claims, without waiting for the server. The watch ends if nobody subscribes.
+    pub(crate) fn start_watch(&self, queue: &str) {
+        let (answer, _) = oneshot::channel();
+        // If the runtime has shut down, no watch is needed.
+        let _ = self.to_watch.send(WatchRequest { queue: queue.to_owned(), answer });
+    }
+
     /// Waits until the watch has reported the key that this revision created. Returns `false` if the watch
     /// has ended.
     pub(crate) async fn wait_for_key(

@@ -3,7 +3,8 @@
 
 mod support;
 
-use etcd_client::PutOptions;
+use etcd_client::{Client, PutOptions};
+use lock_conformance::support::until;
 use lock_core::backend::{Attempt, Backend, Release, Renewal};
 use lock_etcd::{EtcdBackend, EtcdOptions};
 use support::{Relay, Server, TIMEOUT, busy, claim, claim_for, held, keys, soon};
@@ -85,13 +86,52 @@ async fn a_claim_whose_earlier_request_arrives_late_does_not_wait_behind_itself(
         assert!(matches!(answer, Ok(Attempt::Held(_))), "{answer:?}");
     };
     tokio::join!(acquired, async {
-        soon("the first request", async {
-            while admin.status().await.unwrap().raft_applied_index() == applied {}
-        })
-        .await;
+        until_next_write(&mut admin, applied).await;
         other.release(&holder).await.unwrap();
         admin.put(KEY, late.value(), Some(PutOptions::new().with_lease(late.lease()))).await.unwrap();
         relay.hold_answers(false);
     });
     assert_eq!(keys(&mut admin).await, [KEY]);
+}
+
+/// The claim finds the lock taken, and the lock is released before the claim joins the queue. With short holds, this can
+/// happen in every hand-over.
+#[tokio::test]
+async fn a_queue_is_watched_even_if_the_claim_that_joined_it_did_not_have_to_wait() {
+    let server = Server::start(&[]);
+    let (relay, mut admin) = (Relay::to(server.address()).await, server.admin().await);
+    let options = EtcdOptions::new([&relay.address]).unwrap().connect_timeout(TIMEOUT);
+    let (backend, other) = (EtcdBackend::connect(options).await.unwrap(), server.backend().await);
+    let (ours, holder) = (claim_for("a", TIMEOUT * 4), claim_for("a", TIMEOUT));
+    let answer = soon("an attempt on one connection", async {
+        loop {
+            // This leaves a lease in the pool, so the next attempt begins with its transaction.
+            held(&backend, &ours).await;
+            backend.release(&ours).await.unwrap();
+            held(&other, &holder).await;
+            assert_eq!(server.messages_of("Watch"), 0);
+
+            let applied = admin.status().await.unwrap().raft_applied_index();
+            relay.hold_answers(true);
+            let (answer, ()) = tokio::join!(backend.acquire(&ours), async {
+                until_next_write(&mut admin, applied).await;
+                other.release(&holder).await.unwrap();
+                relay.hold_answers(false);
+            });
+            match answer {
+                // On a slow machine, the backend replaces the connection, and never learns that the lock was taken.
+                Err(error) if error.is_transient() => _ = backend.release(&ours).await.unwrap(),
+                answer => break answer,
+            }
+        }
+    })
+    .await;
+    assert!(matches!(answer, Ok(Attempt::Held(_))), "{answer:?}");
+    until("the queue is watched", || server.messages_of("Watch") > 0).await;
+}
+
+/// Waits until the server has applied a request after the one with this index.
+async fn until_next_write(admin: &mut Client, applied: u64) {
+    soon("the next write", async { while admin.status().await.unwrap().raft_applied_index() == applied {} })
+        .await;
 }

@@ -104,7 +104,11 @@ impl EtcdBackend {
                 set_created(created, false);
                 Ok(None)
             }
-            Enqueued::Created(created) | Enqueued::First(created) => {
+            Enqueued::Created(created) => Ok(Some(self.hold(claim, set_created(created, false)))),
+            Enqueued::First(created) => {
+                // The lock was taken a moment ago, so more claims will probably follow. With a watch, each of them
+                // needs one request instead of two, and does not scan the deleted keys.
+                self.subscriptions.start_watch(&keys.queue);
                 Ok(Some(self.hold(claim, set_created(created, false))))
             }
             Enqueued::Behind(created) => {
