@@ -15,12 +15,21 @@ use lock_core::{
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{sleep, timeout};
 
-use crate::process::wait_until_stopped;
+use crate::{process::wait_until_stopped, servers::free_address};
 
 /// Longer than anything takes here. A test that reaches it has failed.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 const PAUSE: Duration = Duration::from_millis(10);
+
+/// Returns the port of a [`free_address`].
+///
+/// # Panics
+///
+/// If this machine has no address 127.0.0.1.
+pub fn free_port() -> u16 {
+    free_address().unwrap_or_else(|error| panic!("no free port: {error}")).port()
+}
 
 /// Acquires a lock that must be free.
 ///

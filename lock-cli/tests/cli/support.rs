@@ -12,6 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+pub(crate) use lock_conformance::support::free_port;
 use rustix::process::{Pid, Signal};
 use tempfile::TempDir;
 
@@ -202,10 +203,6 @@ impl Redis {
         connection.read_to_string(&mut answer).ok()?;
         Some(answer)
     }
-}
-
-pub(crate) fn free_port() -> u16 {
-    lock_conformance::servers::free_address().unwrap().port()
 }
 
 /// Waits until there is an answer.

@@ -13,10 +13,7 @@ use std::{
 use etcd_client::{Client, GetOptions};
 pub use lock_conformance::relay::Relay;
 pub use lock_conformance::support::{TIMEOUT, busy, held, held_eventually, until_answered};
-use lock_conformance::{
-    servers::free_address,
-    support::{pause, resume},
-};
+use lock_conformance::support::{free_port, pause, resume};
 use lock_core::{
     Name,
     backend::{Backend, Claim, Owner, Url},
@@ -204,10 +201,6 @@ fn spawn(program: &str, arguments: &[String]) -> Child {
 pub fn scratch() -> TempDir {
     let memory = Path::new("/dev/shm");
     if memory.is_dir() { tempfile::tempdir_in(memory).unwrap() } else { tempfile::tempdir().unwrap() }
-}
-
-fn free_port() -> u16 {
-    free_address().unwrap().port()
 }
 
 pub async fn connect(url: &str) -> lock_core::Result<Box<dyn Backend>> {

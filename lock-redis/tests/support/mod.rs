@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-pub use lock_conformance::support::{TIMEOUT, busy, held, until, until_answered};
+pub use lock_conformance::support::{TIMEOUT, busy, free_port, held, until, until_answered};
 use lock_core::{
     Name,
     backend::{Backend, Claim, Moment, Owner, Url},
@@ -124,10 +124,6 @@ fn spawn(port: u16, folder: &Path, arguments: &[String]) -> Child {
         .stdout(File::create(folder.join(LOG)).unwrap())
         .spawn()
         .expect("redis-server must be installed (Debian: apt-get install redis-server)")
-}
-
-pub fn free_port() -> u16 {
-    lock_conformance::servers::free_address().unwrap().port()
 }
 
 pub fn ask<T: FromRedisValue>(connection: &mut Connection, command: &str) -> T {
