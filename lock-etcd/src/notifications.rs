@@ -12,7 +12,7 @@ use crate::{
 
 /// Subscribes to the queues of locks.
 ///
-/// There is one watch for each queue in which somebody waits. It stays while somebody waits there, and
+/// A queue is watched from when a claim joins it until it has had no subscriber for one to two seconds. The watch
 /// reports all keys of the queue. So a hand-over needs neither a new watch nor a read.
 pub(crate) struct Subscriptions {
     /// Uses the same connection as the watches. The leases of waiting claims are renewed on it, too: if it

@@ -21,7 +21,10 @@ struct WatchedQueue {
 
 impl WatchedQueues {
     pub(crate) fn subscribe(&self, queue: &str) -> Option<Subscription> {
-        self.0.lock().get(queue).map(|watched| watched.view.subscribe())
+        let mut queues = self.0.lock();
+        let watched = queues.get_mut(queue)?;
+        watched.had_no_subscribers = false;
+        Some(watched.view.subscribe())
     }
 
     /// Adds a queue that is watched from now on.
@@ -52,7 +55,7 @@ impl WatchedQueues {
         self.0.lock().is_empty()
     }
 
-    /// Removes the queues that have no subscribers, and had none at the last call. Returns their watches.
+    /// Removes the queues that have had no subscribers since the last call. Returns their watches.
     pub(crate) fn remove_unused(&self) -> Vec<i64> {
         let mut queues = self.0.lock();
         let unused = queues.extract_if(|_, watched| {
@@ -67,6 +70,16 @@ impl WatchedQueues {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_queue_stays_while_it_is_used_between_the_checks() {
+        let watched = WatchedQueues::default();
+        drop(watched.add("a/".into(), 1, QueueView::new(&[], 7)));
+        assert!(watched.remove_unused().is_empty());
+        drop(watched.subscribe("a/").unwrap());
+        assert!(watched.remove_unused().is_empty());
+        assert_eq!(watched.remove_unused(), [1]);
+    }
 
     #[tokio::test]
     async fn a_queue_is_removed_when_it_was_unused_twice_in_a_row() {
