@@ -40,7 +40,10 @@ pub(crate) async fn run(
 ) {
     let mut refused_until: Option<Instant> = None;
     let mut was_refused = false;
-    while let Some(first) = to_watch.recv().await {
+    // Once the backend is dropped, requests that are left in the channel must not open a connection.
+    while let Some(first) = to_watch.recv().await
+        && !to_watch.is_closed()
+    {
         if refused_until.is_some_and(|until| Instant::now() < until) {
             continue;
         }
