@@ -103,7 +103,7 @@ async fn a_queue_is_watched_even_if_the_claim_that_joined_it_did_not_have_to_wai
     let options = EtcdOptions::new([&relay.address]).unwrap().connect_timeout(TIMEOUT);
     let (backend, other) = (EtcdBackend::connect(options).await.unwrap(), server.backend().await);
     let (ours, holder) = (claim_for("a", TIMEOUT * 4), claim_for("a", TIMEOUT));
-    let answer = soon("an attempt on one connection", async {
+    let answer = soon("a claim that joins the queue", async {
         loop {
             // This leaves a lease in the pool, so the next attempt begins with its transaction.
             held(&backend, &ours).await;
@@ -118,11 +118,14 @@ async fn a_queue_is_watched_even_if_the_claim_that_joined_it_did_not_have_to_wai
                 other.release(&holder).await.unwrap();
                 relay.hold_answers(false);
             });
+            // On a slow machine, the claim may never learn that the lock was taken: the backend replaces the
+            // connection, or the release arrives first.
             match answer {
-                // On a slow machine, the backend replaces the connection, and never learns that the lock was taken.
-                Err(error) if error.is_transient() => _ = backend.release(&ours).await.unwrap(),
+                Err(error) if error.is_transient() => {}
+                Ok(_) if keys(&mut admin).await == [KEY] => {}
                 answer => break answer,
             }
+            backend.release(&ours).await.unwrap();
         }
     })
     .await;
