@@ -112,7 +112,7 @@ pub(crate) struct Run {
     at_most: Option<u32>,
     #[command(flatten)]
     pub(crate) server: Server,
-    /// How long the lock is held without a renewal; if this machine fails, it is free after ttl and grace [default: 30s]
+    /// How long the lock is held without a renewal; if this machine fails, it is free after ttl and grace, or later with ZooKeeper [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     ttl: Option<Duration>,
     /// Time that COMMAND has to stop after the lock is lost [default: a tenth of the ttl]
@@ -124,7 +124,7 @@ pub(crate) struct Run {
     /// Tells people who look at the server who holds the lock [default: host:pid]
     #[arg(long)]
     label: Option<Arc<str>>,
-    /// Wait for the lock at most this long [default: without limit]
+    /// Wait for the lock at most this long [default: as long as the server answers]
     #[arg(long, value_name = "DURATION", num_args = 0..=1, require_equals = true, value_parser = duration)]
     #[arg(conflicts_with = "no_wait")]
     wait: Option<Option<Duration>>,

@@ -76,6 +76,8 @@ impl Spawn for DriverSpawner {
     }
 }
 
+/// Runs until the background task aborts it.
+///
 /// The reference is weak, so that a blocked runtime does not keep the connection open.
 async fn poll_in_application(task: Weak<DriverTask>, wakeups: Arc<Wakeups>) {
     loop {
@@ -87,6 +89,7 @@ async fn poll_in_application(task: Weak<DriverTask>, wakeups: Arc<Wakeups>) {
                 wakeups.background.notify_one();
             }
         }
+        // `notified` does not yield if the driver keeps waking itself.
         consume_budget().await;
     }
 }
@@ -113,7 +116,7 @@ async fn poll_in_background(task: &DriverTask) {
 }
 
 impl DriverTask {
-    /// Polls the locked future, unless the task is stopped or has finished.
+    /// Polls the locked future, unless the task is stopped or has finished. A stopped task stays `Pending`.
     fn poll_once(&self, future: &mut Option<DriverFuture>) -> Poll<()> {
         if !self.stopped.is_cancelled() {
             let waker = Waker::from(self.wakeups.clone());

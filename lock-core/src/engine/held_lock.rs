@@ -101,7 +101,7 @@ impl HeldLock {
         })
     }
 
-    /// Ends the lock, and returns how it has ended. The claim is `None` if somebody else releases it already.
+    /// Ends the lock, and returns how it has ended. The claim is `None` if another task is already releasing it.
     fn leave(&self) -> (Ended, Option<ReleaseOnDrop>) {
         let (ended, claim) =
             self.change(|changing| (*changing.ended.get_or_insert(Ended::Released), changing.claim.take()));

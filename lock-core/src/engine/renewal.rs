@@ -32,7 +32,7 @@ type NewLocks = Arc<Mutex<Option<Vec<Renewer>>>>;
 /// Most locks are released before the batch ends. They share its task, so the background thread is not woken for
 /// each of them.
 struct Batch {
-    /// `None` once they are taken, so that dropping this does not take those of the next batch.
+    /// `None` after `take`, so that `Drop` does not take the locks of the next batch.
     locks: Option<NewLocks>,
 }
 

@@ -28,7 +28,7 @@ impl Requests {
         since: Moment,
         pending: &Arc<PendingAcquire>,
     ) -> Result<Attempt> {
-        // A claim for a contended lock has to enter the queue anyway.
+        // After this process's pending release, the lock is probably free. A claim for a contended lock must queue anyway.
         if !self.contended.contains(&claim.name) {
             self.releases.wait_for(&claim.name).await;
         }
