@@ -3,7 +3,7 @@
 use std::{ops::Deref, time::Duration};
 
 use polylock::{
-    Ended, Guard, Lock,
+    Ended, Guard, Lock, Locks,
     recipes::{self, Once, Slot},
 };
 
@@ -18,6 +18,10 @@ use crate::{
 
 /// How long the exit may wait for releases that are not answered yet.
 const LAST_RELEASES: Duration = Duration::from_secs(1);
+
+/// How long to retry the release if the server is unavailable when COMMAND ends. A server that restarts with its data
+/// would otherwise keep the lock until the lease ends.
+const RETRY_RELEASE: Duration = Duration::from_secs(30);
 
 pub(crate) fn run(args: &Run, verbose: u8) -> Result<Exit, Failure> {
     // COMMAND is spawned by the thread that runs this, and is killed at its end: it is the main one.
@@ -77,10 +81,27 @@ async fn work(args: &Run, verbose: u8, server: &Server, mut signals: Signals) ->
     let end = Job::start(args, server, &work, signals)?.supervise(args).await?;
     let mut signals =
         Signals::ending().map_err(|error| Failure::internal("signals cannot be caught", &error))?;
-    tokio::select! {
-        exit = conclude(args, work, end) => exit,
+    let (exit, release_error) = tokio::select! {
+        concluded = conclude(args, work, end) => concluded?,
         // The server may be slow to confirm that the job is done.
-        signal = signals.next() => Ok(Exit::Signal(signal.as_raw())),
+        signal = signals.next() => return Ok(Exit::Signal(signal.as_raw())),
+    };
+    let Some(error) = release_error else { return Ok(exit) };
+    // After a signal, somebody waits for the exit.
+    let may_retry = error.is_transient() && matches!(end, End::Exit(Exit::Code(_)));
+    if !(may_retry && retry_release(&server.locks, signals).await) {
+        let (name, why) = (&args.name, exit::chain(&error));
+        exit::complain(&format!("could not release {name:?}; it stays taken until its lease ends: {why}"));
+    }
+    Ok(exit)
+}
+
+/// Waits for the release that goes on in the background. Returns `true` if the server has confirmed it.
+async fn retry_release(locks: &Locks, mut signals: Signals) -> bool {
+    tracing::info!("could not release the lock; retrying");
+    tokio::select! {
+        unreleased = locks.close(RETRY_RELEASE) => unreleased.is_empty(),
+        _ = signals.next() => false,
     }
 }
 
@@ -175,7 +196,9 @@ async fn show_waiting(args: &Run, lock: &Lock, verbose: u8) -> Failure {
 }
 
 /// Releases the lock and decides on the exit code. Marks a job that runs once as done if COMMAND succeeded.
-async fn conclude(args: &Run, work: Work, end: End) -> Result<Exit, Failure> {
+///
+/// Also returns the error of the release, if it failed.
+async fn conclude(args: &Run, work: Work, end: End) -> Result<(Exit, Option<polylock::Error>), Failure> {
     let lost = |ended: Ended| Failure::new(exit::LOST, format!("{:?}: {ended}", args.name));
     let guard = match (work, end) {
         (Work::Once(job), End::Exit(exit @ Exit::Code(0))) => {
@@ -184,7 +207,7 @@ async fn conclude(args: &Run, work: Work, end: End) -> Result<Exit, Failure> {
                 Failure::from(error).after(text)
             })?;
             tracing::info!(name = %args.name, "done, and released the lock");
-            return Ok(exit);
+            return Ok((exit, None));
         }
         (Work::Once(job), _) => job.into_guard(),
         (Work::Always(guard), _) => guard,
@@ -201,13 +224,7 @@ async fn conclude(args: &Run, work: Work, end: End) -> Result<Exit, Failure> {
         Ok(ended @ Ended::Lost(_)) if exit == Exit::Code(0) => return Err(lost(ended)),
         Ok(ended @ Ended::Lost(_)) => drop(lost(ended).report()),
         Ok(other) => tracing::warn!(?other, "the release ended in an unknown way"),
-        Err(error) => {
-            let name = &args.name;
-            let why = exit::chain(&error);
-            exit::complain(&format!(
-                "could not release {name:?}; it stays taken until its lease ends: {why}"
-            ));
-        }
+        Err(error) => return Ok((exit, Some(error))),
     }
-    Ok(exit)
+    Ok((exit, None))
 }

@@ -9,6 +9,7 @@ mod exclusion;
 mod holder;
 mod loss;
 mod once;
+mod outage;
 mod run;
 mod secrets;
 mod shared;
