@@ -65,9 +65,8 @@ async fn a_claim_that_another_client_repeats_does_not_wait_behind_itself() {
 #[tokio::test]
 async fn a_claim_whose_earlier_request_arrives_late_does_not_wait_behind_itself() {
     let server = Server::start(&[]);
-    let (relay, mut admin) = (Relay::to(server.address()).await, server.admin().await);
-    let options = EtcdOptions::new([&relay.address]).unwrap().connect_timeout(TIMEOUT);
-    let (backend, other) = (EtcdBackend::connect(options).await.unwrap(), server.backend().await);
+    let (relay, backend) = behind_a_relay(&server).await;
+    let (other, mut admin) = (server.backend().await, server.admin().await);
     let (ours, holder) = (claim_for("a", TIMEOUT * 4), claim("a"));
     // This shows what the late request writes. The next attempt gets the same lease from the pool.
     held(&backend, &ours).await;
@@ -99,9 +98,8 @@ async fn a_claim_whose_earlier_request_arrives_late_does_not_wait_behind_itself(
 #[tokio::test]
 async fn a_queue_is_watched_even_if_the_claim_that_joined_it_did_not_have_to_wait() {
     let server = Server::start(&[]);
-    let (relay, mut admin) = (Relay::to(server.address()).await, server.admin().await);
-    let options = EtcdOptions::new([&relay.address]).unwrap().connect_timeout(TIMEOUT);
-    let (backend, other) = (EtcdBackend::connect(options).await.unwrap(), server.backend().await);
+    let (relay, backend) = behind_a_relay(&server).await;
+    let (other, mut admin) = (server.backend().await, server.admin().await);
     let (ours, holder) = (claim_for("a", TIMEOUT * 4), claim_for("a", TIMEOUT));
     let answer = soon("a claim that joins the queue", async {
         loop {
@@ -131,6 +129,12 @@ async fn a_queue_is_watched_even_if_the_claim_that_joined_it_did_not_have_to_wai
     .await;
     assert!(matches!(answer, Ok(Attempt::Held(_))), "{answer:?}");
     until("the queue is watched", || server.messages_of("Watch") > 0).await;
+}
+
+async fn behind_a_relay(server: &Server) -> (Relay, EtcdBackend) {
+    let relay = Relay::to(server.address()).await;
+    let options = EtcdOptions::new([&relay.address]).unwrap().connect_timeout(TIMEOUT);
+    (relay, EtcdBackend::connect(options).await.unwrap())
 }
 
 /// Waits until the server has applied a request after the one with this index.
