@@ -30,11 +30,9 @@ use crate::{
     keys::{Keys, Prefix},
     lease::Lease,
     lease_pool::LeasePool,
-    notifications::Subscriptions,
+    notifications::{Subscriptions, notification},
     queue,
-    queue_view::Position,
     requests::Requests,
-    watched_queues::Subscription,
 };
 
 /// Locks in an etcd cluster.
@@ -63,11 +61,12 @@ impl EtcdBackend {
     ///
     /// [`ErrorKind::InvalidInput`] if the options are not valid, [`ErrorKind::Denied`] if the user, the
     /// password or the certificate is wrong or the user may not read the prefix, [`ErrorKind::Unavailable`]
-    /// if no member answers.
+    /// if no member answers, [`ErrorKind::NoRuntime`] outside a Tokio runtime.
     ///
     /// [`ErrorKind::InvalidInput`]: lock_core::ErrorKind::InvalidInput
     /// [`ErrorKind::Denied`]: lock_core::ErrorKind::Denied
     /// [`ErrorKind::Unavailable`]: lock_core::ErrorKind::Unavailable
+    /// [`ErrorKind::NoRuntime`]: lock_core::ErrorKind::NoRuntime
     ///
     /// # Cancel safety
     ///
@@ -260,13 +259,4 @@ fn grant(state: ClaimState) -> Result<Grant, Failure> {
 /// queue.
 fn busy(notification: Option<Notification>, lease: Lease) -> Attempt {
     Attempt::Busy(Busy::new(notification, lease.length() / 3))
-}
-
-/// Resolves when the claim is not behind another one any more: when it is the first, when its key was deleted
-/// and must be created again, or when the watch has ended.
-fn notification(mut subscription: Subscription, keys: Keys, created: i64) -> Notification {
-    Box::pin(async move {
-        let _ = subscription.wait_for(|view| view.position(&keys.own, created) != Position::Behind).await;
-        None
-    })
 }

@@ -1,8 +1,10 @@
+use lock_core::backend::Notification;
 use tokio::sync::{mpsc, oneshot};
 use tracing::debug;
 
 use crate::{
     error::Failure,
+    keys::Keys,
     pending_request::PendingRequest,
     queue_view::Position,
     requests::Requests,
@@ -37,23 +39,20 @@ impl Subscriptions {
         self.watched.subscribe(queue)
     }
 
-    /// Subscribes to a queue. Returns `None` if the server does not allow to watch it.
+    /// Subscribes to a queue. Returns `None` if the server refuses the watch, or the stream breaks.
     pub(crate) async fn subscribe(&self, queue: &str) -> Result<Option<Subscription>, Failure> {
         let connection = self.requests.connections.connection().await?;
         let pending = PendingRequest::new(&self.requests.connections, &connection);
-        let (answer, subscription) = oneshot::channel();
-        // If the runtime has shut down, there is no answer.
-        let _ = self.to_watch.send(WatchRequest { queue: queue.to_owned(), answer });
-        let subscription = subscription.await.ok().flatten();
-        pending.answered();
+        let subscription = self.request_watch(queue).await.ok();
+        if subscription.is_some() {
+            pending.answered();
+        }
         Ok(subscription)
     }
 
     /// Starts to watch a queue for later claims, without waiting for the server. The watch ends if nobody subscribes.
     pub(crate) fn start_watch(&self, queue: &str) {
-        let (answer, _) = oneshot::channel();
-        // If the runtime has shut down, no watch is needed.
-        let _ = self.to_watch.send(WatchRequest { queue: queue.to_owned(), answer });
+        drop(self.request_watch(queue));
     }
 
     /// Waits until the watch has reported the key that this revision created. Returns `false` if the watch
@@ -68,7 +67,9 @@ impl Subscriptions {
         let pending = PendingRequest::new(&self.requests.connections, &connection);
         let reported = subscription.wait_for(|view| view.position(key, created) != Position::Unknown).await;
         let is_reported = reported.is_ok();
-        pending.answered();
+        if is_reported {
+            pending.answered();
+        }
         Ok(is_reported)
     }
 
@@ -77,4 +78,20 @@ impl Subscriptions {
         debug!("an etcd watch reported a change too late; reconnecting");
         self.requests.connections.discard_current();
     }
+
+    fn request_watch(&self, queue: &str) -> oneshot::Receiver<Subscription> {
+        let (answer, subscription) = oneshot::channel();
+        // If the runtime has shut down, there is no answer.
+        let _ = self.to_watch.send(WatchRequest { queue: queue.to_owned(), answer });
+        subscription
+    }
+}
+
+/// Resolves when the claim is not behind another one any more: when it is the first, when its key was deleted
+/// and must be created again, or when the watch has ended.
+pub(crate) fn notification(mut subscription: Subscription, keys: Keys, created: i64) -> Notification {
+    Box::pin(async move {
+        let _ = subscription.wait_for(|view| view.position(&keys.own, created) != Position::Behind).await;
+        None
+    })
 }

@@ -26,10 +26,10 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait before asking again after the server has refused a watch. Waiters poll in the meantime.
 const REFUSED_FOR: Duration = Duration::from_secs(10);
 
-/// A request to watch a queue. The answer is `None` if the server does not allow it.
+/// A request to watch a queue. `answer` is dropped if the queue cannot be watched.
 pub(crate) struct WatchRequest {
     pub(crate) queue: String,
-    pub(crate) answer: oneshot::Sender<Option<Subscription>>,
+    pub(crate) answer: oneshot::Sender<Subscription>,
 }
 
 /// Keeps one stream for all watches. Opens it when a queue is to be watched and there is none.
@@ -95,7 +95,7 @@ struct WatchStream {
 /// A watch on a queue whose keys are not read yet.
 struct PendingWatch {
     queue: String,
-    answers: Vec<oneshot::Sender<Option<Subscription>>>,
+    answers: Vec<oneshot::Sender<Subscription>>,
     /// What the watch has reported in the meantime.
     events: Vec<Event>,
 }
@@ -188,7 +188,7 @@ impl WatchStream {
     async fn watch(&mut self, request: WatchRequest, sender: &mut WatchRequestSender) -> bool {
         if let Some(subscription) = self.watched.subscribe(&request.queue) {
             // The caller may have given up.
-            let _ = request.answer.send(Some(subscription));
+            let _ = request.answer.send(subscription);
             return true;
         }
         if let Some(pending) = self.pending.values_mut().find(|pending| pending.queue == request.queue) {
@@ -232,7 +232,7 @@ impl WatchStream {
         self.queues.insert(id, pending.queue.clone());
         let subscription = self.watched.add(pending.queue, id, view);
         for answer in pending.answers {
-            let _ = answer.send(Some(subscription.clone()));
+            let _ = answer.send(subscription.clone());
         }
         true
     }

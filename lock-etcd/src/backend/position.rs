@@ -35,7 +35,7 @@ pub(super) enum QueuePosition {
 impl EtcdBackend {
     /// Finds the claim's position. If its key does not exist, creates it.
     ///
-    /// A claim is `is_repeated` if this is not its first request. Then its lease is renewed.
+    /// A claim is `is_repeated` if this is not its first request.
     pub(super) async fn ensure_enqueued(
         &self,
         claim: &Claim,
@@ -196,8 +196,11 @@ impl EtcdBackend {
         Ok(Some(QueuePosition::Behind(state, created)))
     }
 
-    /// Returns the position of a waiting claim as the watch has reported it. Renews the lease if the claim
-    /// asks again. Returns `None` if the claim has expired.
+    /// Returns the position of a waiting claim as the watch has reported it. Returns `None` if the claim
+    /// has expired.
+    ///
+    /// Renews the lease of a claim that asks again and still waits. A claim that holds the lock now is renewed
+    /// only if less than half of its lease is left.
     async fn reported_position(
         &self,
         claim: &Claim,
