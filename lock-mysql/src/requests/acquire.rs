@@ -28,7 +28,8 @@ impl Requests {
         since: Moment,
         pending: &Arc<PendingAcquire>,
     ) -> Result<Attempt> {
-        // After this process's pending release, the lock is probably free. A claim for a contended lock must queue anyway.
+        // If this process is releasing the lock, waiting for that avoids the queue. A claim for a contended lock has to
+        // queue in any case.
         if !self.contended.contains(&claim.name) {
             self.releases.wait_for(&claim.name).await;
         }
@@ -51,7 +52,8 @@ impl Requests {
                 return held(claim, acquired.last_insert_id(), since);
             }
         }
-        // This also finds a fresh claim that got the lock before its connection broke.
+        // If the connection broke after `acquire.sql` granted the lock, the repeat changes no row. The transaction then
+        // finds that the claim holds the lock.
         // Boxed, so that the future of an uncontended acquire stays small.
         Box::pin(self.acquire_contended(connection, claim, since, pending)).await
     }

@@ -3,7 +3,7 @@
 -- lock goes to the first claim in the queue, whose process is then notified.
 --
 -- Every transaction locks the lock's row before it changes the row or its queue. So nothing else changes them
--- between the first SELECT and the COMMIT. No step reads more rows when more claims wait.
+-- between the first SELECT and the COMMIT. The cost does not grow with the length of the queue.
 --
 -- MySQL has no IF statement outside stored programs. A step that is not needed has a condition that matches
 -- no row.
@@ -12,7 +12,7 @@ SET
     @me = ?,                -- the owner of this claim
     @label = ?,
     @lease = ?,             -- in microseconds
-    @bell = ?,              -- the nonce by which this process is notified, or NULL
+    @my_nonce = ?,          -- the nonce by which this process is notified, or NULL
     @queue = 1,             -- whether this claim waits
     @known = 0,             -- whether the lock has a row
     @held = 0,              -- whether somebody holds the lock
@@ -23,8 +23,8 @@ SET
     @first = NULL,          -- the claim that gets the lock if it is free: the first in the queue
     @other = NULL,          -- @first, or NULL if that is this claim
     @their_label = NULL,
-    @until = NULL,          -- when its lease ends
-    @nonce = NULL,          -- by which its process is notified
+    @until = NULL,          -- when the lease of @first ends
+    @nonce = NULL,          -- the nonce by which the process of @first is notified
     @placed = 0,            -- 1 if this claim has entered the queue, more if it was there
     @gone = 0,              -- how many expired claims were removed from the queue
     @new = 0;               -- 1 if the row was created
@@ -55,12 +55,12 @@ ORDER BY ticket LIMIT 1;
 
 -- A claim that has to wait enters the queue, or keeps its place. ROW_COUNT() is 2 if it was there.
 INSERT INTO `polylock_queue` (name, owner, label, ticket, deadline, nonce)
-SELECT @name, @me, @label, @ticket, UTC_TIMESTAMP(6) + INTERVAL @lease MICROSECOND, @bell
+SELECT @name, @me, @label, @ticket, UTC_TIMESTAMP(6) + INTERVAL @lease MICROSECOND, @my_nonce
 FROM DUAL WHERE @queue AND @known AND NOT @granted
 ON DUPLICATE KEY UPDATE
     ticket = IF(deadline > UTC_TIMESTAMP(6), ticket, @ticket),
     deadline = UTC_TIMESTAMP(6) + INTERVAL @lease MICROSECOND,
-    nonce = @bell;
+    nonce = @my_nonce;
 SET @placed = ROW_COUNT();
 
 -- Removes expired claims from the queue: when a waiting claim asks again, and when nobody else waits.
@@ -105,6 +105,6 @@ SELECT
     @nonce;
 
 -- Notifies that process, unless it is this one. No connection has the id 0.
-KILL QUERY IF(@other IS NOT NULL AND @nonce IS NOT NULL AND NOT @nonce <=> @bell,
+KILL QUERY IF(@other IS NOT NULL AND @nonce IS NOT NULL AND NOT @nonce <=> @my_nonce,
     IS_USED_LOCK(CONCAT('polylock_', @nonce)),
     0)

@@ -2,23 +2,21 @@
 -- claim in the queue, whose process is notified.
 --
 -- Every transaction locks the lock's row before it changes the row or its queue. So nothing else changes them
--- between the first SELECT and the COMMIT. No step reads more rows when more claims wait.
+-- between the first SELECT and the COMMIT. The cost does not grow with the length of the queue.
 SET
     @name = ?,
     @me = ?,                -- the owner of this claim
     @label = ?,
     @lease = ?,             -- in microseconds
-    @bell = ?,              -- the nonce by which this process is notified, or NULL
+    @my_nonce = ?,          -- the nonce by which this process is notified, or NULL
     @known = 0,             -- whether the lock has a row
     @held = 0,              -- whether somebody holds the lock
     @mine = 0,              -- whether this claim holds it
-    @left = 0,              -- how many microseconds are left of the holder's lease
-    @ticket = 0,            -- the place in the queue of a claim that enters it now
     @waiting = 0,           -- how many claims are in the queue
     @first = NULL,          -- the claim that gets the lock if it is free: the first in the queue
     @their_label = NULL,
-    @until = NULL,          -- when its lease ends
-    @nonce = NULL;          -- by which its process is notified
+    @until = NULL,          -- when the lease of @first ends
+    @nonce = NULL;          -- the nonce by which the process of @first is notified
 
 START TRANSACTION;
 
@@ -27,10 +25,8 @@ SELECT
     1,
     deadline > UTC_TIMESTAMP(6),
     deadline > UTC_TIMESTAMP(6) AND owner <=> @me,
-    TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), deadline),
-    version,
     waiting
-INTO @known, @held, @mine, @left, @ticket, @waiting
+INTO @known, @held, @mine, @waiting
 FROM `polylock` WHERE name = @name FOR UPDATE;
 
 -- Reads the first claim in the queue, to which a free lock goes.
@@ -68,6 +64,6 @@ SELECT
     @nonce;
 
 -- Notifies that process, unless it is this one. No connection has the id 0.
-KILL QUERY IF(@first IS NOT NULL AND @nonce IS NOT NULL AND NOT @nonce <=> @bell,
+KILL QUERY IF(@first IS NOT NULL AND @nonce IS NOT NULL AND NOT @nonce <=> @my_nonce,
     IS_USED_LOCK(CONCAT('polylock_', @nonce)),
     0)
