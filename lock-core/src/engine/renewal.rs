@@ -13,7 +13,7 @@ use crate::{
     backend::{Clock, Moment, Mutex, RenewSignal, Renewal},
 };
 
-/// How long a [`Batch`] collects locks. Those that are still held then get a task that renews them.
+/// How long a [`DelayedStart`] collects locks. Those that are still held then get a task that renews them.
 const START_AFTER: Duration = Duration::from_millis(10);
 
 /// Renews the locks that are held, each in a task on the background runtime.
@@ -24,15 +24,15 @@ pub(crate) struct Renewals {
     background: Handle,
 }
 
-/// The locks that have no task yet. `Some` while a [`Batch`] waits to start their tasks.
+/// The locks that have no task yet. `Some` while a [`DelayedStart`] waits to start their tasks.
 type NewLocks = Arc<Mutex<Option<Vec<Renewer>>>>;
 
-/// The locks that are acquired within one [`START_AFTER`].
+/// Starts the renewal tasks of new locks after [`START_AFTER`].
 ///
-/// Most locks are released before the batch ends. They share its task, so the background thread is not woken for
-/// each of them.
-struct Batch {
-    /// `None` after `take`, so that `Drop` does not take the locks of the next batch.
+/// Most locks are released before that and never need a task, so the background thread is not woken for each of
+/// them.
+struct DelayedStart {
+    /// `None` after `take`, so that `Drop` does not take the locks of the next `DelayedStart`.
     locks: Option<NewLocks>,
 }
 
@@ -84,12 +84,12 @@ impl Renewals {
         let clock = renewer.lock.requests.clock.clone();
         *new = Some(vec![renewer]);
         drop(new);
-        let batch = Batch { locks: Some(self.new_locks.clone()) };
-        self.background.spawn(batch.start_at(start, clock, closing.subscribe(), self.tasks.clone()));
+        let delayed = DelayedStart { locks: Some(self.new_locks.clone()) };
+        self.background.spawn(delayed.start_at(start, clock, closing.subscribe(), self.tasks.clone()));
     }
 }
 
-impl Batch {
+impl DelayedStart {
     /// Starts a task for each lock that is still held at `start`, or when the locks are closed.
     async fn start_at(
         mut self,
@@ -107,14 +107,14 @@ impl Batch {
         }
     }
 
-    /// Takes the locks of this batch. The next lock begins another one.
+    /// Takes the collected locks. The next lock begins another `DelayedStart`.
     fn take(&mut self) -> Vec<Renewer> {
         self.locks.take().and_then(|new| new.lock().take()).unwrap_or_default()
     }
 }
 
 /// If the runtime has shut down, this ends the locks that nobody will renew.
-impl Drop for Batch {
+impl Drop for DelayedStart {
     fn drop(&mut self) {
         drop(self.take());
     }
