@@ -10,9 +10,9 @@ use zookeeper_client::{Client, Error as DriverError, SessionInfo};
 use crate::{ZookeeperOptions, connection::Connection};
 
 /// A connection on which the server sends nothing for this part of the session timeout is replaced by one to
-/// another server. This is early enough for two more attempts within the lease …
+/// another server. This is early enough for two more attempts within the lease.
 const SILENCE: u32 = 5;
-/// … but not earlier than this, because a busy server may need as long.
+/// The minimum silence, because a busy server may need as long. It is capped at two fifths of the session timeout.
 const MIN_SILENCE: Duration = Duration::from_secs(1);
 
 /// Opens connections, for new sessions and for existing ones.

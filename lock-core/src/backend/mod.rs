@@ -52,7 +52,7 @@ use crate::{
 /// conformance suite with the same name.
 ///
 /// 1. **Named by the caller.** The server's data of a claim can be found by the claim's name and owner. What
-///    a backend remembers in memory only makes it faster.
+///    a backend remembers in memory only makes it faster, except for what it needs to keep law 7.
 /// 2. **Idempotent.** While a claim lives, a request can be repeated. The answer and the fencing token stay
 ///    the same. After its lease has ended, the same owner can be granted the lock again, with a larger token.
 /// 3. **Never waits for another owner.** A busy lock is answered immediately. Waiting happens in the
@@ -64,8 +64,8 @@ use crate::{
 ///    creates a claim.
 /// 5. **Droppable.** The future of a request can be dropped at any `await`. What it leaves on the server is
 ///    removed by `release`, or when the lease ends.
-/// 6. **Honest.** Only an answer of the server leads to `Held`, `Lost` or `Absent`. After an error it is
-///    unknown whether the request had an effect.
+/// 6. **Honest.** Only an answer of the server leads to `Held`, `Lost` or `Absent`. A claim that was never
+///    sent is `Absent`, too. After an error it is unknown whether the request had an effect.
 /// 7. **In order.** After a release is answered, no earlier request of the same claim has an effect, even if
 ///    it was given up and reaches the server late. polylock sends such a release on the runtime that sent the
 ///    earlier request, unless a later one was answered there. A backend sends both on one ordered connection,
@@ -74,9 +74,10 @@ use crate::{
 /// 8. **Alive.** `acquire` (held or queued) and `renew` keep the claim for a further lease. With
 ///    [`claim.queue`](Claim::queue) off, a busy lock leaves nothing on the server.
 ///
-/// Every [`Lease`] says from when it counts. A backend has no timeouts and no retries of its own, except for
-/// requests that certainly had no effect: polylock drops a request that takes too long. It sends one request
-/// of a claim at a time, except that a record may be written while the claim is renewed.
+/// Every [`Lease`] says from when it counts. A backend leaves timeouts and retries to polylock, which drops a
+/// request that takes too long. The backend may repeat a request that had no effect, or an idempotent one whose
+/// connection broke. polylock sends one request of a claim at a time, except that a record may be written while
+/// the claim is renewed.
 ///
 /// Shared locks, records, status and eviction are optional. A backend that supports them says so in its
 /// [`Guarantees`]. Records have laws of their own, which are tested as well:

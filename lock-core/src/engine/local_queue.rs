@@ -40,10 +40,10 @@ struct LocalQueue {
 /// What the head of a queue leaves for the tasks behind it.
 #[derive(Debug, Default)]
 struct LastHead {
-    /// The server's last answer: `None` before the first, `Ok` if the lock is busy for those who want at least so much
-    /// of it.
+    /// The server's last answer: `None` before the first. `Ok(shares)` means that a claim for `shares` or more would
+    /// find the lock busy.
     answer: Option<Result<Shares>>,
-    /// `None` if the head got no guard.
+    /// The guard of a head that got the whole lock while others waited. The next head takes it.
     guard: Option<PreviousGuard>,
 }
 
@@ -130,8 +130,8 @@ impl Ticket {
         Head { ticket: self, notified_at: None }
     }
 
-    /// Returns when a head of this queue has learnt that the lock is busy for those who want this much of it, or has got
-    /// an error.
+    /// Returns when a head of this queue has learnt that a claim for `wanted` would find the lock busy, or has got an
+    /// error.
     pub(crate) async fn busy(&self, wanted: Shares) -> Result<()> {
         loop {
             // Before the look, so that no answer between the two is missed.
@@ -156,8 +156,8 @@ impl Head {
         &self.ticket.name
     }
 
-    /// Tells the tasks behind what the server answered: `Ok` means that the lock is busy for those who want at least so
-    /// much of it.
+    /// Tells the tasks behind what the server answered. `Ok(shares)` means that a claim for `shares` or more would find
+    /// the lock busy.
     pub(crate) fn answered(&self, answer: Result<Shares>) {
         self.ticket.queue.last_head.lock().answer = Some(answer);
         self.ticket.queue.answered.notify_waiters();

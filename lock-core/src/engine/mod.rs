@@ -1,9 +1,9 @@
 //! What happens between an application and a backend, the same for every server.
 //!
-//! Start reading at [`acquire`]. A lock that is free passes through four files: `acquire` (the caller's
-//! task), `local_queue` (its turn within this process), `requests` (the request and its timeout) and
-//! `held_lock` (what the guard owns). A lock that is busy goes on in `waiting`, one that is held for longer
-//! than a moment in `renewal`, and whatever is dropped in `cleanup`.
+//! Start reading at [`acquire`]. A lock that is free passes through five files: `acquire` (the caller's
+//! task), `local_queue` (its turn within this process), `requests` (the request and its timeout), `waiting`
+//! (the answer) and `held_lock` (what the guard owns). A lock that is busy stays in `waiting`. One that is held
+//! for longer than a moment goes on in `renewal`, and whatever is dropped in `cleanup`.
 
 mod acquire;
 mod adaptive_limit;

@@ -61,8 +61,7 @@ impl Requests {
         &*self.backend
     }
 
-    /// Asks for the lock. The claim knows afterwards, and if the future is dropped, whether the request was
-    /// sent.
+    /// Asks for the lock. Records in `claim` whether the request was sent, even if this future is dropped.
     pub(crate) async fn acquire(&self, claim: &mut ReleaseOnDrop, permit: Permit<'_>) -> Result<Attempt> {
         let began = self.clock.now();
         let timeout_at = began + self.timeout;
