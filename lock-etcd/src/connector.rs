@@ -62,7 +62,7 @@ impl Connector {
                 Ok(Arc::new(connection))
             }
             Ok(Err(failure)) if failure.outcome == Outcome::Refused => Err(failure),
-            Ok(Err(failure)) => Err(Failure { outcome: Outcome::NotSent, ..failure }),
+            Ok(Err(failure)) => Err(Failure { outcome: Outcome::NotExecuted, ..failure }),
             Err(_) => Err(error::connect_timeout(address)),
         }
     }

@@ -17,8 +17,8 @@ pub(crate) enum Outcome {
     Refused,
     /// The server answered that the lease has expired.
     LeaseExpired,
-    /// The request did not reach the server. It can be sent to another member.
-    NotSent,
+    /// The request certainly had no effect. It can be sent on another connection.
+    NotExecuted,
     /// The request may have had an effect. The member or the connection to it may be broken.
     Unknown,
 }
@@ -62,13 +62,13 @@ pub(crate) fn from_driver(error: &DriverError) -> Failure {
         PERMISSION_DENIED => refused(ErrorKind::Denied, &message),
         // The login has expired. The next connection logs in, in a task that does not end with this request:
         // checking a password can take the server longer than a request may take.
-        UNAUTHENTICATED if contains("invalid auth token") => unavailable(Outcome::NotSent),
+        UNAUTHENTICATED if contains("invalid auth token") => unavailable(Outcome::NotExecuted),
         INVALID_ARGUMENT if contains("revision in header is old") => unavailable(Outcome::Unknown),
         UNAUTHENTICATED => refused(ErrorKind::Denied, &message),
         // The server checks the login before it reads the request. The password may have been changed, and
         // the next connection reads it again.
         INVALID_ARGUMENT if contains("authentication failed") || contains("user name") => {
-            Failure { outcome: Outcome::NotSent, ..refused(ErrorKind::Denied, &message) }
+            Failure { outcome: Outcome::NotExecuted, ..refused(ErrorKind::Denied, &message) }
         }
         INVALID_ARGUMENT => refused(ErrorKind::Internal, &message),
         FAILED_PRECONDITION if contains("authentication is not enabled") => failure(
@@ -107,14 +107,14 @@ fn connection_failed(error: &DriverError, message: &str) -> Failure {
     }
     let never_connected =
         ["tcp connect error", "dns error", "tcp open error"].iter().any(|sign| text.contains(sign));
-    let outcome = if never_connected { Outcome::NotSent } else { Outcome::Unknown };
+    let outcome = if never_connected { Outcome::NotExecuted } else { Outcome::Unknown };
     failure(ErrorKind::Unavailable, failed(&text), outcome)
 }
 
 /// The connection was not made in time.
 pub(crate) fn connect_timeout(address: &str) -> Failure {
     let text = format!("etcd at {address} did not answer in time");
-    failure(ErrorKind::Unavailable, text, Outcome::NotSent)
+    failure(ErrorKind::Unavailable, text, Outcome::NotExecuted)
 }
 
 /// The connection was replaced before the request was answered, because another connection answered sooner.

@@ -81,8 +81,8 @@ impl Requests {
         Ok(none_if_expired(revoked.await)?.is_some())
     }
 
-    /// Sends a request on the current connection. Repeats it on another one only if it certainly did not
-    /// reach the server.
+    /// Sends a request on the current connection. Repeats it on another one only if it certainly had no
+    /// effect.
     async fn send<T, F>(&self, request: impl Fn(Arc<Connection>) -> F + Send) -> Result<T, Failure>
     where
         F: Future<Output = Result<T, DriverError>> + Send,
@@ -97,14 +97,14 @@ impl Requests {
                     let answer = self.answer(&pending, request(connection.clone())).await;
                     match answer.as_ref().map_err(|failure| failure.outcome) {
                         Ok(_) | Err(Outcome::Refused | Outcome::LeaseExpired) => pending.answered(),
-                        Err(Outcome::NotSent | Outcome::Unknown) => pending.failed(),
+                        Err(Outcome::NotExecuted | Outcome::Unknown) => pending.failed(),
                     }
                     answer
                 }
                 Err(failure) => Err(failure),
             };
             match answer {
-                Err(failure) if failure.outcome == Outcome::NotSent && attempts_left > 0 => {}
+                Err(failure) if failure.outcome == Outcome::NotExecuted && attempts_left > 0 => {}
                 answer => return answer,
             }
         }
