@@ -96,3 +96,29 @@ async fn expired_claims_are_removed_from_the_queue(kind: Kind) {
     held(&second, &claim("a")).await;
     assert_eq!(server.sql(waiting).trim(), "0\t0");
 }
+
+on_both!(a_claim_that_expires_while_it_gets_the_lock_is_counted_once);
+/// If the count is too low, a release does not hand the lock to the last claim in the queue.
+async fn a_claim_that_expires_while_it_gets_the_lock_is_counted_once(kind: Kind) {
+    let server = Server::start(kind, &[]);
+    let backend = server.backend().await;
+    let [holder, expiring, second, third] = [(); 4].map(|()| {
+        let mut claim = claim("a");
+        claim.lease = Duration::from_secs(600);
+        claim
+    });
+    held(&backend, &holder).await;
+    for waiting in [&expiring, &second, &third] {
+        busy(&backend, waiting).await;
+    }
+    // The trigger delays the next transaction after it has chosen the first claim, until that has expired.
+    server.sql(
+        "UPDATE polylock SET deadline = '1970-01-01';
+         UPDATE polylock_queue SET deadline = UTC_TIMESTAMP(6) + INTERVAL 2 SECOND ORDER BY ticket LIMIT 1;
+         CREATE TRIGGER delay BEFORE UPDATE ON polylock_queue FOR EACH ROW SET @slept = SLEEP(2)",
+    );
+    busy(&backend, &third).await;
+    let counts = server.sql("SELECT waiting, (SELECT COUNT(*) FROM polylock_queue) FROM polylock");
+    let (counted, queued) = counts.trim().split_once('\t').unwrap();
+    assert_eq!(counted, queued);
+}

@@ -67,8 +67,9 @@ IF @queue AND @known AND NOT @granted THEN
 END IF;
 
 -- Removes expired claims from the queue: when a waiting claim asks again, and when nobody else waits.
+-- @first may have expired since it was read. It gets the lock all the same, and must not be counted twice.
 IF @placed > 1 OR (@waiting > 0 AND NOT @held AND @first IS NULL) THEN
-    DELETE FROM `polylock_queue` WHERE name = @name AND deadline <= UTC_TIMESTAMP(6);
+    DELETE FROM `polylock_queue` WHERE name = @name AND deadline <= UTC_TIMESTAMP(6) AND NOT (owner <=> @first);
     SET @gone = ROW_COUNT();
 END IF;
 

@@ -64,9 +64,10 @@ ON DUPLICATE KEY UPDATE
 SET @placed = ROW_COUNT();
 
 -- Removes expired claims from the queue: when a waiting claim asks again, and when nobody else waits.
+-- @first may have expired since it was read. It gets the lock all the same, and must not be counted twice.
 DELETE FROM `polylock_queue`
 WHERE name = IF((@placed > 1 OR @waiting > 0 AND NOT @held AND @first IS NULL), @name, NULL)
-    AND deadline <= UTC_TIMESTAMP(6);
+    AND deadline <= UTC_TIMESTAMP(6) AND NOT (owner <=> @first);
 SET @gone = ROW_COUNT();
 
 -- Removes the claim that gets the lock from the queue.
