@@ -5,7 +5,12 @@ mod support;
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex},
+    pin::pin,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    task::{Context, Poll, Wake, Waker},
 };
 
 use async_trait::async_trait;
@@ -434,4 +439,36 @@ async fn a_lock_that_is_kept_finds_the_next_in_the_servers_queue() {
     assert!(!rival.is_finished());
     second.release().await.unwrap();
     rival.await.unwrap().release().await.unwrap();
+}
+
+/// Tokio's `yield_now` wakes a task only when its worker returns to the scheduler, which a blocked worker does not.
+#[tokio::test(start_paused = true)]
+async fn the_next_task_gets_the_lock_although_its_worker_is_blocked() {
+    #[derive(Default)]
+    struct Woken(AtomicBool);
+
+    impl Wake for Woken {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Relaxed);
+        }
+    }
+
+    let world = World::new();
+    let ((locks, _), (rival, _)) = (world.client(), world.client());
+    let (lock, theirs) = (locks.lock("x").unwrap(), rival.lock("x").unwrap().acquire().await.unwrap());
+    let (mut first, mut next) = (pin!(lock.acquire()), pin!(lock.acquire()));
+    assert!(timeout(millis(10), &mut first).await.is_err() && timeout(millis(10), &mut next).await.is_err());
+    theirs.release().await.unwrap();
+    first.await.unwrap().release().await.unwrap();
+
+    // From here on, the runtime does not run.
+    let woken = Arc::new(Woken::default());
+    let waker = Waker::from(woken.clone());
+    let guard = loop {
+        match next.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(guard) => break guard.unwrap(),
+            Poll::Pending => assert!(woken.0.swap(false, Relaxed), "the task waits for the runtime"),
+        }
+    };
+    assert!(guard.is_held());
 }

@@ -1,4 +1,4 @@
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{future::poll_fn, mem, pin::pin, sync::Arc, task::Poll, time::Duration};
 
 use tokio::sync::oneshot;
 use tracing::debug;
@@ -181,11 +181,24 @@ impl Engine {
             if !guard.found_free && guard.ended.is_cancelled() {
                 // Another process probably waits, so let `Guard::release` send its request before this one. Redis,
                 // for example, runs all requests that arrive together before it notifies anybody.
-                tokio::task::yield_now().await;
+                yield_once().await;
             }
         }
         Ok(Some(head))
     }
+}
+
+/// Lets the other tasks run first. Tokio's `yield_now` would keep this task on its worker, even if that is blocked.
+async fn yield_once() {
+    let mut has_yielded = false;
+    poll_fn(|context| {
+        if mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 fn lost_before_use(name: &Name, ended: Ended) -> Error {
