@@ -4,7 +4,7 @@
 
 mod support;
 
-use std::time::Duration;
+use std::{future::poll_fn, pin::pin, time::Duration};
 
 use lock_conformance::support::abandon;
 use lock_core::{
@@ -13,7 +13,7 @@ use lock_core::{
 };
 use lock_zookeeper::{ZookeeperBackend, ZookeeperOptions};
 use support::{Ensemble, TIMEOUT, busy, claim, held, held_eventually, name};
-use tokio::time::timeout;
+use tokio::{task::coop::consume_budget, time::timeout};
 use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, Error, Permission};
 
 #[tokio::test]
@@ -433,5 +433,30 @@ async fn locks_can_be_below_the_root_node_of_the_servers() {
     let nodes = server.admin().await.list_children("/").await.unwrap();
     for node in ["a", "%7Aookeeper", "%2E", "%2E%2E", "%2F", "zookeeper"] {
         assert!(nodes.iter().any(|there| there == node), "{node} in {nodes:?}");
+    }
+}
+
+/// When a task has used up its budget of 128 operations, Tokio's channels are pending although they have a message.
+#[tokio::test]
+async fn a_busy_task_does_not_renew_a_deleted_node() {
+    let server = Ensemble::start(1);
+    let (backend, admin) = (server.backend().await, server.admin().await);
+    for spent in 120..128 {
+        let claim = claim("a");
+        held(&backend, &claim).await;
+        // This sets the watch on the node.
+        assert!(matches!(backend.renew(&claim).await.unwrap(), Renewal::Kept(_)));
+        let node = admin.list_children("/locks/a").await.unwrap().remove(0);
+        admin.delete(&format!("/locks/a/{node}"), None).await.unwrap();
+
+        // The last polls have their whole budget, so that the renewal can end.
+        let (mut renewal, mut busy_polls) = (backend.renew(&claim), [128].into_iter().chain([spent; 50]));
+        let answer = poll_fn(|context| {
+            for _ in 0..busy_polls.next().unwrap_or(0) {
+                let _ = pin!(consume_budget()).poll(context);
+            }
+            renewal.as_mut().poll(context)
+        });
+        assert_eq!(answer.await.unwrap(), Renewal::Lost, "with {spent} operations spent");
     }
 }

@@ -5,6 +5,7 @@ use std::{
 };
 
 use tokio::sync::Mutex;
+use tokio::task::coop::unconstrained;
 use zookeeper_client::{Error, EventType, WatchedEvent};
 
 use super::nodes::none_if_missing;
@@ -127,7 +128,8 @@ impl Watch {
 
     /// Returns `true` if the node has not changed since the watch was set.
     pub(crate) fn is_unchanged(&mut self) -> bool {
-        let changed = pin!(self.changed());
+        // In a task that has used up its budget, the future would be pending although the event is there.
+        let changed = pin!(unconstrained(self.changed()));
         matches!(changed.poll(&mut Context::from_waker(Waker::noop())), Poll::Pending)
     }
 }
