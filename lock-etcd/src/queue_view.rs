@@ -86,6 +86,11 @@ impl QueueView {
         }
     }
 
+    /// Returns `true` if more than one claim is in the queue.
+    pub(crate) fn is_contended(&self) -> bool {
+        self.entries.len() > 1
+    }
+
     /// Returns the revision that created the oldest key, which holds the lock.
     pub(crate) fn holder(&self) -> Option<i64> {
         self.entries.values().map(|entry| entry.created).min()
@@ -106,11 +111,11 @@ impl Entry {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
     /// A view at revision 6, with keys that were created by the revisions 3 and 5.
-    fn view() -> QueueView {
+    pub(crate) fn view() -> QueueView {
         let entries = [(b"a".to_vec(), entry(3)), (b"b".to_vec(), entry(5))].into();
         QueueView { entries, revision: 6 }
     }

@@ -16,28 +16,27 @@ pub(crate) struct WatchedQueues(Arc<Mutex<HashMap<String, WatchedQueue>>>);
 struct WatchedQueue {
     watch_id: i64,
     view: watch::Sender<QueueView>,
-    had_no_subscribers: bool,
+    /// Whether it had no subscriber at the last check, and was not contended since.
+    was_unused: bool,
 }
 
 impl WatchedQueues {
     pub(crate) fn subscribe(&self, queue: &str) -> Option<Subscription> {
-        let mut queues = self.0.lock();
-        let watched = queues.get_mut(queue)?;
-        watched.had_no_subscribers = false;
-        Some(watched.view.subscribe())
+        Some(self.0.lock().get(queue)?.view.subscribe())
     }
 
     /// Adds a queue that is watched from now on.
     pub(crate) fn add(&self, queue: String, watch_id: i64, view: QueueView) -> Subscription {
         let (view, subscription) = watch::channel(view);
-        self.0.lock().insert(queue, WatchedQueue { watch_id, view, had_no_subscribers: false });
+        self.0.lock().insert(queue, WatchedQueue { watch_id, view, was_unused: false });
         subscription
     }
 
     /// Applies events to the view of a queue, and notifies its subscribers.
     pub(crate) fn apply(&self, queue: &str, events: &[Event]) {
-        if let Some(watched) = self.0.lock().get(queue) {
+        if let Some(watched) = self.0.lock().get_mut(queue) {
             watched.view.send_modify(|view| view.apply(events));
+            watched.was_unused &= !watched.view.borrow().is_contended();
         }
     }
 
@@ -55,12 +54,16 @@ impl WatchedQueues {
         self.0.lock().is_empty()
     }
 
-    /// Removes the queues that have had no subscribers since the last call. Returns their watches.
+    /// Removes the queues that have no subscribers, had none at the last call, and were not contended since. Returns
+    /// their watches.
+    ///
+    /// A claim that does not wait subscribes only for a moment. That must not keep a watch, because each claim in a
+    /// watched queue leaves a deleted key.
     pub(crate) fn remove_unused(&self) -> Vec<i64> {
         let mut queues = self.0.lock();
         let unused = queues.extract_if(|_, watched| {
             let has_none = watched.view.receiver_count() == 0;
-            let had_none = mem::replace(&mut watched.had_no_subscribers, has_none);
+            let had_none = mem::replace(&mut watched.was_unused, has_none);
             had_none && has_none
         });
         unused.map(|(_, watched)| watched.watch_id).collect()
@@ -70,13 +73,14 @@ impl WatchedQueues {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::queue_view;
 
     #[test]
-    fn a_queue_stays_while_it_is_used_between_the_checks() {
+    fn a_queue_stays_while_it_is_contended_between_the_checks() {
         let watched = WatchedQueues::default();
-        drop(watched.add("a/".into(), 1, QueueView::new(&[], 7)));
+        drop(watched.add("a/".into(), 1, queue_view::tests::view()));
         assert!(watched.remove_unused().is_empty());
-        drop(watched.subscribe("a/").unwrap());
+        watched.apply("a/", &[]);
         assert!(watched.remove_unused().is_empty());
         assert_eq!(watched.remove_unused(), [1]);
     }

@@ -3,11 +3,14 @@
 
 mod support;
 
+use std::time::Duration;
+
 use etcd_client::{Client, PutOptions};
 use lock_conformance::support::until;
 use lock_core::backend::{Attempt, Backend, Release, Renewal};
 use lock_etcd::{EtcdBackend, EtcdOptions};
-use support::{Relay, Server, TIMEOUT, busy, claim, claim_for, held, keys, soon};
+use support::{Relay, Server, TIMEOUT, busy, claim, claim_for, held, held_eventually, keys, soon};
+use tokio::time::sleep;
 
 const KEY: &str = "polylock/a/uncontended";
 
@@ -32,6 +35,31 @@ async fn a_new_claim_joins_a_watched_queue_with_one_write() {
     let before = server.messages_of("Txn");
     busy(&backend, &claim("a").fresh(true)).await;
     assert_eq!(server.messages_of("Txn") - before, 1);
+}
+
+/// Otherwise each acquisition would leave a deleted key, and the queue would get slower to read.
+#[tokio::test]
+async fn a_lock_in_regular_use_returns_to_the_same_key_when_nobody_waits_any_more() {
+    let server = Server::start(&[]);
+    let (backend, mut admin) = (server.backend().await, server.admin().await);
+    let (holder, waiting) = (claim_for("a", TIMEOUT), claim("a"));
+    held(&backend, &holder).await;
+    busy(&backend, &waiting).await;
+    for claim in [&waiting, &holder] {
+        backend.release(claim).await.unwrap();
+    }
+    soon("an acquisition with the same key", async {
+        loop {
+            let claim = claim("a").fresh(true);
+            held_eventually(&backend, &claim).await;
+            if keys(&mut admin).await == [KEY] {
+                break;
+            }
+            backend.release(&claim).await.unwrap();
+            sleep(Duration::from_millis(100)).await;
+        }
+    })
+    .await;
 }
 
 #[tokio::test]
