@@ -23,6 +23,9 @@ const LAST_RELEASES: Duration = Duration::from_secs(1);
 /// would otherwise keep the lock until the lease ends.
 const RETRY_RELEASE: Duration = Duration::from_secs(30);
 
+const NOT_RECORDED: &str =
+    "COMMAND has succeeded, but the server has not confirmed that, so it may run again";
+
 pub(crate) fn run(args: &Run, verbose: u8) -> Result<Exit, Failure> {
     // COMMAND is spawned by the thread that runs this, and is killed at its end: it is the main one.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -69,7 +72,7 @@ impl Deref for Work {
 async fn work(args: &Run, verbose: u8, server: &Server, mut signals: Signals) -> Result<Exit, Failure> {
     let lock = args.lock(&server.locks)?;
     let work = tokio::select! {
-        begun = begin(args, &lock, server.slot.as_ref()) => match begun? {
+        begun = begin(args, &lock, server) => match begun? {
             Begun::Work(work) => work,
             Begun::Exit(code) => return Ok(Exit::Code(code)),
         },
@@ -81,10 +84,16 @@ async fn work(args: &Run, verbose: u8, server: &Server, mut signals: Signals) ->
     let end = Job::start(args, server, &work, signals)?.supervise(args).await?;
     let mut signals =
         Signals::ending().map_err(|error| Failure::internal("signals cannot be caught", &error))?;
+    let is_to_record = matches!((&work, end), (Work::Once(_), End::Exit(Exit::Code(0))));
     let (exit, release_error) = tokio::select! {
         concluded = conclude(args, work, end) => concluded?,
         // The server may be slow to confirm that the job is done.
-        signal = signals.next() => return Ok(Exit::Signal(signal.as_raw())),
+        signal = signals.next() => {
+            if is_to_record {
+                exit::complain(&format!("{NOT_RECORDED}: interrupted by a signal"));
+            }
+            return Ok(Exit::Signal(signal.as_raw()));
+        }
     };
     let Some(error) = release_error else { return Ok(exit) };
     // After a signal, somebody waits for the exit.
@@ -112,8 +121,8 @@ enum Begun {
     Exit(u8),
 }
 
-async fn begin(args: &Run, lock: &Lock, slot: Option<&Slot>) -> Result<Begun, Failure> {
-    let name = &args.name;
+async fn begin(args: &Run, lock: &Lock, server: &Server) -> Result<Begun, Failure> {
+    let (name, slot) = (&args.name, server.slot.as_ref());
     if let Some(slot) = slot {
         match lock.completion(slot).await {
             Ok(Some(completion)) => {
@@ -129,7 +138,7 @@ async fn begin(args: &Run, lock: &Lock, slot: Option<&Slot>) -> Result<Begun, Fa
         }
     }
     let time_left = slot.and_then(Slot::time_left_to_start);
-    let guard = match (args.timeout(), time_left) {
+    let guard = match (server.wait, time_left) {
         (Wait::None, _) => lock.try_acquire().await?,
         (Wait::Within(timeout), time_left) => {
             lock.acquire_within(time_left.map_or(timeout, |time_left| timeout.min(time_left))).await?
@@ -152,7 +161,9 @@ async fn begin(args: &Run, lock: &Lock, slot: Option<&Slot>) -> Result<Begun, Fa
         }
         Once::TooLate => Begun::Exit(too_late(name)),
         Once::TooManyAttempts(attempts) => {
-            exit::complain(&format!("{name:?} has failed {attempts} times, and is not started again"));
+            exit::complain(&format!(
+                "{name:?} is not started again: no success is recorded, and its attempts ({attempts}) are used up"
+            ));
             Begun::Exit(exit::TOO_MANY_ATTEMPTS)
         }
         other => return Err(Failure::new(exit::INTERNAL, format!("unknown answer: {other:?}"))),
@@ -202,10 +213,7 @@ async fn conclude(args: &Run, work: Work, end: End) -> Result<(Exit, Option<poly
     let lost = |ended: Ended| Failure::new(exit::LOST, format!("{:?}: {ended}", args.name));
     let guard = match (work, end) {
         (Work::Once(job), End::Exit(exit @ Exit::Code(0))) => {
-            job.complete().await.map_err(|error| {
-                let text = "COMMAND has succeeded, but this could not be recorded, so it will run again";
-                Failure::from(error).after(text)
-            })?;
+            job.complete().await.map_err(|error| Failure::from(error).after(NOT_RECORDED))?;
             tracing::info!(name = %args.name, "done, and released the lock");
             return Ok((exit, None));
         }

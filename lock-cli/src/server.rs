@@ -5,7 +5,12 @@ use std::{os::fd::OwnedFd, time::Duration};
 use polylock::{Locks, backend::Backend, recipes::Slot};
 use tokio::time::Instant;
 
-use crate::{args::Run, exit::Failure, location::Location, once};
+use crate::{
+    args::{Run, Wait},
+    exit::Failure,
+    location::Location,
+    once,
+};
 
 /// Locks, and what COMMAND needs of their backend.
 #[derive(Debug)]
@@ -15,6 +20,8 @@ pub(crate) struct Server {
     pub(crate) liveness: Option<OwnedFd>,
     /// What COMMAND is to run once for. Fixed before anything else, however long connecting takes.
     pub(crate) slot: Option<Slot>,
+    /// How long to wait for the lock. The time for connecting is subtracted.
+    pub(crate) wait: Wait,
 }
 
 impl Server {
@@ -39,23 +46,30 @@ impl Server {
             ));
         }
         let options = args.options(location.options.clone());
-        let (backend, liveness) = match &slot {
-            Some(_) => open_patiently(location, options.ttl).await?,
-            None => open(location).await?,
+        let mut wait = args.timeout();
+        let retry_for = match wait {
+            Wait::Within(timeout) => timeout,
+            Wait::None | Wait::Unlimited => Duration::ZERO,
         };
-        Ok(Self { locks: Locks::with_options(backend, options)?, liveness, slot })
+        // A server that restarts at the full hour would otherwise cost that hour's job.
+        let retry_for = if slot.is_some() { retry_for.max(options.ttl) } else { retry_for };
+        let start = Instant::now();
+        let (backend, liveness) = open_with_retries(location, retry_for).await?;
+        if let Wait::Within(timeout) = &mut wait {
+            *timeout = timeout.saturating_sub(start.elapsed());
+        }
+        Ok(Self { locks: Locks::with_options(backend, options)?, liveness, slot, wait })
     }
 }
 
-/// Retries for a while. A server that restarts at the full hour would otherwise cost that hour's job.
-async fn open_patiently(
+async fn open_with_retries(
     location: Location,
     at_most: Duration,
 ) -> Result<(Box<dyn Backend>, Option<OwnedFd>), Failure> {
-    let give_up = Instant::now() + at_most;
+    let start = Instant::now();
     loop {
         match open(location.clone()).await {
-            Err(failure) if failure.is_unavailable() && Instant::now() < give_up => {
+            Err(failure) if failure.is_unavailable() && start.elapsed() < at_most => {
                 tracing::info!("the server cannot be reached; trying again");
                 tokio::time::sleep(Duration::from_millis(500)).await;
             }

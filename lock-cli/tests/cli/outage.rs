@@ -1,4 +1,4 @@
-//! COMMAND ends while the server is unavailable.
+//! The server is unavailable when `polylock run` starts, or when COMMAND ends.
 
 use std::{fs, thread, time::Duration};
 
@@ -7,9 +7,21 @@ use rustix::process::Signal;
 use crate::support::{Place, Process, Redis, code, free_port, run_at, until};
 
 #[test]
+fn a_run_with_a_timeout_waits_for_the_server() {
+    let (place, port) = (Place::new(), free_port());
+    let arguments = ["n", "-v", "--wait=1h", "--", "sh", "-c", "exit 3"];
+    let mut run =
+        Process::start(&mut run_at(&format!("redis://127.0.0.1:{port}"), &place.path(""), &arguments));
+    run.says("the server cannot be reached; trying again");
+    let _redis = Redis::start_on(port, None).unwrap();
+    assert_eq!(run.code(), Some(3));
+}
+
+#[test]
 fn the_lock_is_released_when_the_server_is_back() {
     let (place, redis) = (Place::new(), Redis::start());
-    let mut run = end_command_during_an_outage(&place, &redis);
+    let mut run = end_command_during_an_outage(&place, &redis, &[], 3);
+    run.says("could not release");
     // The outage is much longer than the timeout of a request.
     thread::sleep(Duration::from_secs(3));
     redis.ask("REPLICAOF NO ONE");
@@ -21,21 +33,32 @@ fn the_lock_is_released_when_the_server_is_back() {
 #[test]
 fn a_signal_ends_the_retries_and_the_code_of_command_is_kept() {
     let (place, redis) = (Place::new(), Redis::start());
-    let mut run = end_command_during_an_outage(&place, &redis);
+    let mut run = end_command_during_an_outage(&place, &redis, &[], 3);
+    run.says("could not release");
     run.signal(Signal::TERM);
     assert_eq!(run.code(), Some(3));
     run.says("polylock: could not release \"n\"");
 }
 
-/// Returns when COMMAND has exited with 3, and the first release has failed.
-fn end_command_during_an_outage(place: &Place, redis: &Redis) -> Process {
+#[test]
+fn a_signal_before_a_success_is_recorded_is_reported() {
+    let (place, redis) = (Place::new(), Redis::start());
+    let mut run = end_command_during_an_outage(&place, &redis, &["--once=v1"], 0);
+    until("the record is refused", || redis.ask("INFO errorstats").contains("READONLY"));
+    run.signal(Signal::TERM);
+    assert_eq!(run.code(), Some(143));
+    run.says("so it may run again");
+}
+
+/// Lets COMMAND exit with `code` while the server refuses all writes.
+fn end_command_during_an_outage(place: &Place, redis: &Redis, options: &[&str], code: u8) -> Process {
     let url = format!("{}?ttl=1h&request_timeout=300ms", redis.url());
-    let script = "touch held; while ! [ -e enough ]; do sleep 0.01; done; exit 3";
-    let run = Process::start(&mut run_at(&url, &place.path(""), &["n", "-v", "--", "sh", "-c", script]));
+    let script = format!("touch held; while ! [ -e enough ]; do sleep 0.01; done; exit {code}");
+    let arguments = [&["n", "-v"], options, &["--", "sh", "-c", &script]].concat();
+    let run = Process::start(&mut run_at(&url, &place.path(""), &arguments));
     until("the lock is held", || place.path("held").exists());
     // A replica keeps its data and refuses all writes, as in a failover.
     redis.ask(&format!("REPLICAOF 127.0.0.1 {}", free_port()));
     fs::write(place.path("enough"), "").unwrap();
-    run.says("could not release");
     run
 }

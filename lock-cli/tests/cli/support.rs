@@ -151,24 +151,23 @@ impl Redis {
     }
 
     pub(crate) fn start_with(password: Option<&'static str>) -> Self {
-        loop {
-            let port = free_port();
-            let data = TempDir::new().unwrap();
-            let mut command = Command::new("redis-server");
-            command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", ""]);
-            command.args(["--appendonly", "no", "--dir"]).arg(data.path());
-            if let Some(password) = password {
-                command.args(["--requirepass", password]);
-            }
-            let found = Command::new("redis-server").arg("--version").output().is_ok();
-            assert!(found, "redis-server is missing: `cargo xtask servers` installs it");
-            let process = Process::start(command.stdin(Stdio::null()));
-            let mut redis = Self { process, port, password, _data: data };
-            // It ends at once if somebody else took the port in between.
-            if eventually("redis-server answers", || redis.answers()) {
-                return redis;
-            }
+        eventually("redis-server starts", || Self::start_on(free_port(), password))
+    }
+
+    /// Returns `None` if somebody else has taken the port.
+    pub(crate) fn start_on(port: u16, password: Option<&'static str>) -> Option<Self> {
+        let data = TempDir::new().unwrap();
+        let mut command = Command::new("redis-server");
+        command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", ""]);
+        command.args(["--appendonly", "no", "--dir"]).arg(data.path());
+        if let Some(password) = password {
+            command.args(["--requirepass", password]);
         }
+        let found = Command::new("redis-server").arg("--version").output().is_ok();
+        assert!(found, "redis-server is missing: `cargo xtask servers` installs it");
+        let process = Process::start(command.stdin(Stdio::null()));
+        let mut redis = Self { process, port, password, _data: data };
+        eventually("redis-server answers", || redis.answers()).then_some(redis)
     }
 
     pub(crate) fn url(&self) -> String {
