@@ -14,8 +14,8 @@ use crate::{
 
 /// Subscribes to the queues of locks.
 ///
-/// A queue is watched from when a claim joins it until nobody has waited in it for a few seconds. The watch
-/// reports all keys of the queue. So a hand-over needs neither a new watch nor a read.
+/// A queue is watched from when a claim joins it until this process has not competed for the lock for a few seconds.
+/// The watch reports all keys of the queue. So a hand-over needs neither a new watch nor a read.
 pub(crate) struct Subscriptions {
     /// Uses the same connection as the watches. The leases of waiting claims are renewed on it, too: if it
     /// hangs, both move to another connection.

@@ -19,8 +19,8 @@ use crate::{
     watched_queues::{Subscription, WatchedQueues},
 };
 
-/// How often to look for unused queues. A queue stays watched for one to two intervals after its last
-/// subscriber, so that a lock that passes from waiter to waiter keeps its watch.
+/// How often to look for unused queues. A queue stays watched for at least one interval after its last
+/// waiter, so that a lock that passes from waiter to waiter keeps its watch.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long to wait before asking again after the server has refused a watch. Waiters poll in the meantime.

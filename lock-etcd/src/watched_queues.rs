@@ -16,19 +16,29 @@ pub(crate) struct WatchedQueues(Arc<Mutex<HashMap<String, WatchedQueue>>>);
 struct WatchedQueue {
     watch_id: i64,
     view: watch::Sender<QueueView>,
-    /// Whether it had no subscriber at the last check, and was not contended since.
-    was_unused: bool,
+    activity: Activity,
+}
+
+/// What has happened in a queue since the last check.
+#[derive(Default)]
+struct Activity {
+    was_unused_at_check: bool,
+    was_subscribed: bool,
+    was_contended: bool,
 }
 
 impl WatchedQueues {
     pub(crate) fn subscribe(&self, queue: &str) -> Option<Subscription> {
-        Some(self.0.lock().get(queue)?.view.subscribe())
+        let mut queues = self.0.lock();
+        let watched = queues.get_mut(queue)?;
+        watched.activity.was_subscribed = true;
+        Some(watched.view.subscribe())
     }
 
     /// Adds a queue that is watched from now on.
     pub(crate) fn add(&self, queue: String, watch_id: i64, view: QueueView) -> Subscription {
         let (view, subscription) = watch::channel(view);
-        self.0.lock().insert(queue, WatchedQueue { watch_id, view, was_unused: false });
+        self.0.lock().insert(queue, WatchedQueue { watch_id, view, activity: Activity::default() });
         subscription
     }
 
@@ -36,7 +46,7 @@ impl WatchedQueues {
     pub(crate) fn apply(&self, queue: &str, events: &[Event]) {
         if let Some(watched) = self.0.lock().get_mut(queue) {
             watched.view.send_modify(|view| view.apply(events));
-            watched.was_unused &= !watched.view.borrow().is_contended();
+            watched.activity.was_contended |= watched.view.borrow().is_contended();
         }
     }
 
@@ -54,17 +64,17 @@ impl WatchedQueues {
         self.0.lock().is_empty()
     }
 
-    /// Removes the queues that have no subscribers, had none at the last call, and were not contended since. Returns
-    /// their watches.
+    /// Removes the queues that have no subscribers, and had none at the last call. Returns their watches.
     ///
-    /// A claim that does not wait subscribes only for a moment. That must not keep a watch, because each claim in a
-    /// watched queue leaves a deleted key.
+    /// A subscriber that came and went between the calls keeps the watch only if the queue was contended. Otherwise a
+    /// lock in regular use would stay watched, and each of its claims would leave a deleted key.
     pub(crate) fn remove_unused(&self) -> Vec<i64> {
         let mut queues = self.0.lock();
         let unused = queues.extract_if(|_, watched| {
             let has_none = watched.view.receiver_count() == 0;
-            let had_none = mem::replace(&mut watched.was_unused, has_none);
-            had_none && has_none
+            let next = Activity { was_unused_at_check: has_none, ..Activity::default() };
+            let last = mem::replace(&mut watched.activity, next);
+            has_none && last.was_unused_at_check && !(last.was_subscribed && last.was_contended)
         });
         unused.map(|(_, watched)| watched.watch_id).collect()
     }
@@ -76,12 +86,14 @@ mod tests {
     use crate::queue_view;
 
     #[test]
-    fn a_queue_stays_while_it_is_contended_between_the_checks() {
+    fn a_contended_queue_stays_only_while_this_process_uses_it() {
         let watched = WatchedQueues::default();
         drop(watched.add("a/".into(), 1, queue_view::tests::view()));
         assert!(watched.remove_unused().is_empty());
+        drop(watched.subscribe("a/").unwrap());
         watched.apply("a/", &[]);
         assert!(watched.remove_unused().is_empty());
+        watched.apply("a/", &[]);
         assert_eq!(watched.remove_unused(), [1]);
     }
 
