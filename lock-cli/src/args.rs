@@ -124,7 +124,7 @@ pub(crate) struct Run {
     /// Tells people who look at the server who holds the lock [default: host:pid]
     #[arg(long)]
     label: Option<Arc<str>>,
-    /// Wait for the lock at most this long [default: as long as the server answers]
+    /// Wait at most this long for the server and the lock [default: as long as the server answers]
     #[arg(long, value_name = "DURATION", num_args = 0..=1, require_equals = true, value_parser = duration)]
     #[arg(conflicts_with = "no_wait")]
     wait: Option<Option<Duration>>,

@@ -91,12 +91,14 @@ async fn work(args: &Run, verbose: u8, server: &Server, mut signals: Signals) ->
         signal = signals.next() => {
             if is_to_record {
                 exit::complain(&format!("{NOT_RECORDED}: interrupted by a signal"));
+            } else if let End::Exit(exit) | End::Interrupted(exit) = end {
+                return Ok(exit);
             }
             return Ok(Exit::Signal(signal.as_raw()));
         }
     };
     let Some(error) = release_error else { return Ok(exit) };
-    // After a signal, somebody waits for the exit.
+    // Do not retry after a signal: its sender expects a prompt exit.
     let may_retry = error.is_transient() && matches!(end, End::Exit(Exit::Code(_)));
     if !(may_retry && retry_release(&server.locks, signals).await) {
         let (name, why) = (&args.name, exit::chain(&error));

@@ -48,7 +48,9 @@ impl Server {
         let options = args.options(location.options.clone());
         let mut wait = args.timeout();
         let retry_for = match wait {
-            Wait::Within(timeout) => timeout,
+            Wait::Within(timeout) => {
+                slot.as_ref().and_then(Slot::time_left_to_start).map_or(timeout, |left| timeout.min(left))
+            }
             Wait::None | Wait::Unlimited => Duration::ZERO,
         };
         // A server that restarts at the full hour would otherwise cost that hour's job.

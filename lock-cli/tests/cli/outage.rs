@@ -41,6 +41,15 @@ fn a_signal_ends_the_retries_and_the_code_of_command_is_kept() {
 }
 
 #[test]
+fn a_signal_during_the_first_release_keeps_the_code_of_command_too() {
+    let (place, redis) = (Place::new(), Redis::start());
+    let mut run = end_command_during_an_outage(&place, &redis, &[], 3);
+    until("the release is refused", || redis.ask("INFO errorstats").contains("READONLY"));
+    run.signal(Signal::TERM);
+    assert_eq!(run.code(), Some(3));
+}
+
+#[test]
 fn a_signal_before_a_success_is_recorded_is_reported() {
     let (place, redis) = (Place::new(), Redis::start());
     let mut run = end_command_during_an_outage(&place, &redis, &["--once=v1"], 0);

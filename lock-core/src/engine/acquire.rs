@@ -188,7 +188,8 @@ impl Engine {
     }
 }
 
-/// Lets the other tasks run first. Tokio's `yield_now` would keep this task on its worker, even if that is blocked.
+/// Lets the other tasks run first. Unlike Tokio's `yield_now`, this wakes the task immediately, so another worker can
+/// run it if this one blocks.
 async fn yield_once() {
     let mut has_yielded = false;
     poll_fn(|context| {
