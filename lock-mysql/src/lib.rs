@@ -10,7 +10,6 @@ mod kill_on_drop;
 mod notifications;
 mod options;
 mod pending_acquires;
-mod pending_releases;
 mod pool;
 mod requests;
 mod session_lock;

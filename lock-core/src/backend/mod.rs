@@ -14,6 +14,7 @@ mod driver;
 mod lease;
 mod mutex;
 mod owner;
+mod pending_releases;
 mod record_write;
 mod renew_signal;
 mod shares;
@@ -34,6 +35,7 @@ pub use self::{
     lease::{Lease, lease_in},
     mutex::Mutex,
     owner::Owner,
+    pending_releases::{PendingRelease, PendingReleases},
     record_write::{RecordWrite, WriteDecision, Written},
     renew_signal::{RenewNotifier, RenewSignal},
     shares::Shares,

@@ -31,7 +31,7 @@ impl Requests {
         // If this process is releasing the lock, waiting for that avoids the queue. A claim for a contended lock has to
         // queue in any case.
         if !self.contended.contains(&claim.name) {
-            self.releases.wait_for(&claim.name).await;
+            self.releases.wait_for(&claim.name, self.background().runtime()).await;
         }
         self.retry(Retries::IDEMPOTENT, || self.try_acquire(claim, since, pending)).await
     }

@@ -10,15 +10,14 @@ use std::{future::Future, sync::Arc};
 
 use lock_core::{
     Result,
-    backend::{Claim, Connections},
+    backend::{Claim, Connections, PendingReleases},
 };
 use lock_sql::UnusedRows;
 use sqlx::mysql::MySqlRow;
 
 use crate::{
-    contended_names::ContendedNames, error::Failure, notifications::Notifications,
-    pending_releases::PendingReleases, pool::Pool, setup::create_tables, statements::Statements,
-    transaction::Committed, unused_rows::delete_unused,
+    contended_names::ContendedNames, error::Failure, notifications::Notifications, pool::Pool,
+    setup::create_tables, statements::Statements, transaction::Committed, unused_rows::delete_unused,
 };
 
 /// Sends requests, and repeats them where that is safe.
