@@ -9,8 +9,8 @@ use async_trait::async_trait;
 use lock_core::{
     Error, ErrorKind, Name, Result,
     backend::{
-        Attempt, Backend, BackgroundThread, Claim, Connections, Moment, Owner, RecordNotification,
-        RecordWrite, Release, Renewal, Written,
+        Attempt, Backend, BackgroundThread, Claim, Connections, Moment, Owner, PendingReleases,
+        RecordNotification, RecordWrite, Release, Renewal, Written,
     },
     guarantees::Guarantees,
     state::{LockStatus, Record},
@@ -37,6 +37,7 @@ pub struct FileBackend {
     store: Arc<Store>,
     threads: Arc<Connections<ThreadPool>>,
     background: Arc<BackgroundThread>,
+    releases: Arc<PendingReleases>,
 }
 
 /// Knows whether the caller of a request still waits for the answer.
@@ -62,7 +63,7 @@ impl FileBackend {
         let threads = Arc::new(Connections::open(ThreadPool::start)?);
         let (for_store, runtime) = (threads.clone(), background.runtime().clone());
         let store = threads.here().run(move || Store::open(&options, for_store, runtime)).await??;
-        Ok(Self { store: Arc::new(store), threads, background })
+        Ok(Self { store: Arc::new(store), threads, background, releases: Arc::default() })
     }
 
     /// Returns a descriptor that keeps the locks of this process taken after the process was killed.
@@ -141,6 +142,7 @@ impl Backend for FileBackend {
     }
 
     async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
+        self.releases.wait_for(&claim.name, self.background.runtime()).await;
         self.run_claim(claim, Store::acquire).await
     }
 
@@ -149,6 +151,7 @@ impl Backend for FileBackend {
     }
 
     async fn release(&self, claim: &Claim) -> Result<Release> {
+        let _pending = self.releases.begin(&claim.name);
         self.run_claim(claim, Store::release).await
     }
 
