@@ -1,16 +1,19 @@
 //! Bursts and outages with many tasks: held locks are kept, and the client recovers quickly.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
 };
 
 use lock_core::{Name, backend::Moment};
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::timeout};
 
 use super::waiting::until;
 use crate::{
-    Test,
+    Need, Test,
     case::{Case, Failure, Outcome, case},
     held::Held,
     link::Direction,
@@ -22,6 +25,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_burst_of_acquires_costs_no_lock),
     case!(an_outage_shorter_than_the_lease_costs_no_lock),
     case!(tries_during_an_outage_need_no_release),
+    case!(tries_on_a_silent_server_open_few_connections, Need::Wire),
     case!(a_request_that_arrives_late_takes_no_lock),
 ];
 
@@ -134,6 +138,30 @@ async fn tries_during_an_outage_need_no_release(test: Test) -> Outcome {
     // The first tries may be sent before the client notices that its connections are closed.
     let statistics = client.locks.statistics();
     assert!(statistics.releasing <= 2 * TRIES, "{statistics:?}");
+    Ok(())
+}
+
+/// A server that continues after a pause has to accept every connection that was opened meanwhile. That delays the
+/// connections for renewals.
+async fn tries_on_a_silent_server_open_few_connections(test: Test) -> Outcome {
+    const TRIES: u64 = 200;
+    let client = test.patient_client().await?;
+    // Each quick answer allows the client one more request at the same time.
+    let lock = client.lock(&test.name());
+    for _ in 0..TRIES {
+        lock.acquire().await?.release().await?;
+    }
+    let before = client.link.requests().connections;
+    client.link.blackhole(Direction::ToServer);
+    let mut tries = JoinSet::new();
+    for number in 0..TRIES {
+        // They are given up one after another.
+        let (lock, limit) = (client.lock(&test.name()), Duration::from_millis(200 + 3 * number));
+        tries.spawn(async move { drop(timeout(limit, lock.try_acquire()).await) });
+    }
+    tries.join_all().await;
+    let opened = client.link.requests().connections - before;
+    assert!(opened <= TRIES / 4, "{TRIES} tries opened {opened} connections");
     Ok(())
 }
 

@@ -31,7 +31,16 @@ impl<C: Connector> Pool<C> {
     ///
     /// If the future is dropped, a connection that was being opened stays in the pool.
     pub async fn checkout(self: &Arc<Self>) -> Result<PooledConnection<C>> {
-        self.checkout_with(&self.permits).await
+        let permit = take_permit(&self.permits).await?;
+        let connection = match self.idle_connection().await {
+            Some(connection) => connection,
+            None => tokio::select! {
+                biased;
+                returned = self.next_returned() => returned,
+                may_connect = take_permit(&self.connect_permits) => self.new_connection(Some(may_connect?)).await?,
+            },
+        };
+        Ok(PooledConnection { connection, pool: self.clone(), _permit: permit })
     }
 
     /// Like [`checkout`](Self::checkout), for a renewal. Waits for other renewals only.
@@ -44,29 +53,31 @@ impl<C: Connector> Pool<C> {
     ///
     /// That of [`checkout`](Self::checkout).
     pub async fn checkout_for_renewal(self: &Arc<Self>) -> Result<PooledConnection<C>> {
-        self.checkout_with(&self.renewal_permits).await
-    }
-
-    async fn checkout_with(self: &Arc<Self>, permits: &Arc<Semaphore>) -> Result<PooledConnection<C>> {
-        let permit = permits.clone().acquire_owned().await;
-        // Nobody closes the semaphore.
-        let permit = permit.map_err(|e| Error::invalid_input("no connections").with_source(e))?;
-        let connection = self.connection().await?;
+        let permit = take_permit(&self.renewal_permits).await?;
+        let connection = match self.idle_connection().await {
+            Some(connection) => connection,
+            None => self.new_connection(None).await?,
+        };
         Ok(PooledConnection { connection, pool: self.clone(), _permit: permit })
     }
 
-    async fn connection(self: &Arc<Self>) -> Result<C::Connection> {
+    async fn idle_connection(&self) -> Option<C::Connection> {
         while let Some(Idle { mut connection, since }) = self.take_idle() {
             if Moment::now().saturating_since(since) < TEST_AFTER_IDLE {
-                return Ok(connection);
+                return Some(connection);
             }
             match timeout(self.connector.timeout(), self.connector.test(&mut connection)).await {
-                Ok(true) => return Ok(connection),
+                Ok(true) => return Some(connection),
                 Ok(false) => {}
                 // The others would not answer either.
                 Err(_) => self.close_idle(),
             }
         }
+        None
+    }
+
+    /// Opens a connection, unless another one returns first. Keeps `permit` until the attempt has ended.
+    async fn new_connection(self: &Arc<Self>, permit: Option<OwnedSemaphorePermit>) -> Result<C::Connection> {
         // Connecting is a task of its own. On a slow network, a connection may open only after its caller has
         // given up. The next caller gets it then.
         let (pool, (caller, mut connected)) = (self.clone(), oneshot::channel());
@@ -79,6 +90,7 @@ impl<C: Connector> Pool<C> {
             if let Err(Ok(unused)) = caller.send(connected) {
                 pool.put_back(unused);
             }
+            drop(permit);
         });
         let returned = tokio::select! {
             connected = &mut connected => return connected.map_err(runtime_shut_down)?,
@@ -100,6 +112,11 @@ impl<C: Connector> Pool<C> {
             }
         }
     }
+}
+
+async fn take_permit(permits: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit> {
+    // Nobody closes the semaphore.
+    permits.clone().acquire_owned().await.map_err(|e| Error::invalid_input("no connections").with_source(e))
 }
 
 impl<C: Connector> PooledConnection<C> {

@@ -43,6 +43,9 @@ pub struct Pool<C: Connector> {
     permits: Arc<Semaphore>,
     /// Renewals have their own, so that they never wait for other requests.
     renewal_permits: Arc<Semaphore>,
+    /// Limits the connections that are being opened, except for renewals. `permits` cannot do that, because an
+    /// attempt to connect goes on after its caller has given up.
+    connect_permits: Arc<Semaphore>,
     /// Held by the one task that finds out whether the server can be reached.
     connecting: Arc<tokio::sync::Mutex<()>>,
 }
@@ -85,6 +88,7 @@ impl<C: Connector> Pool<C> {
             returned: Notify::new(),
             permits: permits(),
             renewal_permits: permits(),
+            connect_permits: permits(),
             connecting: Arc::default(),
         })
     }
