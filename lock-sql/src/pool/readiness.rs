@@ -94,6 +94,19 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_renewal_connects_although_other_callers_have_to_wait() {
+        let connector = Arc::new(Silent::default());
+        let pool = Pool::new(connector.clone(), 2);
+        let limit = connector.timeout() / 10;
+        for _ in 0..5 {
+            timeout(limit, pool.checkout()).await.unwrap_err();
+        }
+        assert_eq!(connector.attempts.load(SeqCst), 2);
+        timeout(limit, pool.checkout_for_renewal()).await.unwrap_err();
+        assert_eq!(connector.attempts.load(SeqCst), 3);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn callers_that_give_up_share_one_attempt_to_connect() {
         let connector = Arc::new(Silent::default());
         let pool = Pool::new(connector.clone(), 10);
