@@ -87,7 +87,7 @@ impl QueueView {
     }
 
     /// Returns `true` if more than one claim is in the queue.
-    pub(crate) fn is_contended(&self) -> bool {
+    pub(crate) fn has_several_claims(&self) -> bool {
         self.entries.len() > 1
     }
 

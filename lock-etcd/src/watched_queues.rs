@@ -46,7 +46,7 @@ impl WatchedQueues {
     pub(crate) fn apply(&self, queue: &str, events: &[Event]) {
         if let Some(watched) = self.0.lock().get_mut(queue) {
             watched.view.send_modify(|view| view.apply(events));
-            watched.activity.was_contended |= watched.view.borrow().is_contended();
+            watched.activity.was_contended |= watched.view.borrow().has_several_claims();
         }
     }
 

@@ -32,7 +32,7 @@ impl PendingReleases {
         PendingRelease { all: self, name, _ended }
     }
 
-    /// Waits a moment for a pending release of this lock, unless somebody else has waited for it.
+    /// Waits up to 1 ms for a pending release of this lock. Only the first caller waits.
     ///
     /// The timer is that of the runtime `timers`, because the caller's runtime may have none.
     ///
