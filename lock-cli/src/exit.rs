@@ -36,10 +36,7 @@ pub(crate) const TABLE: &[(u8, &str)] = &[
     (INTERNAL, "internal error: a process could not be started, or the supervisor was killed"),
     (BUSY, "the lock is busy (with --no-wait); -E sets another code"),
     (TIMED_OUT, "the lock was still busy after --wait=DURATION; -E sets another code"),
-    (
-        TOO_LATE,
-        "not started: an earlier run held the lock until the end of the following period (--once-per)",
-    ),
+    (TOO_LATE, "not started: the lock was not available before the end of the following period (--once-per)"),
     (TOO_MANY_ATTEMPTS, "COMMAND has failed as often as --attempts allows"),
     (LOST, "the lock was lost, and COMMAND was stopped or may have run without the lock"),
     (NOT_EXECUTABLE, "COMMAND cannot be executed"),
@@ -121,6 +118,11 @@ impl Failure {
     #[cfg(feature = "bench")]
     pub(crate) fn with_code(self, code: u8) -> Self {
         Self { code, ..self }
+    }
+
+    /// The message.
+    pub(crate) fn text(&self) -> &str {
+        &self.text
     }
 
     /// Prints the message and returns the code.

@@ -24,7 +24,7 @@ const LAST_RELEASES: Duration = Duration::from_secs(1);
 const RETRY_RELEASE: Duration = Duration::from_secs(30);
 
 const NOT_RECORDED: &str =
-    "COMMAND has succeeded, but the server has not confirmed that, so it may run again";
+    "COMMAND has succeeded, but its success may not be recorded, so COMMAND may run again";
 
 pub(crate) fn run(args: &Run, verbose: u8) -> Result<Exit, Failure> {
     // COMMAND is spawned by the thread that runs this, and is killed at its end: it is the main one.
@@ -92,6 +92,9 @@ async fn work(args: &Run, verbose: u8, server: &Server, mut signals: Signals) ->
             if is_to_record {
                 exit::complain(&format!("{NOT_RECORDED}: interrupted by a signal"));
             } else if let End::Exit(exit) | End::Interrupted(exit) = end {
+                if !server.locks.close(LAST_RELEASES).await.is_empty() {
+                    report_unreleased(args, "interrupted by a signal");
+                }
                 return Ok(exit);
             }
             return Ok(Exit::Signal(signal.as_raw()));
@@ -101,10 +104,13 @@ async fn work(args: &Run, verbose: u8, server: &Server, mut signals: Signals) ->
     // Do not retry after a signal: its sender expects a prompt exit.
     let may_retry = error.is_transient() && matches!(end, End::Exit(Exit::Code(_)));
     if !(may_retry && retry_release(&server.locks, signals).await) {
-        let (name, why) = (&args.name, exit::chain(&error));
-        exit::complain(&format!("could not release {name:?}; it stays taken until its lease ends: {why}"));
+        report_unreleased(args, &exit::chain(&error));
     }
     Ok(exit)
+}
+
+fn report_unreleased(args: &Run, why: &str) {
+    exit::complain(&format!("could not release {:?}; it stays taken until its lease ends: {why}", args.name));
 }
 
 /// Waits for the release that goes on in the background. Returns `true` if the server has confirmed it.
@@ -174,7 +180,7 @@ async fn begin(args: &Run, lock: &Lock, server: &Server) -> Result<Begun, Failur
 
 fn too_late(name: &str) -> u8 {
     exit::complain(&format!(
-        "{name:?} was not started: an earlier run held the lock until the end of the following period"
+        "{name:?} was not started: the lock was not available before the end of the following period"
     ));
     exit::TOO_LATE
 }

@@ -1,13 +1,18 @@
 //! The backend of `polylock run`, connected.
 
-use std::{os::fd::OwnedFd, time::Duration};
+use std::{
+    io::{self, IsTerminal},
+    mem,
+    os::fd::OwnedFd,
+    time::Duration,
+};
 
 use polylock::{Locks, backend::Backend, recipes::Slot};
 use tokio::time::Instant;
 
 use crate::{
     args::{Run, Wait},
-    exit::Failure,
+    exit::{self, Failure},
     location::Location,
     once,
 };
@@ -69,10 +74,15 @@ async fn open_with_retries(
     at_most: Duration,
 ) -> Result<(Box<dyn Backend>, Option<OwnedFd>), Failure> {
     let start = Instant::now();
+    // A person who has mistyped the URL must not wait in vain. Cron would send the message as mail.
+    let mut tell_user = io::stderr().is_terminal();
     loop {
         match open(location.clone()).await {
             Err(failure) if failure.is_unavailable() && start.elapsed() < at_most => {
-                tracing::info!("the server cannot be reached; trying again");
+                if mem::take(&mut tell_user) {
+                    exit::complain(&format!("{}; trying again", failure.text()));
+                }
+                tracing::info!(error = failure.text(), "the server cannot be reached; trying again");
                 tokio::time::sleep(Duration::from_millis(500)).await;
             }
             outcome => return outcome,

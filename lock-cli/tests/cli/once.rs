@@ -70,7 +70,7 @@ fn a_server_without_memory_does_not_keep_the_lock_for_ever() {
     assert!(redis.ask("CONFIG SET maxmemory 1").contains("+OK"));
     fs::write(place.path("enough"), "").unwrap();
     assert_eq!(run.code(), Some(69), "{}", run.errors());
-    run.says("COMMAND has succeeded, but the server has not confirmed that");
+    run.says("COMMAND has succeeded, but its success may not be recorded");
 }
 
 /// Their days begin at different times, so one of them would skip a day or send two reports.
@@ -103,7 +103,7 @@ fn slow_jobs_do_not_pile_up() {
     let _slow = hold_at(&redis.url(), &place, "report");
     let output = machine(&redis, &place, "one", &["--once-per", "1s"], "true").output().unwrap();
     assert_eq!(code(&output), 77, "{output:?}");
-    assert!(text(&output.stderr).contains("until the end of the following period"), "{output:?}");
+    assert!(text(&output.stderr).contains("before the end of the following period"), "{output:?}");
     assert_eq!(place.read("reports"), "");
 }
 

@@ -47,6 +47,7 @@ fn a_signal_during_the_first_release_keeps_the_code_of_command_too() {
     until("the release is refused", || redis.ask("INFO errorstats").contains("READONLY"));
     run.signal(Signal::TERM);
     assert_eq!(run.code(), Some(3));
+    run.says("polylock: could not release \"n\"");
 }
 
 #[test]
@@ -56,7 +57,7 @@ fn a_signal_before_a_success_is_recorded_is_reported() {
     until("the record is refused", || redis.ask("INFO errorstats").contains("READONLY"));
     run.signal(Signal::TERM);
     assert_eq!(run.code(), Some(143));
-    run.says("so it may run again");
+    run.says("so COMMAND may run again");
 }
 
 /// Lets COMMAND exit with `code` while the server refuses all writes.
