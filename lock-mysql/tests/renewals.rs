@@ -41,7 +41,10 @@ async fn many_locks_are_renewed_by_few_statements(kind: Kind) {
     let server = Server::start(kind, &[]);
     let backend = server.backend().await;
     let claims = all_held(&backend).await;
-    let deadline = "SELECT MIN(deadline) FROM polylock";
+    // A batch must not read the rows of other locks.
+    held(&backend, &claim("other")).await;
+    let _row_lock = server.lock_row("other").await;
+    let deadline = "SELECT MIN(deadline) FROM polylock WHERE name <> 'other'";
     let (before, first) = (server.status("Com_update"), server.sql(deadline));
     for renewal in renewed(&backend, &claims).await {
         assert!(matches!(renewal, Ok(Renewal::Kept(lease)) if lease.length == claims[0].lease));
