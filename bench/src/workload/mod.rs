@@ -102,7 +102,8 @@ impl From<Without> for Outcome {
     }
 }
 
-const CONNECT: Duration = Duration::from_secs(10);
+/// For Curator, this includes the start of a JVM, which takes more than ten seconds on a busy machine.
+const CONNECT: Duration = Duration::from_secs(60);
 /// Longer than any acquire here waits.
 const PAIR: Duration = Duration::from_secs(20);
 
