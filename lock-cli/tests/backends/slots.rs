@@ -69,7 +69,8 @@ pub(crate) fn once_per_slot(url: &str, period: Duration) {
                     command.args(["--ttl", &format!("{}ms", period.as_millis() / 5)]);
                     command.args(["--", "sh", "-c", WORK, "sh", &machine.to_string(), &work, failing]);
                     command.env("POLYLOCK_URL", &url).current_dir(&folder);
-                    command.stdout(Stdio::null()).stderr(Stdio::null());
+                    let errors = fs::File::options().create(true).append(true).open(folder.join("errors"));
+                    command.stdout(Stdio::null()).stderr(errors.unwrap());
                     let child = command.spawn().unwrap();
                     jobs.push((slot, thread::spawn(move || meet(child, fate))));
                 }
@@ -84,7 +85,7 @@ pub(crate) fn once_per_slot(url: &str, period: Duration) {
         .collect();
     let interrupted: BTreeSet<_> = machines.into_iter().flat_map(|machine| machine.join().unwrap()).collect();
 
-    let log = place.read("log");
+    let (log, errors) = (place.read("log"), place.read("errors"));
     assert!(!log.contains("overlap"), "two at work:\n{log}");
     let mut done = BTreeMap::<u64, Vec<String>>::new();
     for line in log.lines() {
@@ -92,9 +93,18 @@ pub(crate) fn once_per_slot(url: &str, period: Duration) {
         let slot: jiff::Timestamp = slot.parse().unwrap();
         done.entry(slot.as_second().unsigned_abs()).or_default().push(machine.into());
     }
+    assert!(!done.is_empty(), "all slots were missed:\n{errors}");
     let mut repeated = 0;
     for slot in (first..first + count).map(|slot| slot * period.as_secs()) {
-        let by = done.get(&slot).unwrap_or_else(|| panic!("slot {slot} was missed:\n{log}"));
+        let Some(by) = done.get(&slot) else {
+            // On a busy machine, the one run that is sure to live can lose its lock. It reports that.
+            let survivor = slot / period.as_secs() % MACHINES;
+            assert!(
+                interrupted.contains(&(slot, survivor.to_string())),
+                "slot {slot} was missed:\n{log}{errors}"
+            );
+            continue;
+        };
         // Whoever was interrupted after the work and before the mark may have done it, too.
         let complete = by.iter().filter(|machine| !interrupted.contains(&(slot, (*machine).clone()))).count();
         assert!(complete <= 1, "slot {slot} was done by {by:?}:\n{log}");
