@@ -120,7 +120,13 @@ async fn idle_leases_that_are_being_renewed_count_too() {
     .await;
     relay.hold_answers(false);
     soon("the second eight locks released", releases.join_all()).await;
-    until_leases(&mut admin, 8).await;
+    // There are fewer if the connection was replaced: a lease is revoked if its request gets no answer.
+    soon("at most eight leases", async {
+        while leases(&mut admin).await > 8 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
 }
 
 #[tokio::test]
