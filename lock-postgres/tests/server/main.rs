@@ -6,6 +6,7 @@ mod application;
 mod failover;
 
 use std::{
+    fs,
     process::ExitCode,
     sync::{
         Arc, LazyLock,
@@ -18,7 +19,7 @@ use failover::*;
 use libtest_mimic::{Arguments, Trial};
 use lock_conformance::{
     relay::Relay,
-    servers::{Postgres, reexecuted},
+    servers::{Directory, Postgres, reexecuted},
     support::{TIMEOUT, busy, held, held_eventually, until, until_answered},
 };
 use lock_core::{
@@ -62,6 +63,7 @@ fn main() -> ExitCode {
         a_dropped_schema_is_created_again
         the_documented_rights_are_enough
         the_settings_of_a_role_do_not_matter
+        a_changed_password_file_is_used_without_a_restart
         rows_that_nobody_uses_are_deleted
         a_record_of_an_unknown_format_is_refused_and_not_changed
         an_uncontended_acquire_and_its_release_are_two_requests
@@ -202,6 +204,27 @@ async fn the_settings_of_a_role_do_not_matter(server: &Postgres) {
     assert_eq!(backend.write_record(&ours, &write).await.unwrap(), Written::Written);
     let record = backend.read_record(&ours.name, "").await.unwrap().unwrap();
     assert_eq!((&*record.value, record.version), (&*write.value, version));
+}
+
+async fn a_changed_password_file_is_used_without_a_restart(server: &Postgres) {
+    // On a busy machine, a login with SCRAM may take longer than `until_answered` waits for one request.
+    let with_md5 = |text: &str| server.sql(&format!("SET password_encryption = md5; {text}")).unwrap();
+    with_md5("CREATE ROLE from_file LOGIN PASSWORD 'old' IN ROLE locks");
+    let directory = Directory::new("file").unwrap();
+    let file = directory.path().join("password");
+    fs::write(&file, "old\n").unwrap();
+    let options = options(server, "from_file", "from_file").password_file(&file).connect_timeout(TIMEOUT);
+    let (backend, ours) = (PostgresBackend::connect(options).await.unwrap(), claim("a"));
+    held_eventually(&backend, &ours).await;
+    // Renewals have connections of their own.
+    assert!(matches!(until_answered(|| backend.renew(&ours)).await, Renewal::Kept(_)));
+
+    with_md5("ALTER ROLE from_file PASSWORD 'new'");
+    fs::write(&file, "new\n").unwrap();
+    let kill = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE usename = 'from_file'";
+    until("the old connections are closed", || server.sql(kill).unwrap() == "0\n").await;
+    assert!(matches!(until_answered(|| backend.renew(&ours)).await, Renewal::Kept(_)));
+    held_eventually(&backend, &claim("b")).await;
 }
 
 async fn rows_that_nobody_uses_are_deleted(server: &Postgres) {
