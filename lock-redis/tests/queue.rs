@@ -279,6 +279,32 @@ async fn a_waiter_that_gives_up_does_not_block_the_next() {
     assert_eq!(server.ask::<i64>("EXISTS polylock:{a}:queue"), 0);
 }
 
+/// A claim has two entries if its process is notified on one connection, and has to poll on the next.
+#[tokio::test]
+async fn a_release_removes_every_place_of_its_owner() {
+    let server = Server::start(&[]);
+    server.ask::<()>("ACL SETUSER locks on >pass ~polylock:* &polylock:* +@all");
+    let options = server.options().user("locks").password("pass").connect_timeout(TIMEOUT);
+    let (here, there) = (server.backend().await, RedisBackend::connect(options).await.unwrap());
+    let (holder, waiter) = (claim("a"), claim("a"));
+    held(&here, &holder).await;
+    // This entry comes first, because it keeps the queue from expiring. That of a claim that polls is kept only briefly.
+    let answer = busy(&there, &waiter).await;
+    server.ask::<()>("ACL SETUSER locks resetchannels");
+    server.ask::<i64>("CLIENT KILL USER locks");
+    notified(answer).await;
+    assert!(until_busy(&there, &waiter).await.notification.is_none());
+    let places = entries(&server);
+    assert_eq!(places.len(), 2, "{places:?}");
+    assert!(places.iter().all(|entry| entry.starts_with(&waiter.owner.to_hex())), "{places:?}");
+
+    assert_eq!(there.release(&waiter).await.unwrap(), Release::Removed);
+    let left: Vec<String> = server.ask("ZRANGE polylock:{a}:queue 0 -1");
+    assert!(left.is_empty(), "{left:?}");
+    assert_eq!(here.release(&holder).await.unwrap(), Release::Removed);
+    assert_eq!(server.ask::<Vec<String>>("KEYS *"), ["polylock:{a}:fence"]);
+}
+
 #[tokio::test]
 async fn an_expired_entry_is_skipped() {
     let server = Server::start(&[]);

@@ -15,7 +15,7 @@ use lock_conformance::{
 };
 use lock_core::{
     Ended, ErrorKind, FencingToken, Locks, Loss, Name, Options,
-    backend::{Backend, Claim, Owner, Url},
+    backend::{Backend, Claim, Owner, Renewal, Url},
     guarantees::Fault,
 };
 use lock_redis::{RedisBackend, RedisOptions};
@@ -35,6 +35,7 @@ fn main() -> ExitCode {
         trial!(a_token_can_be_smaller_after_a_failover_to_a_server_whose_clock_is_behind),
         trial!(a_grant_counts_only_when_a_replica_has_it),
         trial!(sentinels_and_servers_have_users_of_their_own),
+        trial!(a_changed_sentinel_password_file_is_used_without_a_restart),
         trial!(a_name_that_no_sentinel_monitors_is_an_error),
     ];
     // The groups that depend on the servers most. The others test what is the same on a single server.
@@ -216,6 +217,28 @@ async fn sentinels_and_servers_have_users_of_their_own() {
     let error = connect(&url).await.map(drop).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Denied, "{error}");
     assert!(!format!("{error:?}").contains("of-se"), "{error:?}");
+}
+
+async fn a_changed_sentinel_password_file_is_used_without_a_restart() {
+    let servers = one_sentinel();
+    let [primary, _] = servers.servers();
+    ask(primary, "ACL SETUSER locks on >of-servers ~* &* +@all");
+    servers.ask(&["ACL", "SETUSER", "finder", "on", ">old", "&*", "+@all"]).unwrap();
+    let password = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&password, "old\n").unwrap();
+    let url = servers.url(None).replace("://", "://locks:of-servers@");
+    let login = format!("sentinel_user=finder&sentinel_password_file={}", password.path().display());
+    let (backend, ours) = (connect(&format!("{url}?connect_timeout=30s&{login}")).await.unwrap(), claim());
+    held_eventually(&backend, &ours).await;
+    until_listening(&servers, 1).await;
+
+    servers.ask(&["ACL", "SETUSER", "finder", "resetpass", ">new"]).unwrap();
+    std::fs::write(&password, "new\n").unwrap();
+    assert_ne!(servers.ask(&["CLIENT", "KILL", "USER", "finder"]).unwrap(), "0");
+    // The client asks the sentinel before it connects to the primary again.
+    assert_ne!(ask(primary, "CLIENT KILL USER locks"), "0");
+    assert!(matches!(until_answered(|| backend.renew(&ours)).await, Renewal::Kept(_)));
+    until_listening(&servers, 1).await;
 }
 
 async fn a_name_that_no_sentinel_monitors_is_an_error() {
