@@ -305,6 +305,26 @@ async fn a_release_removes_every_place_of_its_owner() {
     assert_eq!(server.ask::<Vec<String>>("KEYS *"), ["polylock:{a}:fence"]);
 }
 
+/// A second share would stay after the release, and keep writers out until its lease ends.
+#[tokio::test]
+async fn a_reader_with_two_places_gets_one_share() {
+    let server = Server::start(&[]);
+    let (backend, writer, reader) = (server.backend().await, claim("a"), claim("a").sharing(Shares::ONE));
+    held(&backend, &writer).await;
+    let _waiting = busy(&backend, &reader).await;
+    // The entry that the reader has if it polls, too. It is written by hand so that it does not expire.
+    let (owner, label) =
+        (reader.owner.to_hex(), entries(&server)[0].splitn(3, ':').nth(2).unwrap().to_owned());
+    let (entry, deadline) = (format!("{owner}::{label}"), "-4000000000000");
+    let mut add = redis::cmd("ZADD");
+    add.arg("polylock:{a}:queue").arg(1).arg(&entry).arg(deadline).arg(format!("-{entry}"));
+    add.exec(&mut server.admin()).unwrap();
+
+    backend.release(&writer).await.unwrap();
+    assert_eq!(backend.release(&reader).await.unwrap(), Release::Removed);
+    assert_eq!(server.ask::<Vec<String>>("KEYS *"), ["polylock:{a}:fence"]);
+}
+
 #[tokio::test]
 async fn an_expired_entry_is_skipped() {
     let server = Server::start(&[]);
