@@ -5,6 +5,7 @@
 mod support;
 
 use std::{
+    io,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -18,7 +19,11 @@ use lock_etcd::{EtcdBackend, EtcdOptions};
 use support::{
     Relay, Server, TIMEOUT, busy, claim, claim_for, held, keys, leases, soon, until_answered, until_leases,
 };
-use tokio::task::JoinSet;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    sync::{Barrier, Notify, watch},
+    task::JoinSet,
+};
 
 /// Returns the revision, and the number of Raft entries.
 async fn writes(admin: &mut Client) -> (i64, u64) {
@@ -75,58 +80,69 @@ async fn few_leases_stay_idle_and_none_after_the_backend_is_dropped() {
     until_leases(&mut admin, 0).await;
 }
 
-/// While some idle leases are renewed, others are released and take their room.
+/// While an idle lease is being renewed, eight others are released and fill the pool.
 #[tokio::test]
-async fn idle_leases_that_are_being_renewed_count_too() {
+async fn an_idle_lease_that_is_being_renewed_counts_too() {
     let server = Server::start(&[]);
-    let relay = Relay::to(server.address()).await;
+    let (delayed_lease, delayed) = (watch::Sender::new(None), Arc::new(Notify::new()));
+    let relay = delay_requests_about(&server, delayed_lease.subscribe(), delayed.clone()).await;
     let options = EtcdOptions::new([&relay.address]).unwrap().connect_timeout(TIMEOUT);
-    let backend = Arc::new(EtcdBackend::connect(options).await.unwrap());
-    let mut admin = server.admin().await;
-    let mut first: Vec<_> = (0..16).map(|i| claim_for(&format!("n{i}"), Duration::from_secs(12))).collect();
-    for claim in &first {
-        held(&*backend, claim).await;
-    }
-    let second = first.split_off(8);
-    for claim in &first {
-        backend.release(claim).await.unwrap();
-    }
-    relay.hold_answers(true);
-    let renewals_before = server.messages_of("LeaseKeepAlive");
-    let mut releases = JoinSet::new();
-    for claim in second {
-        let backend = backend.clone();
-        releases.spawn(async move {
-            // While no answer arrives, the backend opens another connection. If that one answers first, the
-            // requests on the old one fail, and must be repeated.
-            if let Err(error) = backend.release(&claim).await {
-                assert!(error.is_transient(), "{error:?}");
-                until_answered(|| backend.release(&claim)).await;
-            }
+    let (backend, mut admin) = (Arc::new(EtcdBackend::connect(options).await.unwrap()), server.admin().await);
+    let claim = |name: &str| claim_for(name, Duration::from_secs(16));
+    let first = claim("first");
+    held(&*backend, &first).await;
+    let lease = admin.leases().await.unwrap().leases()[0].id();
+    backend.release(&first).await.unwrap();
+    delayed_lease.send_replace(Some(lease));
+    soon("the renewal of the idle lease", delayed.notified()).await;
+
+    // All at once, because the backend gives up a renewal that is delayed for half a second.
+    let (mut others, all_held) = (JoinSet::new(), Arc::new(Barrier::new(8)));
+    for number in 0..8 {
+        let (backend, claim, all_held) = (backend.clone(), claim(&format!("n{number}")), all_held.clone());
+        others.spawn(async move {
+            held(&*backend, &claim).await;
+            all_held.wait().await;
+            backend.release(&claim).await.unwrap();
         });
     }
-    // These requests are answered first.
-    soon("the second eight keys deleted", async {
-        while !keys(&mut admin).await.is_empty() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
+    others.join_all().await;
+    assert_eq!(leases(&mut admin).await, 9);
+    delayed_lease.send_replace(None);
+    until_leases(&mut admin, 8).await;
+}
+
+/// A relay that delays each request about a lease while `lease` is its ID, and notifies `delayed` of it.
+async fn delay_requests_about(
+    server: &Server,
+    lease: watch::Receiver<Option<i64>>,
+    delayed: Arc<Notify>,
+) -> Relay {
+    Relay::through(server.address(), move |mut client, mut server| {
+        let (mut lease, delayed) = (lease.clone(), delayed.clone());
+        async move {
+            let mut buffer = [0; 4096];
+            loop {
+                let length = client.read(&mut buffer).await?;
+                if length == 0 {
+                    return Ok(());
+                }
+                let bytes = &buffer[..length];
+                if lease.borrow().is_some_and(|id| contains_id(bytes, id)) {
+                    delayed.notify_one();
+                    lease.wait_for(Option::is_none).await.map_err(io::Error::other)?;
+                }
+                server.write_all(bytes).await?;
+            }
         }
     })
-    .await;
-    soon("the first eight leases renewed", async {
-        while server.messages_of("LeaseKeepAlive") < renewals_before + 8 {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    })
-    .await;
-    relay.hold_answers(false);
-    soon("the second eight locks released", releases.join_all()).await;
-    // There are fewer if the connection was replaced: a lease is revoked if its request gets no answer.
-    soon("at most eight leases", async {
-        while leases(&mut admin).await > 8 {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    })
-    .await;
+    .await
+}
+
+/// Looks for the first four bytes of the ID in the encoding of Protocol Buffers, which has seven bits in each.
+fn contains_id(bytes: &[u8], id: i64) -> bool {
+    let start = [0, 7, 14, 21].map(|shift| (id >> shift).to_le_bytes()[0] | 0x80);
+    bytes.windows(start.len()).any(|window| window == start)
 }
 
 #[tokio::test]
