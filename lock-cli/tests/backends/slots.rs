@@ -45,7 +45,8 @@ fn descendants(pid: Pid) -> Vec<Pid> {
     children.flat_map(|child| [vec![child], descendants(child)].concat()).collect()
 }
 
-/// Runs the job for some slots, or for `POLYLOCK_SLOTS` of them, and checks that each is done once.
+/// Runs the job for some slots, or for `POLYLOCK_SLOTS` of them, and checks that each is done once, unless a run
+/// is interrupted.
 pub(crate) fn once_per_slot(url: &str, period: Duration) {
     let count = env::var("POLYLOCK_SLOTS").map_or(3, |count| count.parse().unwrap());
     let place = Place::new();
@@ -97,12 +98,13 @@ pub(crate) fn once_per_slot(url: &str, period: Duration) {
     let mut repeated = 0;
     for slot in (first..first + count).map(|slot| slot * period.as_secs()) {
         let Some(by) = done.get(&slot) else {
-            // On a busy machine, the one run that is sure to live can lose its lock. It reports that.
-            let survivor = slot / period.as_secs() % MACHINES;
+            // On a busy machine, even the run that is never killed can lose its lock and exit with 79.
+            let survivor = survivor(slot / period.as_secs());
             assert!(
                 interrupted.contains(&(slot, survivor.to_string())),
                 "slot {slot} was missed:\n{log}{errors}"
             );
+            eprintln!("slot {slot} was missed, because machine {survivor} lost its lock:\n{errors}");
             continue;
         };
         // Whoever was interrupted after the work and before the mark may have done it, too.
@@ -114,11 +116,15 @@ pub(crate) fn once_per_slot(url: &str, period: Duration) {
     eprintln!("{count} slots: {interrupted} runs interrupted, {repeated} jobs repeated because of that");
 }
 
-/// One machine in each slot lives, so that none may be missed.
+/// The machine that is neither killed nor made to fail in this slot.
+fn survivor(slot: u64) -> u64 {
+    slot % MACHINES
+}
+
 fn fate(machine: u64, slot: u64, period: Duration) -> Fate {
     let when = period.mul_f64(random() / 8.0);
     match (random() * 10.0) as u32 {
-        _ if machine == slot % MACHINES => Fate::Lives,
+        _ if machine == survivor(slot) => Fate::Lives,
         0..=1 => Fate::Fails,
         2..=4 => Fate::Dies(when),
         5..=6 => Fate::CommandDies(when),
