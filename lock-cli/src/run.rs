@@ -1,6 +1,6 @@
 //! `polylock run`: acquires the lock, runs COMMAND, and releases the lock.
 
-use std::{ops::Deref, time::Duration};
+use std::{ops::Deref, pin::pin, time::Duration};
 
 use polylock::{
     Ended, Guard, Lock, Locks,
@@ -16,15 +16,18 @@ use crate::{
     spinner,
 };
 
-/// How long the exit may wait for releases that are not answered yet.
+/// How long the exit may wait for releases that are not answered yet, in addition to one request timeout.
 const LAST_RELEASES: Duration = Duration::from_secs(1);
+
+/// How long to wait for the answer to the release after a signal. The answer may say that the lock was lost.
+const ANSWER_AFTER_SIGNAL: Duration = Duration::from_secs(1);
 
 /// How long to retry the release if the server is unavailable when COMMAND ends. A server that restarts with its data
 /// would otherwise keep the lock until the lease ends.
 const RETRY_RELEASE: Duration = Duration::from_secs(30);
 
 const NOT_RECORDED: &str =
-    "COMMAND has succeeded, but its success may not be recorded, so COMMAND may run again";
+    "COMMAND succeeded, but it may run again, because the server has not confirmed the record";
 
 pub(crate) fn run(args: &Run, verbose: u8) -> Result<Exit, Failure> {
     // COMMAND is spawned by the thread that runs this, and is killed at its end: it is the main one.
@@ -47,7 +50,7 @@ async fn connect_and_work(args: &Run, verbose: u8) -> Result<Exit, Failure> {
     let result = work(args, verbose, &server, signals).await;
     // What was broken off is cleaned up in the background, which ends with the process.
     for name in server.locks.close(LAST_RELEASES).await {
-        tracing::warn!(%name, "could not release the lock; it stays taken until its lease ends");
+        tracing::warn!(%name, "could not release the lock; it may stay taken until its lease ends");
     }
     result
 }
@@ -85,32 +88,41 @@ async fn work(args: &Run, verbose: u8, server: &Server, mut signals: Signals) ->
     let mut signals =
         Signals::ending().map_err(|error| Failure::internal("signals cannot be caught", &error))?;
     let is_to_record = matches!((&work, end), (Work::Once(_), End::Exit(Exit::Code(0))));
-    let (exit, release_error) = tokio::select! {
-        concluded = conclude(args, work, end) => concluded?,
-        // The server may be slow to confirm that the job is done.
-        signal = signals.next() => {
-            if is_to_record {
+    let mut concluding = pin!(conclude(args, work, end));
+    let (concluded, is_signalled) = tokio::select! {
+        concluded = &mut concluding => (concluded, false),
+        signal = signals.next() => match (tokio::time::timeout(ANSWER_AFTER_SIGNAL, concluding).await, end) {
+            (Ok(concluded), _) => (concluded, true),
+            (Err(_), _) if is_to_record => {
                 exit::complain(&format!("{NOT_RECORDED}: interrupted by a signal"));
-            } else if let End::Exit(exit) | End::Interrupted(exit) = end {
-                if !server.locks.close(LAST_RELEASES).await.is_empty() {
-                    report_unreleased(args, "interrupted by a signal");
-                }
+                return Ok(Exit::Signal(signal.as_raw()));
+            }
+            (Err(_), End::Lost(ended)) => return Err(lost(args, ended)),
+            (Err(_), End::Exit(exit) | End::Interrupted(exit)) => {
+                report_unreleased(args, "interrupted by a signal");
                 return Ok(exit);
             }
-            return Ok(Exit::Signal(signal.as_raw()));
         }
     };
+    let (exit, release_error) = concluded?;
     let Some(error) = release_error else { return Ok(exit) };
     // Do not retry after a signal: its sender expects a prompt exit.
-    let may_retry = error.is_transient() && matches!(end, End::Exit(Exit::Code(_)));
+    let may_retry = error.is_transient() && !is_signalled && matches!(end, End::Exit(Exit::Code(_)));
     if !(may_retry && retry_release(&server.locks, signals).await) {
         report_unreleased(args, &exit::chain(&error));
     }
     Ok(exit)
 }
 
+fn lost(args: &Run, ended: Ended) -> Failure {
+    Failure::new(exit::LOST, format!("{:?}: {ended}", args.name))
+}
+
 fn report_unreleased(args: &Run, why: &str) {
-    exit::complain(&format!("could not release {:?}; it stays taken until its lease ends: {why}", args.name));
+    exit::complain(&format!(
+        "could not release {:?}; it may stay taken until its lease ends: {why}",
+        args.name
+    ));
 }
 
 /// Waits for the release that goes on in the background. Returns `true` if the server has confirmed it.
@@ -218,7 +230,6 @@ async fn show_waiting(args: &Run, lock: &Lock, verbose: u8) -> Failure {
 ///
 /// Also returns the error of the release, if it failed.
 async fn conclude(args: &Run, work: Work, end: End) -> Result<(Exit, Option<polylock::Error>), Failure> {
-    let lost = |ended: Ended| Failure::new(exit::LOST, format!("{:?}: {ended}", args.name));
     let guard = match (work, end) {
         (Work::Once(job), End::Exit(exit @ Exit::Code(0))) => {
             job.complete().await.map_err(|error| Failure::from(error).after(NOT_RECORDED))?;
@@ -230,15 +241,15 @@ async fn conclude(args: &Run, work: Work, end: End) -> Result<(Exit, Option<poly
     };
     let released = guard.release().await;
     let exit = match end {
-        End::Lost(ended) => return Err(lost(ended)),
+        End::Lost(ended) => return Err(lost(args, ended)),
         End::Exit(exit) | End::Interrupted(exit) => exit,
     };
     match released {
         Ok(Ended::Released) => tracing::info!(name = %args.name, code = exit.code(), "released the lock"),
         // COMMAND's work may have overlapped with another's. That outweighs its success, but not the
         // code of a failure, which calls for attention by itself.
-        Ok(ended @ Ended::Lost(_)) if exit == Exit::Code(0) => return Err(lost(ended)),
-        Ok(ended @ Ended::Lost(_)) => drop(lost(ended).report()),
+        Ok(ended @ Ended::Lost(_)) if exit == Exit::Code(0) => return Err(lost(args, ended)),
+        Ok(ended @ Ended::Lost(_)) => drop(lost(args, ended).report()),
         Ok(other) => tracing::warn!(?other, "the release ended in an unknown way"),
         Err(error) => return Ok((exit, Some(error))),
     }

@@ -74,7 +74,8 @@ async fn open_with_retries(
     at_most: Duration,
 ) -> Result<(Box<dyn Backend>, Option<OwnedFd>), Failure> {
     let start = Instant::now();
-    // A person who has mistyped the URL must not wait in vain. Cron would send the message as mail.
+    // Report the first failure on a terminal, in case the URL is mistyped. Stay silent elsewhere, because cron
+    // mails all output.
     let mut tell_user = io::stderr().is_terminal();
     loop {
         match open(location.clone()).await {

@@ -70,7 +70,7 @@ fn a_server_without_memory_does_not_keep_the_lock_for_ever() {
     assert!(redis.ask("CONFIG SET maxmemory 1").contains("+OK"));
     fs::write(place.path("enough"), "").unwrap();
     assert_eq!(run.code(), Some(69), "{}", run.errors());
-    run.says("COMMAND has succeeded, but its success may not be recorded");
+    run.says("COMMAND succeeded, but it may run again");
 }
 
 /// Their days begin at different times, so one of them would skip a day or send two reports.

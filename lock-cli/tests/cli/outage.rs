@@ -1,6 +1,9 @@
 //! The server is unavailable when `polylock run` starts, or when COMMAND ends.
 
-use std::{fs, thread, time::Duration};
+use std::{
+    fs, thread,
+    time::{Duration, Instant},
+};
 
 use rustix::process::Signal;
 
@@ -20,7 +23,7 @@ fn a_run_with_a_timeout_waits_for_the_server() {
 #[test]
 fn the_lock_is_released_when_the_server_is_back() {
     let (place, redis) = (Place::new(), Redis::start());
-    let mut run = end_command_during_an_outage(&place, &redis, &[], 3);
+    let mut run = end_command_during_an_outage(&place, &redis, "300ms", &[], 3);
     run.says("could not release");
     // The outage is much longer than the timeout of a request.
     thread::sleep(Duration::from_secs(3));
@@ -33,7 +36,7 @@ fn the_lock_is_released_when_the_server_is_back() {
 #[test]
 fn a_signal_ends_the_retries_and_the_code_of_command_is_kept() {
     let (place, redis) = (Place::new(), Redis::start());
-    let mut run = end_command_during_an_outage(&place, &redis, &[], 3);
+    let mut run = end_command_during_an_outage(&place, &redis, "300ms", &[], 3);
     run.says("could not release");
     run.signal(Signal::TERM);
     assert_eq!(run.code(), Some(3));
@@ -43,26 +46,53 @@ fn a_signal_ends_the_retries_and_the_code_of_command_is_kept() {
 #[test]
 fn a_signal_during_the_first_release_keeps_the_code_of_command_too() {
     let (place, redis) = (Place::new(), Redis::start());
-    let mut run = end_command_during_an_outage(&place, &redis, &[], 3);
+    let mut run = end_command_during_an_outage(&place, &redis, "3s", &[], 3);
     until("the release is refused", || redis.ask("INFO errorstats").contains("READONLY"));
+    let since = Instant::now();
     run.signal(Signal::TERM);
     assert_eq!(run.code(), Some(3));
+    // Closing the locks takes one second and one request timeout. It must not happen twice.
+    assert!(since.elapsed() < Duration::from_secs(2 * (1 + 3)), "{:?}", since.elapsed());
     run.says("polylock: could not release \"n\"");
+}
+
+#[test]
+fn a_signal_during_the_release_does_not_hide_a_loss() {
+    let (place, redis) = (Place::new(), Redis::start());
+    let url = format!("{}?ttl=1h&request_timeout=1m", redis.url());
+    let script = "touch held; while ! [ -e enough ]; do sleep 0.01; done";
+    let mut run = Process::start(&mut run_at(&url, &place.path(""), &["n", "--", "sh", "-c", script]));
+    until("the lock is held", || place.path("held").exists());
+    redis.ask("FLUSHALL");
+    redis.ask("CLIENT PAUSE 60000 WRITE");
+    fs::write(place.path("enough"), "").unwrap();
+    until("the release waits", || redis.ask("INFO clients").contains("blocked_clients:1"));
+    run.signal(Signal::TERM);
+    redis.ask("CLIENT UNPAUSE");
+    let (code, errors) = (run.code(), run.errors());
+    // On a busy machine, the answer may come too late.
+    assert!(code == Some(79) || errors.contains("could not release"), "{code:?}: {errors}");
 }
 
 #[test]
 fn a_signal_before_a_success_is_recorded_is_reported() {
     let (place, redis) = (Place::new(), Redis::start());
-    let mut run = end_command_during_an_outage(&place, &redis, &["--once=v1"], 0);
+    let mut run = end_command_during_an_outage(&place, &redis, "300ms", &["--once=v1"], 0);
     until("the record is refused", || redis.ask("INFO errorstats").contains("READONLY"));
     run.signal(Signal::TERM);
     assert_eq!(run.code(), Some(143));
-    run.says("so COMMAND may run again");
+    run.says("COMMAND succeeded, but it may run again");
 }
 
 /// Lets COMMAND exit with `code` while the server refuses all writes.
-fn end_command_during_an_outage(place: &Place, redis: &Redis, options: &[&str], code: u8) -> Process {
-    let url = format!("{}?ttl=1h&request_timeout=300ms", redis.url());
+fn end_command_during_an_outage(
+    place: &Place,
+    redis: &Redis,
+    request_timeout: &str,
+    options: &[&str],
+    code: u8,
+) -> Process {
+    let url = format!("{}?ttl=1h&request_timeout={request_timeout}", redis.url());
     let script = format!("touch held; while ! [ -e enough ]; do sleep 0.01; done; exit {code}");
     let arguments = [&["n", "-v"], options, &["--", "sh", "-c", &script]].concat();
     let run = Process::start(&mut run_at(&url, &place.path(""), &arguments));
