@@ -1,5 +1,7 @@
 //! The conformance suite against MariaDB.
 
+mod leftovers;
+
 use std::{io, process::ExitCode};
 
 use async_trait::async_trait;
@@ -48,13 +50,7 @@ impl Fixture for MariaDbFixture {
         (DRIVER.key)(&Url::parse(url)?, name)
     }
 
-    /// The row of a lock stays, with the last token and perhaps an owner whose lease has ended.
     fn leftovers(&self, server: &dyn Server) -> io::Result<Vec<String>> {
-        let left = server.command(&[
-            "SELECT 'held', name FROM locks.polylock WHERE deadline > UTC_TIMESTAMP(6) \
-                                     UNION ALL SELECT 'queued', name FROM locks.polylock_queue \
-                                     WHERE deadline > UTC_TIMESTAMP(6)",
-        ])?;
-        Ok(left.lines().map(str::to_owned).collect())
+        leftovers::find(server)
     }
 }

@@ -1,5 +1,7 @@
 //! The conformance suite against Oracle's MySQL: the `mysqld` in `POLYLOCK_MYSQLD`, or in the `PATH`.
 
+mod leftovers;
+
 use std::{io, process::ExitCode, time::Duration};
 
 use async_trait::async_trait;
@@ -76,5 +78,9 @@ impl Fixture for OracleFixture {
 
     fn record(&self, url: &str, name: &Name) -> Result<String> {
         (DRIVER.key)(&Url::parse(url)?, name)
+    }
+
+    fn leftovers(&self, server: &dyn Server) -> io::Result<Vec<String>> {
+        leftovers::find(server)
     }
 }

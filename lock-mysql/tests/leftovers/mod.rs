@@ -1,0 +1,13 @@
+//! What the fixtures of MariaDB and MySQL look for after a round of a soak.
+
+use std::io;
+
+use lock_conformance::Server;
+
+/// The row of a lock stays, with the last token and perhaps an owner whose lease has ended.
+pub(crate) fn find(server: &dyn Server) -> io::Result<Vec<String>> {
+    let held = "SELECT 'held', name FROM locks.polylock WHERE deadline > UTC_TIMESTAMP(6)";
+    let queued = "SELECT 'queued', name FROM locks.polylock_queue WHERE deadline > UTC_TIMESTAMP(6)";
+    let left = server.command(&[held, "UNION ALL", queued])?;
+    Ok(left.lines().map(str::to_owned).collect())
+}
