@@ -130,6 +130,16 @@ pub trait Server: fmt::Debug + Send + Sync {
         Err(io::Error::new(io::ErrorKind::Unsupported, "this server cannot move locks"))
     }
 
+    /// Gives the clients a new password. From the first call on, [`url`](Self::url) names a file that contains
+    /// the current password.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the server refuses, or if the fixture does not [offer](Fixture::offers) it.
+    fn change_password(&self) -> io::Result<()> {
+        Err(io::Error::new(io::ErrorKind::Unsupported, "this server cannot change its password"))
+    }
+
     /// Runs a command on the server and returns its answer as text: a Redis command, arguments of `etcdctl`,
     /// a four-letter command of ZooKeeper, or an SQL statement.
     ///
@@ -184,6 +194,8 @@ pub enum Need {
     KillClients,
     /// [`Server::move_locks`].
     MoveLocks,
+    /// [`Server::change_password`].
+    ChangePassword,
     /// [`ServerAction::StepClock`].
     StepClock,
     /// [`Server::command`] takes Redis commands.
@@ -214,7 +226,10 @@ impl Need {
 
     /// Returns `true` if it would disturb other tests on the same server.
     pub(crate) fn disturbs_others(self) -> bool {
-        use Need::{KillClients, LoseData, MoveLocks, OwnServer, ServerProcess, StepClock};
-        matches!(self, OwnServer | ServerProcess | LoseData | KillClients | MoveLocks | StepClock)
+        use Need::{ChangePassword, KillClients, LoseData, MoveLocks, OwnServer, ServerProcess, StepClock};
+        matches!(
+            self,
+            OwnServer | ServerProcess | LoseData | KillClients | MoveLocks | ChangePassword | StepClock
+        )
     }
 }

@@ -5,6 +5,7 @@ mod directory;
 mod etcd;
 mod memcached;
 mod mysql;
+mod password_file;
 mod postgres;
 mod redis;
 mod redis_cluster;

@@ -12,7 +12,10 @@ use std::{
 
 use rustix::process::Signal;
 
-use super::{Scratch, ServerProcess, clock::WallClock, first_number, free_address, scratch, shared, tail};
+use super::{
+    Scratch, ServerProcess, clock::WallClock, first_number, free_address, password_file::PasswordFile,
+    scratch, shared, tail,
+};
 use crate::{
     Need, Server, ServerAction,
     process::{guarded, kill, spawn},
@@ -38,6 +41,7 @@ impl Mysql {
         Need::DeleteRecord,
         Need::LoseData,
         Need::KillClients,
+        Need::ChangePassword,
         Need::StepClock,
     ];
 
@@ -157,6 +161,10 @@ impl Mysql {
         Err(io::Error::other(String::from_utf8_lossy(&output.stderr).into_owned()))
     }
 
+    fn password_file(&self) -> PasswordFile {
+        PasswordFile::in_folder(self.root.path())
+    }
+
     fn data(&self) -> PathBuf {
         self.root.path().join("data")
     }
@@ -247,7 +255,11 @@ impl Mysql {
 
 impl Server for Mysql {
     fn url(&self, link: Option<SocketAddr>) -> String {
-        format!("mysql://locks:secret@{}/locks?tls=off", link.unwrap_or(self.address))
+        let address = link.unwrap_or(self.address);
+        match self.password_file().url_option() {
+            Some(option) => format!("mysql://locks@{address}/locks?tls=off&{option}"),
+            None => format!("mysql://locks:secret@{address}/locks?tls=off"),
+        }
     }
 
     fn wire(&self) -> Option<SocketAddr> {
@@ -275,6 +287,11 @@ impl Server for Mysql {
             ServerAction::KillClients => self.kill_clients(),
             ServerAction::StepClock(seconds) => self.step_clock(seconds),
         }
+    }
+
+    fn change_password(&self) -> io::Result<()> {
+        self.password_file()
+            .change(|new| self.sql(&format!("ALTER USER 'locks'@'127.0.0.1' IDENTIFIED BY '{new}'")))
     }
 
     fn command(&self, words: &[&str]) -> io::Result<String> {

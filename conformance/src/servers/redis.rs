@@ -12,7 +12,10 @@ use std::{
 
 use rustix::process::Signal;
 
-use super::{Scratch, ServerProcess, clock::WallClock, first_number, free_address, resp, scratch, tail};
+use super::{
+    Scratch, ServerProcess, clock::WallClock, first_number, free_address, password_file::PasswordFile, resp,
+    scratch, tail,
+};
 use crate::{
     Need, Server, ServerAction,
     process::{guarded, kill, spawn},
@@ -33,6 +36,9 @@ pub struct Redis {
 
 pub(super) const PROGRAM: &str = "redis-server";
 
+/// The name and the permissions of the user that has a password.
+const USER: [&str; 5] = ["locks", "on", "allkeys", "allchannels", "allcommands"];
+
 impl Redis {
     /// What a fixture with this server can offer.
     pub const OFFERS: &'static [Need] = &[
@@ -41,6 +47,7 @@ impl Redis {
         Need::DeleteRecord,
         Need::LoseData,
         Need::KillClients,
+        Need::ChangePassword,
         Need::StepClock,
         Need::Commands,
     ];
@@ -115,10 +122,17 @@ impl Redis {
         }
         command.args(["--port", &port, "--bind", "127.0.0.1", "--save", "", "--dir"]).arg(data);
         command.args(["--enable-debug-command", "local", "--repl-diskless-sync-delay", "0"]);
+        if let Some(password) = self.password_file().password() {
+            command.arg("--user").args(USER).arg(format!(">{password}"));
+        }
         command.args(&self.options);
         let child = start(command, self.address, &log)?;
         self.process.set(child);
         Ok(())
+    }
+
+    fn password_file(&self) -> PasswordFile {
+        PasswordFile::in_folder(self.root.path())
     }
 
     fn data(&self) -> PathBuf {
@@ -135,7 +149,11 @@ impl Redis {
 
 impl Server for Redis {
     fn url(&self, link: Option<SocketAddr>) -> String {
-        format!("redis://{}", link.unwrap_or(self.address))
+        let address = link.unwrap_or(self.address);
+        match self.password_file().url_option() {
+            Some(option) => format!("redis://locks@{address}?{option}"),
+            None => format!("redis://{address}"),
+        }
     }
 
     fn wire(&self) -> Option<SocketAddr> {
@@ -157,6 +175,13 @@ impl Server for Redis {
             }
             ServerAction::StepClock(seconds) => self.step_clock(seconds),
         }
+    }
+
+    /// The clients become the user `locks`, so that [`command`](Self::command) needs no password.
+    fn change_password(&self) -> io::Result<()> {
+        self.password_file().change(|new| {
+            self.command(&[&["ACL", "SETUSER"], &USER[..], &["resetpass", &format!(">{new}")]].concat())
+        })
     }
 
     fn version(&self) -> Option<String> {

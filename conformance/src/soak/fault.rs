@@ -32,6 +32,9 @@ pub(super) enum Fault {
     ServerKill,
     /// The server ends all connections.
     ConnectionKill,
+    /// The password is changed, first on the server and then in the clients' file. The server ends all
+    /// connections.
+    PasswordChange,
     /// The clients have no permission to renew.
     RenewalsRefused,
     /// Locks move to other servers.
@@ -39,6 +42,7 @@ pub(super) enum Fault {
 }
 
 impl Fault {
+    /// All except [`PasswordChange`](Self::PasswordChange), which a plan adds by itself.
     const ALL: [Self; 14] = [
         Self::Cut,
         Self::Down,
@@ -58,7 +62,11 @@ impl Fault {
 
     /// Returns the faults that the fixture supports and the backend promises to tolerate.
     pub(super) fn of(fixture: &dyn Fixture) -> Vec<Self> {
-        Self::ALL.into_iter().filter(|fault| fault.needs().iter().all(|need| need.met_by(fixture))).collect()
+        Self::ALL.into_iter().filter(|fault| fault.is_possible(fixture)).collect()
+    }
+
+    pub(super) fn is_possible(self, fixture: &dyn Fixture) -> bool {
+        self.needs().iter().all(|need| need.met_by(fixture))
     }
 
     fn needs(self) -> &'static [Need] {
@@ -74,6 +82,7 @@ impl Fault {
             Self::ServerStop => const { &[Need::ServerProcess, exclusion(Cause::ServerRestart)] },
             Self::ServerKill => const { &[Need::ServerProcess, exclusion(Cause::ServerRestart)] },
             Self::ConnectionKill => &[Need::KillClients],
+            Self::PasswordChange => &[Need::ChangePassword, Need::KillClients],
             Self::RenewalsRefused => &[Need::Commands],
             Self::Move => &[Need::MoveLocks],
         }
@@ -91,8 +100,8 @@ impl Fault {
 
     /// Returns `true` if the fault affects all clients.
     pub(super) fn affects_all(self) -> bool {
-        use Fault::{ConnectionKill, Move, RenewalsRefused, ServerKill, ServerStop};
-        matches!(self, ServerStop | ServerKill | ConnectionKill | RenewalsRefused | Move)
+        use Fault::{ConnectionKill, Move, PasswordChange, RenewalsRefused, ServerKill, ServerStop};
+        matches!(self, ServerStop | ServerKill | ConnectionKill | PasswordChange | RenewalsRefused | Move)
     }
 }
 
@@ -111,6 +120,7 @@ impl fmt::Display for Fault {
             Self::ServerStop => "server stopped",
             Self::ServerKill => "server killed",
             Self::ConnectionKill => "connections killed",
+            Self::PasswordChange => "password changed",
             Self::RenewalsRefused => "renewals refused",
             Self::Move => "locks moved",
         })

@@ -1,5 +1,6 @@
 //! Runs random work under random faults for a given time, to find bugs that no case looks for.
 
+mod baseline;
 mod checker;
 mod client;
 mod event;
@@ -31,13 +32,14 @@ pub(crate) use settings::Settings;
 pub(crate) use work::Work;
 
 use crate::{Fixture, Server, case::Failure};
+use baseline::Baseline;
 use checker::Checker;
 use fault::Fault;
 use machine::Machine;
 use plan::Plan;
 use probe::Probe;
 use progress::Progress;
-use round::{Round, connections};
+use round::Round;
 
 /// Runs rounds until the time is over or a round fails.
 pub(crate) fn run(fixture: Arc<dyn Fixture>, settings: Settings) -> ExitCode {
@@ -76,8 +78,6 @@ struct Soak {
     progress: Progress,
     faults: BTreeMap<Fault, u32>,
     rounds: u64,
-    /// How many connections the server has without clients.
-    connections: usize,
 }
 
 /// How often the time-based checks run.
@@ -86,16 +86,20 @@ const LOOK: Duration = Duration::from_millis(250);
 impl Soak {
     fn start(fixture: Arc<dyn Fixture>, settings: Settings) -> Result<Self, Failure> {
         let server: Arc<dyn Server> = fixture.serve()?.into();
+        if Fault::PasswordChange.is_possible(&*fixture) {
+            // From now on, clients read the password from a file.
+            server.change_password()?;
+        }
         let terms = Plan::new(&*fixture, settings.seed).terms;
         let checker =
             Arc::new(Checker::new(terms, Probe::start(fixture.clone(), server.url(None))?, Machine::watch()));
         let progress = Progress::new(fixture.name(), settings.length);
-        Ok(Self { fixture, server, checker, progress, faults: BTreeMap::new(), rounds: 0, connections: 0 })
+        Ok(Self { fixture, server, checker, progress, faults: BTreeMap::new(), rounds: 0 })
     }
 
     async fn play(&mut self, first_seed: u64) -> Result<(), String> {
         self.checker.ready().await;
-        self.connections = connections(&*self.server).map_err(|error| error.to_string())?;
+        let baseline = Baseline::measure(&*self.server).map_err(|error| error.to_string())?;
         while !self.progress.is_over() {
             let seed = first_seed + self.rounds;
             let plan = Plan::new(&*self.fixture, seed);
@@ -104,9 +108,9 @@ impl Soak {
             for strike in &plan.strikes {
                 *self.faults.entry(strike.fault).or_default() += 1;
             }
-            self.round(plan).await.map_err(|text| {
+            self.round(plan, baseline.clone()).await.map_err(|text| {
                 format!(
-                    "{text}\n\nround {}: {shown}\nto repeat it: cargo test --test conformance -- --soak 1m --seed {seed}",
+                    "{text}\n\nround {}: {shown}\nto repeat this round, run the same soak with --seed {seed}",
                     self.rounds
                 )
             })?;
@@ -114,11 +118,11 @@ impl Soak {
         Ok(())
     }
 
-    async fn round(&mut self, plan: Plan) -> Result<(), String> {
+    async fn round(&mut self, plan: Plan, baseline: Baseline) -> Result<(), String> {
         self.checker.begin(plan.terms);
         let (number, shown) = (self.rounds, plan.to_string());
         let checker = self.checker.clone();
-        let round = Round::new(self.fixture.clone(), self.server.clone(), checker.clone(), self.connections);
+        let round = Round::new(self.fixture.clone(), self.server.clone(), checker.clone(), baseline);
         let mut played = std::pin::pin!(round.play(plan));
         let (mut looks, mut last) = (interval(LOOK), Instant::now());
         loop {

@@ -61,7 +61,12 @@ impl Plan {
             length: longest.mul_f64(rng.f64().powi(2)),
             victim: rng.usize(..),
         });
-        let strikes = strikes.collect();
+        let mut strikes: Vec<_> = strikes.collect();
+        // Every fourth round. It uses no random value, so that known seeds keep their work and their other faults.
+        if seed % 4 == 1 && Fault::PasswordChange.is_possible(fixture) {
+            let (after, length) = (Duration::from_secs(1), Duration::ZERO);
+            strikes.insert(0, PlannedFault { fault: Fault::PasswordChange, after, length, victim: 0 });
+        }
         let lag = fixture.guarantees().expiry_lag;
         // A server may begin the leases anew when it starts.
         let patience = if long { TIMEOUT } else { TIMEOUT + 2 * (ttl + ttl / 10) + lag };

@@ -1,15 +1,18 @@
 use std::{
-    io,
-    sync::Arc,
+    sync::{Arc, Weak},
     time::{Duration, Instant},
 };
 
-use lock_core::{Locks, Name, Options, backend::Moment};
+use lock_core::{
+    Locks, Name, Options,
+    backend::{Backend, Moment},
+};
 use rustix::process::Signal;
 use tokio::time::sleep;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
+    baseline::Baseline,
     checker::Checker,
     client::Client,
     event_writer::EventWriter,
@@ -37,12 +40,10 @@ pub(super) struct Round {
     finish: CancellationToken,
     /// How many clients there were.
     count: usize,
-    /// How many connections the server may have when all clients have ended.
-    connections: usize,
+    /// The backends of the clients in this process.
+    backends: Vec<Weak<dyn Backend>>,
+    baseline: Baseline,
 }
-
-/// How many extra connections the probe may open. A leak of one connection per round still exceeds this soon.
-const PROBE_CONNECTIONS: usize = 4;
 
 /// How much later than new connections the old ones deliver what was sent.
 const LATE: Duration = Duration::from_millis(1500);
@@ -65,13 +66,23 @@ impl Round {
         fixture: Arc<dyn Fixture>,
         server: Arc<dyn Server>,
         checker: Arc<Checker>,
-        connections: usize,
+        baseline: Baseline,
     ) -> Self {
         let (clients, processes, finish) = (Vec::new(), Vec::new(), CancellationToken::new());
-        Self { fixture, server, checker, clients, processes, finish, count: 0, connections }
+        Self {
+            fixture,
+            server,
+            checker,
+            clients,
+            processes,
+            finish,
+            count: 0,
+            backends: Vec::new(),
+            baseline,
+        }
     }
 
-    /// Runs the round until every waiter has had its turn, and checks that nothing is left on the server.
+    /// Runs the round until every waiter has had its turn, and checks that nothing is left.
     pub(super) async fn play(mut self, plan: Plan) -> Result<(), Failure> {
         // Thousands of tasks at work would leave another client of this process no time to connect.
         let mut connected = Vec::new();
@@ -116,6 +127,7 @@ impl Round {
         let number = self.next();
         let test = Test::new(self.fixture.clone(), self.server.clone(), "soak", false, Arc::default());
         let bare = self.checker.machine().connect(|| test.raw_client()).await?;
+        self.backends.push(Arc::downgrade(&bare.backend));
         let locks = Locks::with_options(bare.backend, Options::default().with_ttl(work.ttl))?;
         let checker = self.checker.clone();
         let event_writer = EventWriter::new(move |attempt, event| checker.told(number, attempt, event));
@@ -158,6 +170,11 @@ impl Round {
             Fault::ServerStop => self.act(ServerAction::Stop).await?,
             Fault::ServerKill => self.act(ServerAction::Kill).await?,
             Fault::ConnectionKill => self.act(ServerAction::KillClients).await?,
+            Fault::PasswordChange => {
+                self.checker.refusal();
+                self.change_password().await?;
+                self.act(ServerAction::KillClients).await?;
+            }
             Fault::RenewalsRefused => {
                 self.checker.refusal();
                 self.permit_renewals(false).await?;
@@ -212,42 +229,36 @@ impl Round {
     async fn permit_renewals(&self, permitted: bool) -> Result<(), Failure> {
         let server = self.server.clone();
         let rule = if permitted { "+pexpire" } else { "-pexpire" };
-        let set = move || server.command(&["ACL", "SETUSER", "default", rule]);
+        let user = if Fault::PasswordChange.is_possible(&*self.fixture) { "locks" } else { "default" };
+        let set = move || server.command(&["ACL", "SETUSER", user, rule]);
         tokio::task::spawn_blocking(set).await??;
         Ok(())
     }
 
-    /// Waits until the server knows nothing of the clients any more.
+    async fn change_password(&self) -> Result<(), Failure> {
+        let server = self.server.clone();
+        Ok(tokio::task::spawn_blocking(move || server.change_password()).await??)
+    }
+
+    /// Waits until nothing of the clients is left, on the server or in this process.
     async fn nothing_left(&self, patience: Duration) -> Result<(), Failure> {
         let start = Instant::now();
         loop {
             let (server, fixture) = (self.server.clone(), self.fixture.clone());
-            let left = tokio::task::spawn_blocking(move || fixture.leftovers(&*server)).await??;
-            let open = connections(&*self.server)?;
-            if left.is_empty() && open <= self.connections + PROBE_CONNECTIONS {
+            let mut left = tokio::task::spawn_blocking(move || fixture.leftovers(&*server)).await??;
+            left.extend(self.baseline.leaks(&*self.server)?);
+            if self.backends.iter().any(|backend| backend.strong_count() > 0) {
+                left.push("a backend that was not dropped".into());
+            }
+            if left.is_empty() {
                 return Ok(());
             }
             if start.elapsed() > patience {
-                let text = format!(
-                    "{patience:?} after all clients ended, the server has {open} connections, {} before \
-                     them, and still keeps {left:?}",
-                    self.connections
-                );
-                return Err(Failure::new(text));
+                return Err(Failure::new(format!(
+                    "{patience:?} after all clients ended, this is left: {left:?}"
+                )));
             }
             sleep(Duration::from_millis(50)).await;
         }
     }
-}
-
-/// How many connections the server has.
-pub(super) fn connections(server: &dyn Server) -> io::Result<usize> {
-    let Some(address) = server.wire() else { return Ok(0) };
-    let port = format!(":{:04X}", address.port());
-    let table = std::fs::read_to_string("/proc/net/tcp")?;
-    let is_open = |line: &&str| {
-        let mut words = line.split_whitespace().skip(1);
-        words.next().is_some_and(|local| local.ends_with(&port)) && words.nth(1) == Some("01")
-    };
-    Ok(table.lines().filter(is_open).count())
 }

@@ -20,7 +20,9 @@ use self::{
     processes::{end, family, pid_of, signal, stop, wait_for_end},
     programs::{as_server, give_to_server, program, server, stdout_of},
 };
-use super::{Scratch, clock::WallClock, first_number, free_address, scratch, shared};
+use super::{
+    Scratch, clock::WallClock, first_number, free_address, password_file::PasswordFile, scratch, shared,
+};
 use crate::{Need, Server, ServerAction, process::spawn};
 
 /// A PostgreSQL server on a free port of this machine, its data in memory; with a database `locks` and a user
@@ -42,6 +44,7 @@ impl Postgres {
         Need::DeleteRecord,
         Need::LoseData,
         Need::KillClients,
+        Need::ChangePassword,
         Need::StepClock,
     ];
 
@@ -161,6 +164,10 @@ impl Postgres {
         fs::rename(&made, template)
     }
 
+    fn password_file(&self) -> PasswordFile {
+        PasswordFile::in_folder(self.root.path())
+    }
+
     fn data(&self) -> PathBuf {
         self.root.path().join("data")
     }
@@ -243,7 +250,11 @@ impl Postgres {
 
 impl Server for Postgres {
     fn url(&self, link: Option<SocketAddr>) -> String {
-        format!("postgres://locks:secret@{}/locks?tls=off", link.unwrap_or(self.address))
+        let address = link.unwrap_or(self.address);
+        match self.password_file().url_option() {
+            Some(option) => format!("postgres://locks@{address}/locks?tls=off&{option}"),
+            None => format!("postgres://locks:secret@{address}/locks?tls=off"),
+        }
     }
 
     fn wire(&self) -> Option<SocketAddr> {
@@ -269,6 +280,12 @@ impl Server for Postgres {
             }
             ServerAction::StepClock(seconds) => self.step_clock(seconds),
         }
+    }
+
+    fn change_password(&self) -> io::Result<()> {
+        self.password_file().change(|new| {
+            self.sql(&format!("SET password_encryption = md5; ALTER ROLE locks PASSWORD '{new}'"))
+        })
     }
 
     fn command(&self, words: &[&str]) -> io::Result<String> {

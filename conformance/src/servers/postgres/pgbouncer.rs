@@ -34,7 +34,14 @@ pub struct PgBouncer {
 
 impl PgBouncer {
     /// What a fixture with this server can offer.
-    pub const OFFERS: &'static [Need] = Postgres::OFFERS;
+    pub const OFFERS: &'static [Need] = &[
+        Need::Wire,
+        Need::ServerProcess,
+        Need::DeleteRecord,
+        Need::LoseData,
+        Need::KillClients,
+        Need::StepClock,
+    ];
 
     /// Starts both, and waits until they answer.
     ///
