@@ -73,9 +73,9 @@ impl Entrant {
 }
 
 async fn opened(contender: &dyn Contender, place: &Place) -> Result<Arc<dyn Client>> {
-    match timeout(CONNECT, contender.open(place)).await {
+    match timeout(CONNECT_TIMEOUT, contender.open(place)).await {
         Ok(opened) => opened,
-        Err(_) => Err(Failure::new(format!("no connection within {CONNECT:?}"))),
+        Err(_) => Err(Failure::new(format!("no connection within {CONNECT_TIMEOUT:?}"))),
     }
 }
 
@@ -103,7 +103,7 @@ impl From<Without> for Outcome {
 }
 
 /// For Curator, this includes the start of a JVM, which takes more than ten seconds on a busy machine.
-const CONNECT: Duration = Duration::from_secs(60);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longer than any acquire here waits.
 const PAIR: Duration = Duration::from_secs(20);
 

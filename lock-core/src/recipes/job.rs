@@ -17,7 +17,7 @@ pub enum Once {
     Due(Job),
     /// The job is done, for this slot or a later one.
     Done(Completion),
-    /// The lock was busy until the following slot was over.
+    /// The lock was not available before the following slot ended.
     TooLate,
     /// The job was started this often for the slot, and never completed.
     TooManyAttempts(u32),

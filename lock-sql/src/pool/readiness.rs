@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_renewal_connects_although_other_callers_have_to_wait() {
+    async fn a_renewal_tries_to_connect_while_other_callers_wait() {
         let connector = Arc::new(Silent::default());
         let pool = Pool::new(connector.clone(), 2);
         let limit = connector.timeout() / 10;
