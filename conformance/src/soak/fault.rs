@@ -42,8 +42,8 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    /// All except [`PasswordChange`](Self::PasswordChange), which a plan adds by itself.
-    const ALL: [Self; 14] = [
+    /// The faults that a plan chooses at random.
+    const RANDOM: [Self; 14] = [
         Self::Cut,
         Self::Down,
         Self::Silence,
@@ -62,7 +62,7 @@ impl Fault {
 
     /// Returns the faults that the fixture supports and the backend promises to tolerate.
     pub(super) fn of(fixture: &dyn Fixture) -> Vec<Self> {
-        Self::ALL.into_iter().filter(|fault| fault.is_possible(fixture)).collect()
+        Self::RANDOM.into_iter().filter(|fault| fault.is_possible(fixture)).collect()
     }
 
     pub(super) fn is_possible(self, fixture: &dyn Fixture) -> bool {

@@ -63,9 +63,10 @@ impl Plan {
         });
         let mut strikes: Vec<_> = strikes.collect();
         // Every fourth round. It uses no random value, so that known seeds keep their work and their other faults.
+        // It comes last, because another fault could delay the refusal of the old password.
         if seed % 4 == 1 && Fault::PasswordChange.is_possible(fixture) {
             let (after, length) = (Duration::from_secs(1), Duration::ZERO);
-            strikes.insert(0, PlannedFault { fault: Fault::PasswordChange, after, length, victim: 0 });
+            strikes.push(PlannedFault { fault: Fault::PasswordChange, after, length, victim: 0 });
         }
         let lag = fixture.guarantees().expiry_lag;
         // A server may begin the leases anew when it starts.

@@ -156,7 +156,7 @@ impl Checker {
                     "{who} was refused {name:?} after {waited:?}, of which it was cut off for {cut_off:?}: {why}"
                 );
                 if !transient {
-                    if !state.explains_refusal(client, at) {
+                    if !state.explains_refusal(client, at, delayed) {
                         self.violated(&state, &name, text);
                     }
                 } else if !waited.is_zero() && cut_off < state.terms.ttl / 2 {

@@ -75,9 +75,9 @@ impl State {
         !cut_off.is_zero() && cut_off >= survivable
     }
 
-    /// Returns `true` if the client recently lacked permissions.
-    pub(super) fn explains_refusal(&self, client: usize, at: Moment) -> bool {
-        let from = Moment::from_start(at.since_start().saturating_sub(RECOVERY));
+    /// Returns `true` if the client recently lacked permissions. The machine may have `delayed` the error.
+    pub(super) fn explains_refusal(&self, client: usize, at: Moment, delayed: Duration) -> bool {
+        let from = Moment::from_start(at.since_start().saturating_sub(RECOVERY + delayed));
         !self.refusals.length(client, from, at).is_zero()
     }
 
