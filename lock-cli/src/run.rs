@@ -20,14 +20,14 @@ use crate::{
 const LAST_RELEASES: Duration = Duration::from_secs(1);
 
 /// How long to wait for the answer to the release after a signal. The answer may say that the lock was lost.
-const ANSWER_AFTER_SIGNAL: Duration = Duration::from_secs(1);
+const TIMEOUT_AFTER_SIGNAL: Duration = Duration::from_secs(1);
 
 /// How long to retry the release if the server is unavailable when COMMAND ends. A server that restarts with its data
 /// would otherwise keep the lock until the lease ends.
 const RETRY_RELEASE: Duration = Duration::from_secs(30);
 
 const NOT_RECORDED: &str =
-    "COMMAND succeeded, but it may run again, because the server has not confirmed the record";
+    "COMMAND succeeded, but it may run again, because the job may not have been marked as done";
 
 pub(crate) fn run(args: &Run, verbose: u8) -> Result<Exit, Failure> {
     // COMMAND is spawned by the thread that runs this, and is killed at its end: it is the main one.
@@ -91,7 +91,7 @@ async fn work(args: &Run, verbose: u8, server: &Server, mut signals: Signals) ->
     let mut concluding = pin!(conclude(args, work, end));
     let (concluded, is_signalled) = tokio::select! {
         concluded = &mut concluding => (concluded, false),
-        signal = signals.next() => match (tokio::time::timeout(ANSWER_AFTER_SIGNAL, concluding).await, end) {
+        signal = signals.next() => match (tokio::time::timeout(TIMEOUT_AFTER_SIGNAL, concluding).await, end) {
             (Ok(concluded), _) => (concluded, true),
             (Err(_), _) if is_to_record => {
                 exit::complain(&format!("{NOT_RECORDED}: interrupted by a signal"));

@@ -67,11 +67,13 @@ fn a_signal_during_the_release_does_not_hide_a_loss() {
     redis.ask("CLIENT PAUSE 60000 WRITE");
     fs::write(place.path("enough"), "").unwrap();
     until("the release waits", || redis.ask("INFO clients").contains("blocked_clients:1"));
+    let since = Instant::now();
     run.signal(Signal::TERM);
     redis.ask("CLIENT UNPAUSE");
     let (code, errors) = (run.code(), run.errors());
     // On a busy machine, the answer may come too late.
-    assert!(code == Some(79) || errors.contains("could not release"), "{code:?}: {errors}");
+    let is_late = since.elapsed() >= Duration::from_secs(1) && errors.contains("could not release");
+    assert!(code == Some(79) || is_late, "{code:?}: {errors}");
 }
 
 #[test]
