@@ -4,7 +4,7 @@ use std::io;
 
 use lock_conformance::Server;
 
-/// The row of a lock stays, with the last token and perhaps an owner whose lease has ended.
+/// Returns the locks and queue entries that have not expired. The row of a free lock stays, with its last token.
 pub(crate) fn find(server: &dyn Server) -> io::Result<Vec<String>> {
     let held = "SELECT 'held', name FROM locks.polylock WHERE deadline > UTC_TIMESTAMP(6)";
     let queued = "SELECT 'queued', name FROM locks.polylock_queue WHERE deadline > UTC_TIMESTAMP(6)";

@@ -49,7 +49,7 @@ local function hand_over(me, value, time)
     local owner, channel, label = string.match(entry, '^(%x+:)(%x*)(:.*)$')
     channel = channel ~= '' and string.match(KEYS[1], '^[^{]*') .. 'wake:' .. channel
     local wanted = wanted_shares(label)
-    -- A claim has two entries if its process has begun or ceased to poll. If it has its share, the other one is removed.
+    -- A claim has two entries after a switch between polling and notifications. It must not get a second share.
     if value and string.find(value, ' ' .. owner, 1, true) then remaining = 0 end
     -- Asks first, because a message also reaches the clients of replicas and of other nodes of a cluster. They
     -- would take it for a grant, while the next claim gets the lock.
