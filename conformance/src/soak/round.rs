@@ -1,4 +1,5 @@
 use std::{
+    io,
     sync::{Arc, Weak},
     time::{Duration, Instant},
 };
@@ -172,17 +173,14 @@ impl Round {
             Fault::ConnectionKill => self.act(ServerAction::KillClients).await?,
             Fault::PasswordChange => {
                 self.checker.refusal();
-                self.change_password().await?;
+                self.on_server(|server| server.change_password()).await?;
                 self.act(ServerAction::KillClients).await?;
             }
             Fault::RenewalsRefused => {
                 self.checker.refusal();
                 self.permit_renewals(false).await?;
             }
-            Fault::Move => {
-                let server = self.server.clone();
-                tokio::task::spawn_blocking(move || server.move_locks()).await??;
-            }
+            Fault::Move => self.on_server(|server| server.move_locks()).await?,
             Fault::ClientStop => self.process(victim).signal(Signal::STOP)?,
             Fault::ClientKill => {
                 let at = victim % self.processes.len();
@@ -220,32 +218,32 @@ impl Round {
         &self.processes[victim % self.processes.len()].2
     }
 
-    async fn act(&self, action: ServerAction<'static>) -> Result<(), Failure> {
+    /// Calls the server on another thread, because the call blocks.
+    async fn on_server<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&dyn Server) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, Failure> {
         let server = self.server.clone();
-        Ok(tokio::task::spawn_blocking(move || server.act(action)).await??)
+        Ok(tokio::task::spawn_blocking(move || call(&*server)).await??)
+    }
+
+    async fn act(&self, action: ServerAction<'static>) -> Result<(), Failure> {
+        self.on_server(move |server| server.act(action)).await
     }
 
     /// Redis renews with PEXPIRE, and needs it for nothing else but the queue.
     async fn permit_renewals(&self, permitted: bool) -> Result<(), Failure> {
-        let server = self.server.clone();
         let rule = if permitted { "+pexpire" } else { "-pexpire" };
         let user = if Fault::PasswordChange.is_possible(&*self.fixture) { "locks" } else { "default" };
-        let set = move || server.command(&["ACL", "SETUSER", user, rule]);
-        tokio::task::spawn_blocking(set).await??;
-        Ok(())
-    }
-
-    async fn change_password(&self) -> Result<(), Failure> {
-        let server = self.server.clone();
-        Ok(tokio::task::spawn_blocking(move || server.change_password()).await??)
+        self.on_server(move |server| server.command(&["ACL", "SETUSER", user, rule])).await.map(drop)
     }
 
     /// Waits until nothing of the clients is left, on the server or in this process.
     async fn nothing_left(&self, patience: Duration) -> Result<(), Failure> {
         let start = Instant::now();
         loop {
-            let (server, fixture) = (self.server.clone(), self.fixture.clone());
-            let mut left = tokio::task::spawn_blocking(move || fixture.leftovers(&*server)).await??;
+            let fixture = self.fixture.clone();
+            let mut left = self.on_server(move |server| fixture.leftovers(server)).await?;
             left.extend(self.baseline.leaks(&*self.server)?);
             if self.backends.iter().any(|backend| backend.strong_count() > 0) {
                 left.push("a backend that was not dropped".into());
