@@ -1,0 +1,1 @@
+//! Kubernetes Leases as a backend of polylock, a distributed-lock library.

@@ -1,0 +1,1 @@
+//! S3 as a backend of polylock, a distributed-lock library.
