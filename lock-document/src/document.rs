@@ -1,0 +1,56 @@
+use std::time::{Duration, SystemTime};
+
+use lock_core::{FencingToken, Name, backend::Owner};
+
+/// Everything that is stored of one lock.
+#[derive(Clone, Debug)]
+pub struct Document {
+    name: Name,
+    holder: Option<Holder>,
+}
+
+impl Document {
+    /// The name of the lock.
+    #[must_use]
+    pub fn name(&self) -> &Name {
+        &self.name
+    }
+
+    /// The claim that holds the lock. It is there in every grant and renewal.
+    #[must_use]
+    pub fn holder(&self) -> Option<&Holder> {
+        self.holder.as_ref()
+    }
+
+    /// The text to store, and to return as [`Snapshot::body`](crate::Snapshot::body): at most 64 KiB of JSON.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        String::new()
+    }
+}
+
+/// The claim that a [`Document`] names as the holder of its lock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Holder {
+    /// Identifies the claim.
+    pub owner: Owner,
+    /// Tells people who this is.
+    pub label: String,
+    /// The fencing token of the grant.
+    pub token: FencingToken,
+    /// The length of the lease: a multiple of the resolution, and at most `i32::MAX` seconds.
+    pub lease: Duration,
+    /// When the lock was granted, by the holder's clock. Only for people.
+    pub since: SystemTime,
+    /// Whether the holder was told to release the lock.
+    pub evicted: bool,
+}
+
+impl Holder {
+    /// The label and the owner, such as `web-2:4711_8c1f…`, for the field of an [`Occupant`](crate::Occupant).
+    #[must_use]
+    pub fn identity(&self) -> String {
+        format!("{}_{}", self.label, self.owner.to_hex())
+    }
+}

@@ -1,0 +1,132 @@
+use std::fmt;
+
+use async_trait::async_trait;
+use lock_core::{Error, ErrorKind, Name, Result, backend::ServerInfo};
+
+use crate::{Document, Snapshot, Version};
+
+/// A server that keeps one versioned document for each lock.
+///
+/// [`DocumentBackend`](crate::DocumentBackend) makes locks of it, and relies on these rules:
+///
+/// 1. **Current.** A read sees every write that was answered before it began. It never comes from a cache.
+/// 2. **Conditional.** The server checks the condition of a write and writes in one step.
+/// 3. **Versioned.** Documents that differ have different versions. A hash of the content is enough, because no two
+///    writes have the same content.
+/// 4. **Sent once.** A store neither repeats a write nor limits its time. Any future may be dropped at any `await`.
+/// 5. **Honest.** If a write may still take effect, its error is [transient](Error::is_transient). Any other error
+///    says that the server refused it.
+#[async_trait]
+#[allow(unused_variables, reason = "the defaults of the optional requests use none")]
+pub trait Store: fmt::Debug + Send + Sync + 'static {
+    /// Waits until the store can send a request. See [`Backend::ready`](lock_core::backend::Backend::ready).
+    ///
+    /// # Errors
+    ///
+    /// There is no connection.
+    async fn ready(&self) -> Result<()> {
+        Ok(())
+    }
+
+    /// Reads the document of a lock. Returns `None` if there is none.
+    ///
+    /// # Errors
+    ///
+    /// The server refused the request or did not answer.
+    async fn read(&self, name: &Name) -> Result<Option<Snapshot>>;
+
+    /// Stores [`Document::to_json`] if the lock has no document. The document never has a holder.
+    ///
+    /// # Errors
+    ///
+    /// The server refused the request or did not answer.
+    async fn create(&self, name: &Name, document: &Document) -> Result<Outcome>;
+
+    /// Stores [`Document::to_json`] if the lock's document still has this version. A missing document is a
+    /// [conflict](Outcome::Conflict).
+    ///
+    /// # Errors
+    ///
+    /// The server refused the request or did not answer.
+    async fn replace(
+        &self,
+        name: &Name,
+        version: &Version,
+        document: &Document,
+        change: Change,
+    ) -> Result<Outcome>;
+
+    /// Follows the document of a lock, beginning with its present state. Returns `None` if the server cannot do that.
+    ///
+    /// It is only called if the guarantees promise [`Wakeup::Push`](lock_core::guarantees::Wakeup::Push).
+    ///
+    /// # Errors
+    ///
+    /// The server refused the request or did not answer. The waiter polls then.
+    async fn watch(&self, name: &Name) -> Result<Option<Box<dyn Watch>>> {
+        Ok(None)
+    }
+
+    /// Reads the documents of all locks, in any order. It may leave out those whose names do not begin with `prefix`.
+    ///
+    /// # Errors
+    ///
+    /// The server refused the request or did not answer.
+    async fn list(&self, prefix: &str) -> Result<Vec<Snapshot>> {
+        Err(Error::new(ErrorKind::Unsupported, "this store does not support a list of locks"))
+    }
+
+    /// See [`Backend::server_info`](lock_core::backend::Backend::server_info).
+    ///
+    /// # Errors
+    ///
+    /// The server did not answer.
+    async fn server_info(&self) -> Result<ServerInfo> {
+        Ok(ServerInfo::default())
+    }
+
+    /// See [`Backend::close`](lock_core::backend::Backend::close).
+    async fn close(&self) {}
+}
+
+/// The states of one document, in order. Dropping it ends the subscription.
+#[async_trait]
+pub trait Watch: Send {
+    /// Waits for the next state. The first is the present one, if the document exists. Returns `None` if the document
+    /// was deleted or the server has ended the watch. The snapshots need no times.
+    ///
+    /// # Errors
+    ///
+    /// The connection broke, or the server sent an error.
+    async fn next(&mut self) -> Result<Option<Snapshot>>;
+}
+
+/// Why a document is replaced. A store that keeps nothing but the document can ignore it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// The [holder](Document::holder) takes the lock. The [stamp](Snapshot::stamp) must move.
+    Grant,
+    /// The holder keeps the lock for a further lease. The stamp must move.
+    Renewal,
+    /// The lock becomes free.
+    Release,
+    /// Only a record, the eviction mark or the nonce changes. The [`Occupant`](crate::Occupant) must stay as it is,
+    /// and so must the stamp of an occupant that is another program. For a holder of polylock the stamp may move,
+    /// because the document carries the old one.
+    Annotation,
+}
+
+/// The server's answer to a conditional write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The document is stored.
+    Written {
+        /// Its new version, as a read would return it.
+        version: Version,
+        /// The [`Snapshot::token_floor`] of that version. Only used after [`Store::create`], where `None` costs a
+        /// further read.
+        token_floor: Option<u64>,
+    },
+    /// Nothing was written, because the condition did not hold or another write was under way.
+    Conflict,
+}
