@@ -9,6 +9,7 @@ mod answers;
 mod authority;
 mod background_thread;
 mod backoff;
+mod batches;
 mod claim;
 mod clock;
 mod connections;
@@ -42,6 +43,7 @@ pub use self::{
     authority::Authority,
     background_thread::BackgroundThread,
     backoff::reconnect_pause,
+    batches::{Batch, Batched, Batches, Turn},
     claim::Claim,
     clock::{Clock, Moment, PausedClock, Sleep, SystemClock},
     connections::Connections,
@@ -102,7 +104,7 @@ use crate::{
 /// Every [`Lease`] says from when it counts. A backend leaves timeouts and retries to polylock, which drops a
 /// request that takes too long. The backend may repeat a request that had no effect, or an idempotent one whose
 /// connection broke. polylock sends one request of a claim at a time, except that a record may be written while
-/// the claim is renewed.
+/// the claim is renewed. With [`Batches`], a backend sends the requests of many claims in one.
 ///
 /// Shared locks, records, status and eviction are optional. A backend that supports them says so in its
 /// [`Guarantees`]. Records have laws of their own, which are tested as well:

@@ -1,0 +1,320 @@
+use std::{
+    collections::HashMap,
+    fmt, mem,
+    sync::{Arc, MutexGuard, Weak},
+    time::{Duration, Instant},
+};
+
+use tokio::{runtime::Handle, sync::oneshot, task::yield_now, time::sleep};
+use tokio_util::sync::CancellationToken;
+
+use super::{BackgroundThread, Claim, Mutex, Owner, current_runtime, runtime_shut_down};
+use crate::{Error, ErrorKind, Result};
+
+/// How long a request waits for those that are under way. They may hang on a locked row, or in a future that nobody
+/// polls, and a distant server should not cost a second round trip.
+const PATIENCE: Duration = Duration::from_millis(5);
+
+/// The request of a server for many claims, which [`Batches`] sends.
+pub trait Batch: Send + Sync + 'static {
+    /// What one claim asks for. It may be an `enum` of several kinds.
+    type Request: Send + Sync + 'static;
+    /// What one claim gets.
+    type Answer: Send + 'static;
+
+    /// How many requests and batches may be under way before the next request waits. A lower number makes larger
+    /// batches, and a higher one keeps a few tasks from waiting for each other.
+    const UNDER_WAY: usize;
+
+    /// Whether `next` may join this batch, which is never empty. This keeps a batch within the server's limits.
+    fn fits(&self, batch: &[Self::Request], next: &Self::Request) -> bool;
+
+    /// Sends two or more requests in one, and returns their answers in the same order.
+    ///
+    /// `None` says that the batch had no effect on this claim, which is then sent alone. So are all claims that the list
+    /// is too short for. That is the answer for whatever is contended, and for a refusal that one claim may have caused.
+    ///
+    /// The future is dropped when all callers are gone. Then, and after an error, each claim counts as one whose own
+    /// request was given up: the backend must keep law 7 of [`Backend`](super::Backend) for it.
+    ///
+    /// # Errors
+    ///
+    /// The outcome is unknown. Every caller gets the error.
+    fn send(
+        &self,
+        requests: &[Self::Request],
+    ) -> impl Future<Output = Result<Vec<Option<Self::Answer>>>> + Send;
+}
+
+/// Sends requests together that wait while others are under way, as a database groups its commits.
+///
+/// A request that finds few others under way goes out at once and alone. A batch runs in a task of its own, so it does
+/// not depend on any of its callers. A backend needs one of these for each of its [`Connections`](super::Connections).
+pub struct Batches<B: Batch>(Arc<Shared<B>>);
+
+/// What became of a request in [`Batches`].
+#[derive(Debug)]
+#[must_use = "a request that is to go alone was not sent"]
+pub enum Batched<B: Batch> {
+    /// The answer from a batch.
+    Answered(B::Answer),
+    /// The caller must send the request itself, and keep this until it is answered.
+    Alone(Turn<B>),
+}
+
+/// Counts a request as under way until it is dropped.
+pub struct Turn<B: Batch>(Option<(Arc<Shared<B>>, Round)>);
+
+/// Grows whenever the requests under way have taken too long, and no longer count.
+type Round = u64;
+
+struct Shared<B: Batch> {
+    batch: B,
+    /// Where batches run.
+    runtime: Handle,
+    /// Has the timers, because the application's runtime may have none.
+    thread: Arc<BackgroundThread>,
+    state: Mutex<State<B>>,
+}
+
+struct State<B: Batch> {
+    under_way: usize,
+    round: Round,
+    waiting: Vec<(B::Request, Caller<B>)>,
+    /// When the first of `waiting` came.
+    waiting_since: Instant,
+    has_timer: bool,
+    /// The claims in batches that have not ended, each with the end of its batch.
+    sent: HashMap<Owner, CancellationToken>,
+}
+
+struct Caller<B: Batch> {
+    owner: Owner,
+    lease: Duration,
+    answer: oneshot::Sender<Result<Batched<B>>>,
+}
+
+/// A batch from the moment at which it is put together.
+struct Sending<B: Batch> {
+    shared: Arc<Shared<B>>,
+    requests: Vec<B::Request>,
+    callers: Vec<Caller<B>>,
+    ended: CancellationToken,
+}
+
+impl<B: Batch> Batches<B> {
+    /// Batches will run on the current runtime.
+    ///
+    /// # Errors
+    ///
+    /// There is no runtime, or no background thread.
+    pub fn new(batch: B) -> Result<Self> {
+        let state = Mutex::new(State {
+            under_way: 0,
+            round: 0,
+            waiting: Vec::new(),
+            waiting_since: Instant::now(),
+            has_timer: false,
+            sent: HashMap::new(),
+        });
+        Ok(Self(Arc::new(Shared {
+            batch,
+            runtime: current_runtime()?,
+            thread: BackgroundThread::shared()?,
+            state,
+        })))
+    }
+
+    /// Sends a request with the next batch, or tells the caller to send it alone. `request` is called only if it has to
+    /// wait. This includes [`in_order`](Self::in_order).
+    ///
+    /// # Errors
+    ///
+    /// That of the batch. It is unknown whether the request had an effect.
+    ///
+    /// # Cancel safety
+    ///
+    /// A request that still waits is never sent. A batch goes on for its other callers.
+    pub async fn join(
+        &self,
+        claim: &Claim,
+        request: impl FnOnce() -> B::Request + Send,
+    ) -> Result<Batched<B>> {
+        self.in_order(claim).await;
+        let (has_timer, answered) = {
+            let mut state = self.0.state.lock();
+            if state.under_way < B::UNDER_WAY && state.waiting.is_empty() {
+                return Ok(Batched::Alone(self.0.turn(&mut state)));
+            }
+            if state.waiting.is_empty() {
+                state.waiting_since = Instant::now();
+            }
+            let (answer, answered) = oneshot::channel();
+            state.waiting.push((request(), Caller { owner: claim.owner, lease: claim.lease, answer }));
+            (mem::replace(&mut state.has_timer, true), answered)
+        };
+        if !has_timer {
+            self.0.thread.runtime().spawn(end_long_waits(Arc::downgrade(&self.0)));
+        }
+        answered.await.unwrap_or_else(|_| Err(runtime_shut_down()))
+    }
+
+    /// Waits for the end of a batch that has an earlier request of this claim, which was given up. An acquire or a release
+    /// that does not [`join`](Self::join) must call this first. Otherwise it could overtake that batch.
+    ///
+    /// # Cancel safety
+    ///
+    /// It only waits.
+    pub async fn in_order(&self, claim: &Claim) {
+        let earlier = self.0.state.lock().sent.get(&claim.owner).cloned();
+        if let Some(ended) = earlier {
+            Box::pin(ended.cancelled_owned()).await;
+        }
+    }
+}
+
+impl<B: Batch> Shared<B> {
+    fn turn(self: &Arc<Self>, state: &mut State<B>) -> Turn<B> {
+        state.under_way += 1;
+        Turn(Some((self.clone(), state.round)))
+    }
+
+    /// Sends all waiting requests, unless too many are under way.
+    fn send_waiting(self: &Arc<Self>, mut state: MutexGuard<'_, State<B>>) {
+        if state.waiting.is_empty() || state.under_way >= B::UNDER_WAY {
+            return;
+        }
+        let mut groups = Vec::<(Vec<B::Request>, Vec<Caller<B>>)>::new();
+        // Whether a caller is gone is decided under the same lock as `in_order`. So a claim's next request either finds
+        // the batch, or the batch does not have the claim.
+        for (request, caller) in state.waiting.drain(..).filter(|(_, caller)| !caller.answer.is_closed()) {
+            match groups.iter_mut().rev().find(|(requests, _)| self.batch.fits(requests, &request)) {
+                Some((requests, callers)) => {
+                    requests.push(request);
+                    callers.push(caller);
+                }
+                None => groups.push((vec![request], vec![caller])),
+            }
+        }
+        let (mut alone, mut batches) = (Vec::new(), Vec::new());
+        for (requests, mut callers) in groups {
+            let turn = self.turn(&mut state);
+            if callers.len() == 1 {
+                alone.push((callers.remove(0), turn));
+                continue;
+            }
+            let ended = CancellationToken::new();
+            state.sent.extend(callers.iter().map(|caller| (caller.owner, ended.clone())));
+            batches.push((Sending { shared: self.clone(), requests, callers, ended }, turn));
+        }
+        // What follows may drop a turn or a batch, which needs the lock.
+        drop(state);
+        for (caller, turn) in alone {
+            drop(caller.answer.send(Ok(Batched::Alone(turn))));
+        }
+        for (batch, turn) in batches {
+            self.runtime.spawn(async move {
+                batch.send().await;
+                // The callers come back with their next requests, which then make one batch again.
+                yield_now().await;
+                drop(turn);
+            });
+        }
+    }
+}
+
+/// Sends requests that have waited for [`PATIENCE`]. Ends when none waits.
+async fn end_long_waits<B: Batch>(shared: Weak<Shared<B>>) {
+    let mut left = PATIENCE;
+    loop {
+        sleep(left).await;
+        let Some(shared) = shared.upgrade() else { return };
+        let mut state = shared.state.lock();
+        if state.waiting.is_empty() {
+            state.has_timer = false;
+            return;
+        }
+        left = PATIENCE.saturating_sub(state.waiting_since.elapsed());
+        if left.is_zero() {
+            (state.under_way, state.round, left) = (0, state.round + 1, PATIENCE);
+            shared.send_waiting(state);
+        }
+    }
+}
+
+impl<B: Batch> Sending<B> {
+    async fn send(mut self) {
+        // A caller whose future is not polled never goes, and must not keep the claims of the others waiting for ever.
+        let too_late = {
+            let _inside = self.shared.thread.runtime().enter();
+            sleep(self.callers.iter().map(|caller| caller.lease).max().unwrap_or_default())
+        };
+        let callers_gone = async {
+            for caller in &mut self.callers {
+                caller.answer.closed().await;
+            }
+        };
+        let answers = tokio::select! {
+            biased;
+            () = callers_gone => return,
+            answers = self.shared.batch.send(&self.requests) => answers,
+            () = too_late => Err(Error::new(ErrorKind::Timeout, "the server did not answer in time")),
+        };
+        let mut answers = answers.map(Vec::into_iter);
+        for caller in self.end() {
+            let answer = answers.as_mut().map(|answers| answers.next().flatten());
+            let answer = answer.map(|answer| answer.map_or(Batched::Alone(Turn(None)), Batched::Answered));
+            // The caller may be gone.
+            drop(caller.answer.send(answer.map_err(|error| error.clone())));
+        }
+    }
+
+    /// Lets the next requests of its claims go.
+    fn end(&mut self) -> Vec<Caller<B>> {
+        let callers = mem::take(&mut self.callers);
+        if !callers.is_empty() {
+            let mut state = self.shared.state.lock();
+            for caller in &callers {
+                state.sent.remove(&caller.owner);
+            }
+            drop(state);
+            self.ended.cancel();
+        }
+        callers
+    }
+}
+
+impl<B: Batch> Drop for Sending<B> {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+impl<B: Batch> Drop for Turn<B> {
+    fn drop(&mut self) {
+        let Some((shared, round)) = &self.0 else { return };
+        let mut state = shared.state.lock();
+        if state.round == *round {
+            state.under_way -= 1;
+            shared.send_waiting(state);
+        }
+    }
+}
+
+impl<B: Batch> Clone for Batches<B> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<B: Batch> fmt::Debug for Batches<B> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Batches").finish_non_exhaustive()
+    }
+}
+
+impl<B: Batch> fmt::Debug for Turn<B> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Turn").finish_non_exhaustive()
+    }
+}
