@@ -16,6 +16,9 @@ use crate::{
 /// How long a [`DelayedStart`] collects locks. Those that are still held then get a task that renews them.
 const START_AFTER: Duration = Duration::from_millis(10);
 
+/// Renewals that are due within this time of each other may begin together.
+const LONGEST_STEP: Duration = Duration::from_millis(20);
+
 /// Renews the locks that are held, each in a task on the background runtime.
 #[derive(Debug)]
 pub(crate) struct Renewals {
@@ -216,10 +219,16 @@ async fn renew_until_lost(lock: &LockState, renew_signal: &mut Option<RenewSigna
 
 /// When a third of the usable lease is over, or up to a tenth of that earlier, so that ten thousand locks
 /// that were acquired together are not renewed together. The first byte of the owner is random.
+///
+/// The time is a multiple of a small step. So the renewals of many locks begin in groups, which a backend can send in
+/// batches.
 fn next_renewal(lock: &LockState) -> Moment {
     let (random, lease) = (u32::from(lock.claim.owner.as_bytes()[0]), lock.lease());
     let third = lock.settings.usable(lease.length) / 3;
-    lease.since + (third - third / 10 * random / 256)
+    let step = (third / 30).min(LONGEST_STEP);
+    let at = (lease.since + (third - (third / 10 - step) * random / 256)).since_start();
+    let past_step = at.as_nanos().checked_rem(step.as_nanos()).unwrap_or(0);
+    Moment::from_start(at - Duration::from_nanos_u128(past_step))
 }
 
 async fn notified(renew_signal: &mut Option<RenewSignal>) {
