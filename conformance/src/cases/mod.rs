@@ -1,6 +1,7 @@
 //! The tests, one file for each group. The list `CASES` of a file has its tests. In the output, a test is
 //! called `group::case`.
 
+mod batches;
 mod cancellation;
 mod distance;
 mod exclusion;
@@ -42,6 +43,7 @@ pub(crate) const GROUPS: &[(&str, &[Case])] = &[
     ("ttl", ttl::CASES),
     ("reconnect", reconnect::CASES),
     ("recovery", recovery::CASES),
+    ("batches", batches::CASES),
     ("distance", distance::CASES),
     ("redis", redis::CASES),
     ("runtime", runtime::CASES),

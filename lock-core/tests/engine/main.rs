@@ -1,6 +1,7 @@
 //! The engine, on a memory store behind a simulated wire.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod batches;
 mod cancellation;
 mod jobs;
 mod late_answers;

@@ -1,0 +1,181 @@
+//! `Batches`, with a request whose answers the test gives.
+
+use std::time::Duration;
+
+use lock_conformance::support::abandon;
+use lock_core::{
+    Error, ErrorKind, Name, Result,
+    backend::{Batch, Batched, Batches, Claim, Owner, Turn},
+};
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::{JoinHandle, yield_now},
+};
+
+type Reply = oneshot::Sender<Result<Vec<Option<u32>>>>;
+
+/// Hands each batch to the test. A batch has up to three numbers.
+#[derive(Debug)]
+struct Numbers(mpsc::UnboundedSender<(Vec<u32>, Reply)>);
+
+impl Batch for Numbers {
+    type Request = u32;
+    type Answer = u32;
+
+    const UNDER_WAY: usize = 1;
+
+    fn fits(&self, batch: &[u32], _next: &u32) -> bool {
+        batch.len() < 3
+    }
+
+    async fn send(&self, requests: &[u32]) -> Result<Vec<Option<u32>>> {
+        let (reply, answers) = oneshot::channel();
+        self.0.send((requests.to_vec(), reply)).unwrap();
+        answers.await.unwrap()
+    }
+}
+
+struct Scene {
+    batches: Batches<Numbers>,
+    sent: mpsc::UnboundedReceiver<(Vec<u32>, Reply)>,
+    lease: Duration,
+}
+
+impl Scene {
+    fn new() -> Self {
+        let (sender, sent) = mpsc::unbounded_channel();
+        Self { batches: Batches::new(Numbers(sender)).unwrap(), sent, lease: Duration::from_secs(600) }
+    }
+
+    fn claim(&self, number: u32) -> Claim {
+        let owner = Owner::from_bytes(u128::from(number).to_be_bytes());
+        Claim::new(Name::new(number.to_string()).unwrap(), owner, self.lease)
+    }
+
+    /// A request that finds nothing under way.
+    async fn first(&self) -> Turn<Numbers> {
+        match self.batches.join(&self.claim(0), || unreachable!("it need not wait")).await.unwrap() {
+            Batched::Alone(turn) => turn,
+            Batched::Answered(_) => panic!("nothing was sent"),
+        }
+    }
+
+    /// Sends these requests in one batch. On a slow machine the wait of the first may end before the last comes, so
+    /// this takes as many turns as that needs.
+    async fn batch(&mut self, numbers: &[u32]) -> (Vec<JoinHandle<Result<Option<u32>>>>, Reply) {
+        loop {
+            let turn = self.first().await;
+            let tasks: Vec<_> = numbers.iter().map(|number| self.start(*number)).collect();
+            yield_now().await;
+            drop(turn);
+            yield_now().await;
+            match self.sent.try_recv() {
+                Ok((requests, reply)) if requests == numbers => return (tasks, reply),
+                _ => *self = Self { lease: self.lease, ..Self::new() },
+            }
+            tasks.iter().for_each(JoinHandle::abort);
+        }
+    }
+
+    /// The task returns `None` if the request is to go alone.
+    fn start(&self, number: u32) -> JoinHandle<Result<Option<u32>>> {
+        let (batches, claim) = (self.batches.clone(), self.claim(number));
+        tokio::spawn(async move {
+            Ok(match batches.join(&claim, || number).await? {
+                Batched::Answered(answer) => Some(answer),
+                Batched::Alone(_) => None,
+            })
+        })
+    }
+}
+
+async fn answers(tasks: Vec<JoinHandle<Result<Option<u32>>>>) -> Vec<Result<Option<u32>, ErrorKind>> {
+    let mut answers = Vec::new();
+    for task in tasks {
+        answers.push(task.await.unwrap().map_err(|error| error.kind()));
+    }
+    answers
+}
+
+#[tokio::test]
+async fn each_request_gets_its_own_answer_or_goes_alone() {
+    let mut scene = Scene::new();
+    let (tasks, reply) = scene.batch(&[1, 2, 3]).await;
+    reply.send(Ok(vec![None, Some(20)])).unwrap();
+    assert_eq!(answers(tasks).await, [Ok(None), Ok(Some(20)), Ok(None)]);
+}
+
+#[tokio::test]
+async fn an_unknown_outcome_is_an_error_for_all() {
+    let mut scene = Scene::new();
+    let (tasks, reply) = scene.batch(&[1, 2]).await;
+    reply.send(Err(Error::new(ErrorKind::Unavailable, "reset"))).unwrap();
+    assert_eq!(answers(tasks).await, [Err(ErrorKind::Unavailable); 2]);
+}
+
+#[tokio::test]
+async fn a_request_that_hangs_stops_no_other_and_batches_keep_their_limit() {
+    let mut scene = Scene::new();
+    let _hanging = scene.first().await;
+    let tasks: Vec<_> = (1..=100).map(|number| scene.start(number)).collect();
+    let server = async {
+        while let Some((requests, reply)) = scene.sent.recv().await {
+            assert!((2..=3).contains(&requests.len()), "{requests:?}");
+            reply.send(Ok(requests.into_iter().map(Some).collect())).unwrap();
+        }
+    };
+    let answers = tokio::select! {
+        answers = answers(tasks) => answers,
+        () = server => unreachable!("the scene has the sender"),
+        () = tokio::time::sleep(lock_conformance::support::TIMEOUT) => panic!("they wait for ever"),
+    };
+    assert!(answers.iter().zip(1..).all(|(answer, number)| [Ok(None), Ok(Some(number))].contains(answer)));
+    assert!(answers.iter().any(|answer| *answer != Ok(None)), "all went alone");
+}
+
+#[tokio::test]
+async fn a_request_that_was_dropped_while_it_waited_is_never_sent() {
+    let mut scene = Scene::new();
+    let turn = scene.first().await;
+    for number in 1..=3 {
+        abandon(scene.batches.join(&scene.claim(number), || number));
+    }
+    drop(turn);
+    yield_now().await;
+    assert!(scene.sent.try_recv().is_err());
+}
+
+#[tokio::test]
+async fn a_release_never_overtakes_the_batch_with_its_acquire() {
+    let mut scene = Scene::new();
+    let (mut tasks, reply) = scene.batch(&[1, 2]).await;
+    let given_up = tasks.remove(0);
+    given_up.abort();
+    assert!(given_up.await.unwrap_err().is_cancelled());
+    let release = scene.start(1);
+    // Another claim gets past the batch meanwhile.
+    tokio::select! {
+        answers = answers(vec![scene.start(3)]) => assert_eq!(answers, [Ok(None)]),
+        _ = scene.sent.recv() => panic!("the release is in a second batch"),
+    }
+    assert!(!release.is_finished(), "the release went before the batch had ended");
+    reply.send(Ok(vec![Some(10), Some(20)])).unwrap();
+    tasks.push(release);
+    assert_eq!(answers(tasks).await, [Ok(Some(20)), Ok(None)]);
+}
+
+#[tokio::test]
+async fn a_batch_is_dropped_with_its_last_caller() {
+    let mut scene = Scene::new();
+    let (tasks, mut reply) = scene.batch(&[1, 2]).await;
+    tasks.iter().for_each(JoinHandle::abort);
+    reply.closed().await;
+    scene.batches.in_order(&scene.claim(1)).await;
+}
+
+#[tokio::test]
+async fn a_batch_without_an_answer_ends_with_its_leases() {
+    let mut scene = Scene { lease: Duration::from_millis(50), ..Scene::new() };
+    let (tasks, _reply) = scene.batch(&[1, 2]).await;
+    assert_eq!(answers(tasks).await, [Err(ErrorKind::Timeout); 2]);
+}
