@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_conformance::support::abandon;
+use lock_conformance::support::{TIMEOUT, abandon};
 use lock_core::{
     Error, ErrorKind, Name, Result,
     backend::{Batch, Batched, Batches, Claim, Owner, Turn},
@@ -10,6 +10,7 @@ use lock_core::{
 use tokio::{
     sync::{mpsc, oneshot},
     task::{JoinHandle, yield_now},
+    time::timeout,
 };
 
 type Reply = oneshot::Sender<Result<Vec<Option<u32>>>>;
@@ -92,7 +93,7 @@ impl Scene {
 async fn answers(tasks: Vec<JoinHandle<Result<Option<u32>>>>) -> Vec<Result<Option<u32>, ErrorKind>> {
     let mut answers = Vec::new();
     for task in tasks {
-        answers.push(task.await.unwrap().map_err(|error| error.kind()));
+        answers.push(timeout(TIMEOUT, task).await.unwrap().unwrap().map_err(|error| error.kind()));
     }
     answers
 }
@@ -127,7 +128,6 @@ async fn a_request_that_hangs_stops_no_other_and_batches_keep_their_limit() {
     let answers = tokio::select! {
         answers = answers(tasks) => answers,
         () = server => unreachable!("the scene has the sender"),
-        () = tokio::time::sleep(lock_conformance::support::TIMEOUT) => panic!("they wait for ever"),
     };
     assert!(answers.iter().zip(1..).all(|(answer, number)| [Ok(None), Ok(Some(number))].contains(answer)));
     assert!(answers.iter().any(|answer| *answer != Ok(None)), "all went alone");
@@ -169,8 +169,8 @@ async fn a_batch_is_dropped_with_its_last_caller() {
     let mut scene = Scene::new();
     let (tasks, mut reply) = scene.batch(&[1, 2]).await;
     tasks.iter().for_each(JoinHandle::abort);
-    reply.closed().await;
-    scene.batches.in_order(&scene.claim(1)).await;
+    timeout(TIMEOUT, reply.closed()).await.unwrap();
+    timeout(TIMEOUT, scene.batches.in_order(&scene.claim(1))).await.unwrap();
 }
 
 #[tokio::test]
