@@ -5,7 +5,9 @@ mod clock;
 mod directory;
 mod etcd;
 mod family;
+mod garage;
 mod memcached;
+mod minio;
 mod mysql;
 mod password_file;
 mod postgres;
@@ -19,8 +21,10 @@ mod server_process;
 mod zookeeper;
 
 use std::{
+    env,
     io::{self, Read, Write},
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},
+    path::PathBuf,
     process::Command,
     sync::{Mutex, PoisonError},
     thread,
@@ -30,7 +34,9 @@ use std::{
 pub use certificates::Certificates;
 pub use directory::Directory;
 pub use etcd::Etcd;
+pub use garage::Garage;
 pub use memcached::Memcached;
+pub use minio::Minio;
 pub use mysql::Mysql;
 pub use postgres::{PgBouncer, Postgres};
 pub use redis::Redis;
@@ -103,6 +109,18 @@ fn on_free_ports<T>(mut start: impl FnMut() -> io::Result<T>) -> io::Result<T> {
             result => return result,
         }
     }
+}
+
+/// Finds a program from conda-forge: at the path in `variable`, or else in `target/servers/FOLDER/bin`.
+fn conda_program(variable: &str, folder: &str, program: &str) -> io::Result<PathBuf> {
+    let (test, installed) = (env::current_exe()?, format!("servers/{folder}/bin/{program}"));
+    let beside_the_test =
+        || test.ancestors().map(|folder| folder.join(&installed)).find(|path| path.is_file());
+    env::var_os(variable).map(PathBuf::from).or_else(beside_the_test).ok_or_else(|| {
+        io::Error::other(format!(
+            "there is no {program}; `cargo xtask servers` installs it with micromamba, or set {variable} to its path"
+        ))
+    })
 }
 
 /// Runs a program to its end. Returns its standard output, or its standard error as the error.
