@@ -1,18 +1,33 @@
-use lock_core::Result;
+use std::sync::Arc;
 
-use crate::{Store, StoreOptions};
+use async_trait::async_trait;
+use lock_core::{
+    Name, Result,
+    backend::{
+        Attempt, Backend, Claim, Connections, Moment, Owner, RecordNotification, RecordWrite, Release,
+        Renewal, ServerInfo, Written,
+    },
+    guarantees::Guarantees,
+    state::{LockStatus, Record},
+};
+use tracing::warn;
 
-/// Locks in the documents of a [`Store`]. It implements [`Backend`](lock_core::backend::Backend).
+use crate::{
+    Document, Store, StoreOptions,
+    protocol::{Protocol, Stores, TRIES, parse, too_many_conflicts},
+};
+
+/// Locks in the documents of a [`Store`].
 #[derive(Clone, Debug)]
-pub struct DocumentBackend {}
+pub struct DocumentBackend(Arc<Protocol>);
 
 impl DocumentBackend {
     /// A backend that sends all requests through one store, such as a client that the application has made.
     ///
     /// If the store's connections run on the application's runtime, a task that blocks it delays renewals.
     #[must_use]
-    pub fn new(_store: impl Store, _options: StoreOptions) -> Self {
-        Self {}
+    pub fn new(store: impl Store, options: StoreOptions) -> Self {
+        Self(Arc::new(Protocol::new(Stores::One(Arc::new(store)), options)))
     }
 
     /// A backend with a store of its own for renewals, which go on while the application's runtime is blocked.
@@ -23,7 +38,95 @@ impl DocumentBackend {
     /// # Errors
     ///
     /// What `open` returns, or that there is no background thread.
-    pub fn open<S: Store>(_open: impl FnMut() -> Result<S>, _options: StoreOptions) -> Result<Self> {
-        Ok(Self {})
+    pub fn open<S: Store>(mut open: impl FnMut() -> Result<S>, options: StoreOptions) -> Result<Self> {
+        let stores = Connections::open(|| Ok(Arc::new(open()?) as Arc<dyn Store>))?;
+        Ok(Self(Arc::new(Protocol::new(Stores::PerRuntime(stores), options))))
+    }
+}
+
+#[async_trait]
+#[deny(clippy::missing_trait_methods)]
+impl Backend for DocumentBackend {
+    fn guarantees(&self) -> Guarantees {
+        self.0.options.guarantees()
+    }
+
+    async fn ready(&self, _name: &Name) -> Result<()> {
+        self.0.store().ready().await
+    }
+
+    async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
+        self.0.acquire(claim).await
+    }
+
+    async fn renew(&self, claim: &Claim) -> Result<Renewal> {
+        self.0.renew(claim).await
+    }
+
+    async fn release(&self, claim: &Claim) -> Result<Release> {
+        self.0.release(claim).await
+    }
+
+    async fn read_record(&self, name: &Name, key: &str) -> Result<Option<Record>> {
+        self.0.read_record(name, key).await
+    }
+
+    async fn watch_record(&self, name: &Name, key: &str) -> Result<Option<RecordNotification>> {
+        self.0.watch_record(name, key).await
+    }
+
+    async fn write_record(&self, claim: &Claim, write: &RecordWrite) -> Result<Written> {
+        self.0.write_record(claim, write).await
+    }
+
+    async fn status(&self, name: &Name) -> Result<LockStatus> {
+        Ok(LockStatus::new(self.0.read(name).await?.and_then(|state| state.taken), Vec::new()))
+    }
+
+    async fn names(&self, prefix: &str) -> Result<Vec<Name>> {
+        let (asked, mut names) = (Moment::now(), Vec::new());
+        for snapshot in self.0.store().list(prefix).await? {
+            let document = match parse(&snapshot) {
+                Ok(document) => document.or_else(|| snapshot.name.clone().map(Document::free)),
+                Err(error) => {
+                    warn!(name = ?snapshot.name, %error, "a document is left out of the list of locks");
+                    None
+                }
+            };
+            if let Some(document) = document.filter(|document| document.name.as_str().starts_with(prefix)) {
+                let state = self.0.judge(document, snapshot, asked);
+                names.extend(state.taken.map(|_| state.document.name));
+            }
+        }
+        Ok(names)
+    }
+
+    async fn evict(&self, name: &Name, owner: Owner) -> Result<bool> {
+        for _ in 0..TRIES {
+            let state = self.0.read(name).await?.filter(|state| state.live_claim(owner).is_some());
+            let Some(mut state) = state else { return Ok(false) };
+            let Some(holder) = state.document.holder.as_mut().filter(|holder| !holder.evicted) else {
+                return Ok(true);
+            };
+            holder.evicted = true;
+            if self.0.annotate(state).await? {
+                return Ok(true);
+            }
+        }
+        Err(too_many_conflicts())
+    }
+
+    async fn server_info(&self) -> Result<ServerInfo> {
+        self.0.store().server_info().await
+    }
+
+    async fn close(&self) {
+        match &self.0.stores {
+            Stores::One(store) => store.close().await,
+            Stores::PerRuntime(stores) => {
+                let [application, background] = stores.both();
+                tokio::join!(application.close(), background.close());
+            }
+        }
     }
 }

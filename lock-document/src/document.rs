@@ -1,12 +1,24 @@
-use std::time::{Duration, SystemTime};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, SystemTime},
+};
 
-use lock_core::{FencingToken, Name, backend::Owner};
+use lock_core::{FencingToken, Name, backend::Owner, state::RecordVersion};
+
+use crate::format;
 
 /// Everything that is stored of one lock.
 #[derive(Clone, Debug)]
 pub struct Document {
-    name: Name,
-    holder: Option<Holder>,
+    pub(crate) name: Name,
+    /// New in every write, so that a document never returns to a version that it had before.
+    pub(crate) nonce: String,
+    /// The token of the last grant.
+    pub(crate) token: u64,
+    pub(crate) holder: Option<Holder>,
+    /// The stamp of the holder's last grant or renewal, if the document was written since.
+    pub(crate) renewed: Option<SystemTime>,
+    pub(crate) records: BTreeMap<String, Entry>,
 }
 
 impl Document {
@@ -25,8 +37,25 @@ impl Document {
     /// The text to store, and to return as [`Snapshot::body`](crate::Snapshot::body): at most 64 KiB of JSON.
     #[must_use]
     pub fn to_json(&self) -> String {
-        String::new()
+        format::encode(self)
     }
+
+    /// The document of a lock that was never granted.
+    pub(crate) fn free(name: Name) -> Self {
+        Self { name, nonce: String::new(), token: 0, holder: None, renewed: None, records: BTreeMap::new() }
+    }
+
+    pub(crate) fn is_evicted(&self) -> bool {
+        self.holder().is_some_and(|holder| holder.evicted)
+    }
+}
+
+/// A record in a document.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Entry {
+    pub(crate) value: Vec<u8>,
+    pub(crate) version: RecordVersion,
+    pub(crate) written: SystemTime,
 }
 
 /// The claim that a [`Document`] names as the holder of its lock.

@@ -2,9 +2,15 @@
 
 mod backend;
 mod document;
+mod expiring_map;
+mod format;
+mod locking;
 mod options;
+mod protocol;
+mod records;
 mod snapshot;
 mod store;
+mod waiting;
 
 pub use self::{
     backend::DocumentBackend,

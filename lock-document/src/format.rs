@@ -1,0 +1,160 @@
+//! The JSON of a document. Times are milliseconds since 1970.
+
+use std::{
+    collections::BTreeMap,
+    fmt::Display,
+    time::{Duration, SystemTime},
+};
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use lock_core::{Error, ErrorKind, FencingToken, Name, Result, backend::Owner, state::RecordVersion};
+use serde::{Deserialize, Serialize};
+
+use crate::{Document, Holder, document::Entry};
+
+const FORMAT: u64 = 1;
+
+/// What every format begins with.
+#[derive(Deserialize)]
+struct Header {
+    polylock: u64,
+}
+
+#[derive(Deserialize, Serialize)]
+struct StoredDocument {
+    polylock: u64,
+    name: String,
+    nonce: String,
+    token: u64,
+    // Without this, serde takes a missing field for `null`, and a damaged document for a free lock.
+    #[serde(deserialize_with = "Option::deserialize")]
+    holder: Option<StoredHolder>,
+    records: BTreeMap<String, StoredRecord>,
+}
+
+#[derive(Deserialize, Serialize)]
+struct StoredHolder {
+    owner: String,
+    label: String,
+    lease: u64,
+    since: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    renewed: Option<u64>,
+    evicted: bool,
+}
+
+#[derive(Deserialize, Serialize)]
+struct StoredRecord {
+    version: String,
+    written: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    text: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    base64: Option<String>,
+}
+
+pub(crate) fn encode(document: &Document) -> String {
+    let holder = document.holder().map(|holder| StoredHolder {
+        owner: holder.owner.to_hex(),
+        label: holder.label.clone(),
+        lease: milliseconds(holder.lease),
+        since: timestamp(holder.since),
+        renewed: document.renewed.map(timestamp),
+        evicted: holder.evicted,
+    });
+    let stored = StoredDocument {
+        polylock: FORMAT,
+        name: document.name.as_str().into(),
+        nonce: document.nonce.clone(),
+        token: document.token,
+        holder,
+        records: document.records.iter().map(|(key, entry)| (key.clone(), encode_record(entry))).collect(),
+    };
+    serde_json::to_string(&stored).expect("strings and numbers can always be written as JSON")
+}
+
+pub(crate) fn decode(body: &[u8]) -> Result<Document> {
+    let stored = match serde_json::from_slice::<StoredDocument>(body) {
+        Ok(stored) if stored.polylock == FORMAT => stored,
+        Ok(stored) => return Err(unknown_format(stored.polylock)),
+        Err(error) => {
+            return Err(match serde_json::from_slice(body) {
+                Ok(Header { polylock }) if polylock != FORMAT => unknown_format(polylock),
+                // The text of serde's error may quote what another program has stored.
+                _ => damaged(format_args!(
+                    "unexpected data at line {}, column {}",
+                    error.line(),
+                    error.column()
+                )),
+            });
+        }
+    };
+    let mut document = Document::free(Name::new(&stored.name).map_err(damaged)?);
+    document.nonce = stored.nonce;
+    document.token = stored.token;
+    if i64::try_from(stored.token).is_err() {
+        return Err(damaged("the token is too large"));
+    }
+    if let Some(holder) = stored.holder {
+        document.renewed = holder.renewed.map(time).transpose()?;
+        document.holder = Some(Holder {
+            owner: Owner::from_hex(&holder.owner).ok_or_else(|| damaged("the owner is invalid"))?,
+            label: holder.label,
+            token: FencingToken::new(stored.token),
+            lease: Duration::from_millis(holder.lease),
+            since: time(holder.since)?,
+            evicted: holder.evicted,
+        });
+    }
+    for (key, record) in stored.records {
+        document.records.insert(key, decode_record(record)?);
+    }
+    Ok(document)
+}
+
+fn encode_record(entry: &Entry) -> StoredRecord {
+    // JSON needs six bytes for most control characters.
+    let is_plain = |text: &&str| text.chars().all(|c| c == '\n' || !c.is_control());
+    let text = str::from_utf8(&entry.value).ok().filter(is_plain);
+    StoredRecord {
+        version: entry.version.to_string(),
+        written: timestamp(entry.written),
+        text: text.map(str::to_owned),
+        base64: text.is_none().then(|| STANDARD.encode(&entry.value)),
+    }
+}
+
+fn decode_record(record: StoredRecord) -> Result<Entry> {
+    let value = match (record.text, record.base64) {
+        (Some(text), None) => Some(text.into_bytes()),
+        (None, Some(encoded)) => STANDARD.decode(encoded).ok(),
+        _ => None,
+    };
+    let (value, version) =
+        value.zip(RecordVersion::parse(&record.version)).ok_or_else(|| damaged("a record is invalid"))?;
+    Ok(Entry { value, version, written: time(record.written)? })
+}
+
+fn milliseconds(length: Duration) -> u64 {
+    u64::try_from(length.as_millis()).unwrap_or(u64::MAX)
+}
+
+fn timestamp(time: SystemTime) -> u64 {
+    milliseconds(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default())
+}
+
+fn time(timestamp: u64) -> Result<SystemTime> {
+    let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(timestamp));
+    time.ok_or_else(|| damaged("a time is out of range"))
+}
+
+fn unknown_format(format: u64) -> Error {
+    let text =
+        format!("the lock's document has format {format}, but this polylock knows only {FORMAT}; upgrade it");
+    Error::new(ErrorKind::ForeignData, text)
+}
+
+fn damaged(cause: impl Display) -> Error {
+    let text = format!("the lock's document is damaged or belongs to another program: {cause}");
+    Error::new(ErrorKind::ForeignData, text)
+}

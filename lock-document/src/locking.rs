@@ -1,0 +1,210 @@
+//! Acquire, renew and release.
+
+use std::{sync::Arc, time::SystemTime};
+
+use lock_core::{
+    Error, ErrorKind, FencingToken, Name, Result,
+    backend::{Attempt, Claim, Grant, Lease, Moment, Owner, Release, Renewal},
+};
+
+use crate::{
+    Change, Document, Holder, Version,
+    protocol::{Protocol, State, TRIES, too_many_conflicts},
+};
+
+/// What this process knows of a claim's last write.
+#[derive(Debug)]
+pub(crate) enum LastWrite {
+    /// A grant was sent, and may still replace this version. Law 7 depends on it.
+    Unanswered(Version),
+    /// The claim holds the lock. It only saves a read.
+    Held(Box<Held>),
+}
+
+#[derive(Debug)]
+pub(crate) struct Held {
+    version: Version,
+    document: Document,
+    lease: Lease,
+}
+
+impl Protocol {
+    pub(crate) async fn acquire(self: &Arc<Self>, claim: &Claim) -> Result<Attempt> {
+        for _ in 0..TRIES {
+            let state = self.read_or_create(&claim.name).await?;
+            // A grant that may still arrive must not be left behind with `Busy`. The lock was free when it was sent, so
+            // only a server whose clock is behind can make it look taken.
+            let was_free = self.may_be_granted(claim, &state.version);
+            let (token, lease) = match (&state.taken, state.live_claim(claim.owner)) {
+                (Some(_), Some(own)) if !was_free => {
+                    (own.token, self.extend(claim, &state.version, state.document).await?)
+                }
+                (Some(holder), None) if !was_free => {
+                    self.forget(claim);
+                    return Ok(Attempt::Busy(self.busy(&claim.name, holder)));
+                }
+                _ => {
+                    let token = next_token(&state)?;
+                    (token, self.grant(claim, token, state).await?)
+                }
+            };
+            if let Some(lease) = lease {
+                return Ok(Attempt::Held(Grant::new(token, lease)));
+            }
+        }
+        Err(too_many_conflicts())
+    }
+
+    pub(crate) async fn renew(&self, claim: &Claim) -> Result<Renewal> {
+        // A conflict alone means nothing: the other write may be a record, an eviction, or one whose reply was lost.
+        for _ in 0..TRIES {
+            let (version, document) = match self.take_held(claim).filter(|held| !held.document.is_evicted()) {
+                Some(held) => (held.version, held.document),
+                None => match self
+                    .read(&claim.name)
+                    .await?
+                    .filter(|state| state.live_claim(claim.owner).is_some())
+                {
+                    Some(state) if state.document.is_evicted() => return Ok(Renewal::Evicted),
+                    Some(state) => (state.version, state.document),
+                    None => return Ok(Renewal::Lost),
+                },
+            };
+            if let Some(lease) = self.extend(claim, &version, document).await? {
+                return Ok(Renewal::Kept(lease));
+            }
+        }
+        Err(too_many_conflicts())
+    }
+
+    pub(crate) async fn release(&self, claim: &Claim) -> Result<Release> {
+        for _ in 0..TRIES {
+            if let Some(answer) = self.try_release(claim).await? {
+                self.forget(claim);
+                return Ok(answer);
+            }
+        }
+        Err(too_many_conflicts())
+    }
+
+    /// Writes a record or a mark, and leaves the lease as it is. Returns `false` after a conflict.
+    pub(crate) async fn annotate(&self, State { version, mut document, .. }: State) -> Result<bool> {
+        let Some(written) = self.replace(&version, &mut document, Change::Annotation).await? else {
+            return Ok(false);
+        };
+        // If the holder is in this process, its next renewal need not meet a conflict.
+        if let Some(key) = document.holder().map(|holder| (document.name.clone(), holder.owner))
+            && let Some(LastWrite::Held(held)) = self.last_writes.lock().get(&key, Moment::now())
+            && held.version == version
+        {
+            (held.version, held.document) = (written, document);
+        }
+        Ok(true)
+    }
+
+    /// Returns `None` after a conflict.
+    async fn try_release(&self, claim: &Claim) -> Result<Option<Release>> {
+        let (version, mut document, answer) = match self.take_held(claim) {
+            Some(held) => (held.version, held.document, Release::Removed),
+            None => match self.read(&claim.name).await? {
+                Some(state) if state.document.holder().is_some_and(|holder| holder.owner == claim.owner) => {
+                    let answer = if state.taken.is_some() { Release::Removed } else { Release::Absent };
+                    (state.version, state.document, answer)
+                }
+                // Law 7: nothing orders requests, so the version that a late grant expects has to go.
+                Some(state) if self.may_be_granted(claim, &state.version) => {
+                    return Ok(self.annotate(state).await?.then_some(Release::Absent));
+                }
+                _ => return Ok(Some(Release::Absent)),
+            },
+        };
+        document.holder = None;
+        Ok(self.replace(&version, &mut document, Change::Release).await?.map(|_| answer))
+    }
+
+    /// Takes a lock that is free. Returns `None` after a conflict.
+    async fn grant(&self, claim: &Claim, token: FencingToken, state: State) -> Result<Option<Lease>> {
+        let State { version, mut document, .. } = state;
+        document.token = token.value();
+        document.holder = Some(Holder {
+            owner: claim.owner,
+            label: claim.label.to_string(),
+            token,
+            lease: self.options.lease(claim.lease),
+            since: SystemTime::now(),
+            evicted: false,
+        });
+        let is_repeated = self.may_be_granted(claim, &version);
+        self.remember(claim, LastWrite::Unanswered(version.clone()));
+        let answer = self.write_lease(claim, &version, document, Change::Grant).await;
+        // A release would be refused in the same way, and has nothing to prevent.
+        if !is_repeated && answer.as_ref().is_err_and(|error| !error.is_transient()) {
+            self.forget(claim);
+        }
+        answer
+    }
+
+    /// Renews the lease in a document that the claim holds. Returns `None` after a conflict.
+    async fn extend(
+        &self,
+        claim: &Claim,
+        version: &Version,
+        mut document: Document,
+    ) -> Result<Option<Lease>> {
+        if let Some(holder) = &mut document.holder {
+            holder.lease = self.options.lease(claim.lease);
+        }
+        self.write_lease(claim, version, document, Change::Renewal).await
+    }
+
+    async fn write_lease(
+        &self,
+        claim: &Claim,
+        version: &Version,
+        mut document: Document,
+        change: Change,
+    ) -> Result<Option<Lease>> {
+        let lease = Lease::new(Moment::now(), self.options.lease(claim.lease));
+        let Some(version) = self.replace(version, &mut document, change).await? else { return Ok(None) };
+        self.remember(claim, LastWrite::Held(Box::new(Held { version, document, lease })));
+        Ok(Some(lease))
+    }
+
+    /// Returns `true` if an unanswered grant of the claim expects this version.
+    fn may_be_granted(&self, claim: &Claim, version: &Version) -> bool {
+        let mut last_writes = self.last_writes.lock();
+        matches!(last_writes.get(&key(claim), Moment::now()), Some(LastWrite::Unanswered(noted)) if noted == version)
+    }
+
+    /// The claim's document as it was written, while its lease lasts. It serves for one write, whatever the outcome.
+    fn take_held(&self, claim: &Claim) -> Option<Box<Held>> {
+        let (mut last_writes, key, now) = (self.last_writes.lock(), key(claim), Moment::now());
+        if let LastWrite::Held(_) = last_writes.get(&key, now)?
+            && let LastWrite::Held(held) = last_writes.remove(&key)?
+        {
+            return (now < held.lease.end()).then_some(held);
+        }
+        None
+    }
+
+    fn remember(&self, claim: &Claim, write: LastWrite) {
+        self.last_writes.lock().insert(key(claim), write, claim.lease, Moment::now());
+    }
+
+    fn forget(&self, claim: &Claim) {
+        self.last_writes.lock().remove(&key(claim));
+    }
+}
+
+fn key(claim: &Claim) -> (Name, Owner) {
+    (claim.name.clone(), claim.owner)
+}
+
+fn next_token(state: &State) -> Result<FencingToken> {
+    let token = state.document.token.saturating_add(1).max(state.token_floor);
+    if i64::try_from(token).is_err() {
+        let text = format!("the next fencing token, {token}, does not fit a signed 64-bit integer");
+        return Err(Error::new(ErrorKind::ForeignData, text));
+    }
+    Ok(FencingToken::new(token))
+}

@@ -1,0 +1,213 @@
+//! What all requests share: reading a document, deciding who holds its lock, and writing it.
+
+use std::{
+    sync::{Arc, Once},
+    time::{Duration, SystemTime},
+};
+
+use lock_core::{
+    Error, ErrorKind, Name, Result,
+    backend::{Connections, Moment, Mutex, Owner},
+    state::ClaimStatus,
+};
+use tracing::warn;
+
+use crate::{
+    Change, Document, Holder, Occupant, Outcome, Snapshot, Store, StoreOptions, Version,
+    expiring_map::ExpiringMap, format, locking::LastWrite,
+};
+
+/// How often one request reads and writes before it leaves further tries to the engine, which pauses between them.
+pub(crate) const TRIES: usize = 16;
+
+#[derive(Debug)]
+pub(crate) struct Protocol {
+    pub(crate) stores: Stores,
+    pub(crate) options: StoreOptions,
+    pub(crate) last_writes: Mutex<ExpiringMap<(Name, Owner), LastWrite>>,
+    /// For documents without a stamp: the last version that was read, and when it was first read.
+    first_seen: Mutex<ExpiringMap<Name, (Version, Moment)>>,
+    warning: Once,
+}
+
+#[derive(Debug)]
+pub(crate) enum Stores {
+    One(Arc<dyn Store>),
+    PerRuntime(Connections<Arc<dyn Store>>),
+}
+
+/// A document as it was read.
+#[derive(Debug)]
+pub(crate) struct State {
+    pub(crate) version: Version,
+    /// It has no holder if the [`Occupant`] is somebody else. Its `renewed` is the stamp that counts.
+    pub(crate) document: Document,
+    pub(crate) token_floor: u64,
+    pub(crate) now: Option<SystemTime>,
+    /// The claim that holds the lock, of polylock or another program. `None` if the lock is free or its lease has ended.
+    pub(crate) taken: Option<ClaimStatus>,
+}
+
+impl State {
+    /// The holder, if it is polylock's and its lease has not ended.
+    pub(crate) fn live_holder(&self) -> Option<&Holder> {
+        self.document.holder().filter(|_| self.taken.is_some())
+    }
+
+    pub(crate) fn live_claim(&self, owner: Owner) -> Option<&Holder> {
+        self.live_holder().filter(|holder| holder.owner == owner)
+    }
+}
+
+impl Protocol {
+    pub(crate) fn new(stores: Stores, options: StoreOptions) -> Self {
+        Self {
+            stores,
+            options,
+            last_writes: Mutex::new(ExpiringMap::new()),
+            first_seen: Mutex::new(ExpiringMap::new()),
+            warning: Once::new(),
+        }
+    }
+
+    /// The store for a request that is made on this thread.
+    pub(crate) fn store(&self) -> &dyn Store {
+        match &self.stores {
+            Stores::One(store) => &**store,
+            Stores::PerRuntime(stores) => &**stores.here(),
+        }
+    }
+
+    pub(crate) async fn read(&self, name: &Name) -> Result<Option<State>> {
+        let asked = Moment::now();
+        let Some(snapshot) = self.store().read(name).await? else { return Ok(None) };
+        Ok(Some(self.judge(document_of(name, &snapshot)?, snapshot, asked)))
+    }
+
+    /// Reads the document, after creating a free one if there is none. So a create that arrives late holds nothing.
+    pub(crate) async fn read_or_create(&self, name: &Name) -> Result<State> {
+        for _ in 0..TRIES {
+            if let Some(state) = self.read(name).await? {
+                return Ok(state);
+            }
+            let document = Document { nonce: nonce()?, ..Document::free(name.clone()) };
+            if let Outcome::Written { version, token_floor: Some(token_floor) } =
+                self.store().create(name, &document).await?
+            {
+                return Ok(State { version, document, token_floor, now: None, taken: None });
+            }
+        }
+        Err(too_many_conflicts())
+    }
+
+    /// Writes the document with a new nonce. Returns its new version, or `None` after a conflict.
+    pub(crate) async fn replace(
+        &self,
+        version: &Version,
+        document: &mut Document,
+        change: Change,
+    ) -> Result<Option<Version>> {
+        document.nonce = nonce()?;
+        if change != Change::Annotation {
+            document.renewed = None;
+        }
+        Ok(match self.store().replace(&document.name, version, document, change).await? {
+            Outcome::Written { version, .. } => Some(version),
+            Outcome::Conflict => None,
+        })
+    }
+
+    /// Decides who holds the lock. `asked` is a time before the snapshot was requested.
+    pub(crate) fn judge(&self, mut document: Document, snapshot: Snapshot, asked: Moment) -> State {
+        let stamp = document.renewed.or(snapshot.stamp);
+        document.renewed = document.holder().and(stamp);
+        let taken = occupant_of(&document, &snapshot).and_then(|(mut claim, lease)| {
+            let remaining = match stamp.zip(snapshot.now) {
+                Some((stamp, now)) => {
+                    let age = now.duration_since(stamp).unwrap_or_default();
+                    lease.saturating_add(self.options.tolerance()).saturating_sub(age)
+                }
+                None => {
+                    lease.saturating_sub(self.unchanged_for(&document.name, &snapshot.version, lease, asked))
+                }
+            };
+            claim.remaining = Some(remaining);
+            (!remaining.is_zero()).then_some(claim)
+        });
+        State {
+            version: snapshot.version,
+            document,
+            token_floor: snapshot.token_floor,
+            now: snapshot.now,
+            taken,
+        }
+    }
+
+    /// How long the document has certainly had this version, as this process has seen it.
+    fn unchanged_for(&self, name: &Name, version: &Version, lease: Duration, asked: Moment) -> Duration {
+        self.warning.call_once(|| {
+            warn!(
+                %name,
+                "the server does not say when the lock was renewed, so a process must watch it for a whole lease \
+                 before it can take over from a dead holder"
+            );
+        });
+        let (mut first_seen, now) = (self.first_seen.lock(), Moment::now());
+        match first_seen.get(name, now) {
+            Some((seen, since)) if seen == version => asked.saturating_since(*since),
+            _ => {
+                first_seen.insert(name.clone(), (version.clone(), now), lease, now);
+                Duration::ZERO
+            }
+        }
+    }
+}
+
+/// The document in a snapshot of the lock `name`.
+pub(crate) fn document_of(name: &Name, snapshot: &Snapshot) -> Result<Document> {
+    let document = parse(snapshot)?.unwrap_or_else(|| Document::free(name.clone()));
+    if document.name != *name {
+        let text = format!("the document in its place belongs to the lock {:?}", document.name);
+        return Err(Error::new(ErrorKind::ForeignData, text));
+    }
+    Ok(document)
+}
+
+/// Parses the body, if there is one, and removes a holder that the [`Occupant`] overrules.
+pub(crate) fn parse(snapshot: &Snapshot) -> Result<Option<Document>> {
+    let Some(body) = &snapshot.body else { return Ok(None) };
+    let mut document = format::decode(body)?;
+    let is_occupant = |holder: &Holder| match &snapshot.occupant {
+        Occupant::AsInDocument => true,
+        Occupant::Nobody => false,
+        Occupant::Named { identity, .. } => *identity == holder.identity(),
+    };
+    if !document.holder().is_some_and(is_occupant) {
+        (document.holder, document.renewed) = (None, None);
+    }
+    Ok(Some(document))
+}
+
+/// The claim that has taken the lock, and the length of its lease, which may have ended.
+pub(crate) fn occupant_of(document: &Document, snapshot: &Snapshot) -> Option<(ClaimStatus, Duration)> {
+    if let Some(holder) = document.holder() {
+        let mut claim = ClaimStatus::new(&holder.label);
+        claim.owner = Some(holder.owner);
+        claim.token = Some(holder.token);
+        claim.since = Some(holder.since);
+        claim.evicted = holder.evicted;
+        return Some((claim, holder.lease));
+    }
+    let Occupant::Named { identity, lease, since } = &snapshot.occupant else { return None };
+    let mut claim = ClaimStatus::new(identity);
+    claim.since = *since;
+    Some((claim, *lease))
+}
+
+pub(crate) fn too_many_conflicts() -> Error {
+    Error::new(ErrorKind::Unavailable, format!("{TRIES} writes in a row met a conflict"))
+}
+
+fn nonce() -> Result<String> {
+    Ok(Owner::random()?.to_hex())
+}

@@ -1,0 +1,89 @@
+//! Notifications for waiters and observers.
+//!
+//! A watch begins with the present state, which is compared with what was read before. So it misses nothing although it
+//! is opened later, and costs nothing until somebody really waits.
+
+use std::sync::Arc;
+
+use lock_core::{
+    Name, Result,
+    backend::{Busy, RecordNotification},
+    guarantees::Wakeup,
+    state::ClaimStatus,
+};
+use tokio::time::sleep;
+use tracing::debug;
+
+use crate::{
+    Document, Snapshot,
+    protocol::{Protocol, document_of, occupant_of},
+};
+
+impl Protocol {
+    /// The answer to a claim that has found this holder.
+    pub(crate) fn busy(self: &Arc<Self>, name: &Name, holder: &ClaimStatus) -> Busy {
+        let (protocol, name) = (self.clone(), name.clone());
+        let (label, token) = (holder.label.clone(), holder.token);
+        let has_passed_on = move |document: &Document, snapshot: &Snapshot| {
+            occupant_of(document, snapshot).is_none_or(|(now, _)| now.label != label || now.token != token)
+        };
+        // Without a notification the engine would poll at its own pace, so a store that cannot watch gets one, too.
+        let notification = Box::pin(async move {
+            protocol.wait_until(&name, has_passed_on).await;
+            None
+        });
+        Busy::new(Some(notification), holder.remaining.unwrap_or_default())
+    }
+
+    pub(crate) async fn watch_record(
+        self: &Arc<Self>,
+        name: &Name,
+        key: &str,
+    ) -> Result<Option<RecordNotification>> {
+        if !self.can_watch() {
+            return Ok(None);
+        }
+        let key = key.to_owned();
+        let record = move |document: &Document| {
+            let version = document.records.get(&key)?.version;
+            Some((version, document.holder().is_some_and(|holder| holder.token.value() == version.token)))
+        };
+        let before = self.read(name).await?.and_then(|state| record(&state.document));
+        let (protocol, name) = (self.clone(), name.clone());
+        Ok(Some(Box::pin(async move {
+            protocol.wait_until(&name, move |document, _| record(document) != before).await;
+        })))
+    }
+
+    fn can_watch(&self) -> bool {
+        self.options.guarantees().wakeup == Wakeup::Push
+    }
+
+    /// Waits until the document meets the condition, or for one poll interval if it cannot be watched.
+    async fn wait_until(&self, name: &Name, condition: impl Fn(&Document, &Snapshot) -> bool + Send) {
+        let next_poll = sleep(self.options.poll_interval);
+        if self.can_watch() {
+            match self.watch_until(name, condition).await {
+                Ok(true) => return,
+                Ok(false) => {}
+                Err(error) => debug!(%name, %error, "could not watch the lock; polling it"),
+            }
+        }
+        next_poll.await;
+    }
+
+    /// Returns `false` if the watch ends first.
+    async fn watch_until(
+        &self,
+        name: &Name,
+        condition: impl Fn(&Document, &Snapshot) -> bool + Send,
+    ) -> Result<bool> {
+        let Some(mut watch) = self.store().watch(name).await? else { return Ok(false) };
+        while let Some(snapshot) = watch.next().await? {
+            if condition(&document_of(name, &snapshot)?, &snapshot) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
