@@ -1,6 +1,6 @@
 use std::{
-    fmt,
-    sync::{Arc, Weak, mpsc},
+    fmt, process,
+    sync::{Arc, OnceLock, Weak, mpsc},
     thread::{self, ThreadId},
 };
 
@@ -15,7 +15,7 @@ use crate::{Error, ErrorKind, Result, backend::Mutex};
 ///
 /// It has a Tokio runtime of its own, so a task of the application that blocks its thread cannot cost other
 /// tasks their locks. A process has one such thread. The first call of [`shared`](Self::shared) starts it,
-/// and it ends when nothing uses it any more.
+/// and it ends when nothing uses it any more. A child of `fork` inherits no threads, so it starts its own.
 pub struct BackgroundThread {
     runtime: Handle,
     id: ThreadId,
@@ -23,7 +23,17 @@ pub struct BackgroundThread {
     _stop: oneshot::Sender<()>,
 }
 
-static SHARED: Mutex<Weak<BackgroundThread>> = Mutex::new(Weak::new());
+/// The background thread of one process.
+///
+/// A child of `fork` cannot reuse its parent's entry: a thread that does not exist in the child may have the mutex. So
+/// it appends an entry, and only the last one is in use.
+struct Shared {
+    process: u32,
+    thread: Mutex<Weak<BackgroundThread>>,
+    child: OnceLock<Box<Self>>,
+}
+
+static SHARED: OnceLock<Box<Shared>> = OnceLock::new();
 
 impl BackgroundThread {
     /// The background thread of this process.
@@ -32,7 +42,17 @@ impl BackgroundThread {
     ///
     /// [`ErrorKind::Unavailable`] if the operating system does not start another thread.
     pub fn shared() -> Result<Arc<Self>> {
-        let mut shared = SHARED.lock();
+        Self::of_process(&SHARED, process::id())
+    }
+
+    fn of_process(first: &OnceLock<Box<Shared>>, process: u32) -> Result<Arc<Self>> {
+        let new = || Box::new(Shared { process, thread: Mutex::default(), child: OnceLock::new() });
+        let mut entry = first.get_or_init(new);
+        // An ancestor that has ended may have had the same ID.
+        while entry.child.get().is_some() || entry.process != process {
+            entry = entry.child.get_or_init(new);
+        }
+        let mut shared = entry.thread.lock();
         if let Some(running) = shared.upgrade() {
             return Ok(running);
         }
@@ -105,5 +125,18 @@ mod tests {
         let (ask, answer) = mpsc::channel();
         again.runtime().spawn(async move { ask.send(()).unwrap() });
         answer.recv().unwrap();
+    }
+
+    #[test]
+    fn a_child_of_fork_starts_its_own_thread_and_needs_no_mutex_of_its_parent() {
+        let first = OnceLock::new();
+        let thread_of = |process| BackgroundThread::of_process(&first, process).unwrap();
+        let parent = thread_of(1);
+        let _locked_at_the_fork = first.get().unwrap().thread.lock();
+        let child = thread_of(2);
+        assert_ne!(child.id, parent.id);
+        assert_eq!(thread_of(2).id, child.id);
+        let grandchild_with_a_reused_id = thread_of(1);
+        assert!(![parent.id, child.id].contains(&grandchild_with_a_reused_id.id));
     }
 }
