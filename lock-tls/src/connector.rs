@@ -61,6 +61,12 @@ impl Connector {
         Ok(Self(Arc::new(config)))
     }
 
+    /// The settings, for a driver that does its own handshakes.
+    #[must_use]
+    pub fn config(&self) -> ClientConfig {
+        ClientConfig::clone(&self.0)
+    }
+
     /// Does the handshake with the server of this name.
     ///
     /// With TLS 1.3, a server refuses a client's certificate after the handshake. The first read fails then.
