@@ -33,7 +33,7 @@ enum Task {
     Lint,
     /// Install the servers that are missing, and run the tests.
     Test {
-        /// Only the tests of these backends
+        /// Only the tests of these backends; without `--full`, kubernetes and s3 run only if they are named
         #[arg(value_parser = programs::BACKENDS)]
         backends: Vec<String>,
         /// Run everything else instead, or only these parts of it
@@ -64,8 +64,8 @@ enum Task {
     ///
     /// Prints a summary for each backend.
     Soak {
-        /// These backends only (memory, file, redis, etcd, zookeeper, mysql, postgres, memcached), or other servers of
-        /// theirs, such as redis-cluster or zookeeper-ensemble
+        /// These backends only (memory, file, redis, etcd, zookeeper, mysql, postgres, memcached, kubernetes, s3), or
+        /// other servers of theirs, such as redis-cluster or zookeeper-ensemble
         backends: Vec<String>,
         /// How long to run each backend, such as 30m
         #[arg(long = "for", value_name = "DURATION", default_value = "5m")]

@@ -19,7 +19,7 @@ const PACKAGE: &str = "package --workspace --exclude xtask --all-features --allo
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 pub(crate) fn package() -> Result {
-    run("packages", &mut cargo(PACKAGE))
+    run("packages", cargo(PACKAGE).envs([workspace::KUBERNETES_VERSION]))
 }
 
 /// Packs every package in the build folder `target`, and unpacks them in `folder`. Returns the folder of the command.

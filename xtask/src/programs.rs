@@ -10,8 +10,11 @@ use serde_json::Value;
 use crate::step::{Result, cargo, shown, stdout_of};
 
 /// The backends, as they are named on the command line.
-pub(crate) const BACKENDS: [&str; 8] =
-    ["memory", "file", "redis", "etcd", "zookeeper", "mysql", "postgres", "memcached"];
+pub(crate) const BACKENDS: [&str; 10] =
+    ["memory", "file", "redis", "etcd", "zookeeper", "mysql", "postgres", "memcached", "kubernetes", "s3"];
+
+/// The backends whose servers Debian lacks. `cargo xtask test` leaves them out unless they are named.
+pub(crate) const FROM_CONDA_FORGE: [&str; 2] = ["kubernetes", "s3"];
 
 /// The variable that chooses among the servers of a conformance program.
 pub(crate) const SERVER: &str = "POLYLOCK_SERVER";

@@ -1,5 +1,7 @@
 //! `cargo xtask servers`: installs what the tests start as their own child processes.
 
+pub(crate) mod conda;
+
 use std::{
     env,
     path::{Path, PathBuf},
@@ -30,6 +32,10 @@ const PARTS: &[(Part, &str, Option<&str>)] = &[
     (Part::Program("pg_ctlcluster"), "postgresql", Some("postgres")),
     (Part::Program("pgbouncer"), "pgbouncer", Some("postgres")),
     (Part::Program("memcached"), "memcached", Some("memcached")),
+    (Part::Program("etcd"), "etcd-server", Some("kubernetes")),
+    // Prepares these two servers.
+    (Part::Program("curl"), "curl", Some("kubernetes")),
+    (Part::Program("curl"), "curl", Some("s3")),
     (Part::Program("javac"), "default-jdk-headless", Some("zookeeper")),
     (Part::File("/usr/share/java/zookeeper.jar"), "zookeeper", Some("zookeeper")),
     (Part::File("/usr/share/java/slf4j-simple.jar"), "libslf4j-java", Some("zookeeper")),
@@ -74,13 +80,6 @@ const UNPACKED: &[Unpacked] = &[
     },
 ];
 
-/// The newest versions, from conda-forge, for `--full`: backend, package and program, and the variable for its path.
-const NEWEST: &[(&str, &str, &str, &str)] = &[
-    ("redis", "redis-server", "redis-server", "POLYLOCK_NEWEST_REDIS"),
-    ("redis", "valkey-server", "valkey-server", "POLYLOCK_NEWEST_VALKEY"),
-    ("postgres", "postgresql", "postgres", "POLYLOCK_NEWEST_POSTGRES"),
-];
-
 #[derive(Clone, Copy, Debug)]
 enum Part {
     Program(&'static str),
@@ -122,7 +121,7 @@ pub(crate) fn install(backends: &[String]) -> Result {
 /// Unpacks the servers of other Debian releases and of conda-forge. If one cannot be had, its tests fail and the
 /// others run.
 pub(crate) fn unpack(backends: &[String]) -> Result<Places> {
-    let (mut places, folder) = (Places::new(), workspace::output()?.join("../servers"));
+    let (mut places, folder) = (Places::new(), folder()?);
     let mut add = |name: &str, variable, program: Result<PathBuf>| match program {
         Ok(program) => places.push((variable, program)),
         Err(error) => eprintln!("\n{name} is unavailable, so its tests will fail: {error}\n"),
@@ -130,21 +129,15 @@ pub(crate) fn unpack(backends: &[String]) -> Result<Places> {
     for server in UNPACKED.iter().filter(|server| is_chosen(server.backend, backends)) {
         add(server.name, server.variable, server.unpack(&folder.join(server.name)));
     }
-    for (_, package, program, variable) in NEWEST.iter().filter(|server| is_chosen(server.0, backends)) {
-        add(package, variable, from_conda_forge(package, program, &folder.join(format!("newest-{package}"))));
+    for server in conda::SERVERS.iter().filter(|server| is_chosen(server.backend, backends)) {
+        add(server.package, server.variable, server.install());
     }
     Ok(places)
 }
 
-/// Installs a package into a folder of its own, unless it is there. Returns the path of its program.
-pub(crate) fn from_conda_forge(package: &str, program: &str, folder: &Path) -> Result<PathBuf> {
-    let program = folder.join("bin").join(program);
-    if !is_file(&program) {
-        let mut install = Command::new("micromamba");
-        install.args(["create", "--yes", "--quiet", "--channel", "conda-forge", package, "--prefix"]);
-        step::run(package, install.arg(folder))?;
-    }
-    Ok(program.canonicalize()?)
+/// Where servers from outside the machine's Debian release are kept.
+fn folder() -> Result<PathBuf> {
+    Ok(workspace::output()?.join("../servers"))
 }
 
 fn is_chosen(backend: &str, backends: &[String]) -> bool {
@@ -156,7 +149,9 @@ fn packages(parts: &[(Part, &str)]) -> Result {
     if missing.is_empty() {
         return Ok(());
     }
-    let packages: Vec<_> = missing.iter().map(|(_, package)| *package).collect();
+    let mut packages: Vec<_> = missing.iter().map(|(_, package)| *package).collect();
+    packages.sort_unstable();
+    packages.dedup();
     if !on_path("apt-get") {
         return Err(elsewhere(&packages).into());
     }

@@ -42,8 +42,11 @@ impl Soak {
         targets.retain(|target| {
             self.backends.contains(&target.name) || self.backends.is_empty() && target.is_plain
         });
-        let places =
-            &if targets.iter().all(|target| target.is_plain) { Places::new() } else { servers::unpack(&[])? };
+        let places = &if targets.iter().all(|target| target.is_plain) {
+            servers::conda::install(&targets.iter().map(|target| &target.name).collect::<Vec<_>>())?
+        } else {
+            servers::unpack(&[])?
+        };
         eprintln!("\n=== soak of {} each", self.length);
         let (waiting, failed) = (Mutex::new(targets), Mutex::new(Vec::new()));
         thread::scope(|scope| {

@@ -3,7 +3,7 @@
 use std::{env, process::Command};
 
 use crate::{
-    servers::{from_conda_forge, on_path},
+    servers::{conda, on_path},
     step::{Result, cargo, run},
     workspace,
 };
@@ -13,7 +13,7 @@ use crate::{
 pub(crate) fn cargo_with(tool: &str, arguments: &str) -> Result<Command> {
     let folder = workspace::output()?.join("../tools").join(tool);
     let programs = folder.join("bin");
-    if !on_path(tool) && from_conda_forge(tool, tool, &folder).is_err() {
+    if !on_path(tool) && conda::install_package(tool, tool, &folder).is_err() {
         // Optimising it would take longer than it runs.
         run(tool, cargo(&format!("install --debug --locked {tool} --root")).arg(&folder))?;
     }

@@ -8,6 +8,10 @@ use std::{
 
 use crate::step::Result;
 
+/// `k8s-openapi` builds only for a version that the application chooses. This variable chooses the same as the command
+/// does, for a library that is built without it.
+pub(crate) const KUBERNETES_VERSION: (&str, &str) = ("K8S_OPENAPI_ENABLED_VERSION", "1.32");
+
 /// The workspace's root folder.
 pub(crate) fn root() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))

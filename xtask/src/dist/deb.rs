@@ -76,7 +76,7 @@ Priority: optional
 Description: run a command under a distributed lock
  Runs a command on one machine at a time, or once per hour or day on any number
  of machines. The locks are kept in Redis, etcd, ZooKeeper, PostgreSQL, MySQL,
- MariaDB, memcached or a directory.
+ MariaDB, memcached, Kubernetes, S3 or a directory.
 "
     )
 }

@@ -16,7 +16,7 @@ fn lint() -> Result {
     let clippy = |title: &str, features: &str| {
         let arguments =
             format!("clippy -p polylock --no-default-features {features} --all-targets -- -D warnings");
-        run(&format!("clippy, {title}"), &mut cargo(&arguments))
+        run(&format!("clippy, {title}"), cargo(&arguments).envs([workspace::KUBERNETES_VERSION]))
     };
     clippy("no feature", "")?;
     workspace::features()?.iter().try_for_each(|feature| clippy(feature, &format!("--features {feature}")))

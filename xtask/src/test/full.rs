@@ -51,7 +51,7 @@ pub(crate) fn run_full(parts: &[Part], backends: &[String]) -> Result {
             report.step(&format!("--full={}", name.unwrap_or_default()), |count| part.run(backends, count));
         }
     }
-    report.end(Some("`cargo xtask test` without `--full` runs all other tests."))
+    report.end(Some("`cargo xtask test` and `cargo xtask test kubernetes s3` run all other tests."))
 }
 
 impl Part {
@@ -69,7 +69,13 @@ impl Part {
         let jobs = |tests| job::list(&programs::build()?, tests, backends);
         match self {
             Self::Servers => runner::run(jobs(Tests::Slow)?, &servers::unpack(backends)?, count),
-            Self::Tier => runner::run(jobs(Tests::FullTier)?, &[], count),
+            Self::Tier => {
+                let places = match backends {
+                    [] => servers::conda::install(&programs::FROM_CONDA_FORGE),
+                    named => servers::conda::install(named),
+                };
+                runner::run(jobs(Tests::FullTier)?, &places?, count)
+            }
             // One at a time, because several overload the machine.
             Self::Soaks => {
                 Soak { backends: backends.into(), length: "20s".into(), seed: Some(1), jobs: 1 }.run()

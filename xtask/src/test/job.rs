@@ -6,7 +6,7 @@
 use std::process::Command;
 
 use crate::{
-    programs::{Program, SERVER},
+    programs::{FROM_CONDA_FORGE, Program, SERVER},
     step::{Result, stdout_of},
 };
 
@@ -67,11 +67,15 @@ pub(super) struct Job {
     pub(super) is_example: bool,
 }
 
-/// Returns the jobs for these backends, or all jobs if there are none.
+/// Returns the jobs for these backends, or all jobs if there are none. The usual tests then need nothing of conda-forge.
 pub(super) fn list(programs: &[Program], tests: Tests, backends: &[String]) -> Result<Vec<Job>> {
     let mut jobs = Vec::new();
     for program in programs {
-        let is_wanted = |test: &str| is_about(program, test, backends);
+        let is_wanted = |test: &str| {
+            let is_left_out =
+                tests == Tests::Usual && backends.is_empty() && needs_conda_forge(program, test);
+            is_about(program, test, backends) && !is_left_out
+        };
         if program.is_conformance() {
             if is_wanted("") {
                 jobs.extend(suites(program, tests)?);
@@ -175,6 +179,10 @@ fn is_about(program: &Program, test: &str, backends: &[String]) -> bool {
     backends.is_empty() || backends.iter().any(is_about)
 }
 
+fn needs_conda_forge(program: &Program, test: &str) -> bool {
+    is_about(program, test, &FROM_CONDA_FORGE.map(String::from))
+}
+
 fn is_in_module(test: &str, module: &str) -> bool {
     test.split("::").any(|part| part == module)
 }
@@ -196,6 +204,14 @@ mod tests {
         assert!(!is_about(&program("lock-etcd", "server"), "redis::a", &redis));
         assert!(is_about(&program("lock-etcd", "server"), "a", &[]));
         assert!(is_about(&program("lock-sql", "lib"), "a", &["postgres".to_owned()]));
+    }
+
+    #[test]
+    fn only_tests_of_kubernetes_and_s3_need_conda_forge() {
+        assert!(needs_conda_forge(&program("lock-s3", "conformance"), ""));
+        assert!(needs_conda_forge(&program("lock-cli", "cli"), "backends::kubernetes::a"));
+        assert!(!needs_conda_forge(&program("lock-cli", "cli"), "backends::redis::a"));
+        assert!(!needs_conda_forge(&program("lock-document", "conformance"), ""));
     }
 
     #[test]

@@ -16,17 +16,28 @@ use crate::{
     step::{Result, cargo, shown},
 };
 
-/// Runs the tests of these backends, or all tests if there are none.
+/// Runs the tests of these backends, or if there are none, all tests that need only packages of Debian.
 pub(crate) fn run(backends: &[String]) -> Result {
     let mut report = Report::default();
-    let installed = report.step("servers", |_| servers::install(backends));
-    if let Some(programs) = installed.and_then(|()| report.step("build", |_| programs::build())) {
-        report.step("tests", |count| runner::run(job::list(&programs, Tests::Usual, backends)?, &[], count));
+    let install = |_: &mut Count| servers::install(backends).and_then(|()| servers::conda::install(backends));
+    if let Some(places) = report.step("servers", install)
+        && let Some(programs) = report.step("build", |_| programs::build())
+    {
+        report.step("tests", |count| {
+            runner::run(job::list(&programs, Tests::Usual, backends)?, &places, count)
+        });
         if backends.is_empty() {
             report.step("documentation tests", documentation);
         }
     }
-    report.end(Some(&format!("Only `cargo xtask test --full` runs: {}.", Part::summary())))
+    let mut last_lines = format!("Only `cargo xtask test --full` runs: {}.", Part::summary());
+    if backends.is_empty() {
+        last_lines += &format!(
+            "\nKubernetes and S3 were left out, because their servers need micromamba: `cargo xtask test {}` tests them.",
+            programs::FROM_CONDA_FORGE.join(" ")
+        );
+    }
+    report.end(Some(&last_lines))
 }
 
 fn documentation(count: &mut Count) -> Result {

@@ -1,0 +1,79 @@
+//! The servers that come from conda-forge. `micromamba` installs each into a folder of its own.
+
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use super::{Places, folder, is_file, on_path};
+use crate::step::{self, Result};
+
+pub(super) const SERVERS: &[Server] = &[
+    KUBERNETES,
+    MINIO,
+    // A store that polylock must refuse.
+    Server::new("s3", "garage", "garage", "garage", "POLYLOCK_GARAGE"),
+    Server::new("redis", "redis-server", "newest-redis-server", "redis-server", "POLYLOCK_NEWEST_REDIS"),
+    Server::new("redis", "valkey-server", "newest-valkey-server", "valkey-server", "POLYLOCK_NEWEST_VALKEY"),
+    Server::new("postgres", "postgresql", "newest-postgresql", "postgres", "POLYLOCK_NEWEST_POSTGRES"),
+];
+
+const KUBERNETES: Server =
+    Server::new("kubernetes", "kubernetes-server", "kubernetes", "kube-apiserver", "POLYLOCK_KUBE_APISERVER");
+const MINIO: Server = Server::new("s3", "minio-server", "minio", "minio", "POLYLOCK_MINIO");
+
+pub(super) struct Server {
+    pub(super) backend: &'static str,
+    pub(super) package: &'static str,
+    folder: &'static str,
+    program: &'static str,
+    /// Passes the path of the program to the tests.
+    pub(super) variable: &'static str,
+}
+
+/// Installs the servers without which these backends have no tests at all.
+pub(crate) fn install(backends: &[impl AsRef<str>]) -> Result<Places> {
+    let is_needed = |server: &&Server| backends.iter().any(|backend| backend.as_ref() == server.backend);
+    [KUBERNETES, MINIO]
+        .iter()
+        .filter(is_needed)
+        .map(|server| Ok((server.variable, server.install()?)))
+        .collect()
+}
+
+/// Installs a package into a folder of its own, unless it is there. Returns the path of its program.
+pub(crate) fn install_package(package: &str, program: &str, folder: &Path) -> Result<PathBuf> {
+    let program = folder.join("bin").join(program);
+    if !is_file(&program) {
+        if !on_path("micromamba") {
+            return Err(format!("{package} comes from conda-forge; install micromamba").into());
+        }
+        let mut install = Command::new("micromamba");
+        install.args(["create", "--yes", "--quiet", "--channel", "conda-forge", package, "--prefix"]);
+        step::run(package, install.arg(folder))?;
+    }
+    Ok(program.canonicalize()?)
+}
+
+impl Server {
+    const fn new(
+        backend: &'static str,
+        package: &'static str,
+        folder: &'static str,
+        program: &'static str,
+        variable: &'static str,
+    ) -> Self {
+        Self { backend, package, folder, program, variable }
+    }
+
+    /// Returns the path of the program. Installs nothing if the variable names one, or if it is in its folder.
+    pub(super) fn install(&self) -> Result<PathBuf> {
+        let Self { package, variable, .. } = self;
+        if let Some(named) = std::env::var_os(variable) {
+            return Ok(std::path::absolute(named)?);
+        }
+        install_package(package, self.program, &folder()?.join(self.folder)).map_err(|error| {
+            format!("{error}. To use another {}, set {variable} to its path", self.program).into()
+        })
+    }
+}
