@@ -1,1 +1,30 @@
-//! S3 as a backend of polylock, a distributed-lock library.
+#![doc = include_str!("../README.md")]
+
+mod backend;
+mod client;
+mod clock;
+mod error;
+mod guarantees;
+mod http;
+mod keys;
+mod objects;
+mod options;
+mod store;
+
+use lock_core::backend::{Driver, connecting};
+
+pub use backend::S3Backend;
+/// The client library, in the version that [`S3Options::with_store`] takes.
+pub use object_store;
+pub use options::S3Options;
+
+/// Connects to `s3://` URLs.
+pub const DRIVER: Driver = Driver {
+    name: "s3",
+    schemes: &["s3"],
+    example: "s3://bucket/locks",
+    guarantees: || guarantees::store_options().guarantees(),
+    remedies: guarantees::REMEDIES,
+    connect: |url| connecting(async { S3Backend::connect(S3Options::from_url(url)?).await }),
+    key: |url, name| Ok(S3Options::from_url(url.clone())?.keys.lock(name).into()),
+};

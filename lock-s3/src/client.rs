@@ -1,0 +1,216 @@
+//! Builds object_store's client from the options and the variables `AWS_*`.
+
+use std::{env, path::PathBuf, sync::Arc};
+
+use async_trait::async_trait;
+use lock_core::{
+    Error, Result,
+    backend::{Login, Password, TlsMode},
+};
+use object_store::{
+    ClientConfigKey, CredentialProvider, RetryConfig,
+    aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential},
+};
+
+use crate::{S3Options, http::Connector};
+
+/// The variables `AWS_*` of a process.
+pub(crate) struct Environment {
+    settings: AmazonS3Builder,
+    ca_bundle: Option<PathBuf>,
+}
+
+/// All that is needed to build a client.
+pub(crate) struct Client {
+    pub(crate) builder: AmazonS3Builder,
+    pub(crate) endpoint: String,
+    pub(crate) tls: TlsMode,
+}
+
+impl Environment {
+    pub(crate) fn of_process() -> Self {
+        let as_text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
+            name.into_string().ok().zip(value.into_string().ok())
+        };
+        Self::of(env::vars_os().filter_map(as_text))
+    }
+
+    /// Unlike object_store's own reader, this takes an empty variable for one that is not set, as the AWS CLI does.
+    fn of(variables: impl Iterator<Item = (String, String)>) -> Self {
+        let (mut settings, mut ca_bundle) = (AmazonS3Builder::new(), None);
+        for (name, value) in variables.filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty()) {
+            if name == "AWS_CA_BUNDLE" {
+                ca_bundle = Some(value.into());
+            } else if let Ok(key) = name.to_ascii_lowercase().parse() {
+                settings = settings.with_config(key, value);
+            }
+        }
+        Self { settings, ca_bundle }
+    }
+}
+
+impl Client {
+    /// Checks the settings and reads the certificates. Sends nothing.
+    pub(crate) async fn new(bucket: &str, options: &S3Options, environment: Environment) -> Result<Self> {
+        let Environment { settings: mut builder, ca_bundle } = environment;
+        for (key, value) in [(Key::S3Endpoint, &options.endpoint), (Key::Region, &options.region)] {
+            if let Some(value) = value {
+                builder = builder.with_config(key, value);
+            }
+        }
+        // object_store panics on a text that cannot be part of a request.
+        let setting = |key| builder.get_config_value(&key);
+        let region = setting(Key::Region).unwrap_or_else(|| "us-east-1".into());
+        if !is_plain_name(bucket) || !is_plain_name(&region) {
+            return Err(Error::invalid_input(
+                "an S3 bucket and a region may have letters, digits, -, _ and .",
+            ));
+        }
+        let endpoint = setting(Key::S3Endpoint).or_else(|| setting(Key::Endpoint));
+        let endpoint = endpoint.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
+        let tls = tls_mode(&endpoint, &options.login)?;
+        match &options.login.user {
+            Some(access_key) => check_header([Some(access_key.clone())])?,
+            None => check_header([Key::AccessKeyId, Key::Token].map(setting))?,
+        }
+
+        let mut trusted = options.login.tls.clone();
+        trusted.ca = trusted.ca.or(ca_bundle);
+        trusted.mode = trusted.mode.filter(|mode| *mode != TlsMode::Off);
+        // The services that give out credentials may use TLS although the store does not.
+        let asks_service = [Key::WebIdentityTokenFile, Key::ContainerCredentialsFullUri].map(setting);
+        let needs_tls = tls != TlsMode::Off || asks_service.iter().any(Option::is_some);
+        let connector = Connector::new(needs_tls.then_some(&trusted)).await?;
+
+        if let Some((access_key, secret_key)) = options.login.user.clone().zip(options.login.password.clone())
+        {
+            let keys = GivenKeys { access_key, secret_key, session_token: options.session_token.clone() };
+            builder = builder.with_credentials(Arc::new(keys));
+        }
+        let timeout = format!("{}ms", options.login.connect_timeout.as_millis());
+        let builder = builder
+            .with_bucket_name(bucket)
+            .with_allow_http(tls == TlsMode::Off)
+            .with_config(Key::Client(ClientConfigKey::ConnectTimeout), timeout)
+            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
+            .with_http_connector(connector);
+        Ok(Self { builder, endpoint, tls })
+    }
+}
+
+/// Returns `true` if this can be the name of a bucket or a region.
+pub(crate) fn is_plain_name(name: &str) -> bool {
+    name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.len() <= 255 && consists_of(name, "-_.")
+}
+
+fn consists_of(text: &str, punctuation: &str) -> bool {
+    text.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
+}
+
+/// Checks the endpoint, and that the TLS options agree with its scheme.
+fn tls_mode(endpoint: &str, login: &Login) -> Result<TlsMode> {
+    let is_valid =
+        endpoint.len() <= 1024 && consists_of(endpoint, "-_.:/[]") && reqwest::Url::parse(endpoint).is_ok();
+    let scheme = endpoint.split_once("://").filter(|(_, rest)| is_valid && !rest.starts_with('/'));
+    let has_certificates = login.tls.ca.is_some() || login.tls.client.is_some();
+    let problem = match (scheme.map(|(scheme, _)| scheme), login.tls.mode) {
+        (Some("http"), None | Some(TlsMode::Off)) if !has_certificates => return Ok(TlsMode::Off),
+        (Some("http"), _) => "begins with http://, but the options ask for TLS; write https://",
+        (Some("https"), Some(TlsMode::Off)) => {
+            "uses TLS, but the options ask for none; set `endpoint=http://…`"
+        }
+        (Some("https"), mode) => {
+            let mode = mode.unwrap_or(TlsMode::Verify).max(TlsMode::Encrypt);
+            return login.deny_unused_certificates(mode).map(|()| mode);
+        }
+        _ => "must be a URL such as https://minio.internal:9000, without a user and without options",
+    };
+    Err(Error::invalid_input(format!("the S3 endpoint {problem}")))
+}
+
+/// Checks the parts of credentials that are sent as they are.
+fn check_header<const N: usize>(texts: [Option<String>; N]) -> Result<()> {
+    if texts.iter().flatten().all(|text| text.bytes().all(|byte| byte.is_ascii_graphic())) {
+        return Ok(());
+    }
+    Err(Error::invalid_input(
+        "the S3 access key or session token has a space, a line end or a character outside ASCII",
+    ))
+}
+
+/// The keys of the options. Their files may change while locks are held.
+#[derive(Debug)]
+struct GivenKeys {
+    access_key: String,
+    secret_key: Password,
+    session_token: Option<Password>,
+}
+
+impl GivenKeys {
+    async fn load(&self) -> Result<AwsCredential> {
+        let token = match &self.session_token {
+            Some(token) => Some(token.load().await?),
+            None => None,
+        };
+        check_header([token.clone()])?;
+        Ok(AwsCredential {
+            key_id: self.access_key.clone(),
+            secret_key: self.secret_key.load().await?,
+            token,
+        })
+    }
+}
+
+#[async_trait]
+impl CredentialProvider for GivenKeys {
+    type Credential = AwsCredential;
+
+    async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
+        let failed = |error: Error| object_store::Error::Generic { store: "S3", source: error.into() };
+        self.load().await.map(Arc::new).map_err(failed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lock_core::backend::Url;
+
+    use super::*;
+
+    async fn client(query: &str, variables: &[(&str, &str)]) -> Result<Client> {
+        let options = S3Options::from_url(Url::parse(&format!("s3://b?{query}"))?)?;
+        let variables = variables.iter().map(|&(name, value)| (name.into(), value.into()));
+        Client::new("b", &options, Environment::of(variables)).await
+    }
+
+    #[tokio::test]
+    async fn an_option_wins_over_a_variable_and_an_empty_variable_is_not_set() {
+        let variables = [("AWS_ENDPOINT_URL", "http://127.0.0.1:1"), ("AWS_ENDPOINT_URL_S3", "")];
+        assert_eq!(client("", &variables).await.unwrap().endpoint, "http://127.0.0.1:1");
+        let variables = [("AWS_ENDPOINT_URL_S3", "http://127.0.0.1:1"), ("AWS_REGION", "one")];
+        let chosen = client("endpoint=http://127.0.0.1:2&region=two", &variables).await.unwrap();
+        assert_eq!(chosen.endpoint, "http://127.0.0.1:2");
+        assert_eq!(chosen.builder.get_config_value(&Key::Region).unwrap(), "two");
+    }
+
+    #[tokio::test]
+    async fn a_setting_that_cannot_work_is_refused_with_its_cause_and_without_secrets() {
+        let plain = "endpoint=http://127.0.0.1:1";
+        for (query, variable, cause) in [
+            ("endpoint=127.0.0.1:1", None, "must be a URL"),
+            ("endpoint=http:///127.0.0.1", None, "must be a URL"),
+            ("endpoint=http://127.0.0.1:99999", None, "must be a URL"),
+            ("endpoint=http://me:s3cr3t%40127.0.0.1", None, "must be a URL"),
+            ("endpoint=http://127.0.0.1:1&tls=verify", None, "write https://"),
+            ("endpoint=http://127.0.0.1:1&ca=/ca.pem", None, "write https://"),
+            ("endpoint=https://127.0.0.1:1&tls=off", None, "endpoint=http://"),
+            ("endpoint=https://127.0.0.1:1", Some(("AWS_CA_BUNDLE", "/no/bundle")), "/no/bundle"),
+            (plain, Some(("AWS_REGION", "eu west")), "region"),
+            (plain, Some(("AWS_SESSION_TOKEN", "s3cr3t\n")), "line end"),
+        ] {
+            let error = client(query, variable.as_slice()).await.map(drop).unwrap_err();
+            assert!(error.to_string().contains(cause), "{query}: {error}");
+            assert!(!format!("{error:?}").contains("s3cr3t"), "{query}: {error:?}");
+        }
+    }
+}

@@ -1,0 +1,22 @@
+use lock_core::guarantees::{Fault, Faults, Guarantees, Promise, Scope};
+use lock_document::StoreOptions;
+
+pub(crate) const REMEDIES: &[(Promise, &str)] = &[(
+    Promise::Exclusion(Fault::Failover),
+    "use etcd or ZooKeeper, because a client cannot find out how a store replicates its objects",
+)];
+
+/// The default options, with what every store guarantees that passes the probe.
+pub(crate) fn store_options() -> StoreOptions {
+    let survived = Faults::of(&[
+        Fault::HolderCrash,
+        Fault::HolderPause,
+        Fault::Partition,
+        Fault::ServerRestart,
+        // A full store refuses writes, and deletes nothing.
+        Fault::Eviction,
+    ]);
+    let mut guarantees = Guarantees::nothing("s3", Scope::Network);
+    (guarantees.exclusion, guarantees.fencing) = (survived, survived);
+    StoreOptions::new(guarantees)
+}

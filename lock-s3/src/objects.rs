@@ -1,0 +1,103 @@
+use std::{fmt, sync::Arc};
+
+use lock_core::{
+    Error, ErrorKind, Result,
+    backend::{BackgroundThread, runtime_shut_down},
+};
+use object_store::{
+    Error as StoreError, GetOptions, ObjectMeta, ObjectStore, PutMode, PutOptions, PutResult, path::Path,
+};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::{
+    error::{Action, Context, is_missing_bucket},
+    http::Origin,
+};
+
+/// A larger object is not polylock's, and is not downloaded.
+const MAX_SIZE: u64 = 1 << 20;
+
+/// The three requests that locks need of a store.
+#[derive(Clone)]
+pub(crate) struct Objects {
+    pub(crate) store: Arc<dyn ObjectStore>,
+    pub(crate) context: Arc<Context>,
+    /// Where the requests run, if not in the caller's task. A connection belongs to the runtime that has opened it.
+    pub(crate) thread: Option<Arc<BackgroundThread>>,
+}
+
+/// An object that was read.
+pub(crate) struct Object {
+    pub(crate) meta: ObjectMeta,
+    pub(crate) origin: Origin,
+    pub(crate) body: Vec<u8>,
+}
+
+impl Objects {
+    /// Returns `None` if there is no such object.
+    pub(crate) async fn get(&self, key: Path) -> Result<Option<Object>> {
+        let Self { store, context, .. } = self.clone();
+        self.run(async move {
+            let failed = |error| context.explain(Action::Read, &error);
+            let mut result = match store.get_opts(&key, GetOptions::default()).await {
+                Err(error @ StoreError::NotFound { .. }) if !is_missing_bucket(&error) => return Ok(None),
+                result => result.map_err(failed)?,
+            };
+            let (meta, origin) = (result.meta.clone(), result.extensions.remove().unwrap_or_default());
+            if meta.size > MAX_SIZE {
+                let text = format!("the object {key} in {} is too large to be a lock", context.place);
+                return Err(Error::new(ErrorKind::ForeignData, text));
+            }
+            Ok(Some(Object { meta, origin, body: result.bytes().await.map_err(failed)?.into() }))
+        })
+        .await
+    }
+
+    /// Returns `None` if the condition does not hold (412), or another write is under way (409).
+    pub(crate) async fn put(&self, key: Path, json: String, mode: PutMode) -> Result<Option<PutResult>> {
+        let Self { store, context, .. } = self.clone();
+        self.run(async move {
+            let options = PutOptions { mode, ..PutOptions::default() };
+            match store.put_opts(&key, json.into(), options).await {
+                Err(error @ (StoreError::Precondition { .. } | StoreError::AlreadyExists { .. }))
+                    if !is_missing_bucket(&error) =>
+                {
+                    Ok(None)
+                }
+                result => result.map(Some).map_err(|error| context.explain(Action::Write, &error)),
+            }
+        })
+        .await
+    }
+
+    /// Returns the keys directly below a prefix.
+    pub(crate) async fn list(&self, prefix: Path) -> Result<Vec<Path>> {
+        let Self { store, context, .. } = self.clone();
+        self.run(async move {
+            let list = store.list_with_delimiter(Some(&prefix)).await;
+            let list = list.map_err(|error| context.explain(Action::List, &error))?;
+            Ok(list.objects.into_iter().map(|object| object.location).collect())
+        })
+        .await
+    }
+
+    async fn run<T: Send + 'static>(
+        &self,
+        request: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Result<T> {
+        let Some(thread) = self.thread.as_ref().filter(|thread| !thread.is_current()) else {
+            return request.await;
+        };
+        match AbortOnDropHandle::new(thread.runtime().spawn(request)).await {
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            result => result.map_err(|_| runtime_shut_down())?,
+        }
+    }
+}
+
+/// The `Debug` of a store may show its keys.
+impl fmt::Debug for Objects {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.context.place)
+    }
+}

@@ -1,0 +1,11 @@
+//! What is special about S3, on a real MinIO. A stub gives the answers of other stores.
+
+#![allow(clippy::unwrap_used, reason = "these are tests")]
+
+mod answers;
+mod connecting;
+mod full;
+mod locks;
+mod own_store;
+mod rights;
+mod support;
