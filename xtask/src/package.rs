@@ -14,7 +14,8 @@ use crate::{
 };
 
 /// Packages that depend on each other are taken from this workspace, as if they were published already.
-const PACKAGE: &str = "package --workspace --exclude xtask --all-features --allow-dirty";
+const PACKAGE: &str =
+    "package --workspace --exclude xtask --exclude polylock-python --all-features --allow-dirty";
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 

@@ -1,0 +1,60 @@
+"""Distributed locks with fencing tokens, and jobs that run once on any number of workers.
+
+    locks = polylock.connect("redis://127.0.0.1")
+
+    with locks.lock("orders/42", wait=5) as guard:  # or: async with
+        charge(order, guard.token)
+
+    @locks.once("hourly-report", per="1h")  # def or async def
+    def report(): ...
+
+A duration is a number of seconds, a `timedelta`, or a text such as "90s" or "1h".
+"""
+
+from . import _native
+from ._election import Campaign, Election, Leader, Leadership
+from ._errors import (
+    Busy,
+    Closed,
+    Denied,
+    Error,
+    InvalidArgument,
+    LockLost,
+    TooManyAttempts,
+    Unavailable,
+    Unsupported,
+)
+from ._guard import Duration, Guard
+from ._lock import Lock
+from ._locks import Locks, connect
+from ._once import Job, Once
+
+__version__: str = _native.VERSION
+
+__all__ = [
+    "Busy",
+    "Campaign",
+    "Closed",
+    "Denied",
+    "Duration",
+    "Election",
+    "Error",
+    "Guard",
+    "InvalidArgument",
+    "Job",
+    "Leader",
+    "Leadership",
+    "Lock",
+    "LockLost",
+    "Locks",
+    "Once",
+    "TooManyAttempts",
+    "Unavailable",
+    "Unsupported",
+    "connect",
+]
+
+# Tracebacks and pickles use the public names.
+for _name in __all__:
+    if _name != "Duration":
+        globals()[_name].__module__ = __name__

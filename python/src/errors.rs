@@ -1,0 +1,74 @@
+//! Turns errors into the exceptions of `polylock/_errors.py`.
+
+use std::{error::Error as _, iter};
+
+use polylock::{Error, ErrorKind, Name};
+use pyo3::prelude::*;
+
+/// An exception that is not made yet, because that needs the GIL.
+pub(crate) struct Failure {
+    class: &'static str,
+    text: String,
+}
+
+pub(crate) type Result<T> = std::result::Result<T, Failure>;
+
+impl Failure {
+    pub(crate) fn busy(name: &Name) -> Self {
+        Self { class: "Busy", text: format!("the lock {:?} is busy", name.as_str()) }
+    }
+
+    pub(crate) fn too_many_attempts(name: &Name, attempts: u32) -> Self {
+        let text = format!("the job {:?} has used all {attempts} of its attempts", name.as_str());
+        Self { class: "TooManyAttempts", text }
+    }
+
+    pub(crate) fn lost(name: &Name, reason: impl std::fmt::Display) -> Self {
+        Self { class: "LockLost", text: format!("the lock {:?} is not held: {reason}", name.as_str()) }
+    }
+
+    pub(crate) fn invalid(argument: &str, problem: impl std::fmt::Display) -> Self {
+        Self { class: "InvalidArgument", text: format!("invalid `{argument}`: {problem}") }
+    }
+
+    pub(crate) fn inherited() -> Self {
+        Self { class: "Error", text: "this operation belongs to the parent process".into() }
+    }
+
+    pub(crate) fn bug(problem: &str) -> Self {
+        Self { class: "Error", text: format!("{problem}; this is a bug in polylock") }
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        let class = match error.kind() {
+            ErrorKind::Closed => "Closed",
+            ErrorKind::Denied => "Denied",
+            ErrorKind::InvalidInput => "InvalidArgument",
+            ErrorKind::Lost => "LockLost",
+            ErrorKind::Timeout | ErrorKind::Unavailable => "Unavailable",
+            ErrorKind::TooManyWaiters => "Busy",
+            ErrorKind::Unsupported => "Unsupported",
+            _ => "Error",
+        };
+        let mut text = error.to_string();
+        for cause in iter::successors(error.source(), |cause| (*cause).source()).map(ToString::to_string) {
+            if !text.contains(&cause) {
+                text = format!("{text}: {cause}");
+            }
+        }
+        Self { class, text }
+    }
+}
+
+/// Only threads of the interpreter may use this.
+impl From<Failure> for PyErr {
+    fn from(Failure { class, text }: Failure) -> Self {
+        Python::attach(|py| {
+            let exception =
+                py.import("polylock._errors").and_then(|errors| errors.call_method1(class, (text,)));
+            exception.map_or_else(|error| error, Self::from_value)
+        })
+    }
+}

@@ -1,0 +1,124 @@
+import asyncio
+import contextlib
+import inspect
+from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime, timezone
+
+import pytest
+
+import polylock
+from support import Server, until
+
+
+def far_from_now() -> str:
+    """A yearly schedule whose times are months away, so that no test sees two of them."""
+    return f"0 0 1 {(datetime.now(timezone.utc).month + 5) % 12 + 1} *"
+
+
+def test_a_decorated_function_runs_once(locks: polylock.Locks, server: Server, name: str) -> None:
+    schedule = far_from_now()
+
+    @locks.once(name, schedule=schedule, time_zone="UTC")
+    def report(number: int) -> int:
+        """Doubles."""
+        return 2 * number
+
+    assert (report.__doc__, list(inspect.signature(report).parameters)) == ("Doubles.", ["number"])
+    with ThreadPoolExecutor(4) as pool:
+        results = list(pool.map(report, [21] * 4))
+    assert (results.count(42), results.count(None)) == (1, 3)
+    same_job = ["run", name, "--schedule", schedule, "--time-zone", "UTC", "--", "python", "-c", "print(1)"]
+    result = server.command(*same_job)
+    assert (result.returncode, result.stdout) == (0, "")
+
+
+def test_an_async_function_runs_once_for_each_key(locks: polylock.Locks, name: str) -> None:
+    async def migrate() -> str:
+        await asyncio.sleep(0)
+        return "ran"
+
+    async def main() -> None:
+        for key in ["v1", "v2"]:
+            once = locks.once(name, key=key)(migrate)
+            assert inspect.iscoroutinefunction(once)
+            assert sorted(await asyncio.gather(once(), once(), once()), key=str) == [None, None, "ran"]
+
+    asyncio.run(main())
+
+
+def test_an_exception_leaves_the_job_to_the_next(locks: polylock.Locks, server: Server, name: str) -> None:
+    once = locks.once(name, key="k")
+    for error in [ZeroDivisionError, KeyboardInterrupt]:
+        with pytest.raises(error), once:
+            raise error
+    with once as job:
+        assert job and job.attempt == 3
+    with once as job:
+        assert job is None
+    assert server.outcomes(name) == ["done", "failed", "interrupted"]
+
+
+def test_a_lost_job_is_not_marked(locks: polylock.Locks, server: Server, name: str) -> None:
+    with pytest.raises(polylock.LockLost), locks.once(name, key="k"):
+        locks.close()
+    with polylock.connect(server.url).once(name, key="k") as job:
+        assert job and job.attempt == 2
+
+
+def test_attempts_and_wait_are_limited(locks: polylock.Locks, name: str) -> None:
+    once = locks.once(name, key="k", attempts=1, wait=0)
+    with pytest.raises(ZeroDivisionError), once:
+        with pytest.raises(polylock.Busy), once:
+            pass
+        raise ZeroDivisionError
+    with pytest.raises(polylock.TooManyAttempts, match=name), once:
+        pass
+
+
+def test_work_that_would_run_later_is_refused(locks: polylock.Locks, name: str) -> None:
+    once = locks.once(name, key="k")
+    with pytest.raises(TypeError, match="generator"):
+        once(lambda: (yield))
+    with pytest.raises(TypeError, match="async def"):
+        once(lambda: asyncio.sleep(0))()
+    assert once(lambda: "ran")() == "ran"
+
+
+def test_repeat_goes_on_after_an_exception_until_close(
+    locks: polylock.Locks, server: Server, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    calls = []
+
+    def work() -> None:
+        calls.append(None)
+        if len(calls) == 1:
+            raise ZeroDivisionError
+
+    with ThreadPoolExecutor() as pool:
+        repeating = pool.submit(locks.once(name, per=1).repeat, work)
+        yearly = pool.submit(locks.once(f"{name}/yearly", schedule=far_from_now()).repeat, pytest.fail)
+        try:
+            until(lambda: len(calls) >= 2 and "done" in server.outcomes(name))
+        finally:
+            locks.close("1m")
+        assert repeating.result() is yearly.result() is None
+    assert "ZeroDivisionError" in caplog.text
+
+
+def test_repeat_async_ends_with_its_task(locks: polylock.Locks, server: Server, name: str) -> None:
+    async def main() -> None:
+        started = asyncio.Event()
+
+        async def work() -> None:
+            started.set()
+            await asyncio.Event().wait()
+
+        task = asyncio.create_task(locks.once(name, per="1s").repeat_async(work))
+        await started.wait()
+        task.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await task
+        assert task.cancelled()
+
+    asyncio.run(main())
+    assert server.outcomes(name) == ["interrupted"] and server.holders(name) == []
