@@ -1,8 +1,9 @@
-//! `cargo xtask lint`: format, clippy and rustdoc, each once over all code.
+//! `cargo xtask lint`: format, clippy, rustdoc, ruff and mypy, each once over all code.
 
 use crate::{
     report::Report,
     step::{Result, cargo, run},
+    wheel::{self, Environment},
 };
 
 pub(crate) fn lint() -> Result {
@@ -12,5 +13,13 @@ pub(crate) fn lint() -> Result {
     report.step("clippy", |_| run("clippy", &mut clippy));
     let mut doc = cargo("doc --workspace --all-features --no-deps");
     report.step("rustdoc", |_| run("rustdoc", doc.env("RUSTDOCFLAGS", "-D warnings")));
+    report.step("ruff and mypy", |_| python());
     report.end(None)
+}
+
+fn python() -> Result {
+    let tools = Environment::tools(&["mypy", "ruff"])?;
+    run("ruff", tools.command("ruff")?.args(["check", ".."]))?;
+    run("format of Python", tools.command("ruff")?.args(["format", "--check", ".."]))?;
+    run("mypy", tools.command("mypy")?.arg("--cache-dir").arg(wheel::folder()?.join("mypy")))
 }

@@ -13,6 +13,7 @@ mod soak;
 mod step;
 mod test;
 mod tools;
+mod wheel;
 mod workspace;
 
 use std::process::ExitCode;
@@ -29,12 +30,12 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Check the format, and run clippy and rustdoc.
+    /// Check the format, and run clippy, rustdoc, ruff and mypy.
     Lint,
     /// Install the servers that are missing, and run the tests.
     Test {
-        /// Only the tests of these backends; without `--full`, kubernetes and s3 run only if they are named
-        #[arg(value_parser = programs::BACKENDS)]
+        /// Only the tests of these backends, or of python; without `--full`, kubernetes and s3 run only if they are named
+        #[arg(value_parser = [&programs::BACKENDS[..], &[test::PYTHON]].concat())]
         backends: Vec<String>,
         /// Run everything else instead, or only these parts of it
         #[arg(long, value_name = "PARTS", num_args = 0.., require_equals = true, value_delimiter = ',')]
@@ -83,12 +84,21 @@ enum Task {
     Package,
     /// Build a static `polylock` for Linux, try it, and pack it with its manual and shell completions.
     Dist,
+    /// Build the Python wheel, with the static `polylock` in it.
+    Wheel {
+        /// More arguments for `maturin build`, such as --zig --compatibility manylinux_2_28
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
 }
 
 fn main() -> ExitCode {
     let outcome = match Arguments::parse().task {
         Task::Lint => lint::lint(),
         Task::Test { backends, full: None } => test::run(&backends),
+        Task::Test { backends, .. } if backends.iter().any(|name| name == test::PYTHON) => {
+            Err("the Python package has no tests for --full".into())
+        }
         Task::Test { backends, full: Some(parts) } => test::run_full(&parts, &backends),
         Task::Servers => servers::install_all().map(drop),
         Task::Mutants { filter, soak } => mutants::run(filter.as_deref().unwrap_or(""), soak),
@@ -97,6 +107,7 @@ fn main() -> ExitCode {
         Task::Docs => docs::write(),
         Task::Package => package::package(),
         Task::Dist => dist::build(),
+        Task::Wheel { arguments } => wheel::build(&arguments),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

@@ -10,8 +10,12 @@ pub(crate) type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 pub(crate) fn cargo(arguments: &str) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(arguments.split_whitespace()).current_dir(workspace::root());
-    // `cargo run` has set these for this program. The build script of ring depends on them, so everything with TLS
-    // would be built again after each change between `cargo xtask` and plain `cargo`.
+    without_package_variables(command)
+}
+
+/// Removes what `cargo run` has set for this program. The build script of ring depends on it, so everything with TLS
+/// would be built again after each change between `cargo xtask` and plain `cargo`.
+pub(crate) fn without_package_variables(mut command: Command) -> Command {
     for (name, _) in std::env::vars_os() {
         if name
             .to_str()

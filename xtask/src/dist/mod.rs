@@ -19,7 +19,16 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Builds the program, tries it, and packs it.
 pub(crate) fn build() -> Result {
-    let target = format!("{}-unknown-linux-gnu", env::consts::ARCH);
+    let (program, output) = static_program()?;
+    for file in [archive(&program, &output, &target())?, deb::pack(&program, &output)?] {
+        eprintln!("=== {}", file.display());
+    }
+    Ok(())
+}
+
+/// Builds the program and tries it. Returns its path, and the folder for what is made of it.
+pub(crate) fn static_program() -> Result<(PathBuf, PathBuf)> {
+    let target = target();
     let output = workspace::output()?.join("../dist");
     let mut build = cargo(&format!(
         "build --locked --package polylock-cli --profile dist --target {target} --features all,bench"
@@ -32,10 +41,11 @@ pub(crate) fn build() -> Result {
     let output = output.canonicalize()?;
     let program = output.join(&target).join("dist/polylock");
     empty_root::try_program(&program, &output.join("root"))?;
-    for file in [archive(&program, &output, &target)?, deb::pack(&program, &output)?] {
-        eprintln!("=== {}", file.display());
-    }
-    Ok(())
+    Ok((program, output))
+}
+
+fn target() -> String {
+    format!("{}-unknown-linux-gnu", env::consts::ARCH)
 }
 
 /// Packs the program and its documents into an archive in `output`, and returns its path.

@@ -4,11 +4,15 @@ mod features;
 mod full;
 mod install;
 mod job;
+mod python;
 mod releases;
 mod runner;
 
-pub(crate) use self::full::{Part, run_full};
 use self::job::Tests;
+pub(crate) use self::{
+    full::{Part, run_full},
+    python::NAME as PYTHON,
+};
 use crate::{
     programs,
     report::{Count, Report},
@@ -16,9 +20,29 @@ use crate::{
     step::{Result, cargo, shown},
 };
 
-/// Runs the tests of these backends, or if there are none, all tests that need only packages of Debian.
-pub(crate) fn run(backends: &[String]) -> Result {
+/// Runs the tests of these backends and of Python, or without names, all tests that need only packages of Debian.
+pub(crate) fn run(names: &[String]) -> Result {
     let mut report = Report::default();
+    let (python, backends): (Vec<_>, Vec<_>) = names.iter().cloned().partition(|name| name == PYTHON);
+    if names.is_empty() || !backends.is_empty() {
+        rust(&mut report, &backends);
+    }
+    if !python.is_empty() {
+        python::test(&mut report);
+    }
+    let mut last_lines = format!("Only `cargo xtask test --full` runs: {}.", Part::summary());
+    if names.is_empty() {
+        last_lines += &format!(
+            "\nKubernetes and S3 were left out, because their servers need micromamba: `cargo xtask test {}` tests them.",
+            programs::FROM_CONDA_FORGE.join(" ")
+        );
+        last_lines +=
+            "\nPython was left out, because it needs packages from PyPI: `cargo xtask test python` tests it.";
+    }
+    report.end(Some(&last_lines))
+}
+
+fn rust(report: &mut Report, backends: &[String]) {
     let install = |_: &mut Count| servers::install(backends).and_then(|()| servers::conda::install(backends));
     if let Some(places) = report.step("servers", install)
         && let Some(programs) = report.step("build", |_| programs::build())
@@ -30,14 +54,6 @@ pub(crate) fn run(backends: &[String]) -> Result {
             report.step("documentation tests", documentation);
         }
     }
-    let mut last_lines = format!("Only `cargo xtask test --full` runs: {}.", Part::summary());
-    if backends.is_empty() {
-        last_lines += &format!(
-            "\nKubernetes and S3 were left out, because their servers need micromamba: `cargo xtask test {}` tests them.",
-            programs::FROM_CONDA_FORGE.join(" ")
-        );
-    }
-    report.end(Some(&last_lines))
 }
 
 fn documentation(count: &mut Count) -> Result {

@@ -1,0 +1,89 @@
+//! `cargo xtask test python`: builds the wheel, installs it into a new virtual environment, and runs pytest.
+
+use std::{
+    fs::{self, File, Permissions},
+    os::unix::fs::PermissionsExt,
+    path::PathBuf,
+};
+
+use crate::{
+    report::{Count, Report},
+    servers,
+    step::{Result, cargo, run},
+    wheel::{self, Environment},
+    workspace,
+};
+
+/// Its name on the command line, beside the backends.
+pub(crate) const NAME: &str = "python";
+
+/// With the whole workspace and its examples, cargo selects the features of `cargo xtask test`, and reuses its build.
+/// As a target of its own, `lock-macros` would get other debug settings, and so would be built again.
+const BUILD: &str = "build --workspace --exclude lock-macros --all-features --lib --bin polylock --examples \
+                     --message-format=json-render-diagnostics";
+
+/// maturin's `CARGO`. maturin would build one package, and so most dependencies again with other features. This answers
+/// with what [`BUILD`] has printed instead.
+const REPLAY: &str = r#"#!/bin/sh
+[ "$1" = rustc ] && exec cat "$(dirname "$0")/messages.json"
+CARGO=$REAL_CARGO exec "$REAL_CARGO" "$@"
+"#;
+
+/// What the tests import or start.
+const PACKAGES: [&str; 7] = ["pytest", "celery", "django", "fastapi", "gunicorn", "redis", "uvicorn"];
+
+pub(super) fn test(report: &mut Report) -> Option<()> {
+    report.step("Python's servers", |_| servers::install(&["redis".into(), "postgres".into()]))?;
+    let wheel = report.step("wheel", |_| build())?;
+    let environment = report.step("installing the wheel", |_| {
+        let environment = Environment::new("tests")?;
+        environment.install(&[&[&*wheel.to_string_lossy()], &PACKAGES[..]].concat())?;
+        Ok(environment)
+    })?;
+    report.step("Python tests", |count| pytest(&environment, count))
+}
+
+fn build() -> Result<PathBuf> {
+    let folder = wheel::folder()?;
+    let (replay, output) = (folder.join("cargo"), folder.join("wheel"));
+    let mut build = cargo(BUILD);
+    run("module and program", build.stdout(File::create(folder.join("messages.json"))?))?;
+    fs::write(&replay, REPLAY)?;
+    fs::set_permissions(&replay, Permissions::from_mode(0o755))?;
+    if output.exists() {
+        fs::remove_dir_all(&output)?;
+    }
+    let program = workspace::output()?.join("polylock");
+    let mut maturin = wheel::maturin(&Environment::tools(&["maturin"])?, &program, &output)?;
+    maturin
+        .args("--profile dev --compatibility linux --auditwheel skip --compression-method stored".split(' '));
+    run("wheel", maturin.env("REAL_CARGO", build.get_program()).env("CARGO", replay))?;
+    Ok(fs::read_dir(output)?.next().ok_or("maturin has written no wheel")??.path())
+}
+
+fn pytest(environment: &Environment, count: &mut Count) -> Result {
+    let results = wheel::folder()?.join("results.xml");
+    fs::write(&results, "")?;
+    let outcome = run("Python tests", environment.command("pytest")?.arg("--junit-xml").arg(&results));
+    *count = read_count(&fs::read_to_string(results)?).unwrap_or_default();
+    outcome
+}
+
+/// Reads the totals of a JUnit report.
+fn read_count(report: &str) -> Option<Count> {
+    let total = |name| report.split_once(&format!(" {name}=\""))?.1.split('"').next()?.parse::<usize>().ok();
+    let (failed, skipped) = (total("failures")? + total("errors")?, total("skipped")?);
+    Some(Count { passed: total("tests")?.saturating_sub(failed + skipped), failed, skipped })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_totals_of_pytest_are_read() {
+        let report = r#"<testsuite name="pytest" errors="1" failures="2" skipped="3" tests="10" time="4">"#;
+        assert_eq!(read_count(report), Some(Count { passed: 4, failed: 3, skipped: 3 }));
+        assert_eq!(read_count(""), None);
+    }
+}

@@ -1,0 +1,78 @@
+//! Builds the Python wheel, and makes virtual environments.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use crate::{
+    dist,
+    step::{Result, run, without_package_variables},
+    workspace,
+};
+
+/// A virtual environment of Python in the build folder.
+pub(crate) struct Environment(PathBuf);
+
+/// `cargo xtask wheel`: the optimized module and the static program. `arguments` are for maturin.
+pub(crate) fn build(arguments: &[String]) -> Result {
+    let (program, output) = dist::static_program()?;
+    let uses_zig = arguments.iter().any(|argument| argument == "--zig");
+    let tools = Environment::tools(if uses_zig { &["maturin", "ziglang"] } else { &["maturin"] })?;
+    let mut maturin = maturin(&tools, &program, &output)?;
+    run("wheel", maturin.args(["--locked", "--profile", "dist"]).args(arguments))
+}
+
+/// Returns the command that writes a wheel with this program into the folder `output`.
+pub(crate) fn maturin(tools: &Environment, program: &Path, output: &Path) -> Result<Command> {
+    let scripts = workspace::root().join("python/data/scripts");
+    fs::create_dir_all(&scripts)?;
+    fs::copy(program, scripts.join("polylock"))?;
+    let mut maturin = tools.command("maturin")?;
+    maturin.args(["build", "--out"]).arg(output);
+    Ok(maturin)
+}
+
+/// The folder for everything that is built for Python.
+pub(crate) fn folder() -> Result<PathBuf> {
+    let folder = workspace::output()?.join("../python");
+    fs::create_dir_all(&folder)?;
+    Ok(folder.canonicalize()?)
+}
+
+impl Environment {
+    /// The environment of the tools, which is kept. Installs those that are missing.
+    pub(crate) fn tools(packages: &[&str]) -> Result<Self> {
+        let mut tools = Self(folder()?.join("tools"));
+        if !tools.0.join("bin/python").exists() || !tools.0.join("bin/pip").exists() {
+            tools = Self::new("tools")?;
+        }
+        tools.install(packages)?;
+        Ok(tools)
+    }
+
+    /// An empty environment.
+    pub(crate) fn new(name: &str) -> Result<Self> {
+        let folder = folder()?.join(name);
+        run("virtual environment", Command::new("python3").args(["-m", "venv", "--clear"]).arg(&folder))?;
+        Ok(Self(folder))
+    }
+
+    /// Installs packages in the versions of `constraints.txt`.
+    pub(crate) fn install(&self, packages: &[&str]) -> Result {
+        let options = "install --quiet --disable-pip-version-check --no-compile --constraint constraints.txt";
+        run("Python packages", self.command("pip")?.args(options.split(' ')).args(packages))
+    }
+
+    /// One of its programs, in the folder `python`.
+    pub(crate) fn command(&self, program: &str) -> Result<Command> {
+        let programs = self.0.join("bin");
+        let mut command = without_package_variables(Command::new(programs.join(program)));
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        command
+            .env("PATH", std::env::join_paths([programs].into_iter().chain(std::env::split_paths(&path)))?);
+        command.current_dir(workspace::root().join("python"));
+        Ok(command)
+    }
+}
