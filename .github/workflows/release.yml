@@ -19,12 +19,21 @@ jobs:
       # `dist` tries the program in an empty root, in a user namespace.
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: cargo xtask dist
+      # zig links the module against an older glibc than that of the runner.
+      - run: cargo xtask wheel --zig --compatibility manylinux_2_28
+      - name: The wheel works
+        run: |
+          python3 -m venv "$RUNNER_TEMP/venv" && . "$RUNNER_TEMP/venv/bin/activate"
+          pip install target/dist/*.whl
+          python -c 'import polylock; polylock.connect("memory:").lock("x").acquire().release()'
+          polylock run --local x -- true
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.runner }}
           path: |
             target/dist/*.tar.gz
             target/dist/*.deb
+            target/dist/*.whl
           if-no-files-found: error
   release:
     needs: dist
@@ -35,8 +44,8 @@ jobs:
       - uses: actions/download-artifact@v4
         with:
           merge-multiple: true
-      - run: sha256sum *.tar.gz *.deb > SHA256SUMS
-      - run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes "CHANGELOG.md lists the changes." *.tar.gz *.deb SHA256SUMS
+      - run: sha256sum *.tar.gz *.deb *.whl > SHA256SUMS
+      - run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes "CHANGELOG.md lists the changes." *.tar.gz *.deb *.whl SHA256SUMS
         env:
           GH_REPO: ${{ github.repository }}
           GH_TOKEN: ${{ github.token }}
