@@ -1,1 +1,30 @@
-//! Kubernetes Leases as a backend of polylock, a distributed-lock library.
+#![doc = include_str!("../README.md")]
+
+mod api;
+mod backend;
+mod client;
+mod guarantees;
+mod lease;
+mod options;
+mod prefix;
+mod server_info;
+mod store;
+mod watch;
+
+use lock_core::backend::{Driver, connecting};
+
+pub use backend::KubernetesBackend;
+/// The version of `kube` whose `Client` and `Config` the options take.
+pub use kube;
+pub use options::KubernetesOptions;
+
+/// Connects to `kubernetes:` URLs.
+pub const DRIVER: Driver = Driver {
+    name: "kubernetes",
+    schemes: &["kubernetes"],
+    example: "kubernetes:",
+    guarantees: || guarantees::store_options().guarantees(),
+    remedies: &[],
+    connect: |url| connecting(async { KubernetesBackend::connect(KubernetesOptions::from_url(url)?).await }),
+    key: |url, name| Ok(KubernetesOptions::from_url(url.clone())?.prefix.lease(name)),
+};

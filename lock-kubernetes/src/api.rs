@@ -1,0 +1,144 @@
+use std::{error::Error as StdError, fmt, sync::Arc, time::SystemTime};
+
+use hyper::{
+    Method, Request, Response, StatusCode,
+    header::{ACCEPT, CONTENT_TYPE, DATE, USER_AGENT},
+};
+use jiff::fmt::rfc2822::DateTimeParser;
+use kube::client::Body;
+use lock_core::{Error, ErrorKind, Result};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::client::{Pool, causes};
+
+/// Sends requests to the API server, and explains those that it refuses.
+pub(crate) struct Api {
+    client: kube::Client,
+    /// `None` if the client is the application's.
+    pub(crate) pool: Option<Arc<Pool>>,
+    pub(crate) namespace: String,
+}
+
+/// A complete answer of the server.
+pub(crate) struct Answer {
+    pub(crate) status: StatusCode,
+    /// The server's time.
+    pub(crate) date: Option<SystemTime>,
+    body: Vec<u8>,
+}
+
+impl Api {
+    pub(crate) fn new(client: kube::Client, pool: Option<Arc<Pool>>, namespace: String) -> Self {
+        Self { client, pool, namespace }
+    }
+
+    /// The path of the namespace's Leases.
+    pub(crate) fn leases(&self) -> String {
+        format!("/apis/coordination.k8s.io/v1/namespaces/{}/leases", self.namespace)
+    }
+
+    /// Sends a request once. An error means that there is no answer.
+    pub(crate) async fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Answer> {
+        Answer::read(self.send(method, path, body).await?).await
+    }
+
+    /// Like [`request`](Self::request), but returns before the body has arrived.
+    pub(crate) async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Response<Body>> {
+        let format =
+            if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(ACCEPT, "application/json")
+            .header(CONTENT_TYPE, format)
+            .header(USER_AGENT, concat!("polylock/", env!("CARGO_PKG_VERSION")))
+            .body(body.map_or_else(Body::empty, |body| body.to_string().into_bytes().into()))
+            .map_err(|e| Error::new(ErrorKind::Internal, "could not build a request").with_source(e))?;
+        self.client.send(request).await.map_err(unanswered)
+    }
+
+    /// Returns the body of a successful answer. `verb` is the right that the request needs.
+    pub(crate) fn parse<T: DeserializeOwned>(&self, answer: &Answer, verb: &str) -> Result<T> {
+        if !answer.status.is_success() {
+            return Err(self.refusal(answer, verb));
+        }
+        // The request may have had an effect, so the error must be a transient one.
+        serde_json::from_slice(&answer.body).map_err(|e| {
+            Error::new(ErrorKind::Unavailable, "the answer is not that of a Kubernetes API server")
+                .with_source(e)
+        })
+    }
+
+    /// The error for an answer that is no success.
+    pub(crate) fn refusal(&self, answer: &Answer, verb: &str) -> Error {
+        let (namespace, details) = (&self.namespace, answer.details());
+        let said = details["message"].as_str().map_or_else(|| answer.status.to_string(), str::to_owned);
+        let (kind, text) = match answer.status.as_u16() {
+            401 => (
+                ErrorKind::Denied,
+                "Kubernetes does not accept the credentials: the token or the certificate is wrong, or has expired"
+                    .into(),
+            ),
+            403 if said.contains("resource \"leases\"") => {
+                (ErrorKind::Denied, format!("{said}; {}", self.advice_to_grant(verb)))
+            }
+            403 => (ErrorKind::Denied, format!("Kubernetes has refused the request: {said}")),
+            404 if answer.lacks("namespaces") => (
+                ErrorKind::InvalidInput,
+                format!("the namespace {namespace:?} does not exist; create it, or use kubernetes:NAMESPACE"),
+            ),
+            408 | 429 | 500.. => (ErrorKind::Unavailable, format!("Kubernetes cannot serve requests now: {said}")),
+            _ => (ErrorKind::Unsupported, format!("Kubernetes has refused the request: {said}")),
+        };
+        Error::new(kind, text)
+    }
+
+    pub(crate) fn advice_to_grant(&self, verb: &str) -> String {
+        format!(
+            "grant the verb `{verb}` on leases.coordination.k8s.io with a Role in the namespace {:?}",
+            self.namespace
+        )
+    }
+}
+
+impl Answer {
+    pub(crate) async fn read(response: Response<Body>) -> Result<Self> {
+        let (head, body) = response.into_parts();
+        let date = head.headers.get(DATE).and_then(|date| DateTimeParser::new().parse_timestamp(date).ok());
+        let body = body.collect_bytes().await.map_err(unanswered)?.into();
+        Ok(Self { status: head.status, date: date.and_then(|date| date.try_into().ok()), body })
+    }
+
+    /// Returns `true` if the server says that an object of this kind does not exist. A 404 of a proxy does not.
+    pub(crate) fn lacks(&self, kind: &str) -> bool {
+        self.status == StatusCode::NOT_FOUND && self.details()["details"]["kind"] == kind
+    }
+
+    /// The `Status` object of a refusal.
+    fn details(&self) -> Value {
+        serde_json::from_slice(&self.body).unwrap_or_default()
+    }
+}
+
+impl fmt::Debug for Api {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Api").field("namespace", &self.namespace).finish_non_exhaustive()
+    }
+}
+
+/// The error of a request without a complete answer.
+pub(crate) fn unanswered(error: kube::Error) -> Error {
+    if let kube::Error::Auth(error) = &error {
+        return Error::new(ErrorKind::Unavailable, crate::client::login_failure(error));
+    }
+    let own = causes(&error).find_map(<dyn StdError>::downcast_ref::<Error>).cloned();
+    own.unwrap_or_else(|| {
+        Error::new(ErrorKind::Unavailable, "Kubernetes has not answered").with_source(error)
+    })
+}

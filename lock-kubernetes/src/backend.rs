@@ -1,0 +1,129 @@
+use async_trait::async_trait;
+use lock_core::{
+    Error, ErrorKind, Name, Result,
+    backend::{
+        Attempt, Backend, Claim, Owner, RecordNotification, RecordWrite, Release, Renewal, ServerInfo,
+        Written, current_runtime,
+    },
+    guarantees::Guarantees,
+    state::{LockStatus, Record},
+};
+use lock_document::DocumentBackend;
+
+use crate::{
+    KubernetesOptions,
+    api::Api,
+    client::{Cluster, Login},
+    options::Given,
+    server_info,
+    store::Leases,
+};
+
+/// Locks in the Leases of a Kubernetes namespace.
+///
+/// The [crate's documentation](crate) lists the guarantees and the rights that it needs.
+#[derive(Clone, Debug)]
+pub struct KubernetesBackend(DocumentBackend);
+
+impl KubernetesBackend {
+    /// Finds the cluster, logs in, and checks that the API server answers.
+    ///
+    /// The connections run on the current Tokio runtime.
+    ///
+    /// # Errors
+    ///
+    /// - [`ErrorKind::InvalidInput`]: there is neither a kubeconfig nor a pod, or the kubeconfig cannot be used.
+    /// - [`ErrorKind::Denied`]: the login fails, or a certificate is refused.
+    /// - [`ErrorKind::Unavailable`], [`ErrorKind::Timeout`]: the server cannot be reached.
+    /// - [`ErrorKind::NoRuntime`]: there is no Tokio runtime here.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future closes the connection. A login plugin that has started runs to its end.
+    ///
+    /// ```no_run
+    /// # async fn f() -> lock_core::Result<()> {
+    /// use lock_kubernetes::{KubernetesBackend, KubernetesOptions};
+    ///
+    /// let backend = KubernetesBackend::connect(KubernetesOptions::new().namespace("shop")?).await?;
+    /// let locks = lock_core::Locks::new(backend)?;
+    /// # Ok(()) }
+    /// ```
+    pub async fn connect(options: KubernetesOptions) -> Result<Self> {
+        current_runtime()?;
+        let store = |api| Leases { api, prefix: options.prefix.clone() };
+        if let Some(Given::Client(client)) = &options.given {
+            let api = Api::new(client.clone(), None, options.namespace_or(client.default_namespace())?);
+            greet(&api, &options).await?;
+            return Ok(Self(DocumentBackend::new(store(api), options.store)));
+        }
+        let cluster = Cluster::find(&options).await?;
+        // With one login for both, a blocked application could hold the mutex of the token that renewals need.
+        let (login, background_login) = (cluster.log_in().await?, cluster.log_in().await?);
+        let connector = cluster.connector(&login).await?;
+        let open = |login: &Login| cluster.open(login, connector.clone());
+        let mut first = Some(open(&login)?);
+        if let Some(api) = &first {
+            greet(api, &options).await?;
+        }
+        let next = || first.take().map_or_else(|| open(&background_login), Ok).map(store);
+        DocumentBackend::open(next, options.store).map(Self)
+    }
+}
+
+/// Checks the address and the credentials.
+async fn greet(api: &Api, options: &KubernetesOptions) -> Result<()> {
+    if let Some(pool) = &api.pool {
+        pool.ready().await?;
+    }
+    let timeout = options.connect_timeout;
+    let answer = tokio::time::timeout(timeout, server_info::version(api)).await;
+    answer.map_err(|_| {
+        Error::new(ErrorKind::Timeout, format!("Kubernetes has not answered within {timeout:?}"))
+    })??;
+    Ok(())
+}
+
+#[async_trait]
+#[deny(clippy::missing_trait_methods)]
+impl Backend for KubernetesBackend {
+    fn guarantees(&self) -> Guarantees {
+        self.0.guarantees()
+    }
+    async fn ready(&self, name: &Name) -> Result<()> {
+        self.0.ready(name).await
+    }
+    async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
+        self.0.acquire(claim).await
+    }
+    async fn renew(&self, claim: &Claim) -> Result<Renewal> {
+        self.0.renew(claim).await
+    }
+    async fn release(&self, claim: &Claim) -> Result<Release> {
+        self.0.release(claim).await
+    }
+    async fn read_record(&self, name: &Name, key: &str) -> Result<Option<Record>> {
+        self.0.read_record(name, key).await
+    }
+    async fn watch_record(&self, name: &Name, key: &str) -> Result<Option<RecordNotification>> {
+        self.0.watch_record(name, key).await
+    }
+    async fn write_record(&self, claim: &Claim, write: &RecordWrite) -> Result<Written> {
+        self.0.write_record(claim, write).await
+    }
+    async fn status(&self, name: &Name) -> Result<LockStatus> {
+        self.0.status(name).await
+    }
+    async fn names(&self, prefix: &str) -> Result<Vec<Name>> {
+        self.0.names(prefix).await
+    }
+    async fn evict(&self, name: &Name, owner: Owner) -> Result<bool> {
+        self.0.evict(name, owner).await
+    }
+    async fn server_info(&self) -> Result<ServerInfo> {
+        self.0.server_info().await
+    }
+    async fn close(&self) {
+        self.0.close().await;
+    }
+}

@@ -1,0 +1,123 @@
+//! Makes a `kube::Client` that has the login of `kube`, connections of our own, and no retries.
+
+mod config;
+mod connector;
+mod pool;
+mod tls;
+
+use std::{error::Error as StdError, iter, sync::Arc, time::Duration};
+
+use kube::{
+    Config,
+    client::{AuthError, ConfigExt, middleware::AuthLayer},
+};
+use lock_core::{
+    Error, ErrorKind, Result,
+    backend::{current_runtime, runtime_shut_down},
+};
+use secrecy::ExposeSecret;
+use tower::{BoxError, Layer, ServiceBuilder, service_fn};
+
+pub(crate) use self::pool::Pool;
+use self::{connector::Connector, tls::Tls};
+use crate::{KubernetesOptions, api::Api, options::Given};
+
+/// The server, the credentials and the namespace to use.
+pub(crate) struct Cluster {
+    config: Arc<Config>,
+    namespace: String,
+    connect_timeout: Duration,
+}
+
+/// What adds a token to each request, and refreshes it. `None` if the user has only a certificate.
+pub(crate) struct Login(Option<AuthLayer>);
+
+impl Cluster {
+    pub(crate) async fn find(options: &KubernetesOptions) -> Result<Self> {
+        let config = match &options.given {
+            Some(Given::Config(config)) => Config::clone(config),
+            _ => config::find(options.kubeconfig.clone(), options.context.clone()).await?,
+        };
+        let namespace = options.namespace_or(&config.default_namespace)?;
+        Ok(Self { config: Arc::new(config), namespace, connect_timeout: options.connect_timeout })
+    }
+
+    /// Reads the token, or runs the login plugin.
+    pub(crate) async fn log_in(&self) -> Result<Login> {
+        // `kube` would panic.
+        if self
+            .config
+            .auth_info
+            .token
+            .as_ref()
+            .is_some_and(|token| token.expose_secret().contains(char::is_control))
+        {
+            return Err(Error::invalid_input(
+                "the token in the kubeconfig has a line break or a control character",
+            ));
+        }
+        let config = self.config.clone();
+        let layer = blocking(move || {
+            config.auth_layer().map_err(|error| match error {
+                kube::Error::Auth(error) => Error::new(ErrorKind::Denied, login_failure(&error)),
+                error => Error::new(ErrorKind::Denied, "could not log in to Kubernetes").with_source(error),
+            })
+        });
+        layer.await.map(Login)
+    }
+
+    pub(crate) async fn connector(&self, login: &Login) -> Result<Arc<Connector>> {
+        let plugin_gives_certificate = self.config.auth_info.exec.is_some() && login.0.is_none();
+        let tls = Tls::new(self.config.clone(), plugin_gives_certificate).await?;
+        Connector::new(&self.config, tls, self.connect_timeout).map(Arc::new)
+    }
+
+    /// Makes a client whose tasks run on the current runtime.
+    pub(crate) fn open(&self, login: &Login, connector: Arc<Connector>) -> Result<Api> {
+        let pool = Pool::new(connector, current_runtime()?);
+        let headers = self.config.extra_headers_layer().map_err(|e| {
+            Error::invalid_input("the user or group to impersonate is not valid").with_source(e)
+        })?;
+        let sender = pool.clone();
+        let send = service_fn(move |request| sender.clone().send(request));
+        let service = ServiceBuilder::new().layer(headers).map_err(BoxError::from).service(send);
+        let base = self.config.base_uri_layer();
+        let client = match &login.0 {
+            Some(login) => kube::Client::new(base.layer(login.layer(service)), &self.namespace),
+            None => kube::Client::new(base.layer(service), &self.namespace),
+        };
+        Ok(Api::new(client, Some(pool), self.namespace.clone()))
+    }
+}
+
+/// Describes a failed login without the output, arguments or environment of a plugin, which may be secret.
+pub(crate) fn login_failure(error: &AuthError) -> String {
+    let cause = match error {
+        AuthError::AuthExecRun { status, .. } => {
+            format!("the kubeconfig's login plugin has ended with {status}")
+        }
+        AuthError::AuthExecParse(_) => "the kubeconfig's login plugin has printed no ExecCredential".into(),
+        AuthError::AuthExecStart(error) => {
+            format!("the kubeconfig's login plugin cannot be started: {error}")
+        }
+        error => error.to_string(),
+    };
+    format!("could not log in to Kubernetes: {cause}")
+}
+
+/// An error and all its sources.
+pub(crate) fn causes<'a>(
+    error: &'a (dyn StdError + 'static),
+) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
+    iter::successors(Some(error), |&error| error.source())
+}
+
+/// Runs what reads files or starts programs. This may be the thread that renews all locks.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| {
+        if error.is_cancelled() {
+            return runtime_shut_down();
+        }
+        Error::new(ErrorKind::Internal, "could not set up the client of Kubernetes").with_source(error)
+    })?
+}

@@ -1,0 +1,23 @@
+use lock_core::guarantees::{Fault, Faults, Guarantees, Scope, Wakeup};
+use lock_document::StoreOptions;
+
+/// What every cluster guarantees. Its etcd replicates Leases and their versions. Leases are measured with the wall
+/// clocks of the API servers, but tokens need no clock.
+pub(crate) fn store_options() -> StoreOptions {
+    use Fault::{Eviction, Failover, HolderCrash, HolderPause, Partition, ServerClockStep, ServerRestart};
+
+    let mut guarantees = Guarantees::nothing("Kubernetes", Scope::Network);
+    guarantees.exclusion =
+        Faults::of(&[HolderCrash, HolderPause, Partition, ServerRestart, Failover, Eviction]);
+    guarantees.fencing = Faults::of(&[
+        HolderCrash,
+        HolderPause,
+        Partition,
+        ServerRestart,
+        Failover,
+        Eviction,
+        ServerClockStep,
+    ]);
+    guarantees.wakeup = Wakeup::Push;
+    StoreOptions::new(guarantees)
+}

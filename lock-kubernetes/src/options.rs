@@ -1,0 +1,209 @@
+use std::{fmt, path::PathBuf, time::Duration};
+
+use lock_core::{Error, Result, backend::Url};
+use lock_document::StoreOptions;
+
+use crate::{
+    guarantees,
+    prefix::{Prefix, is_label},
+};
+
+/// Which cluster and namespace to use, and how.
+#[derive(Clone, Debug)]
+pub struct KubernetesOptions {
+    pub(crate) given: Option<Given>,
+    pub(crate) kubeconfig: Option<PathBuf>,
+    pub(crate) context: Option<String>,
+    pub(crate) namespace: Option<String>,
+    pub(crate) prefix: Prefix,
+    pub(crate) connect_timeout: Duration,
+    pub(crate) store: StoreOptions,
+}
+
+/// What the application passes in place of a kubeconfig.
+#[derive(Clone)]
+pub(crate) enum Given {
+    Config(Box<kube::Config>),
+    Client(kube::Client),
+}
+
+impl KubernetesOptions {
+    const URL_KEYS: &[&str] = &["connect_timeout", "context", "kubeconfig", "prefix", "skew"];
+
+    /// The cluster and the namespace that `kubectl` would use: those of the kubeconfig, or else those of the pod.
+    #[must_use]
+    pub fn new() -> Self {
+        Self {
+            given: None,
+            kubeconfig: None,
+            context: None,
+            namespace: None,
+            prefix: Prefix::default(),
+            connect_timeout: Duration::from_secs(5),
+            store: guarantees::store_options(),
+        }
+    }
+
+    /// Reads the options from a URL. The crate's page lists them.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid.
+    pub fn from_url(mut url: Url) -> Result<Self> {
+        let mut options = Self::new();
+        let namespace = url.rest().trim_matches('/');
+        if !namespace.is_empty() {
+            options = options.namespace(namespace).map_err(|_| {
+                url.invalid(
+                    "only a namespace can follow `kubernetes:`, as in kubernetes:shop; the server and the login \
+                     come from the pod or the kubeconfig",
+                )
+            })?;
+        }
+        options.kubeconfig = url.take_option("kubeconfig").map(PathBuf::from);
+        options.context = url.take_option("context");
+        options.prefix = Prefix::new(url.take_option("prefix").unwrap_or_default())?;
+        options.store.skew = url.take_duration("skew")?.unwrap_or(options.store.skew);
+        options.connect_timeout = url.take_duration("connect_timeout")?.unwrap_or(options.connect_timeout);
+        url.deny_unknown_options(Self::URL_KEYS)?;
+        Ok(options)
+    }
+
+    /// Sets the namespace of the Leases. URL: `kubernetes:NAMESPACE`. Default: that of the context or the pod.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if no namespace can have this name.
+    pub fn namespace(mut self, namespace: impl Into<String>) -> Result<Self> {
+        self.namespace = Some(valid_namespace(namespace.into())?);
+        Ok(self)
+    }
+
+    /// Reads this kubeconfig. URL: `kubeconfig`. Default: the files in `KUBECONFIG`, or `~/.kube/config`.
+    #[must_use]
+    pub fn kubeconfig(mut self, path: impl Into<PathBuf>) -> Self {
+        self.kubeconfig = Some(path.into());
+        self
+    }
+
+    /// Uses this context of the kubeconfig. URL: `context`. Default: its current one.
+    #[must_use]
+    pub fn context(mut self, context: impl Into<String>) -> Self {
+        self.context = Some(context.into());
+        self
+    }
+
+    /// Takes the server and the login from this configuration, and reads no kubeconfig.
+    ///
+    /// polylock opens connections of its own, so its renewals go on while the application's runtime is blocked.
+    #[must_use]
+    pub fn config(mut self, config: kube::Config) -> Self {
+        self.given = Some(Given::Config(Box::new(config)));
+        self
+    }
+
+    /// Sends all requests through this client, and reads no kubeconfig.
+    ///
+    /// The client runs on the application's runtime. While that is blocked, no lock is renewed. A lock is then lost
+    /// when its lease ends, and its guard says so. Prefer [`config`](Self::config), unless the client has middleware
+    /// that the requests need.
+    ///
+    /// Build it with `Config::default_retry` off. Otherwise it hides an overloaded server behind its own retries.
+    #[must_use]
+    pub fn client(mut self, client: kube::Client) -> Self {
+        self.given = Some(Given::Client(client));
+        self
+    }
+
+    /// Sets the prefix of the name of every Lease. URL: `prefix`. Default: none.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if it has more than 100 characters, or no name
+    /// of a Lease can begin with it.
+    pub fn prefix(mut self, prefix: impl Into<String>) -> Result<Self> {
+        self.prefix = Prefix::new(prefix.into())?;
+        Ok(self)
+    }
+
+    /// Sets the maximum difference between the clocks of the API servers. URL: `skew`. Default: 1 s.
+    ///
+    /// The lock of a holder that has crashed stays taken this much longer.
+    #[must_use]
+    pub fn skew(mut self, skew: Duration) -> Self {
+        self.store.skew = skew;
+        self
+    }
+
+    /// Sets the timeout for opening a connection, and for the first request. URL: `connect_timeout`. Default: 5 s.
+    #[must_use]
+    pub fn connect_timeout(mut self, timeout: Duration) -> Self {
+        self.connect_timeout = timeout;
+        self
+    }
+
+    /// The namespace that was set, or else `default`.
+    pub(crate) fn namespace_or(&self, default: &str) -> Result<String> {
+        valid_namespace(self.namespace.as_deref().unwrap_or_else(|| default.trim()).into())
+    }
+}
+
+impl Default for KubernetesOptions {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+/// Shows no field, because the arguments of a login plugin may be secret.
+impl fmt::Debug for Given {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if matches!(self, Self::Config(_)) { "Config" } else { "Client" })
+    }
+}
+
+fn valid_namespace(namespace: String) -> Result<String> {
+    if namespace.len() > 63 || !is_label(&namespace) {
+        return Err(Error::invalid_input(format!(
+            "invalid namespace {namespace:?}: expected at most 63 lower-case letters, digits and `-`"
+        )));
+    }
+    Ok(namespace)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(url: &str) -> Result<KubernetesOptions> {
+        KubernetesOptions::from_url(Url::parse(url)?)
+    }
+
+    #[test]
+    fn every_option_can_be_set_in_a_url() {
+        for url in ["kubernetes:", "kubernetes://", "kubernetes:///"] {
+            assert_eq!(parse(url).unwrap().namespace, None);
+        }
+        for url in ["kubernetes:shop", "kubernetes://shop", "kubernetes:///shop"] {
+            assert_eq!(parse(url).unwrap().namespace.as_deref(), Some("shop"));
+        }
+        let options =
+            parse("kubernetes:?context=me@prod&kubeconfig=/k&prefix=a-&skew=3s&connect_timeout=7s").unwrap();
+        assert_eq!((options.context.as_deref(), options.kubeconfig), (Some("me@prod"), Some("/k".into())));
+        assert_eq!(options.prefix, Prefix::new("a-".into()).unwrap());
+        assert_eq!((options.store.skew.as_secs(), options.connect_timeout.as_secs()), (3, 7));
+    }
+
+    #[test]
+    fn an_invalid_url_is_refused_without_repeating_secrets() {
+        for (bad, cause) in [
+            ("kubernetes://me:s3cr3t@host:6443", "only a namespace"),
+            ("kubernetes:a/b", "only a namespace"),
+            ("kubernetes:?token=s3cr3t", "unknown option \"token\""),
+            ("kubernetes:?skew=s3cr3t", "`skew`"),
+            ("kubernetes:?prefix=A", "`prefix`"),
+        ] {
+            let error = format!("{0} {0:?}", parse(bad).unwrap_err());
+            assert!(error.contains(cause) && !error.contains("s3cr3t"), "{bad}: {error}");
+        }
+    }
+}

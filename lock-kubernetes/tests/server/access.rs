@@ -1,0 +1,98 @@
+//! Rights, and what is said when one is missing.
+
+use std::{fs, path::Path};
+
+use lock_conformance::{
+    Server,
+    servers::Kubernetes,
+    support::{TIMEOUT, held},
+};
+use lock_core::{
+    ErrorKind, Locks,
+    backend::{Backend, TlsMode},
+};
+use lock_kubernetes::KubernetesBackend;
+use serde_json::json;
+
+use crate::support::{
+    admin, assert_error, claim, connect, grant, name, namespace, options, request, until_allowed,
+};
+
+#[tokio::test]
+async fn each_missing_verb_is_named() {
+    let server = namespace();
+    let app = connect(options(&server, Kubernetes::APP_TOKEN)).await;
+    let missing = async || {
+        let findings = app.server_info().await.unwrap().findings.into_iter();
+        findings
+            .map(|f| format!("{} {}", f.remedy.split('`').nth(1).unwrap(), f.is_error))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(missing().await, ["get true", "create true", "patch true", "watch false", "list false"]);
+    for verb in ["get", "create", "patch"] {
+        let error = app.acquire(&claim("a")).await.unwrap_err();
+        assert_error(&error, ErrorKind::Denied, &format!("grant the verb `{verb}`"));
+        grant(&server, "app", &[verb]).await;
+    }
+    held(&app, &claim("a")).await;
+    assert_error(&app.names("").await.unwrap_err(), ErrorKind::Denied, "grant the verb `list`");
+    assert_eq!(missing().await, ["watch false", "list false"]);
+}
+
+#[tokio::test]
+async fn a_waiter_that_may_not_watch_gets_the_lock() {
+    let server = namespace();
+    grant(&server, "app", &["get", "patch"]).await;
+    let (holder, first) = (admin(&server).await, claim("a"));
+    held(&holder, &first).await;
+    let locks = Locks::new(connect(options(&server, Kubernetes::APP_TOKEN)).await).unwrap();
+    let lock = locks.lock("a").unwrap();
+    let release = async {
+        lock_conformance::support::until("a second try", || locks.statistics().acquire.requests >= 2).await;
+        holder.release(&first).await.unwrap();
+    };
+    assert!(tokio::join!(lock.acquire_within(2 * TIMEOUT), release).0.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn a_missing_namespace_is_named() {
+    let backend = connect(options(&namespace(), Kubernetes::ADMIN_TOKEN).namespace("nowhere").unwrap()).await;
+    let problem = "the namespace \"nowhere\" does not exist";
+    assert_error(&backend.acquire(&claim("a")).await.unwrap_err(), ErrorKind::InvalidInput, problem);
+    let findings = backend.server_info().await.unwrap().findings;
+    assert!(matches!(&findings[..], [one] if one.problem == problem && one.is_error), "{findings:?}");
+}
+
+#[tokio::test]
+async fn a_wrong_token_is_denied_when_connecting() {
+    let error = KubernetesBackend::connect(options(&namespace(), "s3cr3t")).await.unwrap_err();
+    assert_error(&error, ErrorKind::Denied, "does not accept the credentials");
+}
+
+#[tokio::test]
+async fn the_manifests_in_deploy_are_valid_and_give_every_right() {
+    let server = namespace();
+    let namespace = server.namespace();
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/kubernetes-leases.yaml");
+    for object in fs::read_to_string(file).unwrap().split("\n---\n") {
+        let field = |name: &str| object.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+        let (version, kind) = (field("apiVersion: "), field("kind: ").to_lowercase());
+        let root = if version == "v1" { "api" } else { "apis" };
+        let path = format!("/{root}/{version}/namespaces/{namespace}/{kind}s?fieldValidation=Strict");
+        server.command(&["POST", &path, object]).unwrap();
+    }
+    let deployment = format!("/apis/apps/v1/namespaces/{namespace}/deployments/scheduler");
+    let pod = &request(&server, "PATCH", &deployment, &json!({}))["spec"]["template"]["spec"];
+    let account = pod["serviceAccountName"].as_str().unwrap();
+    let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token");
+    let token = request(&server, "POST", &path, &json!({}));
+    until_allowed(&server, &format!("system:serviceaccount:{namespace}:{account}"), "get").await;
+
+    let backend = connect(options(&server, token["status"]["token"].as_str().unwrap())).await;
+    let info = backend.server_info().await.unwrap();
+    assert_eq!(info.version, Some(format!("Kubernetes {}", server.version().unwrap())));
+    assert_eq!((info.tls, info.findings), (Some(TlsMode::Verify), vec![]));
+    held(&backend, &claim("a")).await;
+    assert_eq!(backend.names("").await.unwrap(), [name("a")]);
+    assert!(!server.command(&["GET", &server.leases()]).unwrap().contains("polylock-check"));
+}

@@ -1,0 +1,18 @@
+use lock_conformance::support::held;
+use lock_core::backend::Backend;
+
+use crate::support::{admin, claim, namespace, twenty_clients_have_one_winner};
+
+#[tokio::test]
+async fn each_of_a_hundred_rounds_has_one_winner() {
+    twenty_clients_have_one_winner(100).await;
+}
+
+#[tokio::test]
+async fn a_list_has_more_locks_than_one_page() {
+    let backend = admin(&namespace()).await;
+    for number in 0..260 {
+        held(&backend, &claim(&format!("orders/{number}"))).await;
+    }
+    assert_eq!(backend.names("orders/").await.unwrap().len(), 260);
+}

@@ -1,0 +1,163 @@
+//! How the cluster is found, and the ways to log in.
+
+use std::{env, fs, process::Command};
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use lock_conformance::{
+    Server,
+    servers::Kubernetes,
+    support::{TIMEOUT, held, passed_alone},
+};
+use lock_core::{
+    ErrorKind,
+    backend::{Backend, TlsMode},
+};
+use lock_kubernetes::{KubernetesBackend, KubernetesOptions};
+use serde_json::{Value, json};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+    net::{TcpListener, TcpStream},
+};
+
+use crate::support::{admin, assert_error, claim, connect, grant, lease, name, namespace, with_kubeconfig};
+
+/// The administrator's kubeconfig, with a change.
+fn changed(server: &Kubernetes, change: impl FnOnce(&mut Value)) -> KubernetesOptions {
+    let path = server.kubeconfig(Kubernetes::ADMIN_TOKEN, None).unwrap();
+    let mut kubeconfig = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    change(&mut kubeconfig);
+    fs::write(&path, format!("{kubeconfig:#}")).unwrap();
+    with_kubeconfig(&path)
+}
+
+fn as_user(server: &Kubernetes, user: Value) -> KubernetesOptions {
+    changed(server, |kubeconfig| kubeconfig["users"][0]["user"] = user)
+}
+
+fn with_cluster(server: &Kubernetes, field: &str, value: Value) -> KubernetesOptions {
+    changed(server, |kubeconfig| kubeconfig["clusters"][0]["cluster"][field] = value)
+}
+
+/// A user whose login plugin prints this status, and exits with this code.
+fn plugin(status: &Value, code: u8) -> Value {
+    let version = "client.authentication.k8s.io/v1";
+    let output = json!({ "apiVersion": version, "kind": "ExecCredential", "status": status }).to_string();
+    let arguments = json!(["-c", format!("printf %s \"$0\"; exit {code}"), output]);
+    json!({ "exec": { "apiVersion": version, "command": "sh", "args": arguments, "interactiveMode": "Never" } })
+}
+
+#[tokio::test]
+async fn the_context_chooses_the_namespace_unless_the_options_do() {
+    let (first, second) = (namespace(), namespace());
+    let context = json!({ "cluster": "test", "user": "test", "namespace": second.namespace() });
+    let options = changed(&first, |kubeconfig| {
+        kubeconfig["contexts"].as_array_mut().unwrap().push(json!({ "name": "second", "context": context }));
+    });
+    held(&connect(options.clone()).await, &claim("current")).await;
+    let options = options.context("second");
+    held(&connect(options.clone()).await, &claim("named")).await;
+    held(&connect(options.namespace(first.namespace()).unwrap()).await, &claim("overruled")).await;
+    assert_eq!(admin(&first).await.names("").await.unwrap().len(), 2);
+    assert_eq!(admin(&second).await.names("").await.unwrap(), [name("named")]);
+}
+
+#[tokio::test]
+async fn every_login_works_and_the_usual_ones_install_no_provider_of_rustls() {
+    let server = namespace();
+    if passed_alone() {
+        return;
+    }
+    grant(&server, "client", &["get", "create", "patch"]).await;
+    let (files, token) =
+        (["client.pem", "client.key"].map(|file| server.certificate(file)), Kubernetes::ADMIN_TOKEN);
+    let [certificate, key] = files.clone().map(|file| fs::read_to_string(file).unwrap());
+    let data = [&certificate, &key].map(|pem| BASE64_STANDARD.encode(pem));
+    for (lock, user) in [
+        ("files", json!({ "client-certificate": files[0], "client-key": files[1] })),
+        ("data", json!({ "client-certificate-data": data[0], "client-key-data": data[1] })),
+        ("plugin", plugin(&json!({ "token": token }), 0)),
+    ] {
+        held(&connect(as_user(&server, user)).await, &claim(lock)).await;
+    }
+    assert!(rustls::crypto::CryptoProvider::get_default().is_none());
+
+    let user = plugin(&json!({ "clientCertificateData": certificate, "clientKeyData": key }), 0);
+    held(&connect(as_user(&server, user)).await, &claim("certificate-of-a-plugin")).await;
+    let unverified = changed(&server, |kubeconfig| {
+        let server = kubeconfig["clusters"][0]["cluster"]["server"].take();
+        kubeconfig["clusters"][0]["cluster"] = json!({ "server": server, "insecure-skip-tls-verify": true });
+    });
+    assert_eq!(connect(unverified).await.server_info().await.unwrap().tls, Some(TlsMode::Encrypt));
+}
+
+#[tokio::test]
+async fn what_cannot_be_used_is_named_without_its_secrets() {
+    use ErrorKind::{Denied, InvalidInput, Unsupported};
+
+    let server = namespace();
+    let key = json!({ "client-certificate": server.certificate("client.pem"), "client-key-data": "s3cr3t!" });
+    let other_authority = json!(server.certificate("client.pem"));
+    for (options, kind, text) in [
+        (with_kubeconfig(&server.certificate("absent")), InvalidInput, "cannot read the kubeconfig"),
+        (changed(&server, |all| all["users"] = json!("s3cr3t")), InvalidInput, "not valid in line"),
+        (changed(&server, |_| {}).context("other"), InvalidInput, "no context \"other\""),
+        (as_user(&server, json!({ "token": "s3cr3t\n" })), InvalidInput, "line break"),
+        (as_user(&server, key), InvalidInput, "`client-key-data` is not Base64"),
+        (as_user(&server, plugin(&json!({ "token": "s3cr3t" }), 3)), Denied, "exit status: 3"),
+        (with_cluster(&server, "tls-server-name", json!("other")), Denied, "for another name"),
+        (with_cluster(&server, "certificate-authority", other_authority), Denied, "not trusted"),
+        (with_cluster(&server, "proxy-url", json!("socks5://me:s3cr3t@127.0.0.1")), Unsupported, "http://"),
+    ] {
+        assert_error(&KubernetesBackend::connect(options).await.unwrap_err(), kind, text);
+    }
+}
+
+#[tokio::test]
+async fn the_proxy_of_the_kubeconfig_is_used() {
+    let (server, listener) = (namespace(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let (address, url) =
+        (server.wire().unwrap(), format!("http://me:secret@{}", listener.local_addr().unwrap()));
+    let proxy = tokio::spawn(async move {
+        let (mut client, mut head) = (BufReader::new(listener.accept().await.unwrap().0), String::new());
+        while !head.ends_with("\r\n\r\n") && client.read_line(&mut head).await.unwrap() > 0 {}
+        client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+        let _ =
+            tokio::io::copy_bidirectional(&mut client, &mut TcpStream::connect(address).await.unwrap()).await;
+        head
+    });
+    held(&connect(with_cluster(&server, "proxy-url", json!(url))).await, &claim("a")).await;
+    let head = tokio::time::timeout(TIMEOUT, proxy).await.unwrap().unwrap();
+    assert!(head.starts_with(&format!("CONNECT {address} ")) && head.contains("bWU6c2VjcmV0"), "{head}");
+}
+
+/// The test runs again in a process that sees the files and variables of a pod, all of which name the test's server.
+#[tokio::test]
+async fn a_pod_needs_no_options() {
+    const IN_POD: &str = "POLYLOCK_TEST_IN_POD";
+    if env::var_os(IN_POD).is_some() {
+        held(&connect(KubernetesOptions::new().connect_timeout(TIMEOUT)).await, &claim("of-a-pod")).await;
+        return;
+    }
+    let unshare = || {
+        let mut unshare = Command::new("unshare");
+        unshare.args(["--map-root-user", "--mount", "sh", "-c"]);
+        unshare
+    };
+    if !unshare().arg("mount -t tmpfs none /var/run").output().is_ok_and(|output| output.status.success()) {
+        return eprintln!("not tried: this machine allows no other view of its files");
+    }
+    let (server, home) = (namespace(), tempfile::tempdir().unwrap());
+    fs::write(home.path().join("token"), Kubernetes::ADMIN_TOKEN).unwrap();
+    fs::write(home.path().join("namespace"), server.namespace()).unwrap();
+    fs::copy(server.certificate("ca.pem"), home.path().join("ca.crt")).unwrap();
+    let start = "mount -t tmpfs none /var/run && mkdir -p /var/run/secrets/kubernetes.io \
+        && ln -s \"$HOME\" /var/run/secrets/kubernetes.io/serviceaccount \
+        && exec \"$0\" --exact kubeconfig::a_pod_needs_no_options";
+    let mut pod = unshare();
+    pod.arg(start).arg(env::current_exe().unwrap()).env(IN_POD, "1").env("HOME", home.path());
+    pod.env_remove("KUBECONFIG").env("KUBERNETES_SERVICE_HOST", "127.0.0.1");
+    let output =
+        pod.env("KUBERNETES_SERVICE_PORT", server.wire().unwrap().port().to_string()).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert!(lease(&server, "of-a-pod")["spec"]["holderIdentity"].is_string());
+}

@@ -1,0 +1,15 @@
+//! What the backend does on a real kube-apiserver. The tests share one, and each has a namespace.
+//!
+//! Only `cargo xtask test --full` runs the tests in a module `full`.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod access;
+mod clients;
+mod kubeconfig;
+mod leases;
+mod support;
+
+mod full {
+    mod many;
+    mod scheduler;
+}

@@ -1,0 +1,116 @@
+use std::{path::Path, time::Duration};
+
+use lock_conformance::{Server, servers::Kubernetes, support::TIMEOUT};
+use lock_core::{
+    Error, ErrorKind, Name,
+    backend::{Attempt, Backend, Claim, Owner},
+};
+use lock_kubernetes::{KubernetesBackend, KubernetesOptions};
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+pub(crate) fn namespace() -> Kubernetes {
+    Kubernetes::shared().unwrap()
+}
+
+pub(crate) fn with_kubeconfig(path: &Path) -> KubernetesOptions {
+    KubernetesOptions::new().kubeconfig(path).connect_timeout(TIMEOUT).skew(Duration::ZERO)
+}
+
+pub(crate) fn options(server: &Kubernetes, token: &str) -> KubernetesOptions {
+    with_kubeconfig(&server.kubeconfig(token, None).unwrap())
+}
+
+pub(crate) async fn connect(options: KubernetesOptions) -> KubernetesBackend {
+    KubernetesBackend::connect(options).await.unwrap()
+}
+
+pub(crate) async fn admin(server: &Kubernetes) -> KubernetesBackend {
+    connect(options(server, Kubernetes::ADMIN_TOKEN)).await
+}
+
+pub(crate) fn name(name: &str) -> Name {
+    Name::new(name).unwrap()
+}
+
+/// A claim whose lease outlasts the test.
+pub(crate) fn claim(lock: &str) -> Claim {
+    claim_for(lock, 600)
+}
+
+pub(crate) fn claim_for(lock: &str, seconds: u64) -> Claim {
+    Claim::new(name(lock), Owner::random().unwrap(), Duration::from_secs(seconds))
+}
+
+pub(crate) fn request(server: &Kubernetes, method: &str, path: &str, body: &Value) -> Value {
+    serde_json::from_str(&server.command(&[method, path, &body.to_string()]).unwrap()).unwrap()
+}
+
+pub(crate) fn lease(server: &Kubernetes, lease: &str) -> Value {
+    serde_json::from_str(&server.command(&["GET", &format!("{}/{lease}", server.leases())]).unwrap()).unwrap()
+}
+
+/// Gives a user further verbs on the Leases of the namespace, and waits until the server applies them.
+pub(crate) async fn grant(server: &Kubernetes, user: &str, verbs: &[&str]) {
+    let (path, name) =
+        (format!("/apis/rbac.authorization.k8s.io/v1/namespaces/{}", server.namespace()), verbs[0]);
+    let rule = json!({ "apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": verbs });
+    request(
+        server,
+        "POST",
+        &format!("{path}/roles"),
+        &json!({ "metadata": { "name": name }, "rules": [rule] }),
+    );
+    let binding = json!({
+        "metadata": { "name": name },
+        "roleRef": { "kind": "Role", "name": name },
+        "subjects": [{ "kind": "User", "name": user }],
+    });
+    request(server, "POST", &format!("{path}/rolebindings"), &binding);
+    until_allowed(server, user, name).await;
+}
+
+pub(crate) async fn until_allowed(server: &Kubernetes, user: &str, verb: &str) {
+    let wish = json!({ "group": "coordination.k8s.io", "resource": "leases", "namespace": server.namespace(), "verb": verb });
+    let review = json!({ "spec": { "user": user, "resourceAttributes": wish } });
+    let path = "/apis/authorization.k8s.io/v1/subjectaccessreviews";
+    eventually("the role applies", async || {
+        request(server, "POST", path, &review)["status"]["allowed"] == true
+    })
+    .await;
+}
+
+/// Polls, and gives a program that starts on a busy machine the time for it.
+pub(crate) async fn eventually(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
+    let poll = async {
+        while !is_true().await {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    tokio::time::timeout(4 * TIMEOUT, poll).await.unwrap_or_else(|_| panic!("did not happen: {what}"));
+}
+
+#[track_caller]
+pub(crate) fn assert_error(error: &Error, kind: ErrorKind, text: &str) {
+    assert!(error.kind() == kind && error.to_string().contains(text), "{error:?}");
+    assert!(!format!("{error:?}").contains("s3cr3t"), "{error:?}");
+}
+
+/// Twenty clients ask at the same time: in turn for a lock without a Lease, and for one that was released.
+pub(crate) async fn twenty_clients_have_one_winner(rounds: u32) {
+    let (server, mut clients) = (namespace(), Vec::new());
+    for _ in 0..20 {
+        clients.push(admin(&server).await);
+    }
+    for round in 0..rounds {
+        let mut tries = JoinSet::new();
+        for client in clients.clone() {
+            let claim = claim(&format!("lock-{}", round / 2));
+            tries.spawn(async move { (client.acquire(&claim).await.unwrap(), client, claim) });
+        }
+        let mut winners = tries.join_all().await;
+        winners.retain(|(attempt, ..)| matches!(attempt, Attempt::Held(_)));
+        let [(_, client, claim)] = &winners[..] else { panic!("{} winners in round {round}", winners.len()) };
+        client.release(claim).await.unwrap();
+    }
+}
