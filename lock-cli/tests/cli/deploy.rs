@@ -49,6 +49,7 @@ fn every_command_runs_its_program() {
         ("crontab", "send-report\nbackup\n"),
         ("compose.yaml", "worker\nbackup\n"),
         ("kubernetes.yaml", "send-report\nscheduler\nbackup\n"),
+        ("kubernetes-leases.yaml", "scheduler\n"),
     ] {
         let (redis, place) = (Redis::start(), Place::new());
         let path = format!("{}:{}", programs(&place).display(), env::var("PATH").unwrap());
