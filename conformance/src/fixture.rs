@@ -228,6 +228,11 @@ pub enum Need {
     /// A process in which no other test runs: they would share its log, its descriptors and its background thread.
     /// It has a server of its own, too.
     OwnProcess,
+    /// The backend reads a lock before it sends the request that acquires it, as those of `lock-document` do.
+    ReadsFirst,
+    /// The server ignores the condition of a write if the key is missing, as MinIO does. So the backend reads before each
+    /// renewal, and a release does not notice that its lock was deleted.
+    RecreatesKeys,
 }
 
 impl Need {

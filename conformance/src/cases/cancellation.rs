@@ -124,7 +124,11 @@ async fn an_acquire_dropped_while_its_reply_is_lost_leaves_nothing(test: Test) -
     held.release().await?;
     waiting.await??.release().await?;
     client.acquire(&name).await?.release().await?;
-    client.link.blackhole(Direction::ToClient);
+    if Need::ReadsFirst.met_by(test.fixture()) {
+        client.link.blackhole_replies_after(1);
+    } else {
+        client.link.blackhole(Direction::ToClient);
+    }
     let replies = client.link.requests().replies;
     let support = client.waiting(&name).await;
     // Others must not try before: the request would find the lock busy, and the client would not learn that.

@@ -124,7 +124,11 @@ async fn a_release_says_what_became_of_the_lock(test: Test) -> Outcome {
         let held = client.acquire(&deleted).await?;
         test.delete_key(&deleted)?;
         // No renewal has noticed the loss, so the release reports it.
-        assert_eq!(held.release().await?, Ended::Lost(Loss::Revoked));
+        let is_noticed = !Need::RecreatesKeys.met_by(test.fixture());
+        assert_eq!(
+            held.release().await?,
+            if is_noticed { Ended::Lost(Loss::Revoked) } else { Ended::Released }
+        );
     }
 
     let held = client.acquire(&name).await?;

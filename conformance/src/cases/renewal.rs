@@ -108,7 +108,8 @@ async fn one_renewal_is_under_way_at_a_time(test: Test) -> Outcome {
     let held = client.acquire(&test.name()).await?;
     // The connection for renewals may be opened only now, and to open it takes several round trips.
     until(&test, "a renewal", || client.locks.statistics().renewals > 0).await?;
-    client.link.delay(Direction::Both, test.part(0.3));
+    let round_trips = if Need::RecreatesKeys.met_by(test.fixture()) { 2.0 } else { 1.0 };
+    client.link.delay(Direction::Both, test.part(0.3 / round_trips));
     let before = client.locks.statistics().renewals;
     let until = Moment::now() + test.limit(40.0);
     loop {

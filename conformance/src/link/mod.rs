@@ -97,6 +97,11 @@ impl Link {
         self.shared.change(|state| state.hold_from = Some(word));
     }
 
+    /// Lets the replies to `requests` more requests pass, and holds back all from the next request on.
+    pub(crate) fn blackhole_replies_after(&self, requests: u64) {
+        self.shared.change(|state| state.answered = Some(requests));
+    }
+
     /// Ends every fault.
     pub(crate) fn heal(&self) {
         self.shared.change(State::heal);

@@ -60,6 +60,8 @@ pub(super) struct State {
     pub(super) losing: bool,
     pub(super) cut_after: Option<u64>,
     pub(super) hold_from: Option<&'static str>,
+    /// How many more requests get their replies.
+    pub(super) answered: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -100,7 +102,7 @@ impl State {
     pub(super) fn is_clear(&self) -> bool {
         let flow = |flow: Flow| !flow.held && flow.delay.is_zero();
         let idle = !self.lose_reply && !self.losing && self.cut_after.is_none() && self.hold_from.is_none();
-        flow(self.to_server) && flow(self.to_client) && !self.refusing && idle
+        flow(self.to_server) && flow(self.to_client) && !self.refusing && idle && self.answered.is_none()
     }
 }
 
@@ -152,7 +154,10 @@ impl Shared {
                 state.hold_from = None;
                 state.to_server.held = true;
             }
-            held
+            let is_unanswered = state.answered == Some(0);
+            state.to_client.held |= is_unanswered;
+            state.answered = state.answered.and_then(|left| left.checked_sub(1));
+            held || is_unanswered
         });
     }
 

@@ -16,9 +16,10 @@ pub struct Minio {
 }
 
 impl Minio {
-    /// What a fixture with this server can offer.
+    /// What a fixture with this server can offer. Without [`Need::LoseData`], because whether tokens grow after that
+    /// depends on whether a new second has begun.
     pub const OFFERS: &'static [Need] =
-        &[Need::Wire, Need::ServerProcess, Need::DeleteRecord, Need::LoseData];
+        &[Need::Wire, Need::ServerProcess, Need::DeleteRecord, Need::ReadsFirst, Need::RecreatesKeys];
     /// The bucket that exists from the start.
     pub const BUCKET: &'static str = "locks";
     /// The access key of the administrator.
@@ -66,8 +67,10 @@ impl Minio {
         let mut curl = self.curl("sts", "");
         curl.args(["--data", "Action=AssumeRole&Version=2011-06-15", "--data-urlencode"]);
         let answer = output_of(curl.arg(format!("Policy={policy}")))?;
-        let [key, secret, token] = ["AccessKeyId", "SecretAccessKey", "SessionToken"]
-            .map(|name| elements(&answer, name).next().unwrap_or_default());
+        let [key, secret, token] = ["AccessKeyId", "SecretAccessKey", "SessionToken"].map(|name| {
+            let text = answer.split('<').find_map(|element| element.strip_prefix(name)?.strip_prefix('>'));
+            text.unwrap_or_default()
+        });
         let (bucket, endpoint) = (Self::BUCKET, self.endpoint());
         Ok(format!("s3://{key}:{secret}@{bucket}/suite?endpoint={endpoint}&session_token={token}"))
     }
@@ -96,6 +99,8 @@ impl Minio {
         command.args(["--quiet", "--address", &self.address.to_string()]);
         command.env("MINIO_ROOT_USER", Self::ACCESS_KEY).env("MINIO_ROOT_PASSWORD", Self::SECRET_KEY);
         command.envs(["MINIO_UPDATE", "MINIO_BROWSER", "MINIO_CALLHOME_ENABLE"].map(|name| (name, "off")));
+        // The tests have more memory to spare than processor time.
+        command.env("GOGC", "400");
         self.process.start(command, || {
             // This is much cheaper than to start `curl`.
             let listens = exchange(self.address, "GET /minio/health/live HTTP/1.0\r\n\r\n", PATIENCE).is_ok();
@@ -145,8 +150,6 @@ impl Server for Minio {
             ServerAction::Start => self.run(),
             ServerAction::StartEmpty => fs::remove_dir_all(self.process.data()).and_then(|()| self.run()),
             ServerAction::DeleteRecord(key) => self.command(&["DELETE", key]).map(drop),
-            ServerAction::LoseData => elements(&self.command(&["GET", "?list-type=2"])?, "Key")
-                .try_for_each(|key| self.command(&["DELETE", key]).map(drop)),
             _ => self.process.act(action),
         }
     }
@@ -169,9 +172,4 @@ impl Server for Minio {
 
 fn program() -> io::Result<PathBuf> {
     conda_program("POLYLOCK_MINIO", "minio", "minio")
-}
-
-/// The texts of the XML elements with this name.
-fn elements<'a>(xml: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
-    xml.split('<').filter_map(move |element| element.strip_prefix(name)?.strip_prefix('>'))
 }
