@@ -73,8 +73,7 @@ impl S3Backend {
                     let built = client.builder.clone().build().map_err(|error| {
                         Error::invalid_input("the variables AWS_* are not valid").with_source(error)
                     })?;
-                    let objects =
-                        Objects { store: Arc::new(built), context: Arc::clone(&context), thread: None };
+                    let objects = Objects::new(Arc::new(built), Arc::clone(&context), None);
                     Ok(store(objects, Some(client.tls)))
                 };
                 let probed = open()?;
@@ -86,7 +85,7 @@ impl S3Backend {
             Source::Store(given) => {
                 let (context, thread) =
                     (context(format!("the store {given}")), Some(BackgroundThread::shared()?));
-                let store = store(Objects { store: Arc::clone(given), context, thread }, None);
+                let store = store(Objects::new(Arc::clone(given), context, thread), None);
                 store.probe(limit).await?;
                 guarantees.expiry_lag = guarantees.expiry_lag.saturating_add(ServerClock::LAG);
                 DocumentBackend::new(store, protocol)

@@ -8,7 +8,7 @@ use std::{
 use async_trait::async_trait;
 use lock_core::{
     Error, ErrorKind, Result,
-    backend::{Mutex, Tls, parse_duration},
+    backend::{Tls, parse_duration},
 };
 use object_store::{
     ClientConfigKey, ClientOptions,
@@ -16,6 +16,8 @@ use object_store::{
 };
 use reqwest::{Method, header, redirect};
 use rustls::{ClientConfig, RootCertStore, crypto::ring};
+
+use crate::pool::Pool;
 
 /// How long an unused connection stays open: longer than the pause between two renewals with the default ttl.
 const IDLE: Duration = Duration::from_secs(15);
@@ -49,33 +51,27 @@ impl Connector {
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let setting = |key| options.get_config_value(&key).unwrap_or_default();
-        Ok(HttpClient::new(Pool {
+        Ok(HttpClient::new(Service {
             tls: self.tls.clone(),
             https_only: setting(ClientConfigKey::AllowHttp) != "true",
             connect_timeout: parse_duration(&setting(ClientConfigKey::ConnectTimeout))
                 .unwrap_or(Duration::MAX),
-            idle: Mutex::default(),
+            pool: Pool::default(),
         }))
     }
 }
 
-/// Sends each request with a client that nobody else is using, so that it can decide which connection is used again.
-///
-/// MinIO closes the connection after it has refused a write, and does not announce that. With the pool of one client,
-/// the next request would often fail.
+/// Sends each request with a client that nobody else is using, so each client stands for one connection.
 #[derive(Debug)]
-struct Pool {
+struct Service {
     tls: ClientConfig,
     https_only: bool,
     connect_timeout: Duration,
-    idle: Mutex<Vec<reqwest::Client>>,
+    pool: Pool<reqwest::Client>,
 }
 
-impl Pool {
-    fn client(&self) -> Result<reqwest::Client, HttpError> {
-        if let Some(client) = self.idle.lock().pop() {
-            return Ok(client);
-        }
+impl Service {
+    fn new_client(&self) -> Result<reqwest::Client, HttpError> {
         reqwest::Client::builder()
             .tls_backend_preconfigured(self.tls.clone())
             .https_only(self.https_only)
@@ -96,15 +92,20 @@ impl Pool {
 }
 
 #[async_trait]
-impl HttpService for Pool {
+impl HttpService for Service {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (client, is_write) = (self.client()?, request.method() == Method::PUT);
-        let mut unanswered = Unanswered(Some(self));
-        let mut response = client.call(request).await?;
-        unanswered.0 = None;
-        if !is_write || response.status().is_success() {
-            self.idle.lock().push(client);
+        let (turn, idle) = self.pool.take().await;
+        let client = idle.map_or_else(|| self.new_client(), Ok)?;
+        let is_write = request.method() == Method::PUT;
+        let result = client.call(request).await;
+        match &result {
+            // MinIO closes the connection after it has refused a write, and does not announce that.
+            Ok(response) if is_write && !response.status().is_success() => turn.answered(None),
+            Ok(_) => turn.answered(Some(client)),
+            Err(error) if error.kind() == HttpErrorKind::Timeout => {}
+            Err(_) => turn.failed(),
         }
+        let mut response = result?;
         let text = |name| response.headers().get(name)?.to_str().ok();
         let origin = Origin {
             date: text(header::DATE).and_then(|date| httpdate::parse_http_date(date).ok()),
@@ -112,16 +113,5 @@ impl HttpService for Pool {
         };
         response.extensions_mut().insert(origin);
         Ok(response)
-    }
-}
-
-/// Closes the idle connections if a request fails or is given up. They may be dead too, and each would cost a timeout.
-struct Unanswered<'a>(Option<&'a Pool>);
-
-impl Drop for Unanswered<'_> {
-    fn drop(&mut self) {
-        if let Some(pool) = self.0 {
-            pool.idle.lock().clear();
-        }
     }
 }

@@ -9,6 +9,7 @@ mod http;
 mod keys;
 mod objects;
 mod options;
+mod pool;
 mod store;
 
 use lock_core::backend::{Driver, connecting};

@@ -1,4 +1,10 @@
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use lock_core::{
     Error, ErrorKind, Result,
@@ -20,10 +26,11 @@ const MAX_SIZE: u64 = 1 << 20;
 /// The three requests that locks need of a store.
 #[derive(Clone)]
 pub(crate) struct Objects {
-    pub(crate) store: Arc<dyn ObjectStore>,
+    store: Arc<dyn ObjectStore>,
     pub(crate) context: Arc<Context>,
     /// Where the requests run, if not in the caller's task. A connection belongs to the runtime that has opened it.
-    pub(crate) thread: Option<Arc<BackgroundThread>>,
+    thread: Option<Arc<BackgroundThread>>,
+    is_failing: Arc<AtomicBool>,
 }
 
 /// An object that was read.
@@ -34,6 +41,19 @@ pub(crate) struct Object {
 }
 
 impl Objects {
+    pub(crate) fn new(
+        store: Arc<dyn ObjectStore>,
+        context: Arc<Context>,
+        thread: Option<Arc<BackgroundThread>>,
+    ) -> Self {
+        Self { store, context, thread, is_failing: Arc::default() }
+    }
+
+    /// Returns `true` if the request that ended last had a transient error.
+    pub(crate) fn is_failing(&self) -> bool {
+        self.is_failing.load(Relaxed)
+    }
+
     /// Returns `None` if there is no such object.
     pub(crate) async fn get(&self, key: Path) -> Result<Option<Object>> {
         let Self { store, context, .. } = self.clone();
@@ -85,13 +105,15 @@ impl Objects {
         &self,
         request: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<T> {
-        let Some(thread) = self.thread.as_ref().filter(|thread| !thread.is_current()) else {
-            return request.await;
+        let result = match self.thread.as_ref().filter(|thread| !thread.is_current()) {
+            None => request.await,
+            Some(thread) => match AbortOnDropHandle::new(thread.runtime().spawn(request)).await {
+                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                result => result.map_err(|_| runtime_shut_down())?,
+            },
         };
-        match AbortOnDropHandle::new(thread.runtime().spawn(request)).await {
-            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            result => result.map_err(|_| runtime_shut_down())?,
-        }
+        self.is_failing.store(result.as_ref().is_err_and(Error::is_transient), Relaxed);
+        result
     }
 }
 

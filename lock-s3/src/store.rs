@@ -108,6 +108,14 @@ impl S3Store {
 
 #[async_trait]
 impl Store for S3Store {
+    /// There is no lasting connection, so after a failure a read must show that the store is back.
+    async fn ready(&self) -> Result<()> {
+        if self.objects.is_failing() {
+            self.objects.get(self.keys.probe()).await?;
+        }
+        Ok(())
+    }
+
     async fn read(&self, name: &Name) -> Result<Option<Snapshot>> {
         self.snapshot(self.keys.lock(name)).await
     }
