@@ -13,11 +13,11 @@ use lock_core::{
     backend::{Attempt, Moment, Release, Renewal},
     guarantees::{Fault, Promise},
 };
-use tokio::task::JoinSet;
+use tokio::{sync::Barrier, task::JoinSet};
 
 use crate::{
     Need, ServerAction, Test,
-    case::{Case, Outcome, case},
+    case::{Case, Failure, Outcome, case},
     client::Client,
     soak::stalls::Stalls,
 };
@@ -28,6 +28,7 @@ const DATA_LOSS: Promise = Promise::Exclusion(Fault::DataLoss);
 
 pub(crate) const CASES: &[Case] = &[
     case!(one_of_many_clients_holds_at_a_time),
+    case!(one_of_twenty_clients_that_start_together_wins, Need::OwnServer),
     case!(tasks_of_one_client_hold_one_after_the_other),
     case!(processes_lose_no_update, Need::Processes),
     case!(a_second_acquire_by_the_holder_is_busy),
@@ -95,6 +96,39 @@ async fn contend(test: &Test, clients: u32, tasks: u32, rounds: u32) -> Outcome 
 async fn one_of_many_clients_holds_at_a_time(test: Test) -> Outcome {
     let rounds = test.rounds(6, 100);
     contend(&test, 5, 2, rounds).await
+}
+
+/// Every other round is for a lock that never existed.
+async fn one_of_twenty_clients_that_start_together_wins(test: Test) -> Outcome {
+    let mut clients = Vec::new();
+    for _ in 0..20 {
+        clients.push(Arc::new(test.raw_client().await?));
+    }
+    // Independent servers may each grant the lock to another client, so that nobody has a majority.
+    let fewest = usize::from(!Need::Fixture("redis-quorum").met_by(test.fixture()));
+    let mut name = test.name();
+    for round in 0..test.rounds(10, 100) {
+        let (start, mut race) = (Arc::new(Barrier::new(clients.len())), JoinSet::new());
+        for client in &clients {
+            let (client, claim, start) = (client.clone(), test.long_claim(&name), start.clone());
+            race.spawn(async move {
+                start.wait().await;
+                let attempt = client.answer(|| client.backend.acquire(&claim)).await?;
+                Ok::<_, Failure>(matches!(attempt, Attempt::Held(_)).then_some((client, claim)))
+            });
+        }
+        let winners = race.join_all().await.into_iter().filter_map(Result::transpose);
+        let winners = winners.collect::<Result<Vec<_>, _>>()?;
+        assert!((fewest..=1).contains(&winners.len()), "{} winners in round {round}", winners.len());
+        for (client, claim) in winners {
+            client.answer(|| client.backend.release(&claim)).await?;
+        }
+        test.history().step();
+        if round % 2 == 1 {
+            name = test.name();
+        }
+    }
+    Ok(())
 }
 
 async fn tasks_of_one_client_hold_one_after_the_other(test: Test) -> Outcome {
