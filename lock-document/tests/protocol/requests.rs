@@ -1,0 +1,106 @@
+//! How many requests locks cost, and when waiters ask.
+
+use std::{sync::Arc, time::Duration};
+
+use lock_core::{
+    Locks,
+    backend::{Attempt, Backend, BackgroundThread},
+    guarantees::Wakeup,
+};
+use lock_document::DocumentBackend;
+use tokio::{
+    task::JoinSet,
+    time::{Instant, timeout},
+};
+
+use crate::{
+    memory::MemoryStore,
+    support::{LEASE, SECOND, busy, claim, held, name, write},
+};
+
+#[tokio::test]
+async fn a_pair_costs_three_requests_and_the_first_of_a_lock_four() {
+    let store = MemoryStore::new(SECOND);
+    for expected in [4, 3, 3] {
+        let options = lock_core::Options::default().with_ttl(LEASE).with_request_timeout(LEASE / 6);
+        let lock = Locks::with_options(store.client(), options).unwrap().lock(name()).unwrap();
+        lock.acquire().await.unwrap().release().await.unwrap();
+        assert_eq!(store.requests(), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_renewal_costs_one_request_also_after_a_record() {
+    let (store, own) = (MemoryStore::used().await, claim());
+    let client = store.client();
+    let token = held(&client, &own).await;
+    store.requests();
+    for number in 1..=2 {
+        client.renew(&own).await.unwrap();
+        assert_eq!(store.requests(), 1);
+        client.write_record(&own, &write("", b"", token, number)).await.unwrap();
+        assert_eq!(store.requests(), 2);
+    }
+    busy(&client, &claim()).await;
+    assert_eq!(store.requests(), 1);
+}
+
+#[tokio::test]
+async fn the_background_thread_has_a_store_of_its_own() {
+    let stores = [MemoryStore::new(SECOND), MemoryStore::new(SECOND)];
+    let mut unopened = stores.iter().cloned();
+    let client =
+        DocumentBackend::open(|| Ok(unopened.next().unwrap()), MemoryStore::options(Wakeup::Poll)).unwrap();
+    client.status(&name()).await.unwrap();
+    assert_eq!(stores.each_ref().map(MemoryStore::requests), [1, 0]);
+    let thread = BackgroundThread::shared().unwrap();
+    thread.runtime().spawn(async move { client.status(&name()).await }).await.unwrap().unwrap();
+    assert_eq!(stores.each_ref().map(MemoryStore::requests), [0, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_that_watches_ignores_renewals() {
+    let (store, own) = (MemoryStore::used().await, claim());
+    let client = store.client();
+    held(&client, &own).await;
+    let mut notification = busy(&client, &claim()).await.notification.unwrap();
+    for _ in 0..3 {
+        client.renew(&own).await.unwrap();
+        assert!(timeout(LEASE, &mut notification).await.is_err());
+    }
+    client.release(&own).await.unwrap();
+    timeout(Duration::ZERO, notification).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_that_cannot_watch_polls_at_the_pace_of_the_store() {
+    for wakeup in [Wakeup::Poll, Wakeup::Push] {
+        let store = MemoryStore::used().await;
+        store.server().refuses_watches = true;
+        let mut options = MemoryStore::options(wakeup);
+        options.poll_interval = 7 * SECOND;
+        let client = DocumentBackend::new(store.clone(), options);
+        held(&client, &claim()).await;
+        let began = Instant::now();
+        busy(&client, &claim()).await.notification.unwrap().await;
+        assert_eq!(began.elapsed().as_secs(), 7);
+    }
+}
+
+#[tokio::test]
+async fn one_of_twenty_clients_wins_in_each_of_a_hundred_rounds() {
+    let store = MemoryStore::new(SECOND);
+    let clients: Vec<_> = (0..20).map(|_| Arc::new(store.client())).collect();
+    for round in 0..100 {
+        let race =
+            clients.iter().cloned().map(|client| async move { client.acquire(&claim()).await.unwrap() });
+        let attempts = race.collect::<JoinSet<_>>().join_all().await;
+        assert_eq!(attempts.iter().filter(|attempt| matches!(attempt, Attempt::Held(_))).count(), 1);
+        // The next race is to take over from a dead holder, or to create the document.
+        if round % 2 == 0 {
+            store.pass(2 * LEASE);
+        } else {
+            store.server().set(&name(), None);
+        }
+    }
+}
