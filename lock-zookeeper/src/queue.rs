@@ -104,7 +104,7 @@ pub(crate) fn position<'a>(
 
 /// Returns `true` if there is room for this claim beside all others.
 pub(crate) fn has_room(children: &[String], entry: &QueueEntry, wanted: Shares) -> bool {
-    let others = claims(children).filter(|child| !child.starts_with(&entry.prefix));
+    let others = claims(children).filter(|child| !child.starts_with(entry.prefix()));
     Shares::fit(others.map(shares).chain([wanted]))
 }
 

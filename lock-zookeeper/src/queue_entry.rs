@@ -1,3 +1,5 @@
+use std::sync::Arc;
+
 use lock_core::backend::{Claim, Owner, Shares};
 
 use crate::keys::Root;
@@ -5,21 +7,28 @@ use crate::keys::Root;
 /// The path of a claim's node in the queue of its lock, without the number that the server appends.
 #[derive(Debug)]
 pub(crate) struct QueueEntry {
-    /// The path of the parent, whose children are the queue.
-    pub(crate) directory: String,
-    /// The beginning of the node's name.
-    pub(crate) prefix: String,
     /// The beginning of the node's path. No two claims have the same.
-    pub(crate) path: String,
+    pub(crate) path: Arc<str>,
+    /// The index of the last slash in `path`.
+    directory_end: usize,
 }
 
 impl QueueEntry {
     pub(crate) fn new(root: &Root, claim: &Claim) -> Self {
         let directory = root.directory(&claim.name);
         // Curator names its protected nodes in this way, so its locks and ours exclude each other.
-        let prefix = ["_c_", &*claim.id(), "-lock-"].concat();
-        let path = [&directory, "/", &prefix].concat();
-        Self { directory, prefix, path }
+        let path = [&directory, "/_c_", &*claim.id(), "-lock-"].concat().into();
+        Self { path, directory_end: directory.len() }
+    }
+
+    /// The path of the parent, whose children are the queue.
+    pub(crate) fn directory(&self) -> &str {
+        &self.path[..self.directory_end]
+    }
+
+    /// The beginning of the node's name.
+    pub(crate) fn prefix(&self) -> &str {
+        &self.path[self.directory_end + 1..]
     }
 
     /// How many bytes the path of the node takes in a transaction: its length in four bytes, then the path
@@ -30,7 +39,7 @@ impl QueueEntry {
 
     /// The path of another node in the queue.
     pub(crate) fn sibling(&self, name: &str) -> String {
-        [&self.directory, "/", name].concat()
+        [self.directory(), "/", name].concat()
     }
 }
 
@@ -58,12 +67,12 @@ mod tests {
         let id = Owner::from_hex("00010203343536373839616263646566").unwrap();
         let claim = Claim::new(Name::new("orders:42").unwrap(), id, Duration::ZERO);
         let entry = QueueEntry::new(&Root::new("/l").unwrap(), &claim);
-        assert_eq!(entry.path, "/l/orders:42/_c_00010203343536373839616263646566-lock-");
+        assert_eq!(&*entry.path, "/l/orders:42/_c_00010203343536373839616263646566-lock-");
         assert_eq!(entry.sibling("x"), "/l/orders:42/x");
-        assert_eq!(super::claim(&format!("{}0000000007", entry.prefix)), Some((id, Shares::ALL)));
+        assert_eq!(super::claim(&format!("{}0000000007", entry.prefix())), Some((id, Shares::ALL)));
         let part = QueueEntry::new(&Root::new("/l").unwrap(), &claim.sharing(Shares::ONE));
-        assert_eq!(part.path, "/l/orders:42/_c_00010203343536373839616263646566.1-lock-");
-        assert_eq!(super::claim(&format!("{}0000000007", part.prefix)), Some((id, Shares::ONE)));
+        assert_eq!(&*part.path, "/l/orders:42/_c_00010203343536373839616263646566.1-lock-");
+        assert_eq!(super::claim(&format!("{}0000000007", part.prefix())), Some((id, Shares::ONE)));
         for other in ["_c_0e7a1f0c-5b0e-4d0f-8e53-2f0f6d1a7c11-lock-0000000007", "a7f__lock__0000000010"] {
             assert_eq!((super::claim(other), shares(other)), (None, Shares::ALL), "{other}");
         }

@@ -39,7 +39,7 @@ impl ZookeeperBackend {
         let session = || self.sessions.session(entry, claim.lease);
         loop {
             let holder =
-                self.request(async || Ok(session().await?.read_holder(&entry.directory).await)).await?;
+                self.request(async || Ok(session().await?.read_holder(entry.directory()).await)).await?;
             let own = holder.filter(|holder| {
                 holder.owner() == Some(claim.owner) && holder.token().value() == write.version.token
             });

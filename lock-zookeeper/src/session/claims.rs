@@ -27,7 +27,6 @@ pub(crate) struct Claims {
 /// The node of a claim.
 #[derive(Debug)]
 pub(crate) struct Node {
-    pub(crate) name: String,
     pub(crate) path: String,
     /// The transaction that created the node. It is larger than that of every earlier node.
     pub(crate) token: u64,
@@ -51,7 +50,7 @@ pub(crate) enum ClaimState {
 #[derive(Default)]
 struct TrackedClaims {
     /// By the path of the queue entry.
-    by_path: HashMap<String, TrackedClaim>,
+    by_path: HashMap<Arc<str>, TrackedClaim>,
     /// How many bytes the paths of the nodes have together.
     size: usize,
 }
@@ -240,6 +239,13 @@ impl Claims {
 
     pub(crate) fn predecessor(&self, entry: &QueueEntry) -> Option<SharedPredecessor> {
         self.tracked.lock().by_path.get(&entry.path)?.predecessor.clone()
+    }
+}
+
+impl Node {
+    /// The last part of the path.
+    pub(crate) fn name(&self) -> &str {
+        self.path.rsplit_once('/').map_or(&self.path, |(_, name)| name)
     }
 }
 

@@ -48,7 +48,7 @@ pub(super) async fn delete_expired(claims: Arc<Claims>, session: Weak<Session>) 
 
 /// Returns `false` if the session has ended or was dropped. The servers delete the node with the session.
 async fn delete(session: &Weak<Session>, entry: &Arc<QueueEntry>) -> bool {
-    debug!(path = entry.path, "deleting a claim whose lease has ended");
+    debug!(path = &*entry.path, "deleting a claim whose lease has ended");
     loop {
         // Keeps the session alive for one attempt only, so that a dropped backend stops reconnecting.
         let Some(session) = session.upgrade() else { return false };
@@ -58,12 +58,12 @@ async fn delete(session: &Weak<Session>, entry: &Arc<QueueEntry>) -> bool {
             Ok(()) => return true,
             Err(failure) if error::is_session_end(&failure) => return false,
             Err(failure) if error::is_refusal(&failure) => {
-                let path = &entry.path;
+                let path = &*entry.path;
                 warn!(path, %failure, "could not delete a claim; it stays until the session ends");
                 return true;
             }
             Err(failure) => {
-                debug!(path = entry.path, %failure, "could not delete a claim; retrying");
+                debug!(path = &*entry.path, %failure, "could not delete a claim; retrying");
                 sleep(PAUSE).await;
             }
         }
@@ -92,7 +92,7 @@ impl Session {
         let task = self.runtime.spawn(async move {
             let deleting = async {
                 let listing = claims.if_expired(&entry, || {
-                    (client.sync(&entry.directory), client.list_children(&entry.directory))
+                    (client.sync(entry.directory()), client.list_children(entry.directory()))
                 });
                 let Some((synced, children)) = listing else { return Ok(false) };
                 let _ = synced.await;

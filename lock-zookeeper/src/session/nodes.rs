@@ -27,8 +27,8 @@ pub(super) enum Found {
 
 impl Node {
     /// A node that was found in a queue.
-    fn found(name: &str, path: String, stat: &Stat) -> Self {
-        Self { name: name.to_owned(), path, token: token(stat.czxid), has_new_directory: false }
+    fn found(path: String, stat: &Stat) -> Self {
+        Self { path, token: token(stat.czxid), has_new_directory: false }
     }
 }
 
@@ -43,9 +43,9 @@ impl Session {
         let since = Moment::now();
         for _ in 0..MAX_ATTEMPTS {
             self.claims.requesting(entry, since);
-            let parent = (!has_parent).then(|| client.create(&entry.directory, b"", &container));
+            let parent = (!has_parent).then(|| client.create(entry.directory(), b"", &container));
             let created = client.create(&entry.path, data.as_bytes(), &ephemeral);
-            let children = client.list_children(&entry.directory);
+            let children = client.list_children(entry.directory());
 
             let parent = match parent {
                 Some(parent) => parent.await.map(drop),
@@ -73,15 +73,15 @@ impl Session {
                     return Err(error);
                 }
             };
-            let (name, path) = (format!("{}{number}", entry.prefix), format!("{}{number}", entry.path));
-            let node = Arc::new(Node { name, path, token: token(stat.czxid), has_new_directory });
+            let path = [&*entry.path, &number.to_string()].concat();
+            let node = Arc::new(Node { path, token: token(stat.czxid), has_new_directory });
             self.claims.found(entry, node.clone(), since);
             let children = empty_if_missing(children.await)?;
             return self.resolve_duplicates(entry, node, children).await;
         }
         Err(Error::UnexpectedError(format!(
             "the node {} was deleted {MAX_ATTEMPTS} times while a claim was created in it",
-            entry.directory
+            entry.directory()
         )))
     }
 
@@ -93,15 +93,15 @@ impl Session {
         node: Arc<Node>,
         mut children: Vec<String>,
     ) -> Result<Found, Error> {
-        let is_duplicate = |child: &String| child.starts_with(&entry.prefix) && *child != node.name;
+        let is_duplicate = |child: &String| child.starts_with(entry.prefix()) && *child != node.name();
         while let Some(index) = children.iter().position(is_duplicate) {
             let path = entry.sibling(&children[index]);
             if let Some(stat) = self.connection().check_stat(&path).await? {
-                let duplicate = Node::found(&children[index], path, &stat);
+                let duplicate = Node::found(path, &stat);
                 if !self.shared.session_ids.contains(stat.ephemeral_owner) {
                     self.delete(&node.path).await?;
                     self.claims.remove(entry);
-                    children.retain(|child| *child != node.name);
+                    children.retain(|child| *child != node.name());
                     return Ok(Found::OtherClient(duplicate, children));
                 }
                 // It belongs to an earlier session of this client, and would be deleted when that session
@@ -118,14 +118,14 @@ impl Session {
     /// Deletes nodes that earlier sessions of this client have left.
     pub(super) async fn find_node(&self, entry: &Arc<QueueEntry>) -> Result<Found, Error> {
         let (heartbeat, children) =
-            (self.heartbeat.send(&self.connection()), self.latest_children(&entry.directory));
+            (self.heartbeat.send(&self.connection()), self.latest_children(entry.directory()));
         let (since, children) = tokio::try_join!(heartbeat.acknowledged(), children)?;
         let (mut found, mut deleted) = (Found::Nothing, Vec::new());
         let client = self.connection();
-        for child in children.iter().filter(|child| child.starts_with(&entry.prefix)) {
+        for child in children.iter().filter(|child| child.starts_with(entry.prefix())) {
             let path = entry.sibling(child);
             let Some(stat) = client.check_stat(&path).await? else { continue };
-            let node = Node::found(child, path, &stat);
+            let node = Node::found(path, &stat);
             if stat.ephemeral_owner == client.session_id().0 {
                 let node = Arc::new(node);
                 self.claims.found(entry, node.clone(), since);
@@ -168,8 +168,8 @@ impl Session {
 
     /// Checks that a node still exists, by listing the queue.
     pub(super) async fn check_node(&self, entry: &QueueEntry, node: Arc<Node>) -> Result<Found, Error> {
-        let children = empty_if_missing(self.connection().list_children(&entry.directory).await)?;
-        if children.contains(&node.name) {
+        let children = empty_if_missing(self.connection().list_children(entry.directory()).await)?;
+        if children.iter().any(|child| child == node.name()) {
             return Ok(Found::Own(node, children));
         }
         self.claims.remove(entry);
@@ -218,7 +218,7 @@ impl Session {
     pub(super) async fn delete_own(&self, entry: &QueueEntry, node: &Node) -> Result<bool, Error> {
         let existed = self.delete(&node.path).await?;
         if node.has_new_directory
-            && let Some(directory) = self.shared.empty_directories.lock().add(&entry.directory)
+            && let Some(directory) = self.shared.empty_directories.lock().add(entry.directory())
         {
             // The request is sent without waiting. The server refuses it if the directory has claims.
             drop(self.connection().delete(&directory, None));
@@ -239,7 +239,7 @@ pub(super) async fn delete_all(
     children: Vec<String>,
 ) -> Result<bool, Error> {
     let mut existed = false;
-    for child in children.iter().filter(|child| child.starts_with(&entry.prefix)) {
+    for child in children.iter().filter(|child| child.starts_with(entry.prefix())) {
         existed |= none_if_missing(client.delete(&entry.sibling(child), None).await)?.is_some();
     }
     Ok(existed)

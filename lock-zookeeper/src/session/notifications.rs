@@ -70,7 +70,7 @@ impl Session {
     /// Resolves when the queue has changed, or the connection was replaced. `None` if the claim does not have to wait.
     async fn watch_if_behind(&self, entry: &QueueEntry, node: &Node) -> Result<Option<QueueChange>, Error> {
         let connection = self.connection();
-        let (children, watcher) = match connection.list_and_watch_children(&entry.directory).await {
+        let (children, watcher) = match connection.list_and_watch_children(entry.directory()).await {
             Err(Error::NoNode) => return Ok(None),
             answer => answer?,
         };
@@ -133,7 +133,7 @@ impl Session {
     ) -> Result<bool, Error> {
         let client = self.connection();
         loop {
-            let children = empty_if_missing(client.list_children(&entry.directory).await)?;
+            let children = empty_if_missing(client.list_children(entry.directory()).await)?;
             let second = match self.position(entry, node, &children).await? {
                 Some(Position::Behind { predecessor: name, second }) if name == predecessor.name => second,
                 _ => return Ok(false),
@@ -177,7 +177,7 @@ impl Session {
         children: &'a [String],
     ) -> Result<Option<Position<'a>>, Error> {
         let (client, mut created) = (self.connection(), HashMap::new());
-        let looks: Vec<_> = queue::without_number(children, &node.name)
+        let looks: Vec<_> = queue::without_number(children, node.name())
             .map(|child| (child, client.check_stat(&entry.sibling(child))))
             .collect();
         for (child, look) in looks {
@@ -185,6 +185,6 @@ impl Session {
                 created.insert(child, stat.czxid);
             }
         }
-        Ok(queue::position(children, &node.name, &created))
+        Ok(queue::position(children, node.name(), &created))
     }
 }

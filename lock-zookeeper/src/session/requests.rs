@@ -61,7 +61,7 @@ impl Session {
                 Found::Nothing => {
                     if !claim.queue && claim.shares != Shares::ALL {
                         // A node that has to be deleted at once would keep others from their shares for a moment.
-                        let children = self.latest_children(&entry.directory).await?;
+                        let children = self.latest_children(entry.directory()).await?;
                         if !queue::has_room(&children, entry, claim.shares) {
                             return Ok(self.busy(None, claim));
                         }
@@ -151,7 +151,7 @@ impl Session {
             }
             ClaimState::Requested | ClaimState::Expired(None) => self.find_and_delete(entry).await?,
             ClaimState::Unknown => {
-                let children = self.latest_children(&entry.directory).await?;
+                let children = self.latest_children(entry.directory()).await?;
                 delete_all(&self.connection(), entry, children).await?
             }
         };
