@@ -12,7 +12,7 @@ use etcd_client::GetOptions;
 use lock_core::{
     FencingToken, Name, Result,
     backend::{
-        Attempt, Backend, BackgroundThread, Busy, Claim, Connections, Grant, Notification, Owner,
+        Attempt, Backend, BackgroundThread, Batches, Busy, Claim, Connections, Grant, Notification, Owner,
         RecordNotification, RecordWrite, Release, Renewal, ServerInfo, Written,
     },
     guarantees::Guarantees,
@@ -24,6 +24,7 @@ use tracing::warn;
 use self::{eviction::KnownHolders, position::QueuePosition};
 use crate::{
     EtcdOptions,
+    batch::Transactions,
     claims::{ClaimState, Claims},
     connection_manager::ConnectionManager,
     connector::Connector,
@@ -48,7 +49,7 @@ use crate::{
 /// background have a connection of their own. When the backend is dropped, it closes its connections and
 /// revokes idle leases.
 pub struct EtcdBackend {
-    requests: Connections<Requests>,
+    requests: Connections<(Requests, Batches<Transactions>)>,
     options: EtcdOptions,
     claims: Claims,
     leases: LeasePool,
@@ -95,9 +96,11 @@ impl EtcdBackend {
         let connector = Arc::new(Connector::new(options.clone()));
         let thread = BackgroundThread::shared()?;
         let requests = Connections::open(|| {
-            Ok(Requests::new(ConnectionManager::new(connector.clone(), thread.runtime().clone())?))
+            let requests =
+                Requests::new(ConnectionManager::new(connector.clone(), thread.runtime().clone())?);
+            Ok((requests.clone(), Batches::new(Transactions::new(requests))?))
         })?;
-        let [application, background] = requests.both();
+        let [(application, _), (background, _)] = requests.both();
         let mut connected = application.connections.connection().await;
         for _ in 1..connector.members() {
             if connected.as_ref().is_err_and(|failure| failure.error.is_transient()) {
@@ -131,6 +134,7 @@ impl Backend for EtcdBackend {
     }
 
     async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
+        self.batches().in_order(claim).await;
         let keys = &self.keys(claim);
         // If the subscription exists before the claim's key is created, it has all keys that are older.
         let mut subscription = if claim.queue { self.subscriptions.existing(&keys.queue) } else { None };
@@ -204,6 +208,7 @@ impl Backend for EtcdBackend {
     }
 
     async fn release(&self, claim: &Claim) -> Result<Release> {
+        self.batches().in_order(claim).await;
         let existed = self.delete(claim, &self.keys(claim)).await?;
         Ok(if existed { Release::Removed } else { Release::Absent })
     }
@@ -247,7 +252,11 @@ impl Backend for EtcdBackend {
 impl EtcdBackend {
     /// Sends requests on the connection for the current thread.
     fn requests(&self) -> &Requests {
-        self.requests.here()
+        &self.requests.here().0
+    }
+
+    fn batches(&self) -> &Batches<Transactions> {
+        &self.requests.here().1
     }
 
     fn keys(&self, claim: &Claim) -> Keys {

@@ -169,6 +169,11 @@ pub(crate) fn connection_replaced() -> Failure {
     failure(ErrorKind::Unavailable, text, Outcome::Unknown)
 }
 
+/// The batch that had the request has failed.
+pub(crate) fn batch_failed(error: Error) -> Failure {
+    Failure { error, outcome: Outcome::Unknown }
+}
+
 /// The answer does not match the request.
 pub(crate) fn unexpected_answer() -> Failure {
     failure(ErrorKind::Unavailable, "etcd returned an unexpected answer", Outcome::Unknown)

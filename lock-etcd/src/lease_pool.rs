@@ -21,6 +21,10 @@ use crate::{
 
 /// How many idle leases of one length are kept.
 const MAX_IDLE: usize = 8;
+/// How many there may be for a moment. A batch ends many claims at once, and the next one needs as many leases.
+const MAX_WITH_SURPLUS: usize = 256;
+/// How long the surplus is kept if no claim uses it.
+const SURPLUS_KEPT: Duration = Duration::from_secs(1);
 /// An idle lease is revoked if no claim has used it for this many times its length.
 const UNUSED_LENGTHS: u32 = 8;
 /// A longer lease is revoked instead of kept, because it would outlive a killed process by its length.
@@ -151,13 +155,13 @@ impl IdleLeases {
     /// Returns `false` if there is no room for the lease.
     fn put(&self, idle: IdleLease) -> bool {
         let mut leases = self.leases.lock();
-        let same_length = leases.iter().filter(|other| other.lease.requested == idle.lease.requested);
-        if same_length.count() >= MAX_IDLE {
+        let others = count_like(&leases, &idle);
+        if others >= MAX_WITH_SURPLUS {
             return false;
         }
         leases.push(idle);
         drop(leases);
-        if self.is_unattended.swap(false, Ordering::AcqRel) {
+        if self.is_unattended.swap(false, Ordering::AcqRel) || others == MAX_IDLE {
             self.added.notify_one();
         }
         true
@@ -172,6 +176,29 @@ impl IdleLeases {
     fn take_due(&self) -> Vec<IdleLease> {
         self.leases.lock().extract_if(.., |idle| idle.lease.age() >= idle.lease.length() / 4).collect()
     }
+
+    /// When the oldest lease of the surplus must be revoked.
+    fn next_surplus(&self) -> Option<Moment> {
+        oldest_surplus(&self.leases.lock()).map(|(_, end)| end)
+    }
+
+    /// Takes a lease of the surplus that must be revoked now.
+    fn take_surplus(&self) -> Option<Lease> {
+        let mut leases = self.leases.lock();
+        let (index, _) = oldest_surplus(&leases).filter(|(_, end)| *end <= Moment::now())?;
+        Some(leases.remove(index).lease)
+    }
+}
+
+/// Returns the index of the first lease of whose length there are too many, and until when it is kept.
+fn oldest_surplus(leases: &[IdleLease]) -> Option<(usize, Moment)> {
+    let index = leases.iter().position(|idle| count_like(leases, idle) > MAX_IDLE)?;
+    Some((index, leases[index].unused_since + SURPLUS_KEPT))
+}
+
+/// Counts the leases with the same length as this one.
+fn count_like(leases: &[IdleLease], idle: &IdleLease) -> usize {
+    leases.iter().filter(|other| other.lease.requested == idle.lease.requested).count()
 }
 
 /// Renews idle leases, and revokes those that are sent for it. When the pool is dropped, revokes all.
@@ -197,6 +224,11 @@ async fn maintain(
             },
             Some(_) = tasks.join_next() => {}
             () = idle.added.notified() => {}
+            () = sleep_until(idle.next_surplus()), if tasks.len() < AT_ONCE => {
+                if let Some(lease) = idle.take_surplus() {
+                    tasks.spawn(revoke(requests.clone(), Revocation { lease, may_be_granted_later: false }));
+                }
+            }
             () = sleep_until(next) => {
                 for due in idle.take_due() {
                     tasks.spawn(renew(requests.clone(), idle.clone(), due));

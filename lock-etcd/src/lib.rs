@@ -3,6 +3,7 @@
 mod backend;
 mod options;
 
+mod batch;
 mod claims;
 mod client;
 mod connection;

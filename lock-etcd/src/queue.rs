@@ -55,8 +55,15 @@ pub(crate) fn enqueue(keys: &Keys, value: String, lease: Lease, skip_predecessor
 
 /// Creates the uncontended key if the queue is empty. Otherwise leaves nothing on the server.
 pub(crate) fn enqueue_if_free(keys: &Keys, value: String, lease: Lease) -> Txn {
-    let is_empty = Compare::create_revision(&*keys.queue, CompareOp::Equal, 0).with_prefix();
-    Txn::new().when([is_empty]).and_then([put(&keys.uncontended, value, lease)]).or_else(own_and_holder(keys))
+    Txn::new()
+        .when([is_empty(keys)])
+        .and_then([put(&keys.uncontended, value, lease)])
+        .or_else(own_and_holder(keys))
+}
+
+/// The condition that nobody holds the lock or waits for it.
+pub(crate) fn is_empty(keys: &Keys) -> Compare {
+    Compare::create_revision(&*keys.queue, CompareOp::Equal, 0).with_prefix()
 }
 
 /// Builds a transaction that creates the key of a claim that shares the lock.
@@ -110,17 +117,22 @@ pub(crate) fn enqueued(keys: &Keys, answer: &TxnResponse) -> Result<Enqueued, Fa
     }
 }
 
-/// Deletes the key of a claim, whichever it is. Compares the owner, because the request may arrive when another
-/// claim has the uncontended key. The revision would not do: it repeats if the cluster loses its data.
+/// Deletes the key of a claim, whichever it is.
 pub(crate) fn dequeue(keys: &Keys, options: &DeleteOptions) -> Txn {
-    let [lower, upper] = StoredClaim::bounds(keys.owner);
     Txn::new()
-        .when([
-            Compare::value(&*keys.uncontended, CompareOp::Greater, lower),
-            Compare::value(&*keys.uncontended, CompareOp::Less, upper),
-        ])
+        .when(has_uncontended(keys))
         .and_then([TxnOp::delete(&*keys.uncontended, Some(options.clone()))])
         .or_else([TxnOp::delete(&*keys.own, Some(options.clone()))])
+}
+
+/// The conditions that the uncontended key is the claim's. They compare the owner, because a request may arrive when
+/// another claim has that key. The revision would not do: it repeats if the cluster loses its data.
+pub(crate) fn has_uncontended(keys: &Keys) -> [Compare; 2] {
+    let [lower, upper] = StoredClaim::bounds(keys.owner);
+    [
+        Compare::value(&*keys.uncontended, CompareOp::Greater, lower),
+        Compare::value(&*keys.uncontended, CompareOp::Less, upper),
+    ]
 }
 
 /// Reads the key that this revision created, and the key before it, or all keys before it if the claim wants a part of
@@ -186,7 +198,7 @@ fn own_and_holder(keys: &Keys) -> [TxnOp; 2] {
     [TxnOp::get(&*keys.own, None), TxnOp::get(&*keys.queue, Some(holder()))]
 }
 
-fn put(key: &str, value: String, lease: Lease) -> TxnOp {
+pub(crate) fn put(key: &str, value: String, lease: Lease) -> TxnOp {
     TxnOp::put(key, value, Some(PutOptions::new().with_lease(lease.id)))
 }
 

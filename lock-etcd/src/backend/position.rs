@@ -5,12 +5,13 @@ use std::time::Duration;
 use etcd_client::KeyValue;
 use lock_core::{
     ErrorKind,
-    backend::{Claim, Moment, Shares},
+    backend::{Batched, Claim, Moment, Shares},
 };
 use tokio::try_join;
 
 use super::EtcdBackend;
 use crate::{
+    batch::Write,
     claims::ClaimState,
     error::{self, Failure, Outcome},
     keys::Keys,
@@ -144,6 +145,14 @@ impl EtcdBackend {
         // claims that have waited there.
         let joins_at_once = is_part || claim.fresh && is_watched;
         if !joins_at_once {
+            let mut _turn = None;
+            if claim.fresh {
+                let joined = self.batches().join(claim, || Write::acquire(keys, value(), lease));
+                match joined.await.map_err(error::batch_failed)? {
+                    Batched::Answered(created) => return Ok(Enqueued::Uncontended(created)),
+                    Batched::Alone(turn) => _turn = Some(turn),
+                }
+            }
             match send(queue::enqueue_if_free(keys, value(), lease)).await? {
                 Enqueued::Created(created) => return Ok(Enqueued::Uncontended(created)),
                 Enqueued::Taken(_) if claim.queue => {}

@@ -1,0 +1,118 @@
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use etcd_client::{Compare, Txn, TxnOp, TxnOpResponse, TxnResponse};
+use lock_core::{ErrorKind, Result, backend::Batch};
+
+use crate::{
+    error::{self, Failure, Outcome},
+    keys::Keys,
+    lease::Lease,
+    queue,
+    requests::Requests,
+};
+
+/// How many comparisons a batch may have. By default, `--max-txn-ops` is 128, and the longest list of a transaction
+/// counts together with the longest list of a transaction inside it.
+const MAX_COMPARISONS: usize = 126;
+
+/// Takes many free locks in one transaction, or releases many.
+///
+/// Each write gets the revision of the transaction as its answer. A batch has each lock only once, so no two keys of a
+/// queue have the same revision. A batch that arrives late is as harmless as a single request: it cannot create a key
+/// whose lease is revoked, and deletes a key only if that names the owner.
+pub(crate) struct Transactions {
+    requests: Requests,
+    /// Is lowered when the server refuses a batch for its size.
+    max_comparisons: AtomicUsize,
+}
+
+/// The change of one lock's uncontended key.
+pub(crate) struct Write {
+    kind: Kind,
+    queue: String,
+    conditions: Vec<Compare>,
+    operation: TxnOp,
+}
+
+/// A batch has only one kind. When its storage gets full, etcd executes a transaction that creates keys, and reports a
+/// refusal all the same. An acquire that is repeated then finds its key, but a release would be told that it had none.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Acquire,
+    Release,
+}
+
+impl Transactions {
+    pub(crate) fn new(requests: Requests) -> Self {
+        Self { requests, max_comparisons: AtomicUsize::new(MAX_COMPARISONS) }
+    }
+}
+
+impl Write {
+    /// Creates the uncontended key if the queue is empty.
+    pub(crate) fn acquire(keys: &Keys, value: String, lease: Lease) -> Self {
+        let (conditions, operation) =
+            (vec![queue::is_empty(keys)], queue::put(&keys.uncontended, value, lease));
+        Self { kind: Kind::Acquire, queue: keys.queue.clone(), conditions, operation }
+    }
+
+    /// Deletes the uncontended key if it is the claim's.
+    pub(crate) fn release(keys: &Keys) -> Self {
+        let (conditions, operation) =
+            (queue::has_uncontended(keys).into(), TxnOp::delete(&*keys.uncontended, None));
+        Self { kind: Kind::Release, queue: keys.queue.clone(), conditions, operation }
+    }
+}
+
+impl Batch for Transactions {
+    type Request = Write;
+    type Answer = i64;
+
+    const UNDER_WAY: usize = 4;
+
+    fn fits(&self, batch: &[Write], next: &Write) -> bool {
+        (batch.len() + 1) * next.conditions.len() <= self.max_comparisons.load(Relaxed)
+            && batch.iter().all(|write| write.kind == next.kind && write.queue != next.queue)
+    }
+
+    async fn send(&self, writes: &[Write]) -> Result<Vec<Option<i64>>> {
+        match self.requests.txn(transaction(writes)).await {
+            Ok(answer) => Ok(revisions(&answer, writes.len())?),
+            Err(failure) if failure.outcome == Outcome::Unknown => Err(failure.error),
+            Err(failure) => {
+                // The server found the request invalid, which only its size can cause.
+                if failure.error.kind() == ErrorKind::Internal {
+                    let comparisons: usize = writes.iter().map(|write| write.conditions.len()).sum();
+                    self.max_comparisons.fetch_min(comparisons / 2, Relaxed);
+                }
+                Ok(Vec::new())
+            }
+        }
+    }
+}
+
+/// Does all writes if all conditions hold. Otherwise each write is a nested transaction with its own conditions.
+///
+/// The nested transactions alone would not do. etcd 3.4.23 and 3.5.16 check neither permissions nor the quota for them, but
+/// they do check both branches of the outer one.
+fn transaction(writes: &[Write]) -> Txn {
+    let nested =
+        |write: &Write| Txn::new().when(write.conditions.clone()).and_then([write.operation.clone()]);
+    Txn::new()
+        .when(writes.iter().flat_map(|write| write.conditions.iter().cloned()).collect::<Vec<_>>())
+        .and_then(writes.iter().map(|write| write.operation.clone()).collect::<Vec<_>>())
+        .or_else(writes.iter().map(nested).map(TxnOp::txn).collect::<Vec<_>>())
+}
+
+/// Returns the revision for each write that was done.
+fn revisions(answer: &TxnResponse, writes: usize) -> Result<Vec<Option<i64>>, Failure> {
+    let revision = answer.header().ok_or_else(error::unexpected_answer)?.revision();
+    if answer.succeeded() {
+        return Ok(vec![Some(revision); writes]);
+    }
+    let read = |part| match part {
+        TxnOpResponse::Txn(nested) => Ok(nested.succeeded().then_some(revision)),
+        _ => Err(error::unexpected_answer()),
+    };
+    answer.op_responses().into_iter().map(read).collect()
+}
