@@ -112,7 +112,10 @@ impl Backend for ZookeeperBackend {
 
     async fn release(&self, claim: &Claim) -> Result<Release> {
         let entry = &self.queue_entry(claim);
-        self.request(async || Ok(self.sessions.session(entry, claim.lease).await?.release(entry).await)).await
+        self.request(async || {
+            Ok(self.sessions.session(entry, claim.lease).await?.release(entry, claim).await)
+        })
+        .await
     }
 
     async fn read_record(&self, name: &Name, key: &str) -> Result<Option<Record>> {

@@ -39,6 +39,10 @@ impl Heartbeat {
         Self { path, acls, shared_for, runtime: Handle::current(), last: Mutex::default() }
     }
 
+    pub(crate) fn path(&self) -> &str {
+        &self.path
+    }
+
     /// Creates the node.
     pub(crate) async fn create_node(&self, client: &Client) -> Result<(), Error> {
         create(client, &self.path, self.acls).await

@@ -5,8 +5,10 @@
 //! knows about its claims. `heartbeat` proves that the session is alive, and `cleanup` deletes the claims
 //! that nobody renews. `inspection` reads the queues of locks, and `records` what their holders have written.
 //! `parents` creates the nodes above locks and records, and `directories` chooses the empty ones to delete.
+//! `batch` creates or deletes the nodes of many claims at once.
 
 mod answers;
+mod batch;
 mod claims;
 mod cleanup;
 mod directories;
@@ -22,13 +24,14 @@ mod session_ids;
 
 use std::{sync::Arc, time::Duration};
 
-use lock_core::backend::{Mutex, RenewNotifier};
+use lock_core::backend::{Batches, Mutex, RenewNotifier};
 use tokio::runtime::Handle;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use zookeeper_client::{Acls, Error, SessionState};
 
 pub(crate) use self::inspection::QueuedNode;
 use self::{
+    batch::Multis,
     claims::Claims,
     directories::EmptyDirectories,
     heartbeat::Heartbeat,
@@ -42,9 +45,10 @@ use crate::{ZookeeperOptions, connection::Connection, keys::Root};
 /// its method is called. So a read that is sent right after a write sees that write, even before either is
 /// answered.
 pub(crate) struct Session {
-    connection: Mutex<Arc<Connection>>,
+    connection: Arc<Mutex<Arc<Connection>>>,
     pub(crate) claims: Arc<Claims>,
-    heartbeat: Heartbeat,
+    heartbeat: Arc<Heartbeat>,
+    batches: Batches<Multis>,
     pub(crate) shared: Arc<Shared>,
     /// The length of every lease.
     pub(crate) lease: Duration,
@@ -88,7 +92,7 @@ impl Session {
         // The README says under "Leases" why the last third is not used.
         let lease = timeout * 2 / 3;
         let _open = shared.session_ids.add(id, timeout);
-        let heartbeat = Heartbeat::new(shared.root.session_node(id), shared.acls, timeout);
+        let heartbeat = Arc::new(Heartbeat::new(shared.root.session_node(id), shared.acls, timeout));
         match step(limit, heartbeat.create_node(&connection)).await {
             Err(Error::NoNode) => {
                 step(limit, shared.create_root(&connection)).await?;
@@ -97,7 +101,14 @@ impl Session {
             created => created?,
         }
         let claims = Arc::new(Claims::new(lease));
-        let connection = Mutex::new(Arc::new(connection));
+        let connection = Arc::new(Mutex::new(Arc::new(connection)));
+        let multis = Multis {
+            connection: connection.clone(),
+            claims: claims.clone(),
+            heartbeat: heartbeat.clone(),
+            acls: shared.acls,
+        };
+        let batches = Batches::new(multis).map_err(|error| Error::UnexpectedError(error.to_string()))?;
         Ok(Arc::new_cyclic(|session| {
             let cleanup = tokio::spawn(cleanup::delete_expired(claims.clone(), session.clone()));
             let _cleanup = AbortOnDropHandle::new(cleanup);
@@ -106,6 +117,7 @@ impl Session {
                 connection,
                 claims,
                 heartbeat,
+                batches,
                 shared,
                 lease,
                 ended,

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use lock_core::backend::{Claim, Moment};
+use lock_core::backend::{Batched, Claim, Moment, Shares};
 use zookeeper_client::{Client, CreateMode, Error, Stat};
 
 use super::{
     Session,
     answers::{empty_if_missing, none_if_missing},
+    batch::{Multis, Outcome, Write},
     claims::Node,
     predecessor::Watch,
 };
@@ -35,11 +36,24 @@ impl Node {
 impl Session {
     /// Creates the node and lists the queue, in one round trip.
     pub(super) async fn create_node(&self, entry: &Arc<QueueEntry>, claim: &Claim) -> Result<Found, Error> {
+        let data = StoredClaim::new(&claim.label).to_string();
+        let (mut has_parent, mut _turn) = (true, None);
+        if claim.fresh && claim.shares == Shares::ALL {
+            match self.join(claim, || Write::Create { entry: entry.clone(), data: data.clone() }).await? {
+                Batched::Alone(turn) => _turn = Some(turn),
+                Batched::Answered(outcome) => match outcome? {
+                    Outcome::Created { node, since, children } => {
+                        let node = Arc::new(node);
+                        self.claims.found(entry, node.clone(), since);
+                        return self.resolve_duplicates(entry, node, empty_if_missing(children)?).await;
+                    }
+                    Outcome::NoDirectory | Outcome::Deleted => has_parent = false,
+                },
+            }
+        }
         let client = &**self.connection();
         let container = CreateMode::Container.with_acls(self.shared.acls);
         let ephemeral = CreateMode::EphemeralSequential.with_acls(self.shared.acls);
-        let data = StoredClaim::new(&claim.label).to_string();
-        let mut has_parent = true;
         let since = Moment::now();
         for _ in 0..MAX_ATTEMPTS {
             self.claims.requesting(entry, since);
@@ -215,8 +229,16 @@ impl Session {
     }
 
     /// Deletes the node of a claim, and perhaps the directory of an earlier one. Returns `true` if the node existed.
-    pub(super) async fn delete_own(&self, entry: &QueueEntry, node: &Node) -> Result<bool, Error> {
-        let existed = self.delete(&node.path).await?;
+    pub(super) async fn delete_own(
+        &self,
+        entry: &QueueEntry,
+        claim: &Claim,
+        node: &Arc<Node>,
+    ) -> Result<bool, Error> {
+        let existed = match self.join(claim, || Write::Delete(node.clone())).await? {
+            Batched::Answered(outcome) => outcome.map(|_| true)?,
+            Batched::Alone(_turn) => self.delete(&node.path).await?,
+        };
         if node.has_new_directory
             && let Some(directory) = self.shared.empty_directories.lock().add(entry.directory())
         {
@@ -224,6 +246,16 @@ impl Session {
             drop(self.connection().delete(&directory, None));
         }
         Ok(existed)
+    }
+
+    /// Sends a write with the next batch, or returns the turn to send it alone.
+    async fn join(
+        &self,
+        claim: &Claim,
+        write: impl FnOnce() -> Write + Send,
+    ) -> Result<Batched<Multis>, Error> {
+        // The errors of the servers are in the answers. What is left is a batch that was not answered.
+        self.batches.join(claim, write).await.map_err(|_| Error::Timeout)
     }
 
     /// Deletes a node. Returns `true` if it existed.

@@ -29,6 +29,7 @@ impl Session {
         entry: &Arc<QueueEntry>,
         claim: &Claim,
     ) -> Result<Attempt, Error> {
+        self.batches.in_order(claim).await;
         match self.attempt(entry, claim).await {
             Err(refusal) if error::is_refusal(&refusal) && self.claims.contains(entry) => {
                 Err(self.withdraw(entry, claim, refusal).await)
@@ -142,12 +143,13 @@ impl Session {
     }
 
     /// Deletes the node of a claim, whatever is known about it.
-    pub(crate) async fn release(&self, entry: &Arc<QueueEntry>) -> Result<Release, Error> {
+    pub(crate) async fn release(&self, entry: &Arc<QueueEntry>, claim: &Claim) -> Result<Release, Error> {
+        self.batches.in_order(claim).await;
         self.connected().await?;
         self.claims.end(entry);
         let existed = match self.claims.state(entry) {
             ClaimState::Created(node) | ClaimState::Expired(Some(node)) => {
-                self.delete_own(entry, &node).await?
+                self.delete_own(entry, claim, &node).await?
             }
             ClaimState::Requested | ClaimState::Expired(None) => self.find_and_delete(entry).await?,
             ClaimState::Unknown => {
@@ -162,7 +164,7 @@ impl Session {
     /// Deletes a claim after a refusal, if its node exists or may exist. Returns the error for the caller:
     /// the refusal, unless something may be left that polylock would not release.
     async fn withdraw(&self, entry: &Arc<QueueEntry>, claim: &Claim, refusal: Error) -> Error {
-        match self.release(entry).await {
+        match self.release(entry, claim).await {
             Err(end) if error::is_session_end(&end) => end,
             Err(failure) if claim.fresh => {
                 Error::UnexpectedError(format!("{refusal}, and the claim could not be deleted: {failure}"))

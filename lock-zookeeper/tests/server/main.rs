@@ -3,6 +3,7 @@
 //! Only `cargo xtask test --full` runs the tests in a module `full`.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod batches;
 mod connections;
 mod cost;
 mod interop;

@@ -1,0 +1,182 @@
+use std::{mem::discriminant, sync::Arc};
+
+use lock_core::backend::{Batch, Moment, Mutex};
+use zookeeper_client::{Acls, Client, CreateMode, Error, MultiWriteError, MultiWriteResult};
+
+use super::{
+    claims::{Claims, Node},
+    heartbeat::Heartbeat,
+    nodes::token,
+};
+use crate::{connection::Connection, error, queue_entry::QueueEntry};
+
+/// How many claims a batch may have. Their paths cannot exceed `jute.maxbuffer`, because those of the whole session do not.
+const MAX_CLAIMS: usize = 64;
+
+/// A `multi` fails as a whole. It is sent once more without the claims that made it fail, and then each goes alone.
+const ATTEMPTS: usize = 2;
+
+/// Creates the nodes of many claims in one `multi`, or deletes many.
+///
+/// A lock that is taken does not make it fail: the node joins the queue, as it would alone. The nodes of a batch have the
+/// same `czxid`, so a batch has each lock only once. It uses the session's connection, where no later request overtakes it.
+pub(super) struct Multis {
+    pub(super) connection: Arc<Mutex<Arc<Connection>>>,
+    pub(super) claims: Arc<Claims>,
+    pub(super) heartbeat: Arc<Heartbeat>,
+    pub(super) acls: Acls<'static>,
+}
+
+/// What a claim asks for.
+pub(super) enum Write {
+    Create { entry: Arc<QueueEntry>, data: String },
+    Delete(Arc<Node>),
+}
+
+/// What became of a [`Write`].
+pub(super) enum Outcome {
+    /// The node was created by a request that was sent after `since`. Its directory was listed afterwards.
+    Created {
+        node: Node,
+        since: Moment,
+        children: Result<Vec<String>, Error>,
+    },
+    /// The node was not created, because its directory does not exist.
+    NoDirectory,
+    Deleted,
+}
+
+/// `None` if the write is to be sent alone. After an error, it may have had an effect.
+type Answer = Option<Result<Outcome, Error>>;
+
+impl Batch for Multis {
+    type Request = Write;
+    type Answer = Result<Outcome, Error>;
+
+    const UNDER_WAY: usize = 4;
+
+    fn fits(&self, batch: &[Write], next: &Write) -> bool {
+        let is_other_lock =
+            |write: &Write| next.directory().is_none() || write.directory() != next.directory();
+        batch.len() < MAX_CLAIMS
+            && discriminant(&batch[0]) == discriminant(next)
+            && batch.iter().all(is_other_lock)
+    }
+
+    async fn send(&self, writes: &[Write]) -> lock_core::Result<Vec<Answer>> {
+        let connection = self.connection.lock().clone();
+        let mut answers: Vec<Answer> = writes.iter().map(|_| None).collect();
+        let mut left: Vec<_> = writes.iter().zip(&mut answers).collect();
+        for _ in 0..ATTEMPTS {
+            let sent = tokio::select! {
+                biased;
+                sent = self.attempt(&connection, &mut left) => sent,
+                () = connection.replaced() => Err(Error::ConnectionLoss),
+            };
+            if let Err(failure) = sent {
+                if !error::is_refusal(&failure) {
+                    left.into_iter().for_each(|(_, answer)| *answer = Some(Err(failure.clone())));
+                }
+                break;
+            }
+            if left.is_empty() {
+                break;
+            }
+        }
+        Ok(answers)
+    }
+}
+
+impl Multis {
+    /// Sends one `multi`, and lists the directories of new nodes in the same round trip. Removes the writes from `left` that
+    /// are done, or would make the next attempt fail.
+    async fn attempt(&self, client: &Client, left: &mut Vec<(&Write, &mut Answer)>) -> Result<(), Error> {
+        let (since, mut multi) = (Moment::now(), client.new_multi_writer());
+        for (write, _) in left.iter() {
+            match write {
+                Write::Create { entry, data } => {
+                    self.claims.requesting(entry, since);
+                    multi.add_create(
+                        &entry.path,
+                        data.as_bytes(),
+                        &CreateMode::EphemeralSequential.with_acls(self.acls),
+                    )?;
+                }
+                Write::Delete(node) => multi.add_delete(&node.path, None)?,
+            }
+        }
+        let directories = || left.iter().filter_map(|(write, _)| write.directory());
+        if directories().next().is_some() {
+            // The answer to this has the number of the transaction. That to a creation may not (ZOOKEEPER-4026).
+            multi.add_set_data(self.heartbeat.path(), b"", None)?;
+        }
+        let written = multi.commit();
+        // Not one `multiRead`, because ZooKeeper 3.5 closes the connection if it gets one.
+        let listings: Vec<_> = directories().map(|directory| client.list_children(directory)).collect();
+        let written = written.await;
+        let mut lists = Vec::with_capacity(listings.len());
+        for listing in listings {
+            lists.push(listing.await);
+        }
+        match written {
+            Ok(results) => answer_all(left, results, lists, since),
+            Err(MultiWriteError::RequestFailed { source }) => return Err(source),
+            Err(MultiWriteError::OperationFailed { index, .. }) => {
+                if index == left.len() {
+                    // This creates the node of the session again.
+                    self.heartbeat.send(client);
+                    left.clear();
+                }
+                remove_causes(left, index, &lists);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Write {
+    /// The directory in which a node is to be created.
+    fn directory(&self) -> Option<&str> {
+        match self {
+            Self::Create { entry, .. } => Some(entry.directory()),
+            Self::Delete(_) => None,
+        }
+    }
+}
+
+/// Answers all writes after their `multi` has succeeded.
+fn answer_all(
+    left: &mut Vec<(&Write, &mut Answer)>,
+    results: Vec<MultiWriteResult>,
+    lists: Vec<Result<Vec<String>, Error>>,
+    since: Moment,
+) {
+    let token = match results.last() {
+        Some(MultiWriteResult::SetData { stat }) => Some(token(stat.mzxid)),
+        _ => None,
+    };
+    let (mut results, mut lists) = (results.into_iter(), lists.into_iter());
+    for (_, answer) in left.drain(..) {
+        *answer = Some(match (results.next(), token, lists.next()) {
+            (Some(MultiWriteResult::Create { path, .. }), Some(token), Some(children)) => {
+                Ok(Outcome::Created { node: Node { path, token, has_new_directory: false }, since, children })
+            }
+            (Some(MultiWriteResult::Delete), None, None) => Ok(Outcome::Deleted),
+            _ => Err(Error::UnexpectedError("the answer to a `multi` does not match its request".into())),
+        });
+    }
+}
+
+/// Removes the write at which a `multi` failed, and those whose directory could not be listed.
+fn remove_causes(left: &mut Vec<(&Write, &mut Answer)>, failed: usize, lists: &[Result<Vec<String>, Error>]) {
+    let mut index = 0;
+    left.retain_mut(|(_, answer)| {
+        let list_error = lists.get(index).and_then(|list| list.as_ref().err());
+        if list_error == Some(&Error::NoNode) {
+            **answer = Some(Ok(Outcome::NoDirectory));
+        }
+        let is_cause = index == failed || list_error.is_some();
+        index += 1;
+        !is_cause
+    });
+}
