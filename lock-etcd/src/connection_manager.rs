@@ -101,7 +101,10 @@ impl ConnectionManager {
         let failures = self.failures.load(Relaxed);
         let connector = self.connector.clone();
         let outcome = SharedAttempt::start(&self.runtime, async move {
-            sleep(connector.pause(failures)).await;
+            // Even a pause of zero would last until the next tick of the timer.
+            if failures > 0 {
+                sleep(connector.pause(failures)).await;
+            }
             connector.connect(number, failures).await
         });
         last.insert(Attempt { number, outcome }).clone()
