@@ -180,7 +180,10 @@ impl SessionPool {
     fn start_opening(&self, timeout: Duration, pause: Duration) -> SharedAttempt<Arc<Session>> {
         let opener = self.opener.clone();
         SharedAttempt::start(self.opener.connector.background(), async move {
-            tokio::time::sleep(pause).await;
+            // Even a pause of zero would last until the next tick of the timer.
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
+            }
             opener.open(timeout).await
         })
     }

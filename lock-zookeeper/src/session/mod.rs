@@ -22,7 +22,10 @@ mod records;
 mod requests;
 mod session_ids;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use lock_core::backend::{Batches, Mutex, RenewNotifier};
 use tokio::runtime::Handle;
@@ -70,6 +73,8 @@ pub(crate) struct Shared {
     pub(crate) renew_notifier: RenewNotifier,
     session_ids: Arc<SessionIds>,
     empty_directories: Mutex<EmptyDirectories>,
+    /// Whether the node of any claim was requested yet.
+    has_claimed: AtomicBool,
 }
 
 impl Shared {
@@ -77,7 +82,8 @@ impl Shared {
         // With a password, only its user can access the nodes.
         let acls = if options.login.user.is_some() { Acls::creator_all() } else { Acls::anyone_all() };
         let (root, renew_notifier) = (options.root.clone(), RenewNotifier::new());
-        Self { root, acls, renew_notifier, session_ids: Arc::default(), empty_directories: Mutex::default() }
+        let (session_ids, empty_directories, has_claimed) = Default::default();
+        Self { root, acls, renew_notifier, session_ids, empty_directories, has_claimed }
     }
 }
 

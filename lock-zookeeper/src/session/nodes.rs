@@ -1,6 +1,6 @@
 //! How the node of a claim is created, found and deleted.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use lock_core::backend::{Batched, Claim, Moment, Shares};
 use zookeeper_client::{Client, CreateMode, Error, Stat};
@@ -37,8 +37,10 @@ impl Session {
     /// Creates the node and lists the queue, in one round trip.
     pub(super) async fn create_node(&self, entry: &Arc<QueueEntry>, claim: &Claim) -> Result<Found, Error> {
         let data = StoredClaim::new(&claim.label).to_string();
-        let (mut has_parent, mut _turn) = (true, None);
-        if claim.fresh && claim.shares == Shares::ALL {
+        // A process that takes one lock usually finds that the servers have deleted its empty directory.
+        let mut has_parent = self.shared.has_claimed.swap(true, Relaxed);
+        let mut _turn = None;
+        if has_parent && claim.fresh && claim.shares == Shares::ALL {
             match self.join(claim, || Write::Create { entry: entry.clone(), data: data.clone() }).await? {
                 Batched::Alone(turn) => _turn = Some(turn),
                 Batched::Answered(outcome) => match outcome? {

@@ -69,6 +69,18 @@ async fn an_uncontended_pair_is_three_requests_in_two_round_trips() {
     assert_eq!(tap.counted().1, BTreeMap::from([(CREATE, 1), (LIST, 1), (DELETE, 1)]));
 }
 
+#[tokio::test]
+async fn the_first_claim_creates_its_directory_without_a_failed_attempt() {
+    let server = Ensemble::start(1);
+    let tap = Tap::on(server.servers().remove(0)).await;
+    let backend = backend(&tap).await;
+    tap.reset();
+    // The first session is for the default lease.
+    held(&backend, &Claim::new(name("a"), Owner::random().unwrap(), Duration::from_secs(33))).await;
+    let requests = tap.counted().1;
+    assert_eq!((requests[&CREATE], requests[&LIST]), (1, 1), "{requests:?}");
+}
+
 /// This server looks for empty containers only once an hour.
 #[tokio::test]
 async fn a_client_deletes_the_directories_of_names_that_it_uses_once() {
