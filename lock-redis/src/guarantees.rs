@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use futures_util::future::join;
 use lock_core::{
     Error, ErrorKind, Result,
     guarantees::{Fairness, Fault, Faults, Guarantees, Promise, Scope, Wakeup},
@@ -72,15 +73,16 @@ pub(crate) fn common(one: Guarantees, other: Guarantees) -> Guarantees {
     common
 }
 
-/// Reads what this server guarantees, as far as the user may read its configuration.
+/// Reads what this server guarantees, as far as the user may read its configuration. Takes one round trip.
 ///
 /// # Errors
 ///
 /// `Unsupported` for a sentinel, and for a node of a cluster unless one is expected. `Unavailable` for a replica.
-pub(crate) async fn read(connection: &Connection, connector: &Connector) -> Result<Guarantees> {
+pub(crate) async fn read(connection: &Connection, connector: &Connector) -> Result<(Guarantees, Settings)> {
     let mut guarantees = minimum();
-    let server = connection.server();
-    let settings = connector.within_timeout(server, Settings::read(connection)).await??;
+    let read = join(Settings::read(connection), can_notify(connection));
+    let (settings, can_notify) = connector.within_timeout(connection.server(), read).await?;
+    let settings = settings?;
     check_is_primary(connection, &settings, connector)?;
     if settings.keeps_data() {
         guarantees.exclusion = guarantees.exclusion.with(Fault::ServerRestart);
@@ -88,16 +90,18 @@ pub(crate) async fn read(connection: &Connection, connector: &Connector) -> Resu
     if settings.evicts_nothing() {
         guarantees.exclusion = guarantees.exclusion.with(Fault::Eviction);
     }
-    // Notifications need RESP3, and the permissions to subscribe to the channel and to publish on it.
-    if let Some(channel) = connector.within_timeout(server, connection.subscribable_channel()).await? {
-        let published = connector
-            .within_timeout(server, query(connection, cmd("PUBLISH").arg(channel).arg("")))
-            .await??;
-        if published.is_some() {
-            (guarantees.wakeup, guarantees.record_wakeup) = (Wakeup::Push, Wakeup::Push);
-        }
+    if can_notify? {
+        (guarantees.wakeup, guarantees.record_wakeup) = (Wakeup::Push, Wakeup::Push);
     }
-    Ok(guarantees)
+    Ok((guarantees, settings))
+}
+
+/// Notifications need RESP3, and the permissions to subscribe to the channel and to publish on it.
+async fn can_notify(connection: &Connection) -> Result<bool> {
+    let Some(channel) = connection.channel() else { return Ok(false) };
+    let (published, may_subscribe) =
+        join(query(connection, cmd("PUBLISH").arg(channel).arg("")), connection.may_subscribe(channel)).await;
+    Ok(may_subscribe && published?.is_some())
 }
 
 fn check_is_primary(connection: &Connection, settings: &Settings, connector: &Connector) -> Result<()> {
@@ -116,5 +120,6 @@ fn check_is_primary(connection: &Connection, settings: &Settings, connector: &Co
         let text = format!("Redis at {server} is a node of a Redis Cluster; connect to {url}");
         return Err(Error::new(ErrorKind::Unsupported, text));
     }
-    if settings.info("role") == Some("slave") { Err(replica(connection)) } else { Ok(()) }
+    let is_replica = settings.hello().is_replica() || settings.info("role") == Some("slave");
+    if is_replica { Err(replica(connection)) } else { Ok(()) }
 }

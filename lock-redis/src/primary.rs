@@ -56,7 +56,7 @@ impl Primary {
     /// Reads what can be guaranteed. Returns an error if the server cannot be used for locks.
     pub(crate) async fn guarantees(&self) -> Result<Guarantees> {
         let connection = self.connections.here().connection().await?;
-        let guarantees = guarantees::read(&connection, &self.connector).await?;
+        let (guarantees, _) = guarantees::read(&connection, &self.connector).await?;
         if let Some(replicas) = connection.replicas() {
             replicas.check().await?;
         }

@@ -57,15 +57,15 @@ enum Need {
 
 /// Describes one server, on a connection of its own.
 pub(crate) async fn read(connection: &Connection, connector: &Connector) -> Result<ServerInfo> {
-    let (settings, hello) = join(Settings::read(connection), settings::hello(connection)).await;
-    let (settings, hello) = (settings?, hello?);
+    let settings = Settings::read(connection).await?;
     let version = match (settings.info("valkey_version"), settings.info("redis_version")) {
         (Some(version), _) => Some(format!("Valkey {version}")),
         (None, Some(version)) => Some(format!("Redis {version}")),
         (None, None) => {
-            let is_valkey = hello.get("server").is_some_and(|server| server == "valkey");
-            hello
-                .get("version")
+            let is_valkey = settings.hello().field("server") == Some("valkey");
+            settings
+                .hello()
+                .field("version")
                 .map(|version| format!("{} {version}", if is_valkey { "Valkey" } else { "Redis" }))
         }
     };

@@ -17,6 +17,7 @@ mod once;
 mod outage;
 mod releases;
 mod repeat;
+mod round_trips;
 mod run;
 mod secrets;
 mod shared;

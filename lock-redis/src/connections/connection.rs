@@ -1,8 +1,9 @@
 use std::{collections::HashSet, future::Future, sync::Arc};
 
+use futures_util::future::join;
 use lock_core::{
     Error,
-    backend::{Moment, RecordNotification, RenewNotifier},
+    backend::{self, Moment, RecordNotification, RenewNotifier},
 };
 use redis::{Cmd, Pipeline, RedisError, RedisResult, Value, aio::MultiplexedConnection};
 use tokio::{
@@ -34,6 +35,8 @@ pub(crate) struct Connection {
     is_subscribed: OnceCell<bool>,
     /// The channels of records to which the connection is subscribed. Locked while this changes.
     record_channels: Mutex<RecordChannels>,
+    /// The hashes of the scripts whose text was sent on this connection.
+    scripts: backend::Mutex<Vec<Arc<str>>>,
     /// `None` if grants count without replicas.
     replicas: Option<Replicas>,
     /// `None` if the server is not in a quorum.
@@ -84,6 +87,7 @@ impl Connection {
             channel,
             is_subscribed: OnceCell::new(),
             record_channels: Mutex::default(),
+            scripts: backend::Mutex::default(),
             replicas: None,
             process: None,
             responsiveness,
@@ -167,6 +171,16 @@ impl Connection {
         self.track(now, commands.query_async(&mut self.client.clone())).await
     }
 
+    /// Returns `true` the first time that it is called with the hash of a script.
+    pub(crate) fn is_first_use(&self, hash: &Arc<str>) -> bool {
+        let mut scripts = self.scripts.lock();
+        let is_first = !scripts.contains(hash);
+        if is_first {
+            scripts.push(Arc::clone(hash));
+        }
+        is_first
+    }
+
     /// Converts an error of [`query`](Self::query).
     pub(crate) fn error(&self, error: &RedisError) -> Error {
         error::from_redis(&self.server, error)
@@ -218,15 +232,17 @@ impl Connection {
         Some(self.subscriptions.subscribe(channel).into_record_notification())
     }
 
-    /// Returns the connection's channel if this user may subscribe to it.
-    pub(crate) async fn subscribable_channel(&self) -> Option<&str> {
-        if !self.subscribe_to_channel().await.ok()? {
-            return None;
-        }
-        let channel = self.channel.as_deref()?;
-        // If it fails, the connection stays subscribed, which does no harm.
-        let _ = self.client.clone().unsubscribe(channel).await;
-        Some(channel)
+    /// The channel for the notifications of this process. `None` if the server cannot push.
+    pub(crate) fn channel(&self) -> Option<&str> {
+        self.channel.as_deref()
+    }
+
+    /// Finds out in one round trip whether this user may subscribe to the channel.
+    pub(crate) async fn may_subscribe(&self, channel: &str) -> bool {
+        // If the second fails, the connection stays subscribed, which does no harm.
+        let (subscribed, _) =
+            join(self.subscribe_to(channel), self.client.clone().unsubscribe(channel)).await;
+        subscribed.unwrap_or(false)
     }
 
     async fn subscribe_to_channel(&self) -> RedisResult<bool> {

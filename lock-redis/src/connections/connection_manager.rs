@@ -109,7 +109,10 @@ impl ConnectionManager {
     fn connect(&self, pause: Duration, replaced: Option<Arc<Connection>>) -> Attempt {
         let connector = Arc::clone(&self.connector);
         SharedAttempt::start(&self.runtime, async move {
-            tokio::time::sleep(pause).await;
+            // Even a sleep of no length lasts until the timer's next millisecond.
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
+            }
             let connection = connector.connect().await?;
             if let Some(replaced) = replaced {
                 if replaced.is_responsive() && replaced.server() == connection.server() {

@@ -39,6 +39,8 @@ pub(crate) struct Connector {
     dialer: Arc<Dialer>,
     /// Whether the [lone word](RedisOptions::lone_word) of the URL has turned out to be a password.
     word_is_password: Arc<AtomicBool>,
+    /// `false` until the first connection is open. Its server's role is read with the guarantees, in one round trip.
+    checks_role: AtomicBool,
     channel_id: String,
     renew_notifier: RenewNotifier,
 }
@@ -64,7 +66,15 @@ impl Connector {
             }
         };
         let (channel_id, renew_notifier) = (Owner::random()?.to_hex(), RenewNotifier::new());
-        Ok(Self { options, location, dialer, word_is_password: Arc::default(), channel_id, renew_notifier })
+        Ok(Self {
+            options,
+            location,
+            dialer,
+            word_is_password: Arc::default(),
+            checks_role: AtomicBool::new(false),
+            channel_id,
+            renew_notifier,
+        })
     }
 
     /// A connector to one node of the cluster. Its connections use the same channel.
@@ -74,6 +84,7 @@ impl Connector {
             location: Location::At(node.into()),
             dialer: Arc::clone(&self.dialer),
             word_is_password: Arc::clone(&self.word_is_password),
+            checks_role: AtomicBool::new(false),
             channel_id: self.channel_id.clone(),
             renew_notifier: RenewNotifier::new(),
         }
@@ -157,7 +168,7 @@ impl Connector {
             let ((), process) = self.within_timeout(server, read).await??;
             return Ok(connection.with_process(process));
         }
-        if let Servers::One(_) = self.options.servers {
+        if matches!(self.options.servers, Servers::One(_)) && self.checks_role.swap(true, Relaxed) {
             self.within_timeout(server, settings::check_role(&connection)).await??;
         }
         Ok(match self.options.replicas {

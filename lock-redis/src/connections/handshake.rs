@@ -2,7 +2,7 @@
 
 use std::pin::pin;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join};
 use lock_core::{Result, backend::Login};
 use redis::{
     AsyncConnectionConfig, ProtocolVersion, RedisConnectionInfo, RedisResult,
@@ -65,20 +65,27 @@ pub(crate) async fn resp2(
 ) -> RedisResult<(MultiplexedConnection, Driver)> {
     let (client, mut driver) =
         open(&RedisConnectionInfo::default().set_skip_set_lib_name(), socket, config()).await?;
-    let mut requests = client.clone();
-    let mut login = pin!(async {
-        if let Some(password) = &credentials.password {
-            cmd("AUTH").arg(&credentials.user).arg(password).exec_async(&mut requests).await?;
-        } else if ping
-            && let Err(error) = cmd("PING").exec_async(&mut requests).await
-            && error.code().is_none()
-        {
-            return Err(error);
+    let authenticate = async {
+        match &credentials.password {
+            Some(password) => {
+                cmd("AUTH").arg(&credentials.user).arg(password).exec_async(&mut client.clone()).await
+            }
+            None if ping => match cmd("PING").exec_async(&mut client.clone()).await {
+                Err(error) if error.code().is_none() => Err(error),
+                _ => Ok(()),
+            },
+            None => Ok(()),
         }
+    };
+    let select = async {
         match database {
             0 => Ok(()),
-            number => cmd("SELECT").arg(number).exec_async(&mut requests).await,
+            number => cmd("SELECT").arg(number).exec_async(&mut client.clone()).await,
         }
+    };
+    let mut login = pin!(async {
+        let (authenticated, selected) = join(authenticate, select).await;
+        authenticated.and(selected)
     });
     tokio::select! {
         biased;
@@ -88,7 +95,7 @@ pub(crate) async fn resp2(
             return Err(std::io::Error::from(std::io::ErrorKind::ConnectionAborted).into());
         }
     }
-    Ok((client, driver))
+    Ok((client.clone(), driver))
 }
 
 async fn open(

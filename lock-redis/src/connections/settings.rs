@@ -2,30 +2,40 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use futures_util::future::{join, join3};
+use futures_util::future::{join, join3, join4};
 use lock_core::{Error, ErrorKind, Result, backend::Moment};
 use redis::{Cmd, Value, cmd};
 
 use super::{connection::Connection, server_process::ServerProcess};
 use crate::error;
 
-/// The answer to `INFO`, and the settings on which guarantees depend.
+/// The answers to `HELLO` and `INFO`, and the settings on which guarantees depend.
 pub(crate) struct Settings {
+    hello: Hello,
     info: String,
     appendfsync: Option<String>,
     eviction_policy: Option<String>,
 }
 
+/// The texts in the answer to `HELLO`, which needs no permission. There are none without RESP3.
+pub(crate) struct Hello(HashMap<String, String>);
+
 impl Settings {
+    /// Takes one round trip.
     pub(crate) async fn read(connection: &Connection) -> Result<Self> {
-        let (info, appendfsync, policy) = join3(
+        let (hello, info, appendfsync, policy) = join4(
+            Hello::read(connection),
             query(connection, &cmd("INFO")),
             appendfsync(connection),
             setting(connection, "maxmemory-policy"),
         )
         .await;
         let info = info?.as_ref().and_then(text).unwrap_or_default().into();
-        Ok(Self { info, appendfsync: appendfsync?, eviction_policy: policy? })
+        Ok(Self { hello: hello?, info, appendfsync: appendfsync?, eviction_policy: policy? })
+    }
+
+    pub(crate) fn hello(&self) -> &Hello {
+        &self.hello
     }
 
     /// Returns a field of the answer to `INFO`.
@@ -51,17 +61,27 @@ impl Settings {
     }
 }
 
-/// Returns an error for a replica. With `replica-read-only no`, it would grant locks of which its primary knows nothing.
-pub(super) async fn check_role(connection: &Connection) -> Result<()> {
-    let is_replica = hello(connection).await?.get("role").is_some_and(|role| role == "replica");
-    if is_replica { Err(replica(connection)) } else { Ok(()) }
+impl Hello {
+    async fn read(connection: &Connection) -> Result<Self> {
+        let answer =
+            if connection.uses_resp3() { query(connection, cmd("HELLO").arg(3)).await? } else { None };
+        let fields = if let Some(Value::Map(fields)) = answer { fields } else { Vec::new() };
+        let texts = fields.iter().filter_map(|(name, value)| Some((text(name)?.into(), text(value)?.into())));
+        Ok(Self(texts.collect()))
+    }
+
+    pub(crate) fn field(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
+    pub(crate) fn is_replica(&self) -> bool {
+        self.field("role") == Some("replica")
+    }
 }
 
-/// Returns the texts in the answer to `HELLO`, which needs no permission. There are none without RESP3.
-pub(crate) async fn hello(connection: &Connection) -> Result<HashMap<String, String>> {
-    let answer = if connection.uses_resp3() { query(connection, cmd("HELLO").arg(3)).await? } else { None };
-    let Some(Value::Map(fields)) = answer else { return Ok(HashMap::new()) };
-    Ok(fields.iter().filter_map(|(name, value)| Some((text(name)?.into(), text(value)?.into()))).collect())
+/// Returns an error for a replica. With `replica-read-only no`, it would grant locks of which its primary knows nothing.
+pub(super) async fn check_role(connection: &Connection) -> Result<()> {
+    if Hello::read(connection).await?.is_replica() { Err(replica(connection)) } else { Ok(()) }
 }
 
 pub(super) async fn read_process(connection: &Connection) -> Result<ServerProcess> {

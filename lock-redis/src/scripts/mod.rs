@@ -1,3 +1,5 @@
+use std::sync::Arc;
+
 use lock_core::{Result, backend::Moment};
 use redis::{Cmd, FromRedisValue, RedisResult, Script, ToRedisArgs, Value};
 
@@ -27,7 +29,7 @@ pub(crate) const NO_ARGUMENTS: [&str; 0] = [];
 pub(crate) struct LuaScript {
     text: &'static str,
     /// `None` if the text is sent each time.
-    hash: Option<String>,
+    hash: Option<Arc<str>>,
 }
 
 impl Scripts {
@@ -96,14 +98,15 @@ impl LuaScript {
         (sent, answer)
     }
 
-    /// Runs the script by its hash, or by its text if the server does not know it.
+    /// Runs the script by its text the first time on a connection, which spares a new server a round trip. Later it
+    /// runs by its hash, unless the server has forgotten it.
     async fn send(
         &self,
         route: &Route,
         keys: &[&str],
         args: &[impl ToRedisArgs + Sync],
     ) -> (Moment, RedisResult<Value>) {
-        if let Some(hash) = &self.hash {
+        if let Some(hash) = self.hash.as_ref().filter(|hash| !route.is_first_use(hash)) {
             let sent = Moment::now();
             let answer = route.query(&call("EVALSHA", hash, keys, args), sent).await;
             if !answer.as_ref().is_err_and(|error| error::code(error) == "NOSCRIPT") {

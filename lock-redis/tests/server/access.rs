@@ -135,6 +135,10 @@ pub(crate) async fn check_missing_permissions(server: &Server) {
     for change in ["-time", "-set", "-evalsha", "resetkeys ~other:*"] {
         server.ask::<()>(&format!("ACL SETUSER locks {change}"));
         let backend = RedisBackend::connect(server.options().user("locks").password("s3cr3t")).await.unwrap();
+        if change == "-evalsha" {
+            // The first request sends the text of its script.
+            held(&backend, &claim("first")).await;
+        }
         let error = backend.acquire(&claim("a")).await.unwrap_err();
         assert_eq!((error.kind(), error.is_transient()), (ErrorKind::Denied, false), "{change}: {error}");
         server.ask::<()>(DOCUMENTED_USER);

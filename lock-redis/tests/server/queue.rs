@@ -194,7 +194,11 @@ async fn claims_get_the_lock_in_order_and_only_the_next_one_is_notified() {
         (holder, last) = (waiter, token);
     }
     let statistics: String = server.ask("INFO commandstats");
-    assert!(statistics.contains("cmdstat_evalsha:calls=5,"), "each handover is one request: {statistics}");
+    let counts = ["cmdstat_eval:calls=1,", "cmdstat_evalsha:calls=4,"];
+    assert!(
+        counts.iter().all(|count| statistics.contains(count)),
+        "each handover is one request: {statistics}"
+    );
 }
 
 #[tokio::test]

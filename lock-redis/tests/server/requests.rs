@@ -117,7 +117,11 @@ async fn every_request_works_after_the_server_has_forgotten_the_scripts() {
     let server = Server::start(&[]);
     let (backend, mut admin) = (server.backend().await, server.admin());
     let mut flush = || ask::<()>(&mut admin, "SCRIPT FLUSH");
-    let (ours, other) = (claim("a"), claim("a"));
+    let (earlier, ours, other) = (claim("a"), claim("a"), claim("a"));
+    // From now on, the scripts are called by their hashes.
+    held(&backend, &earlier).await;
+    backend.renew(&earlier).await.unwrap();
+    backend.release(&earlier).await.unwrap();
     flush();
     held(&backend, &ours).await;
     flush();
