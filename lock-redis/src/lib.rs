@@ -1,6 +1,8 @@
 #![doc = include_str!("../README.md")]
 
+mod arguments;
 mod backend;
+mod batch;
 mod connections;
 mod error;
 mod guarantees;

@@ -3,8 +3,8 @@ use std::{sync::Arc, time::Duration};
 use lock_core::{
     ErrorKind, FencingToken, Name, Result,
     backend::{
-        Attempt, Busy, Claim, Connections, Grant, Lease, Moment, Notification, Owner, RecordNotification,
-        RecordWrite, Release, Renewal, ServerInfo, Shares, Written, lease_in,
+        Attempt, Batched, Busy, Claim, Connections, Grant, Lease, Moment, Notification, Owner,
+        RecordNotification, RecordWrite, Release, Renewal, ServerInfo, Shares, Written,
     },
     guarantees::Guarantees,
     state::{LockStatus, Record},
@@ -12,6 +12,8 @@ use lock_core::{
 use redis::Value;
 
 use crate::{
+    arguments::{label_tag, milliseconds},
+    batch::{Action, Batcher},
     connections::{connection_manager::ConnectionManager, connector::Connector, route::Route},
     error, guarantees, inspection,
     keys::{Keys, owner_tag},
@@ -32,6 +34,7 @@ pub(crate) struct Primary {
     connector: Arc<Connector>,
     connections: Arc<Connections<ConnectionManager>>,
     scripts: Arc<Scripts>,
+    batcher: Arc<Batcher>,
     /// See [`Route::asking`].
     asking: bool,
 }
@@ -40,12 +43,9 @@ impl Primary {
     /// Must be called in a runtime. Connects when the first request needs it.
     pub(crate) fn new(connector: Arc<Connector>) -> Result<Self> {
         let connections = Connections::open(|| Ok(ConnectionManager::new(Arc::clone(&connector))))?;
-        Ok(Self {
-            connector,
-            connections: Arc::new(connections),
-            scripts: Arc::new(Scripts::new()),
-            asking: false,
-        })
+        let (connections, scripts) = (Arc::new(connections), Arc::new(Scripts::new()));
+        let batcher = Arc::new(Batcher::new(&connections, connector.prefix(), &scripts)?);
+        Ok(Self { connector, connections, scripts, batcher, asking: false })
     }
 
     /// The same server, for the keys of a hash slot that it is about to take over.
@@ -56,7 +56,10 @@ impl Primary {
     /// Reads what can be guaranteed. Returns an error if the server cannot be used for locks.
     pub(crate) async fn guarantees(&self) -> Result<Guarantees> {
         let connection = self.connections.here().connection().await?;
-        let (guarantees, _) = guarantees::read(&connection, &self.connector).await?;
+        let (guarantees, settings) = guarantees::read(&connection, &self.connector).await?;
+        if self.connector.options().batches {
+            self.batcher.turn_on_for(&settings);
+        }
         if let Some(replicas) = connection.replicas() {
             replicas.check().await?;
         }
@@ -72,8 +75,12 @@ impl Primary {
     }
 
     pub(crate) async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
+        let batched = self.batcher.join(Action::Acquire, claim).await?;
         let keys = self.connector.prefix().keys(&claim.name);
         let route = self.route().await?;
+        if let Some(Batched::Answered(done)) = &batched {
+            return self.confirmed(&route, claim, &keys, done.token, done.sent).await.map(Attempt::Held);
+        }
         if !claim.queue || claim.fresh && !route.is_subscribed() {
             // Most locks are free, so this connection may never need a subscription.
             match self.request(&route, claim, &keys, None).await? {
@@ -125,6 +132,10 @@ impl Primary {
     }
 
     pub(crate) async fn release(&self, claim: &Claim) -> Result<Release> {
+        let batched = self.batcher.join(Action::Release, claim).await?;
+        if let Some(Batched::Answered(_)) = &batched {
+            return Ok(Release::Removed);
+        }
         let keys = self.connector.prefix().keys(&claim.name);
         let args = [&*owner_tag(claim.owner), &label_tag(claim), self.connector.channel_id()];
         let route = self.route_or_unresponsive().await?;
@@ -221,18 +232,30 @@ impl Primary {
             &entry.map(|entry| milliseconds(entry.lifetime).to_string()).unwrap_or_default(),
         ];
         let (sent, answer) = self.scripts.acquire.run(route, &keys.all(), &args).await;
-        let answer = match answer.map_err(|error| route.error(&error))? {
-            Value::Int(token) => token.try_into().ok().map(|token| {
-                let grant = Grant::new(FencingToken::new(token), lease(claim, sent));
-                Answer::Held(grant.with_renew_signal(self.connector.renew_signal()))
-            }),
-            Value::Array(holder) => parse_holder(&holder, sent).map(Answer::Busy),
-            _ => None,
-        };
-        if let Some(Answer::Held(_)) = answer {
-            route.confirm(claim.owner, keys).await?;
+        match answer.map_err(|error| route.error(&error))? {
+            Value::Int(token @ 0..) => {
+                self.confirmed(route, claim, keys, token.unsigned_abs(), sent).await.map(Answer::Held)
+            }
+            Value::Array(holder) => {
+                parse_holder(&holder, sent).map(Answer::Busy).ok_or_else(error::unexpected_answer)
+            }
+            _ => Err(error::unexpected_answer()),
         }
-        answer.ok_or_else(error::unexpected_answer)
+    }
+
+    /// The grant of a request that was sent after `sent`, as soon as enough replicas know of it.
+    async fn confirmed(
+        &self,
+        route: &Route,
+        claim: &Claim,
+        keys: &Keys,
+        token: u64,
+        sent: Moment,
+    ) -> Result<Grant> {
+        let grant = Grant::new(FencingToken::new(token), lease(claim, sent));
+        let grant = grant.with_renew_signal(self.connector.renew_signal());
+        route.confirm(claim.owner, keys).await?;
+        Ok(grant)
     }
 }
 
@@ -271,35 +294,4 @@ pub(crate) fn parse_holder(holder: &[Value], sent: Moment) -> Option<Holder> {
 
 fn lease(claim: &Claim, since: Moment) -> Lease {
     Lease::new(since, Duration::from_millis(milliseconds(claim.lease)))
-}
-
-/// Rounds up, and returns at least 1: an expiry of 0 would delete the key.
-pub(crate) fn milliseconds(lease: Duration) -> u64 {
-    lease_in(lease, Duration::from_millis(1))
-}
-
-/// The last part of a lock's value or queue entry, with the shares that the claim wants if that is not the whole lock.
-pub(crate) fn label_tag(claim: &Claim) -> String {
-    match claim.shares {
-        Shares::ALL => [":", &claim.label].concat(),
-        shares => format!(":{} {}", claim.label, shares.count()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_lease_is_rounded_up_to_milliseconds_and_never_zero() {
-        for (lease, expected) in [
-            (Duration::ZERO, 1),
-            (Duration::from_nanos(1), 1),
-            (Duration::from_micros(123_450), 124),
-            (Duration::from_secs(30), 30_000),
-            (Duration::MAX, 3_153_600_000_000),
-        ] {
-            assert_eq!(milliseconds(lease), expected, "{lease:?}");
-        }
-    }
 }

@@ -45,7 +45,7 @@ fn sentinel() -> DriverFixture {
     durable("redis-sentinel", || SentinelGroup::start(Redis::DURABLE, 3, Duration::from_secs(60)))
         .with_offers(SentinelGroup::OFFERS)
         .with_ttl(TTL_OF_SEVERAL)
-        .with_groups(&["exclusion", "laws", "loss", "reconnect"])
+        .with_groups(&["batches", "exclusion", "laws", "loss", "reconnect"])
 }
 
 fn cluster() -> DriverFixture {

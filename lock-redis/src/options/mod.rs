@@ -39,6 +39,7 @@ pub struct RedisOptions {
     pub(crate) protocol: Protocol,
     /// How many replicas must have a grant.
     pub(crate) replicas: u16,
+    pub(crate) batches: bool,
     /// Whether this is one of the servers of a quorum.
     pub(crate) in_quorum: bool,
 }
@@ -59,6 +60,7 @@ pub enum Protocol {
 impl RedisOptions {
     /// The options that can be set in a URL, besides [those of every backend](lock_core::Options::URL_KEYS).
     pub const URL_KEYS: &'static [&'static str] = &[
+        "batches",
         "ca",
         "cert",
         "connect_timeout",
@@ -111,6 +113,7 @@ impl RedisOptions {
             prefix: Prefix::default(),
             protocol: Protocol::default(),
             replicas: 0,
+            batches: true,
             in_quorum: false,
         }
     }
@@ -227,6 +230,15 @@ impl RedisOptions {
         self
     }
 
+    /// Sends each acquire and release alone. URL: `batches=off`.
+    ///
+    /// [Batches](crate#batches) says which proxies need this.
+    #[must_use]
+    pub fn without_batches(mut self) -> Self {
+        self.batches = false;
+        self
+    }
+
     /// The login, for the benchmark's own connections.
     #[doc(hidden)]
     #[must_use]
@@ -269,6 +281,7 @@ impl fmt::Debug for RedisOptions {
             .field("prefix", &self.prefix)
             .field("protocol", &self.protocol)
             .field("replicas", &self.replicas)
+            .field("batches", &self.batches)
             .finish_non_exhaustive()
     }
 }

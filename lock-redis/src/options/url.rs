@@ -49,6 +49,11 @@ impl RedisOptions {
             let replicas = replicas.parse().map_err(|_| url.invalid("`replicas` must be a number"))?;
             options = options.replicas(replicas);
         }
+        match url.take_option("batches").as_deref() {
+            None | Some("on") => {}
+            Some("off") => options = options.without_batches(),
+            Some(_) => return Err(url.invalid("`batches` must be `on` or `off`")),
+        }
         url.deny_unknown_options(Self::URL_KEYS)?;
         options.check()?;
         Ok(options)
@@ -147,6 +152,7 @@ mod tests {
             "redis://me:s3cr3t@h?protocol=resp4",
             "redis://me:s3cr3t@h?connect_timeout=s3cr3t",
             "redis://me:s3cr3t@h?replicas=s3cr3t",
+            "redis://me:s3cr3t@h?batches=s3cr3t",
             "redis://me:s3cr3t@h?sentinel=1",
             "redis://me:s3cr3t@h?sentinel_user=s3cr3t",
             "redis-cluster://me:s3cr3t@",

@@ -21,7 +21,7 @@ if not value or is_shared(value) then
   local free
   value, free = hand_over(ARGV[1], value, time)
   if wanted_shares(ARGV[3]) <= free then
-    local token = next_token(time)
+    local token = next_token(KEYS[2], microseconds(time))
     if not token then return foreign(KEYS[2], 'a token counter') end
     -- The first write if nobody waits. So a server whose memory is full grants no new lock.
     value = grant_part(value, ARGV[1], token, ARGV[3], ARGV[2], now)
@@ -53,7 +53,7 @@ if ARGV[5] == '' then return {tonumber(token), remaining} end
 -- One more, because `now` is rounded down: the entry must be kept for at least as long as requested.
 local keep_for = ARGV[5] + 1
 local entry = ARGV[1] .. ARGV[4] .. ARGV[3]
-local queued_at = string.format('%s%06d', time[1], time[2])
+local queued_at = microseconds(time)
 -- The claim is new if this adds both its entry and its deadline.
 if redis.call('ZADD', KEYS[3], 'NX', queued_at, entry, -(now + keep_for), '-' .. entry) == 2 then
   -- Each new claim removes a few expired entries. Otherwise they would pile up while the same holder keeps

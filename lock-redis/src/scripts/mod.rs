@@ -12,10 +12,12 @@ use crate::{connections::route::Route, error, keys::Keys};
 /// A library of functions (`FCALL`) would save next to nothing, and need Redis 7 and the permission to load it.
 pub(crate) struct Scripts {
     pub(crate) acquire: LuaScript,
+    pub(crate) acquire_batch: LuaScript,
     pub(crate) renew: LuaScript,
     /// For claims that want a part of the lock.
     pub(crate) renew_shared: LuaScript,
     pub(crate) release: LuaScript,
+    pub(crate) release_batch: LuaScript,
     pub(crate) read_record: LuaScript,
     pub(crate) write_record: LuaScript,
     pub(crate) status: LuaScript,
@@ -42,6 +44,10 @@ impl Scripts {
                 include_str!("queue.lua"),
                 include_str!("acquire_contended.lua")
             )),
+            acquire_batch: LuaScript::new(concat!(
+                include_str!("token.lua"),
+                include_str!("acquire_batch.lua")
+            )),
             renew: LuaScript::new(include_str!("renew.lua")),
             renew_shared: LuaScript::new(concat!(
                 include_str!("shares.lua"),
@@ -54,6 +60,7 @@ impl Scripts {
                 include_str!("queue.lua"),
                 include_str!("release_contended.lua")
             )),
+            release_batch: LuaScript::new(include_str!("release_batch.lua")),
             read_record: LuaScript::new(concat!(include_str!("record.lua"), include_str!("read_record.lua"))),
             write_record: LuaScript::new(concat!(
                 include_str!("record.lua"),
@@ -100,7 +107,7 @@ impl LuaScript {
 
     /// Runs the script by its text the first time on a connection, which spares a new server a round trip. Later it
     /// runs by its hash, unless the server has forgotten it.
-    async fn send(
+    pub(crate) async fn send(
         &self,
         route: &Route,
         keys: &[&str],
@@ -132,7 +139,8 @@ impl LuaScript {
 
 fn call(command: &str, script: &str, keys: &[&str], args: &[impl ToRedisArgs]) -> Cmd {
     // Enough for a usual request, which would otherwise be moved in memory at almost every argument.
-    let mut cmd = Cmd::with_capacity(12, 512);
+    let words = 3 + keys.len() + args.len();
+    let mut cmd = Cmd::with_capacity(words, 48 * words);
     cmd.arg(command).arg(script).arg(keys.len()).arg(keys).arg(args);
     cmd
 }

@@ -32,7 +32,7 @@ local function grant_part(value, owner, token, label, lease, now)
       ' ' .. owner .. token .. ':' .. deadline_after(lease, now) .. ':' .. shares .. ':' .. bare_label
     lease = kept_for
   end
-  grant(value, token, lease)
+  grant(KEYS[1], KEYS[2], value, token, lease)
   return value
 end
 
@@ -56,7 +56,7 @@ local function hand_over(me, value, time)
     -- would take it for a grant, while the next claim gets the lock.
     local is_gone = remaining > 0 and channel and redis.pcall('PUBSUB', 'NUMSUB', channel)[2] == 0
     if remaining > 0 and not is_gone and wanted > free then return value, 0 end
-    local token = next_token(time)
+    local token = next_token(KEYS[2], microseconds(time))
     if not token then return value, free end
     -- Both branches begin with ZREM. A server that refuses writes still publishes, so it must refuse before anybody is
     -- notified. If its memory is full, it allows ZREM, and then all other writes.

@@ -1,3 +1,4 @@
+-- KEYS: the lock, its token counter, its queue.
 -- ARGV: "owner:", ":label", with " shares" behind it if the claim wants a part of the lock, the channel ID of the
 -- process. Returns 1 if the claim held the lock or was in the queue, else 0.
 local value = redis.call('GET', KEYS[1])

@@ -12,7 +12,7 @@ use redis::Connection;
 use crate::support::{Server, ask, claim, held, until};
 
 /// The number of calls of each command since the statistics were reset.
-fn calls(admin: &mut Connection) -> Vec<(String, u32)> {
+pub(crate) fn calls(admin: &mut Connection) -> Vec<(String, u32)> {
     let statistics: String = ask(admin, "INFO commandstats");
     let lines = statistics.lines().filter_map(|line| line.strip_prefix("cmdstat_"));
     lines

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod access;
+mod batches;
 mod cluster;
 mod connection;
 mod cost;

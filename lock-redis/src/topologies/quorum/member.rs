@@ -15,10 +15,11 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::QuorumOptions;
 use crate::{
+    arguments::{label_tag, milliseconds},
     connections::{connector::Connector, route::Route, server_process::ServerProcess},
     error,
     keys::{Prefix, owner_tag},
-    primary::{Holder, Primary, label_tag, milliseconds, parse_holder},
+    primary::{Holder, Primary, parse_holder},
     scripts::LuaScript,
 };
 

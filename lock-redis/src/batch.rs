@@ -1,0 +1,153 @@
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
+
+use lock_core::{
+    Result,
+    backend::{Batch, Batched, Batches, Claim, Connections, Moment, Shares},
+};
+use redis::{RedisError, Value};
+
+use crate::{
+    arguments::{label_tag, milliseconds},
+    connections::{connection_manager::ConnectionManager, route::Route, settings::Settings},
+    error,
+    keys::{Prefix, owner_tag},
+    scripts::Scripts,
+};
+
+/// The most claims in one script. The server answers nobody else meanwhile, and larger batches save little more.
+const LARGEST: usize = 64;
+
+/// Acquires and releases the free locks of one primary in batches, if it has all hash slots.
+pub(crate) struct Batcher {
+    batches: Connections<Batches<FreeLocks>>,
+    is_on: Arc<AtomicBool>,
+}
+
+/// The request for many claims: one script.
+pub(crate) struct FreeLocks {
+    connections: Arc<Connections<ConnectionManager>>,
+    prefix: Prefix,
+    scripts: Arc<Scripts>,
+    is_on: Arc<AtomicBool>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Action {
+    Acquire,
+    Release,
+}
+
+/// A batch has acquired or released the lock.
+pub(crate) struct Done {
+    /// The fencing token, if the lock was acquired.
+    pub(crate) token: u64,
+    /// A time before the batch was sent.
+    pub(crate) sent: Moment,
+}
+
+impl Batcher {
+    /// Must be called in a runtime. Sends no batches before [`turn_on_for`](Self::turn_on_for).
+    pub(crate) fn new(
+        connections: &Arc<Connections<ConnectionManager>>,
+        prefix: &Prefix,
+        scripts: &Arc<Scripts>,
+    ) -> Result<Self> {
+        let is_on = Arc::<AtomicBool>::default();
+        let batches = Connections::open(|| {
+            Batches::new(FreeLocks {
+                connections: Arc::clone(connections),
+                prefix: prefix.clone(),
+                scripts: Arc::clone(scripts),
+                is_on: Arc::clone(&is_on),
+            })
+        })?;
+        Ok(Self { batches, is_on })
+    }
+
+    /// Turns batches on if the server says in RESP3 that it is a single Redis or Valkey.
+    ///
+    /// Waiting for a refusal is not enough. Some proxies run a script on the shard of its first key, where the other
+    /// locks would look free. `INFO` does not tell them apart, because they may pass it on to a shard.
+    pub(crate) fn turn_on_for(&self, server: &Settings) {
+        let hello = server.hello();
+        let is_single = matches!(
+            (hello.field("server"), hello.field("mode")),
+            (Some("redis" | "valkey"), Some("standalone"))
+        );
+        self.is_on.store(is_single, Relaxed);
+    }
+
+    /// Every acquire and release begins here. Returns `None` for one that goes alone and does not count as under way.
+    pub(crate) async fn join(&self, action: Action, claim: &Claim) -> Result<Option<Batched<FreeLocks>>> {
+        let batches = self.batches.here();
+        // A claim that had to ask twice has met others, so its release probably hands the lock over.
+        if claim.fresh && claim.shares == Shares::ALL && self.is_on.load(Relaxed) {
+            return batches.join(claim, || (action, claim.clone())).await.map(Some);
+        }
+        batches.in_order(claim).await;
+        Ok(None)
+    }
+}
+
+impl Batch for FreeLocks {
+    type Request = (Action, Claim);
+    type Answer = Done;
+
+    const UNDER_WAY: usize = 4;
+
+    fn fits(&self, batch: &[Self::Request], (action, claim): &Self::Request) -> bool {
+        let (first_action, first) = &batch[0];
+        let has_same_terms = || claim.lease == first.lease && claim.label == first.label;
+        batch.len() < LARGEST && action == first_action && (*action == Action::Release || has_same_terms())
+    }
+
+    async fn send(&self, requests: &[Self::Request]) -> Result<Vec<Option<Done>>> {
+        // Alone, a release can still use an unresponsive connection.
+        let Ok(connection) = self.connections.here().connection().await else { return Ok(Vec::new()) };
+        let (route, (action, first)) = (Route { connection, asking: false }, &requests[0]);
+        let locks: Vec<_> = requests.iter().map(|(_, claim)| self.prefix.keys(&claim.name)).collect();
+        let mut keys: Vec<&str> = locks.iter().map(|keys| &*keys.lock).collect();
+        keys.extend(locks.iter().map(|keys| &*keys.queue));
+        let (script, mut args) = match action {
+            Action::Acquire => {
+                keys.extend(locks.iter().map(|keys| &*keys.fence));
+                (&self.scripts.acquire_batch, vec![milliseconds(first.lease).to_string(), label_tag(first)])
+            }
+            Action::Release => (&self.scripts.release_batch, Vec::new()),
+        };
+        args.extend(requests.iter().map(|(_, claim)| owner_tag(claim.owner)));
+        let (sent, answer) = script.send(&route, &keys, &args).await;
+        match answer {
+            Ok(Value::Array(answers)) if answers.len() == requests.len() => {
+                let done = |answer| match answer {
+                    Value::Int(0) => Ok(None),
+                    Value::Int(token @ 1..) => Ok(Some(Done { token: token.unsigned_abs(), sent })),
+                    _ => Err(error::unexpected_answer()),
+                };
+                answers.into_iter().map(done).collect()
+            }
+            Ok(_) => Err(error::unexpected_answer()),
+            Err(lost) if lost.code().is_none() => Err(route.error(&lost)),
+            // Each claim gets its own error, if it has one. Should the script have granted a lock before it failed, the
+            // claim finds that it holds it.
+            Err(refused) => {
+                if !is_temporary(&refused) && self.is_on.swap(false, Relaxed) {
+                    let error = route.error(&refused);
+                    tracing::debug!(%error, "Redis refused a batch; this process sends no more");
+                }
+                Ok(Vec::new())
+            }
+        }
+    }
+}
+
+/// Returns `true` if the server's state is the cause. Services that shard have words of their own for several slots.
+fn is_temporary(refusal: &RedisError) -> bool {
+    matches!(
+        error::code(refusal),
+        "BUSY" | "LOADING" | "MASTERDOWN" | "MISCONF" | "NOREPLICAS" | "OOM" | "READONLY"
+    )
+}

@@ -1,0 +1,18 @@
+-- KEYS: the locks of several claims, then their queues. ARGV: "owner:" for each claim.
+-- Deletes the locks that these claims hold and that have no queue. Returns 1 for each such claim, and 0 for the others.
+local redis, KEYS, ARGV = redis, KEYS, ARGV -- Locals are faster in a loop.
+local count, answers, held = #ARGV, {}, {}
+local nobody_waits = redis.call('EXISTS', unpack(KEYS, count + 1)) == 0
+for i = 1, count do
+  -- A key of another type must not fail the other claims.
+  local value = redis.pcall('GET', KEYS[i])
+  answers[i] = 0
+  if type(value) == 'string' and string.sub(value, 1, 33) == ARGV[i] then
+    if nobody_waits or redis.call('EXISTS', KEYS[count + i]) == 0 then
+      answers[i], held[#held + 1] = 1, KEYS[i]
+    end
+  end
+end
+-- The only write, so a script that fails has released nothing.
+if #held > 0 then redis.call('DEL', unpack(held)) end
+return answers
