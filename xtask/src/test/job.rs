@@ -1,7 +1,7 @@
 //! Divides the tests into jobs, each of which is one process.
 //!
-//! The cases of the conformance suite on one server are one job, so that they share the server. Any other test is a
-//! job of its own.
+//! The cases of the conformance suite on one server are one job, so that they share the server, and so are the other
+//! tests on Kubernetes in its crate. Any other test is a job of its own.
 
 use std::process::Command;
 
@@ -25,6 +25,9 @@ const HEAVY_CASES_AT_ONCE: usize = 3;
 /// So many places that neither another such job nor a suite runs beside it.
 const ONE_AT_A_TIME: usize = PLACES - SUITE + 1;
 
+/// The test program whose tests share a server, because that takes many seconds to start.
+const SHARES_A_SERVER: &str = "lock-kubernetes/server";
+
 /// Tests that keep the processor busy, by a part of their name, and how many places each takes. The first match counts.
 const DEMANDING: &[(&str, usize)] = &[
     ("full::members::", PLACES / 3),
@@ -36,6 +39,8 @@ const DEMANDING: &[(&str, usize)] = &[
     ("quorum_model::", PLACES),
     // Each starts a Java machine.
     ("lock-zookeeper/server", 2),
+    // Each starts a kube-apiserver.
+    ("::kubernetes::", SUITE),
     // etcd checks each password for a second of processor time, and gives up if that takes too long.
     ("a_login_that_takes_longer_than_a_request_succeeds", PLACES),
     ("full::galera::", PLACES / 2),
@@ -87,15 +92,21 @@ pub(super) fn list(programs: &[Program], tests: Tests, backends: &[String]) -> R
                 jobs.push(Job { is_example: true, ..job });
             }
         } else {
-            for name in names(program.command())? {
-                if kind(program, &name) == tests && is_wanted(&name) {
-                    let mut command = program.command();
-                    command.args(["--exact", &name]);
-                    jobs.push(Job::single(
-                        format!("{}/{} {name}", program.package(), program.target),
-                        command,
-                    ));
-                }
+            let mut names = names(program.command())?;
+            names.retain(|name| kind(program, name) == tests && is_wanted(name));
+            let title = format!("{}/{}", program.package(), program.target);
+            let exactly = |names: &[String]| {
+                let mut command = program.command();
+                command.arg("--exact").args(names);
+                command
+            };
+            if title == SHARES_A_SERVER && !names.is_empty() {
+                let mut command = exactly(&names);
+                command.arg(format!("--test-threads={HEAVY_CASES_AT_ONCE}"));
+                jobs.push(Job { title, command, places: SUITE, is_suite: true, is_example: false });
+            } else {
+                let job = |name| Job::single(format!("{title} {name}"), exactly(std::slice::from_ref(name)));
+                jobs.extend(names.iter().map(job));
             }
         }
     }
