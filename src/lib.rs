@@ -96,9 +96,12 @@
 //! | `mysql` | no | `mysql://…`, `mariadb://…`: one MySQL or MariaDB server |
 //! | `postgres` | no | `postgres://…`, `postgresql://…`: one PostgreSQL server |
 //! | `memcached` | no | `memcached://…`: one memcached server, with weak guarantees |
+//! | `kubernetes` | no | `kubernetes:`: the Leases of a cluster. It builds only if your program depends on `k8s-openapi` 0.28 with a version feature, such as `earliest` |
+//! | `s3` | no | `s3://…`: a bucket of Amazon S3, or of a store with the same API |
+//! | `document` | no | `backend::document`, which makes a backend of your own store with conditional writes |
 //! | `macros` | no | the attribute [`#[polylock::locked]`](locked) |
 //! | `schedule` | no | jobs that run at the times of a cron expression |
-//! | `all` | no | all backends, without `zookeeper-tls` |
+//! | `all` | no | all backends, without `kubernetes` and `zookeeper-tls` |
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 pub mod backend;

@@ -102,6 +102,9 @@
 //! ```
 //!
 //! The documentation of [`Backend`] has the laws that a backend must keep. The crate `lock-conformance` tests them.
+//!
+//! If your server can replace a value on the condition that it is unchanged, there is a shorter way: implement the three
+//! requests of the trait `Store` in the module `document`, which comes with the feature of that name.
 
 mod registry;
 mod suggestion;
@@ -153,6 +156,21 @@ pub use lock_postgres as postgres;
 #[cfg_attr(docsrs, doc(cfg(feature = "memcached")))]
 pub use lock_memcached as memcached;
 
+/// Locks in the Leases of a Kubernetes cluster.
+#[cfg(feature = "kubernetes")]
+#[cfg_attr(docsrs, doc(cfg(feature = "kubernetes")))]
+pub use lock_kubernetes as kubernetes;
+
+/// Locks in a bucket of Amazon S3, or of a store with the same API.
+#[cfg(feature = "s3")]
+#[cfg_attr(docsrs, doc(cfg(feature = "s3")))]
+pub use lock_s3 as s3;
+
+/// Makes a backend of any store that keeps versioned documents.
+#[cfg(feature = "document")]
+#[cfg_attr(docsrs, doc(cfg(feature = "document")))]
+pub use lock_document as document;
+
 /// The backends of this build, in the order of their features in `Cargo.toml`. Those that were [registered](register)
 /// are not among them.
 ///
@@ -183,4 +201,8 @@ const DRIVERS: &[Driver] = &[
     lock_postgres::DRIVER,
     #[cfg(feature = "memcached")]
     lock_memcached::DRIVER,
+    #[cfg(feature = "kubernetes")]
+    lock_kubernetes::DRIVER,
+    #[cfg(feature = "s3")]
+    lock_s3::DRIVER,
 ];

@@ -98,6 +98,8 @@ const FEATURES: &[(&str, &str)] = &[
     ("postgresql+psycopg", "postgres"),
     ("postgresql+psycopg2", "postgres"),
     ("memcached", "memcached"),
+    ("kubernetes", "kubernetes"),
+    ("s3", "s3"),
 ];
 
 fn unknown(scheme: &str) -> Error {
@@ -110,7 +112,11 @@ fn unknown(scheme: &str) -> Error {
     let compiled = if compiled.is_empty() { "none".into() } else { compiled.join(", ") };
     match FEATURES.iter().find(|(known, _)| *known == scheme) {
         Some((_, feature)) => {
-            let needs = if *feature == "etcd" { ", which needs protoc" } else { "" };
+            let needs = match *feature {
+                "etcd" => ", which needs protoc",
+                "kubernetes" => ", which in a program needs a version feature of the crate k8s-openapi",
+                _ => "",
+            };
             let text = format!(
                 "this build does not support {scheme}: URLs. The feature \"{feature}\" adds them{needs}. \
                  In a program, add it to the features of polylock in Cargo.toml. For the command, run this in a clone of \
@@ -221,11 +227,13 @@ mod tests {
     #[cfg(not(any(
         feature = "etcd",
         feature = "file",
+        feature = "kubernetes",
         feature = "memcached",
         feature = "memory",
         feature = "mysql",
         feature = "postgres",
         feature = "redis",
+        feature = "s3",
         feature = "zookeeper"
     )))]
     #[test]

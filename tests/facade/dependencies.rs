@@ -55,7 +55,7 @@ fn the_default_features_bring_no_client_library_and_no_tls() {
 #[test]
 fn the_command_has_every_backend_that_needs_no_protoc() {
     let all = tree(&["--package", "polylock-cli", "--edges", "normal,build"]);
-    for backend in ["file", "memcached", "mysql", "postgres", "redis", "zookeeper"] {
+    for backend in ["file", "kubernetes", "memcached", "mysql", "postgres", "redis", "s3", "zookeeper"] {
         assert!(all.contains(&format!("lock-{backend}")), "{backend} is missing: {all:?}");
     }
     for unwanted in ["etcd-client", "prost-build", "aws-lc-rs", "lock-bench"] {
@@ -67,6 +67,20 @@ fn the_command_has_every_backend_that_needs_no_protoc() {
 fn only_zookeeper_tls_brings_a_second_provider_of_rustls() {
     let has_it = |features| tree(&["--package", "polylock", "--features", features]).contains("aws-lc-rs");
     assert!(!has_it("all") && has_it("zookeeper-tls"));
+}
+
+/// `k8s-openapi` builds only with exactly one version feature, which is the choice of the application.
+#[test]
+fn all_needs_no_version_of_kubernetes_and_the_library_chooses_none() {
+    let all = tree(&["--package", "polylock", "--features", "all"]);
+    assert!(all.contains("lock-s3") && !all.contains("k8s-openapi"), "{all:?}");
+    let features_with = |package| {
+        let list =
+            "tree --edges normal --invert k8s-openapi --depth 0 --format {f} --features kubernetes --package";
+        cargo(&list.split(' ').chain([package]).collect::<Vec<_>>())
+    };
+    assert!(!features_with("polylock").contains("v1_"));
+    assert!(features_with("polylock-cli").contains("v1_"));
 }
 
 #[test]
@@ -82,6 +96,8 @@ fn no_crate_but_a_backends_own_names_its_client_library() {
         ("lock-redis", "redis"),
         ("lock-etcd", "etcd-client"),
         ("lock-zookeeper", "zookeeper-client"),
+        ("lock-kubernetes", "kube"),
+        ("lock-s3", "object_store"),
         ("lock-mysql", "sqlx"),
         ("lock-postgres", "sqlx"),
         ("lock-sql", "sqlx"),

@@ -8,7 +8,7 @@ use lock_conformance::{
 };
 
 #[test]
-fn the_guarded_job_runs_unchanged_on_every_backend() {
+fn the_guarded_job_runs_unchanged_on_every_backend_of_debian() {
     let servers: Vec<Box<dyn Server>> = vec![
         Box::new(Directory::new("file").unwrap()),
         Box::new(Redis::start(&[]).unwrap()),
@@ -19,16 +19,37 @@ fn the_guarded_job_runs_unchanged_on_every_backend() {
         Box::new(Memcached::start().unwrap()),
     ];
     let urls = servers.iter().map(|server| server.url(None)).chain(["memory:".into()]);
-    for url in urls {
-        let output = Command::new(application()).arg(&url).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stdout);
-        let scheme = url.split(':').next().unwrap();
-        assert!(
-            output.status.success() && said == "wrote 3 lines while holding \"nightly-report\"\n",
-            "{scheme}: {said}{}",
-            String::from_utf8_lossy(&output.stderr)
-        );
+    urls.for_each(|url| runs_on(&url));
+}
+
+#[cfg(feature = "kubernetes")]
+mod kubernetes {
+    use lock_conformance::{Server, servers::Kubernetes};
+
+    #[test]
+    fn the_guarded_job_runs_unchanged() {
+        super::runs_on(&Kubernetes::start().unwrap().url(None));
     }
+}
+
+mod s3 {
+    use lock_conformance::{Server, servers::Minio};
+
+    #[test]
+    fn the_guarded_job_runs_unchanged() {
+        super::runs_on(&Minio::start().unwrap().url(None));
+    }
+}
+
+fn runs_on(url: &str) {
+    let output = Command::new(application()).arg(url).output().unwrap();
+    let said = String::from_utf8_lossy(&output.stdout);
+    let scheme = url.split(':').next().unwrap();
+    assert!(
+        output.status.success() && said == "wrote 3 lines while holding \"nightly-report\"\n",
+        "{scheme}: {said}{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
 }
 
 /// Cargo builds examples along with tests, beside their folder.

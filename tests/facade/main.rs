@@ -7,6 +7,8 @@ mod dependencies;
 mod election;
 mod every_backend;
 mod exit;
+// The tables have every backend.
+#[cfg(feature = "kubernetes")]
 mod generated_docs;
 mod links;
 mod locked;
