@@ -59,6 +59,8 @@ on!(zookeeper, "zookeeper": servers::ZooKeeper::start(), skips []);
 on!(mysql, "mysql": servers::Mysql::mariadb(&[]), skips []);
 on!(postgres, "postgres": servers::Postgres::start(&[]), skips []);
 on!(memcached, "memcached": servers::Memcached::start(), skips ["write record", "read record", "status"]);
+on!(kubernetes, "kubernetes": servers::Kubernetes::start(), skips []);
+on!(s3, "s3": servers::Minio::start(), skips []);
 
 #[test]
 fn checks_leave_nothing_that_piles_up_and_do_not_fail_each_other() {

@@ -40,6 +40,8 @@ fn backends_of_this_build() -> Vec<&'static str> {
         ("mysql", cfg!(feature = "mysql")),
         ("postgres", cfg!(feature = "postgres")),
         ("memcached", cfg!(feature = "memcached")),
+        ("kubernetes", cfg!(feature = "kubernetes")),
+        ("s3", cfg!(feature = "s3")),
     ];
     all.into_iter().filter(|(_, built)| *built).map(|(name, _)| name).collect()
 }

@@ -1,10 +1,11 @@
 //! `polylock run` on every server: only the URL differs.
 
+mod s3;
 mod slots;
 
 use lock_conformance::{
     Server,
-    servers::{Etcd, Memcached, Mysql, Postgres, Redis, ZooKeeper},
+    servers::{Etcd, Kubernetes, Memcached, Mysql, Postgres, Redis, ZooKeeper},
 };
 
 use crate::support::{Place, Process, polylock, run_at, text, until};
@@ -34,6 +35,7 @@ on!(etcd: Etcd::start(), slots of 8 s);
 on!(zookeeper: ZooKeeper::start(), slots of 8 s);
 on!(postgres: Postgres::start(&[]));
 on!(memcached: Memcached::start());
+on!(kubernetes: Kubernetes::start());
 
 #[test]
 fn the_printed_schema_creates_the_tables() {
