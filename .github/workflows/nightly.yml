@@ -22,7 +22,7 @@ jobs:
         with:
           # The earlier releases are built from the history.
           fetch-depth: 0
-      # The newest servers come from conda-forge.
+      # kube-apiserver, MinIO and the newest versions of other servers come from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
       - run: git config --global --add safe.directory "$PWD" && rustup component add clippy
       - run: cargo xtask test --full=${{ matrix.part }}
