@@ -45,10 +45,11 @@ struct Cluster {
 
 impl Kubernetes {
     /// What a fixture with [`start`](Self::start) can offer.
-    pub const OFFERS: &'static [Need] = &[Need::Wire, Need::ServerProcess, Need::DeleteRecord];
+    pub const OFFERS: &'static [Need] =
+        &[Need::Wire, Need::ServerProcess, Need::DeleteRecord, Need::ReadsFirst];
 
     /// What a fixture with [`shared`](Self::shared) can offer.
-    pub const SHARED_OFFERS: &'static [Need] = &[Need::Wire, Need::DeleteRecord];
+    pub const SHARED_OFFERS: &'static [Need] = &[Need::Wire, Need::DeleteRecord, Need::ReadsFirst];
 
     /// The token of the user `admin`, who may do everything.
     pub const ADMIN_TOKEN: &'static str = "admin-token";
