@@ -6,7 +6,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use lock_conformance::{
     Server,
     servers::Kubernetes,
-    support::{TIMEOUT, held, passed_alone},
+    support::{TIMEOUT, held},
 };
 use lock_core::{
     ErrorKind,
@@ -20,6 +20,17 @@ use tokio::{
 };
 
 use crate::support::{admin, assert_error, claim, connect, grant, lease, name, namespace, with_kubeconfig};
+
+/// Set in a process that runs one test again.
+const IN_CHILD: &str = "POLYLOCK_TEST_IN_CHILD";
+
+fn passes(child: &mut Command) {
+    let output = child.env(IN_CHILD, "1").output().unwrap();
+    assert!(
+        output.status.success() && String::from_utf8_lossy(&output.stdout).contains(" 1 passed;"),
+        "{output:?}"
+    );
+}
 
 /// The administrator's kubeconfig, with a change.
 fn changed(server: &Kubernetes, change: impl FnOnce(&mut Value)) -> KubernetesOptions {
@@ -64,8 +75,13 @@ async fn the_context_chooses_the_namespace_unless_the_options_do() {
 #[tokio::test]
 async fn every_login_works_and_the_usual_ones_install_no_provider_of_rustls() {
     let server = namespace();
-    if passed_alone() {
-        return;
+    if env::var_os(IN_CHILD).is_none() {
+        // Other tests install a provider. The child uses the server of this process.
+        let mut child = Command::new(env::current_exe().unwrap());
+        return passes(child.args([
+            "--exact",
+            "kubeconfig::every_login_works_and_the_usual_ones_install_no_provider_of_rustls",
+        ]));
     }
     grant(&server, "client", &["get", "create", "patch"]).await;
     let (files, token) =
@@ -133,8 +149,7 @@ async fn the_proxy_of_the_kubeconfig_is_used() {
 /// The test runs again in a process that sees the files and variables of a pod, all of which name the test's server.
 #[tokio::test]
 async fn a_pod_needs_no_options() {
-    const IN_POD: &str = "POLYLOCK_TEST_IN_POD";
-    if env::var_os(IN_POD).is_some() {
+    if env::var_os(IN_CHILD).is_some() {
         held(&connect(KubernetesOptions::new().connect_timeout(TIMEOUT)).await, &claim("of-a-pod")).await;
         return;
     }
@@ -154,10 +169,8 @@ async fn a_pod_needs_no_options() {
         && ln -s \"$HOME\" /var/run/secrets/kubernetes.io/serviceaccount \
         && exec \"$0\" --exact kubeconfig::a_pod_needs_no_options";
     let mut pod = unshare();
-    pod.arg(start).arg(env::current_exe().unwrap()).env(IN_POD, "1").env("HOME", home.path());
+    pod.arg(start).arg(env::current_exe().unwrap()).env("HOME", home.path());
     pod.env_remove("KUBECONFIG").env("KUBERNETES_SERVICE_HOST", "127.0.0.1");
-    let output =
-        pod.env("KUBERNETES_SERVICE_PORT", server.wire().unwrap().port().to_string()).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    passes(pod.env("KUBERNETES_SERVICE_PORT", server.wire().unwrap().port().to_string()));
     assert!(lease(&server, "of-a-pod")["spec"]["holderIdentity"].is_string());
 }

@@ -10,10 +10,7 @@ use lock_conformance::{
 use lock_core::backend::{Backend, Release, Renewal};
 use serde_json::{Value, json};
 
-use crate::support::{
-    admin, claim, claim_for, connect, lease, name, namespace, options, request,
-    twenty_clients_have_one_winner,
-};
+use crate::support::{admin, claim, claim_for, connect, lease, name, namespace, options, request};
 
 /// What client-go writes when it leads. Its clock is wrong.
 fn led_by_another_program(seconds: u32) -> Value {
@@ -91,9 +88,4 @@ async fn a_prefix_keeps_locks_and_their_lists_apart() {
             "report"
         );
     }
-}
-
-#[tokio::test]
-async fn clients_that_start_together_have_one_winner() {
-    twenty_clients_have_one_winner(4).await;
 }

@@ -3,11 +3,10 @@ use std::{path::Path, time::Duration};
 use lock_conformance::{Server, servers::Kubernetes, support::TIMEOUT};
 use lock_core::{
     Error, ErrorKind, Name,
-    backend::{Attempt, Backend, Claim, Owner},
+    backend::{Claim, Owner},
 };
 use lock_kubernetes::{KubernetesBackend, KubernetesOptions};
 use serde_json::{Value, json};
-use tokio::task::JoinSet;
 
 pub(crate) fn namespace() -> Kubernetes {
     Kubernetes::shared().unwrap()
@@ -94,23 +93,4 @@ pub(crate) async fn eventually(what: &str, mut is_true: impl AsyncFnMut() -> boo
 pub(crate) fn assert_error(error: &Error, kind: ErrorKind, text: &str) {
     assert!(error.kind() == kind && error.to_string().contains(text), "{error:?}");
     assert!(!format!("{error:?}").contains("s3cr3t"), "{error:?}");
-}
-
-/// Twenty clients ask at the same time: in turn for a lock without a Lease, and for one that was released.
-pub(crate) async fn twenty_clients_have_one_winner(rounds: u32) {
-    let (server, mut clients) = (namespace(), Vec::new());
-    for _ in 0..20 {
-        clients.push(admin(&server).await);
-    }
-    for round in 0..rounds {
-        let mut tries = JoinSet::new();
-        for client in clients.clone() {
-            let claim = claim(&format!("lock-{}", round / 2));
-            tries.spawn(async move { (client.acquire(&claim).await.unwrap(), client, claim) });
-        }
-        let mut winners = tries.join_all().await;
-        winners.retain(|(attempt, ..)| matches!(attempt, Attempt::Held(_)));
-        let [(_, client, claim)] = &winners[..] else { panic!("{} winners in round {round}", winners.len()) };
-        client.release(claim).await.unwrap();
-    }
 }

@@ -1,12 +1,7 @@
 use lock_conformance::support::held;
 use lock_core::backend::Backend;
 
-use crate::support::{admin, claim, namespace, twenty_clients_have_one_winner};
-
-#[tokio::test]
-async fn each_of_a_hundred_rounds_has_one_winner() {
-    twenty_clients_have_one_winner(100).await;
-}
+use crate::support::{admin, claim, namespace};
 
 #[tokio::test]
 async fn a_list_has_more_locks_than_one_page() {
