@@ -145,6 +145,19 @@ def test_exceptions_have_one_base_and_can_be_pickled() -> None:
 def test_the_wheel_has_types_and_every_backend() -> None:
     assert (importlib.resources.files("polylock") / "py.typed").is_file()
     assert polylock.__version__ == importlib.metadata.version("polylock")
-    # `connect` refuses a backend that the build lacks, and does no I/O.
-    for scheme in ["etcd", "file", "memcached", "memory", "mysql", "postgres", "redis", "zookeeper"]:
-        polylock.connect(f"{scheme}://127.0.0.1:1")
+    with pytest.raises(polylock.InvalidArgument) as raised:
+        polylock.connect("nonsense:")
+    supported = str(raised.value).split("This build supports:")[1].split(".")[0]
+    backends = [
+        "etcd",
+        "file",
+        "kubernetes",
+        "memcached",
+        "memory",
+        "mysql",
+        "postgres",
+        "redis",
+        "s3",
+        "zookeeper",
+    ]
+    assert [backend for backend in backends if f" {backend}:" not in supported] == []
