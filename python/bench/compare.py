@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from itertools import pairwise
+from threading import Barrier
 
 import redis
 
@@ -45,24 +46,27 @@ def pairs(port: int, seconds: float) -> dict[str, float]:
     return {contender: statistics.median(its) for contender, its in times.items()}
 
 
-def contend(contender: str, port: int, begin: float, end: float, hold: float) -> list[float]:
+def contend(contender: str, port: int, ready: Barrier, seconds: float) -> list[float]:
     """Returns the moments at which this process got the lock."""
     make, moments = connect(contender, port), []
     with make("contended"):
         pass
-    time.sleep(max(0.0, begin - time.monotonic()))
+    ready.wait()
+    end = time.monotonic() + seconds
     while time.monotonic() < end:
         with make("contended"):
             moments.append(time.monotonic())
-            time.sleep(hold)
+            time.sleep(0.001)
     return [moment for moment in moments if moment < end]
 
 
 def hand_overs(contender: str, port: int, processes: int, seconds: float) -> tuple[float, float]:
     """Returns the hand-overs and all acquisitions in a second."""
-    begin = time.monotonic() + 2
-    with multiprocessing.get_context("spawn").Pool(processes) as pool:
-        moments = pool.starmap(contend, [(contender, port, begin, begin + seconds, 0.001)] * processes, 1)
+    context = multiprocessing.get_context("spawn")
+    with context.Manager() as manager, context.Pool(processes) as pool:
+        moments = pool.starmap(
+            contend, [(contender, port, manager.Barrier(processes), seconds)] * processes, 1
+        )
     holds = sorted((moment, process) for process, its in enumerate(moments) for moment in its)
     changes = sum(before != after for (_, before), (_, after) in pairwise(holds))
     return changes / seconds, len(holds) / seconds
