@@ -155,6 +155,13 @@ impl<'a> StateFile<'a> {
     }
 }
 
+impl Drop for StateFile<'_> {
+    fn drop(&mut self) {
+        // Closing the file would not end the lock while a child of `fork` has the descriptor, too.
+        let _ = self.file.unlock();
+    }
+}
+
 impl From<Error> for RequestError {
     fn from(error: Error) -> Self {
         Self::Failed(error)
@@ -166,6 +173,17 @@ mod tests {
     use std::fs;
 
     use super::*;
+
+    #[test]
+    fn the_lock_ends_although_a_child_of_fork_has_the_descriptor() {
+        let folder = tempfile::tempdir().unwrap();
+        let directory = Directory::open(&folder.path().join("locks"), None).unwrap();
+        let first = StateFile::open_or_create(&directory, "a.lock").unwrap();
+        assert!(first.try_lock().unwrap());
+        let _inherited = first.file.try_clone().unwrap();
+        drop(first);
+        assert!(StateFile::open_or_create(&directory, "a.lock").unwrap().try_lock().unwrap());
+    }
 
     #[test]
     fn a_file_that_was_replaced_cannot_be_locked() {
