@@ -78,8 +78,9 @@ impl Protocol {
     }
 
     pub(crate) async fn release(&self, claim: &Claim) -> Result<Release> {
+        let mut sent = None;
         for _ in 0..TRIES {
-            if let Some(answer) = self.try_release(claim).await? {
+            if let Some(answer) = self.try_release(claim, &mut sent).await? {
                 self.forget(claim);
                 return Ok(answer);
             }
@@ -102,14 +103,18 @@ impl Protocol {
         Ok(true)
     }
 
-    /// Returns `None` after a conflict.
-    async fn try_release(&self, claim: &Claim) -> Result<Option<Release>> {
+    /// Returns `None` after a conflict. `sent` is the nonce of the last try that would have removed a live claim.
+    async fn try_release(&self, claim: &Claim, sent: &mut Option<String>) -> Result<Option<Release>> {
         let (version, mut document, answer) = match self.take_held(claim) {
             Some(held) => (held.version, held.document, Release::Removed),
             None => match self.read(&claim.name).await? {
                 Some(state) if state.document.holder().is_some_and(|holder| holder.owner == claim.owner) => {
                     let answer = if state.taken.is_some() { Release::Removed } else { Release::Absent };
                     (state.version, state.document, answer)
+                }
+                // A client or a proxy that repeats a write turns its success into a conflict.
+                Some(state) if sent.as_ref() == Some(&state.document.nonce) => {
+                    return Ok(Some(Release::Removed));
                 }
                 // Law 7: nothing orders requests, so the version that a late grant expects has to go.
                 Some(state) if self.may_be_granted(claim, &state.version) => {
@@ -119,7 +124,9 @@ impl Protocol {
             },
         };
         document.holder = None;
-        Ok(self.replace(&version, &mut document, Change::Release).await?.map(|_| answer))
+        let written = self.replace(&version, &mut document, Change::Release).await?;
+        *sent = (answer == Release::Removed).then_some(document.nonce);
+        Ok(written.map(|_| answer))
     }
 
     /// Takes a lock that is free. Returns `None` after a conflict.

@@ -93,7 +93,7 @@ async fn every_request_can_be_repeated_after_a_fault() {
         assert!(matches!(client.renew(&own).await, Ok(Renewal::Kept(_))), "{fault:?}");
 
         store.fail(fault);
-        drop(client.release(&own).await);
+        assert!(matches!(client.release(&own).await, Ok(Release::Removed) | Err(_)), "{fault:?}");
         assert_eq!(client.release(&own).await.unwrap(), Release::Absent, "{fault:?}");
         assert_eq!(client.read_record(&name(), "").await.unwrap().unwrap().value, b"value");
         held(&store.client(), &claim()).await;
