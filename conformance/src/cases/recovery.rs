@@ -52,10 +52,11 @@ async fn a_burst_of_acquires_costs_no_lock(test: Test) -> Outcome {
     let options = test.options().with_ttl(test.part(4.0)).with_request_timeout(test.part(20.0));
     let client = test.client_with(options).await?;
     let held = hold(&test, &client).await?;
-    let mut burst = JoinSet::new();
+    // The last task waits for all others. With a document for each lock, each of them makes three durable writes.
+    let slowness = if Need::ReadsFirst.met_by(test.fixture()) { test.rounds(10, 100) } else { 1 };
+    let (mut burst, limit) = (JoinSet::new(), test.limit(20.0) * slowness);
     for _ in 0..test.rounds(2_000, 20_000) {
         let lock = client.lock(&test.name());
-        let limit = test.limit(20.0);
         burst.spawn(async move {
             let guard = lock.acquire_within(limit).await?.ok_or("busy, although nobody else wants it")?;
             Ok::<_, Failure>(guard.release().await?)
@@ -64,6 +65,7 @@ async fn a_burst_of_acquires_costs_no_lock(test: Test) -> Outcome {
     let (stalls, mut stood_still) = (Stalls::start(), false);
     while let Some(ended) = burst.join_next().await {
         ended??;
+        test.history().step();
         // No lock survives if the machine stalls for a whole lease.
         stood_still |= stalls.worst() > test.ttl();
         if !stood_still {
