@@ -1,24 +1,17 @@
 use std::{
     collections::HashMap,
-    fmt,
+    fmt, slice,
     sync::{Arc, atomic::AtomicBool},
-    time::Duration,
 };
 
 use async_trait::async_trait;
 use lock_core::{
     Result,
-    backend::{Claim, Lease, Mutex, Owner, Renewal},
+    backend::{Batch, Batched, Batches, Claim, Lease, Owner, Renewal},
 };
 use tokio::sync::oneshot;
 
-use crate::{Connector, Pool, is_shared, request::abandoned};
-
-/// The pause after a batch that was not full.
-const INTERVAL: Duration = Duration::from_millis(20);
-
-/// The most claims in one batch. With the longest names, its text has 60 kB.
-const MAX_CLAIMS: usize = 100;
+use crate::{Connector, Pool, is_shared, request::MAX_CLAIMS, runtime_shut_down, start};
 
 /// Renews the locks of [`RenewalBatches`].
 #[async_trait]
@@ -38,159 +31,113 @@ pub trait Renew: fmt::Debug + Send + Sync + 'static {
 
     /// Renews shared claims that have the same lock and the same lease. Leaves out those that are lost. Sets `sent`
     /// when something is sent.
-    async fn renew_shares(&self, claims: &[Claim], sent: &AtomicBool) -> Result<HashMap<Owner, Renewal>>;
+    async fn renew_shares(&self, claims: &[Claim], sent: &AtomicBool) -> Result<HashMap<Owner, Renewal>> {
+        let mut renewals = HashMap::new();
+        for claim in claims {
+            renewals.insert(claim.owner, self.renew(claim, sent).await?);
+        }
+        Ok(renewals)
+    }
 }
 
 /// Renews many claims in one statement, because most of the server's work for a renewal is the commit.
 ///
-/// The first renewal is sent immediately. Those that follow soon are collected for 20 ms, or for a hundredth
-/// of the lease if that is shorter. After a full batch, the next one is sent immediately. No batch waits for
-/// the answer to another.
+/// The first renewal is sent immediately. Those that come while it is under way are sent together, see [`Batches`].
 ///
-/// All batches run on the background thread, so that no task of the application can delay them.
+/// All renewals run on the background thread, so that no task of the application can delay them.
 #[derive(Debug)]
-pub struct RenewalBatches<R> {
+pub struct RenewalBatches<R: Renew> {
     requests: Arc<R>,
-    state: Mutex<State>,
+    /// Each renewal gets the error if there is no background thread.
+    batches: Result<Batches<Renewals<R>>>,
 }
 
-#[derive(Debug, Default)]
-struct State {
-    waiting: Vec<Waiting>,
-    /// There is a task that sends the batches.
-    sending: bool,
-}
-
+/// The statements for many renewals.
 #[derive(Debug)]
-struct Waiting {
-    claim: Claim,
-    caller: oneshot::Sender<Result<Renewal>>,
-}
+struct Renewals<R>(Arc<R>);
 
 impl<R: Renew> RenewalBatches<R> {
     /// Sends batches with these requests.
     pub fn new(requests: Arc<R>) -> Self {
-        Self { requests, state: Mutex::default() }
+        let batches = {
+            let _inside = requests.pool().runtime().enter();
+            Batches::new(Renewals(requests.clone()))
+        };
+        Self { requests, batches }
     }
 
-    /// Adds a claim to the next batch.
+    /// Renews a claim, alone or with the next batch.
     pub fn renew(self: &Arc<Self>, claim: &Claim) -> oneshot::Receiver<Result<Renewal>> {
-        let (caller, answer) = oneshot::channel();
-        let mut state = self.state.lock();
-        state.waiting.push(Waiting { claim: claim.clone(), caller });
-        if !std::mem::replace(&mut state.sending, true) {
-            drop(state);
-            self.requests.pool().runtime().spawn(self.clone().send_batches());
-        }
+        let (this, claim, (mut caller, answer)) = (self.clone(), claim.clone(), oneshot::channel());
+        self.requests.pool().runtime().spawn(async move {
+            tokio::select! {
+                biased;
+                () = caller.closed() => {}
+                renewal = this.send(claim) => drop(caller.send(renewal)),
+            }
+        });
         answer
     }
 
-    async fn send_batches(self: Arc<Self>) {
-        while let Some(mut batch) = self.next_batch() {
-            let (interval, full) = (INTERVAL.min(batch[0].claim.lease / 100), batch.len() == MAX_CLAIMS);
-            let mut shared = HashMap::<_, Vec<_>>::new();
-            for waiting in batch.extract_if(.., |waiting| is_shared(&waiting.claim)) {
-                shared.entry(waiting.claim.name.clone()).or_default().push(waiting);
-            }
-            for batch in shared.into_values() {
-                self.requests.pool().runtime().spawn(send_shares(self.requests.clone(), batch));
-            }
-            self.requests.pool().runtime().spawn(send(self.requests.clone(), batch));
-            if full {
-                // A pause would save no statement, and delay the renewals of 10,000 locks by two seconds.
-                tokio::task::yield_now().await;
-            } else {
-                tokio::time::sleep(interval).await;
-            }
-        }
-    }
-
-    /// Takes claims that have the same lease. Returns `None` if none is left.
-    fn next_batch(&self) -> Option<Vec<Waiting>> {
-        let mut state = self.state.lock();
-        state.waiting.retain(|waiting| !waiting.caller.is_closed());
-        let Some(lease) = state.waiting.first().map(|waiting| waiting.claim.lease) else {
-            state.sending = false;
-            return None;
+    async fn send(&self, claim: Claim) -> Result<Renewal> {
+        let batches = self.batches.as_ref().map_err(Clone::clone)?;
+        let turn = match batches.join(&claim, || claim.clone()).await? {
+            Batched::Answered(renewal) => return Ok(renewal),
+            Batched::Alone(turn) => turn,
         };
-        let mut room = MAX_CLAIMS;
-        let batch = state.waiting.extract_if(.., |waiting| {
-            let chosen = waiting.claim.lease == lease && room > 0;
-            room -= usize::from(chosen);
-            chosen
+        let requests = self.requests.clone();
+        let answer = start(self.requests.pool(), claim.lease, |sent| async move {
+            let _turn = turn;
+            if !is_shared(&claim) {
+                return requests.renew(&claim, &sent).await;
+            }
+            let held = requests.renew_shares(slice::from_ref(&claim), &sent).await?;
+            Ok(of_shared(&claim, &held))
         });
-        Some(batch.collect())
+        answer.await.map_err(runtime_shut_down)?
     }
 }
 
-/// Renews a batch. Claims that are lost or evicted, or whose rows are locked by another transaction, must not delay the
-/// answers to the others.
-async fn send<R: Renew>(requests: Arc<R>, mut batch: Vec<Waiting>) {
-    if batch.len() > 1 {
-        let claims: Vec<_> = batch.iter().map(|waiting| waiting.claim.clone()).collect();
-        let sent = AtomicBool::new(false);
-        let renewed = tokio::select! {
-            biased;
-            renewed = requests.renew_batch(&claims, &sent) => renewed,
-            () = abandoned(requests.pool(), callers_gone(&mut batch), &sent, claims[0].lease) => return,
-        };
-        let answer = |waiting: &Waiting| match &renewed {
-            Ok(renewed) => renewed.get(&waiting.claim.owner).map(|lease| Ok(Renewal::Kept(*lease))),
-            Err(error) => Some(Err(error.clone())),
-        };
-        let mut rest = Vec::new();
-        for waiting in batch {
-            match answer(&waiting) {
-                // The caller may be gone.
-                Some(answer) => drop(waiting.caller.send(answer)),
-                None => rest.push(waiting),
+impl<R: Renew> Batch for Renewals<R> {
+    type Request = Claim;
+    type Answer = Renewal;
+
+    /// No caller waits for a renewal, so large batches matter more than a quick answer.
+    const UNDER_WAY: usize = 1;
+
+    /// Claims that share one lock all need its row, so none can delay another.
+    fn fits(&self, batch: &[Claim], next: &Claim) -> bool {
+        let first = &batch[0];
+        let is_alike = is_shared(first) == is_shared(next) && (!is_shared(next) || first.name == next.name);
+        batch.len() < MAX_CLAIMS && first.lease == next.lease && is_alike
+    }
+
+    async fn send(&self, claims: &[Claim]) -> Result<Vec<Option<Renewal>>> {
+        let (requests, claims) = (self.0.clone(), claims.to_vec());
+        let answer = start(self.0.pool(), claims[0].lease, |sent| async move {
+            if is_shared(&claims[0]) {
+                let held = requests.renew_shares(&claims, &sent).await?;
+                return Ok(claims.iter().map(|claim| Some(of_shared(claim, &held))).collect());
             }
-        }
-        batch = rest;
-    }
-    for waiting in batch {
-        requests.pool().runtime().spawn(renew_alone(requests.clone(), waiting));
-    }
-}
-
-/// Renews claims that share one lock. They all need its row, so none can delay another.
-async fn send_shares<R: Renew>(requests: Arc<R>, mut batch: Vec<Waiting>) {
-    let claims: Vec<_> = batch.iter().map(|waiting| waiting.claim.clone()).collect();
-    let sent = AtomicBool::new(false);
-    let renewals = tokio::select! {
-        biased;
-        renewals = requests.renew_shares(&claims, &sent) => renewals,
-        () = abandoned(requests.pool(), callers_gone(&mut batch), &sent, claims[0].lease) => return,
-    };
-    for Waiting { claim, caller } in batch {
-        let renewal = renewals.as_ref().map(|held| held.get(&claim.owner).copied().unwrap_or(Renewal::Lost));
-        // The caller may be gone.
-        drop(caller.send(renewal.map_err(Clone::clone)));
+            let renewed = requests.renew_batch(&claims, &sent).await?;
+            Ok(claims.iter().map(|claim| renewed.get(&claim.owner).copied().map(Renewal::Kept)).collect())
+        });
+        answer.await.map_err(runtime_shut_down)?
     }
 }
 
-async fn callers_gone(batch: &mut [Waiting]) {
-    for waiting in batch {
-        waiting.caller.closed().await;
-    }
-}
-
-async fn renew_alone<R: Renew>(requests: Arc<R>, waiting: Waiting) {
-    let (Waiting { claim, mut caller }, sent) = (waiting, AtomicBool::new(false));
-    tokio::select! {
-        biased;
-        answer = requests.renew(&claim, &sent) => drop(caller.send(answer)),
-        () = abandoned(requests.pool(), caller.closed(), &sent, claim.lease) => {}
-    }
+fn of_shared(claim: &Claim, held: &HashMap<Owner, Renewal>) -> Renewal {
+    held.get(&claim.owner).copied().unwrap_or(Renewal::Lost)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use lock_core::{
         Error, ErrorKind, Name,
-        backend::{BackgroundThread, Moment},
+        backend::{Moment, Shares},
     };
-    use tokio::time::Instant;
 
     use super::*;
 
@@ -215,9 +162,9 @@ mod tests {
         }
     }
 
-    /// The thread ends with its last user.
+    /// Only batches are answered.
     #[derive(Debug)]
-    struct Requests(Arc<Pool<Unreachable>>, #[expect(dead_code)] Arc<BackgroundThread>);
+    struct Requests(Arc<Pool<Unreachable>>);
 
     #[async_trait]
     impl Renew for Requests {
@@ -235,24 +182,10 @@ mod tests {
         async fn renew(&self, _claim: &Claim, _sent: &AtomicBool) -> Result<Renewal> {
             std::future::pending().await
         }
-
-        async fn renew_shares(&self, _: &[Claim], _sent: &AtomicBool) -> Result<HashMap<Owner, Renewal>> {
-            std::future::pending().await
-        }
     }
 
     /// A lock whose row another transaction has locked for ever.
     const LOCKED: &str = "locked";
-
-    fn batches() -> Arc<RenewalBatches<Requests>> {
-        // The answers are made elsewhere, so that only the pauses move the clock of a test.
-        let thread = BackgroundThread::shared().unwrap();
-        let pool = {
-            let _inside = thread.runtime().enter();
-            Pool::new(Arc::new(Unreachable), 1)
-        };
-        Arc::new(RenewalBatches::new(Arc::new(Requests(pool, thread))))
-    }
 
     fn claim(name: &str) -> Claim {
         Claim::new(Name::new(name).unwrap(), Owner::random().unwrap(), Duration::from_secs(10))
@@ -260,25 +193,27 @@ mod tests {
 
     #[tokio::test]
     async fn a_locked_row_delays_no_other_renewal() {
-        let batches = batches();
-        // The test sends the batches itself, so that both are in one.
-        batches.state.lock().sending = true;
-        let (mut locked, free) = (batches.renew(&claim(LOCKED)), batches.renew(&claim("free")));
-        tokio::spawn(batches.send_batches());
-        assert!(matches!(free.await.unwrap(), Ok(Renewal::Kept(_))));
-        assert!(locked.try_recv().is_err());
+        let renewals = Renewals(Arc::new(Requests(Pool::new(Arc::new(Unreachable), 1))));
+        let answers = renewals.send(&[claim(LOCKED), claim("free")]).await.unwrap();
+        assert!(matches!(answers[..], [None, Some(Renewal::Kept(_))]), "{answers:?}");
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn only_a_batch_with_room_is_followed_by_a_pause() {
-        let batches = batches();
-        for (claims, pauses) in [(20 * MAX_CLAIMS, 0), (20 * MAX_CLAIMS + 1, 1)] {
-            // The test sends the batches itself, on its own clock.
-            batches.state.lock().sending = true;
-            let _answers: Vec<_> = (0..claims).map(|_| batches.renew(&claim("a"))).collect();
-            let since = Instant::now();
-            batches.clone().send_batches().await;
-            assert_eq!(since.elapsed(), pauses * INTERVAL, "{claims} claims");
+    #[tokio::test]
+    async fn a_batch_has_one_lease_and_exclusive_claims_or_those_of_one_lock() {
+        let renewals = Renewals(Arc::new(Requests(Pool::new(Arc::new(Unreachable), 1))));
+        let reader = |name| claim(name).sharing(Shares::new(1).unwrap());
+        let mut longer = claim("b");
+        longer.lease *= 2;
+        for (batch, next, fits) in [
+            (vec![claim("a")], claim("b"), true),
+            (vec![claim("a"); MAX_CLAIMS], claim("b"), false),
+            (vec![claim("a")], longer, false),
+            (vec![claim("a")], reader("a"), false),
+            (vec![reader("a")], claim("a"), false),
+            (vec![reader("a")], reader("a"), true),
+            (vec![reader("a")], reader("b"), false),
+        ] {
+            assert_eq!(renewals.fits(&batch, &next), fits, "{next:?}");
         }
     }
 }

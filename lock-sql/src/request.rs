@@ -16,6 +16,9 @@ use tokio::sync::oneshot;
 
 use crate::{Connector, Pool};
 
+/// The most claims in one batch. With the longest names, a list of them has 60 kB.
+pub(crate) const MAX_CLAIMS: usize = 100;
+
 /// Starts a request on this thread, which usually sends it, and leaves the rest to a task on the pool's runtime. So
 /// the request goes on even if the caller does not poll, or is gone.
 ///
@@ -59,7 +62,7 @@ where
 
 /// Resolves when a request should be dropped because its caller is gone: immediately if it was not sent, otherwise
 /// after up to 500 ms, so that its connection can be used again. `pool` is that of the request.
-pub(crate) async fn abandoned<C: Connector>(
+async fn abandoned<C: Connector>(
     pool: &Pool<C>,
     caller_gone: impl Future<Output = ()>,
     sent: &AtomicBool,

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use lock_core::{
     ErrorKind, Result,
-    backend::{Backend, Claim, Renewal},
+    backend::{Backend, BackgroundThread, Claim, Renewal},
 };
 use lock_mysql::MysqlBackend;
 
@@ -43,8 +43,10 @@ async fn many_locks_are_renewed_by_few_statements(kind: Kind) {
     let _row_lock = server.lock_row("other").await;
     let deadline = "SELECT MIN(deadline) FROM polylock WHERE name <> 'other'";
     let (before, first) = (server.status("Com_update"), server.sql(deadline));
-    for renewal in renewed(&backend, &claims).await {
-        assert!(matches!(renewal, Ok(Renewal::Kept(lease)) if lease.length == claims[0].lease));
+    // On the thread that sends them, all renewals begin before the first one is answered.
+    let (thread, length) = (BackgroundThread::shared().unwrap(), claims[0].lease);
+    for renewal in thread.runtime().spawn(async move { renewed(&backend, &claims).await }).await.unwrap() {
+        assert!(matches!(renewal, Ok(Renewal::Kept(lease)) if lease.length == length));
     }
     let used = server.status("Com_update") - before;
     assert!(used <= 4, "{used} statements for {LOCKS} renewals");
