@@ -4,18 +4,14 @@ use async_trait::async_trait;
 use lock_core::{
     Name, Result,
     backend::{
-        Attempt, Backend, Claim, Moment, Owner, RecordWrite, Release, Renewal, ServerInfo, Written,
-        current_runtime,
+        Attempt, Backend, Claim, Owner, RecordWrite, Release, Renewal, ServerInfo, Written, current_runtime,
     },
     guarantees::Guarantees,
     state::{LockStatus, Record},
 };
-use lock_sql::{RenewalBatches, Retry as _, runtime_shut_down, start};
+use lock_sql::{LockBatches, RenewalBatches, Retry as _, runtime_shut_down};
 
-use crate::{
-    MysqlOptions, connector::Connector, pending_acquires::PendingAcquires, pool::Pools, requests::Requests,
-    setup::set_up,
-};
+use crate::{MysqlOptions, connector::Connector, pool::Pools, requests::Requests, setup::set_up};
 
 /// Locks in a table of a MySQL or MariaDB server.
 ///
@@ -28,7 +24,7 @@ use crate::{
 /// thread, on connections of their own.
 pub struct MysqlBackend {
     requests: Arc<Requests>,
-    acquires: Arc<PendingAcquires>,
+    locks: LockBatches<Requests>,
     renewals: Arc<RenewalBatches<Requests>>,
     guarantees: Guarantees,
 }
@@ -71,7 +67,7 @@ impl MysqlBackend {
         // Only an acquire needs the connection for renewals, and reports the error.
         let _ = requests.background().ready().await;
         let renewals = Arc::new(RenewalBatches::new(requests.clone()));
-        Ok(Self { requests, acquires: Arc::default(), renewals, guarantees })
+        Ok(Self { locks: LockBatches::new(requests.clone())?, requests, renewals, guarantees })
     }
 
     /// Starts a request that can be dropped at any time, because it leaves nothing to clean up.
@@ -95,13 +91,7 @@ impl Backend for MysqlBackend {
     }
 
     async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
-        let (requests, since) = (self.requests.clone(), Moment::now());
-        let answer = start(self.requests.pool(), claim.lease, |sent| {
-            // It counts as pending from now on, even if the caller is gone.
-            let (claim, pending) = (claim.clone(), Arc::new(self.acquires.begin(claim, sent)));
-            async move { requests.acquire(&claim, since, &pending).await }
-        });
-        answer.await.map_err(runtime_shut_down)?
+        self.locks.acquire(claim).await
     }
 
     async fn renew(&self, claim: &Claim) -> Result<Renewal> {
@@ -109,17 +99,7 @@ impl Backend for MysqlBackend {
     }
 
     async fn release(&self, claim: &Claim) -> Result<Release> {
-        let (requests, acquires) = (self.requests.clone(), self.acquires.clone());
-        let answer = start(self.requests.pool(), claim.lease, |sent| {
-            let claim = claim.clone();
-            async move {
-                if !acquires.wait_for_end(claim.owner).await {
-                    return Ok(Release::Absent);
-                }
-                requests.release(&claim, &sent).await
-            }
-        });
-        answer.await.map_err(runtime_shut_down)?
+        self.locks.release(claim).await
     }
 
     async fn read_record(&self, name: &Name, key: &str) -> Result<Option<Record>> {

@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod backend;
+mod batch_statements;
 mod catalog;
 mod connection;
 mod connector;

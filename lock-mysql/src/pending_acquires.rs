@@ -32,27 +32,34 @@ struct State {
     unsent: HashSet<Owner>,
 }
 
-/// One acquire. It has ended when this is dropped.
+/// One acquire, or a batch of them. It has ended when this is dropped.
 #[derive(Debug)]
 pub(crate) struct PendingAcquire {
     acquires: Arc<PendingAcquires>,
-    owner: Owner,
+    /// Each owner, and whether no earlier request of it was sent.
+    owners: Vec<(Owner, bool)>,
     lease: Duration,
-    /// No earlier request of this owner was sent.
-    first: bool,
     sent: Arc<AtomicBool>,
 }
 
 impl PendingAcquires {
-    /// `sent` says whether a request was sent.
-    pub(crate) fn begin(self: &Arc<Self>, claim: &Claim, sent: Arc<AtomicBool>) -> PendingAcquire {
+    /// The claims have the same lease. `sent` says whether a request was sent.
+    pub(crate) fn begin(self: &Arc<Self>, claims: &[Claim], sent: Arc<AtomicBool>) -> PendingAcquire {
         let mut state = self.state.lock();
-        let unknown = state.unsent.remove(&claim.owner) || claim.fresh;
-        let count = state.counts.entry(claim.owner).or_default();
-        let first = unknown && *count == 0;
-        *count += 1;
-        drop(state);
-        PendingAcquire { acquires: self.clone(), owner: claim.owner, lease: claim.lease, first, sent }
+        let begin = |claim: &Claim| {
+            let unknown = state.unsent.remove(&claim.owner) || claim.fresh;
+            let count = state.counts.entry(claim.owner).or_default();
+            *count += 1;
+            (claim.owner, unknown && *count == 1)
+        };
+        let owners = claims.iter().map(begin).collect();
+        PendingAcquire { acquires: self.clone(), owners, lease: claims[0].lease, sent }
+    }
+
+    /// Returns `true` if an acquire of this owner has not ended, or none was ever sent.
+    pub(crate) fn contains(&self, owner: Owner) -> bool {
+        let state = self.state.lock();
+        state.counts.contains_key(&owner) || state.unsent.contains(&owner)
     }
 
     /// Waits until all acquires of this owner have ended. Returns `false` if none was ever sent.
@@ -83,17 +90,19 @@ impl PendingAcquire {
 impl Drop for PendingAcquire {
     fn drop(&mut self) {
         let mut state = self.acquires.state.lock();
-        let Some(count) = state.counts.get_mut(&self.owner) else { return };
-        *count -= 1;
-        if *count > 0 {
-            return;
-        }
-        state.counts.remove(&self.owner);
-        if self.first && !self.sent.load(Relaxed) {
-            if state.unsent.len() >= MAX_UNSENT {
-                state.unsent.clear();
+        for (owner, first) in &self.owners {
+            let Some(count) = state.counts.get_mut(owner) else { continue };
+            *count -= 1;
+            if *count > 0 {
+                continue;
             }
-            state.unsent.insert(self.owner);
+            state.counts.remove(owner);
+            if *first && !self.sent.load(Relaxed) {
+                if state.unsent.len() >= MAX_UNSENT {
+                    state.unsent.clear();
+                }
+                state.unsent.insert(*owner);
+            }
         }
         self.acquires.ended.notify_waiters();
     }
@@ -104,6 +113,7 @@ mod tests {
     use std::{
         future::Future,
         pin::pin,
+        slice::from_ref,
         task::{Context, Waker},
     };
 
@@ -119,8 +129,10 @@ mod tests {
     async fn a_release_waits_only_for_acquires_of_its_owner() {
         let (acquires, claim) = (Arc::new(PendingAcquires::default()), claim());
         assert!(acquires.wait_for_end(claim.owner).await);
-        let (first, second) =
-            (acquires.begin(&claim, Arc::default()), acquires.begin(&claim, Arc::default()));
+        let (first, second) = (
+            acquires.begin(from_ref(&claim), Arc::default()),
+            acquires.begin(from_ref(&claim), Arc::default()),
+        );
         acquires.wait_for_end(Owner::from_bytes([2; 16])).await;
         let mut ended = pin!(acquires.wait_for_end(claim.owner));
         let mut context = Context::from_waker(Waker::noop());
@@ -137,14 +149,14 @@ mod tests {
         let (acquires, claim) = (Arc::new(PendingAcquires::default()), claim());
         let (fresh, repeated) = (claim.clone().fresh(true), claim.fresh(false));
         let owner = fresh.owner;
-        drop(acquires.begin(&fresh, Arc::default()));
-        drop(acquires.begin(&repeated, Arc::default()));
+        drop(acquires.begin(from_ref(&fresh), Arc::default()));
+        drop(acquires.begin(from_ref(&repeated), Arc::default()));
         assert!(!acquires.wait_for_end(owner).await);
         assert!(acquires.wait_for_end(owner).await, "this is forgotten then");
-        drop(acquires.begin(&repeated, Arc::default()));
+        drop(acquires.begin(from_ref(&repeated), Arc::default()));
         assert!(acquires.wait_for_end(owner).await, "an earlier request may have been sent");
-        drop(acquires.begin(&fresh, Arc::default()));
-        acquires.begin(&repeated, Arc::default()).set_sent();
+        drop(acquires.begin(from_ref(&fresh), Arc::default()));
+        acquires.begin(from_ref(&repeated), Arc::default()).set_sent();
         assert!(acquires.wait_for_end(owner).await);
     }
 }

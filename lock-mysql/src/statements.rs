@@ -9,6 +9,7 @@ use lock_sql::lease_in_microseconds;
 use sqlx::{AssertSqlSafe, MySql, mysql::MySqlArguments, query::Query};
 
 use crate::{
+    batch_statements::BatchStatements,
     session_lock::SessionLock,
     share_statements::ShareStatements,
     sql_text::{hex, hex_list, on_one_line, with_literals, without_comments},
@@ -31,6 +32,7 @@ pub(crate) struct Statements {
     pub(crate) dialect: Dialect,
     pub(crate) table: Table,
     pub(crate) shares: ShareStatements,
+    pub(crate) batches: BatchStatements,
     acquire: Arc<str>,
     acquire_again: Arc<str>,
     release: Arc<str>,
@@ -38,7 +40,6 @@ pub(crate) struct Statements {
     try_acquire_contended: Acquire,
     release_contended: Arc<str>,
     renew: Arc<str>,
-    renew_batch: Arc<str>,
     notify: Arc<str>,
     wait: Arc<str>,
     find_unused: Arc<str>,
@@ -73,16 +74,14 @@ struct Acquire {
 
 impl Statements {
     pub(crate) fn new(table: &Table, dialect: Dialect) -> Self {
-        let (acquire_contended, release_contended, renew_batch) = match dialect {
+        let (acquire_contended, release_contended) = match dialect {
             Dialect::MariaDb => (
                 include_str!("statements/mariadb/acquire_contended.sql"),
                 include_str!("statements/mariadb/release_contended.sql"),
-                include_str!("statements/mariadb/renew_batch.sql"),
             ),
             Dialect::MySql => (
                 include_str!("statements/mysql/acquire_contended.sql"),
                 include_str!("statements/mysql/release_contended.sql"),
-                include_str!("statements/mysql/renew_batch.sql"),
             ),
         };
         let text = |file: &str| -> Arc<str> { table.rename_in(&on_one_line(file)).into() };
@@ -96,6 +95,7 @@ impl Statements {
             dialect,
             table: table.clone(),
             shares: ShareStatements::new(table, dialect),
+            batches: BatchStatements::new(table, dialect),
             acquire: prepared(include_str!("statements/acquire.sql")),
             acquire_again: prepared(include_str!("statements/acquire_again.sql")),
             release: prepared(include_str!("statements/release.sql")),
@@ -103,7 +103,6 @@ impl Statements {
             try_acquire_contended: acquire_text(QUEUE[1]),
             release_contended: text(release_contended),
             renew: text(include_str!("statements/renew.sql")),
-            renew_batch: text(renew_batch),
             notify: text(include_str!("statements/notify.sql")),
             wait: text(include_str!("statements/wait.sql")),
             find_unused: text(include_str!("statements/find_unused.sql")),
@@ -152,19 +151,6 @@ impl Statements {
         let Claim { name, owner, lease, .. } = claim;
         let lease = lease_in_microseconds(*lease).to_string();
         with_literals(&self.renew, &[&lease, &hex(name.as_str()), &hex(owner.as_bytes())])
-    }
-
-    /// Renews claims that have the same lease.
-    pub(crate) fn renew_batch(&self, claims: &[Claim]) -> AssertSqlSafe<String> {
-        let lease = claims.first().map_or(1, |claim| lease_in_microseconds(claim.lease)).to_string();
-        let names = hex_list(claims.iter().map(|claim| claim.name.as_str()));
-        let owners = hex_list(claims.iter().map(|claim| claim.owner.as_bytes()));
-        match self.dialect {
-            Dialect::MariaDb => with_literals(&self.renew_batch, &[&lease, &names, &owners]),
-            Dialect::MySql => {
-                with_literals(&self.renew_batch, &[&names, &claims.len().to_string(), &lease, &owners])
-            }
-        }
     }
 
     /// Notifies the process that [waits](Self::wait) with this lock.

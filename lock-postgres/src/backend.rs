@@ -4,19 +4,15 @@ use async_trait::async_trait;
 use lock_core::{
     Name, Result,
     backend::{
-        Attempt, Backend, Claim, Moment, Owner, RecordWrite, Release, Renewal, ServerInfo, Written,
-        current_runtime,
+        Attempt, Backend, Claim, Owner, RecordWrite, Release, Renewal, ServerInfo, Written, current_runtime,
     },
     guarantees::Guarantees,
     state::{LockStatus, Record},
 };
-use lock_sql::{RenewalBatches, Retry as _, runtime_shut_down, start};
+use lock_sql::{LockBatches, RenewalBatches, Retry as _, runtime_shut_down};
 use sqlx::PgPool;
 
-use crate::{
-    PostgresOptions, connector::Connector, pending_acquires::PendingAcquires, pool::Pools,
-    requests::Requests, setup::set_up,
-};
+use crate::{PostgresOptions, connector::Connector, pool::Pools, requests::Requests, setup::set_up};
 
 /// Locks in a table of a PostgreSQL server.
 ///
@@ -29,7 +25,7 @@ use crate::{
 /// thread, on connections of their own.
 pub struct PostgresBackend {
     requests: Arc<Requests>,
-    acquires: Arc<PendingAcquires>,
+    locks: LockBatches<Requests>,
     renewals: Arc<RenewalBatches<Requests>>,
     guarantees: Guarantees,
 }
@@ -67,7 +63,7 @@ impl PostgresBackend {
         let (guarantees, statements) = set_up(&pools, &options).await?;
         let requests = Arc::new(Requests::new(pools, statements, guarantees.wakeup));
         let renewals = Arc::new(RenewalBatches::new(requests.clone()));
-        Ok(Self { requests, acquires: Arc::default(), renewals, guarantees })
+        Ok(Self { locks: LockBatches::new(requests.clone())?, requests, renewals, guarantees })
     }
 
     /// Uses the connections of an application's pool to acquire and release locks, in the schema `polylock`. This is
@@ -111,13 +107,7 @@ impl Backend for PostgresBackend {
     }
 
     async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
-        let (requests, since) = (self.requests.clone(), Moment::now());
-        let answer = start(self.requests.pool(), claim.lease, |sent| {
-            // It counts as pending from now on, even if the caller is gone.
-            let (claim, pending) = (claim.clone(), self.acquires.begin(claim.owner, sent));
-            async move { requests.acquire(&claim, since, &pending).await }
-        });
-        answer.await.map_err(runtime_shut_down)?
+        self.locks.acquire(claim).await
     }
 
     async fn renew(&self, claim: &Claim) -> Result<Renewal> {
@@ -125,17 +115,7 @@ impl Backend for PostgresBackend {
     }
 
     async fn release(&self, claim: &Claim) -> Result<Release> {
-        let (requests, acquires) = (self.requests.clone(), self.acquires.clone());
-        let answer = start(self.requests.pool(), claim.lease, |sent| {
-            let claim = claim.clone();
-            async move {
-                let pending = acquires.contains(claim.owner);
-                let released = requests.release(&claim, pending, &sent).await?;
-                acquires.forget(claim.owner);
-                Ok(released)
-            }
-        });
-        answer.await.map_err(runtime_shut_down)?
+        self.locks.release(claim).await
     }
 
     async fn read_record(&self, name: &Name, key: &str) -> Result<Option<Record>> {

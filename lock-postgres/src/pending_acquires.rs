@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use lock_core::backend::{Moment, Mutex, Owner};
+use lock_core::backend::{Claim, Moment, Mutex, Owner};
 
 /// How late a request may arrive. The procedure `release` refuses it for as long.
 const MAX_DELAY: Duration = Duration::from_mins(5);
@@ -29,20 +29,24 @@ struct State {
     prune_at: usize,
 }
 
-/// One acquire, which may send several requests.
+/// One acquire or a batch of them, which may send several requests.
 #[derive(Debug)]
 pub(crate) struct PendingAcquire {
     acquires: Arc<PendingAcquires>,
-    owner: Owner,
+    owners: Vec<Owner>,
     sent: Arc<AtomicBool>,
     unanswered: AtomicU32,
 }
 
 impl PendingAcquires {
     /// `sent` says whether a request was sent.
-    pub(crate) fn begin(self: &Arc<Self>, owner: Owner, sent: Arc<AtomicBool>) -> PendingAcquire {
-        *self.0.lock().under_way.entry(owner).or_default() += 1;
-        PendingAcquire { acquires: self.clone(), owner, sent, unanswered: AtomicU32::new(0) }
+    pub(crate) fn begin(self: &Arc<Self>, claims: &[Claim], sent: Arc<AtomicBool>) -> PendingAcquire {
+        let owners: Vec<_> = claims.iter().map(|claim| claim.owner).collect();
+        let mut state = self.0.lock();
+        for owner in &owners {
+            *state.under_way.entry(*owner).or_default() += 1;
+        }
+        PendingAcquire { acquires: self.clone(), owners, sent, unanswered: AtomicU32::new(0) }
     }
 
     pub(crate) fn contains(&self, owner: Owner) -> bool {
@@ -82,13 +86,15 @@ impl PendingAcquire {
 impl Drop for PendingAcquire {
     fn drop(&mut self) {
         let mut state = self.acquires.0.lock();
-        if self.unanswered.load(Relaxed) > 0 {
-            state.add_unanswered(self.owner, Moment::now());
-        }
-        if let Entry::Occupied(mut count) = state.under_way.entry(self.owner) {
-            *count.get_mut() -= 1;
-            if *count.get() == 0 {
-                count.remove();
+        for owner in &self.owners {
+            if self.unanswered.load(Relaxed) > 0 {
+                state.add_unanswered(*owner, Moment::now());
+            }
+            if let Entry::Occupied(mut count) = state.under_way.entry(*owner) {
+                *count.get_mut() -= 1;
+                if *count.get() == 0 {
+                    count.remove();
+                }
             }
         }
     }
@@ -96,15 +102,21 @@ impl Drop for PendingAcquire {
 
 #[cfg(test)]
 mod tests {
+    use lock_core::Name;
+
     use super::*;
+
+    fn claim(owner: Owner) -> [Claim; 1] {
+        [Claim::new(Name::new("a").unwrap(), owner, Duration::from_secs(1))]
+    }
 
     #[test]
     fn an_owner_is_pending_until_all_its_requests_are_answered() {
         let (acquires, owner) = (Arc::new(PendingAcquires::default()), Owner::from_bytes([1; 16]));
         let (unsent, answered, given_up) = (
-            acquires.begin(owner, Arc::default()),
-            acquires.begin(owner, Arc::default()),
-            acquires.begin(owner, Arc::default()),
+            acquires.begin(&claim(owner), Arc::default()),
+            acquires.begin(&claim(owner), Arc::default()),
+            acquires.begin(&claim(owner), Arc::default()),
         );
         answered.set_sent();
         answered.set_answered();
@@ -113,7 +125,7 @@ mod tests {
         assert!(acquires.contains(owner), "one is under way");
         drop(given_up);
         assert!(acquires.contains(owner), "its request may still arrive");
-        let late = acquires.begin(owner, Arc::default());
+        let late = acquires.begin(&claim(owner), Arc::default());
         acquires.forget(owner);
         drop(late);
         assert!(!acquires.contains(owner));
@@ -124,7 +136,7 @@ mod tests {
         let acquires = Arc::new(PendingAcquires::default());
         let owners = (0..20_000_u128).map(|number| Owner::from_bytes(number.to_be_bytes()));
         for owner in owners.clone() {
-            acquires.begin(owner, Arc::default()).set_sent();
+            acquires.begin(&claim(owner), Arc::default()).set_sent();
         }
         assert_eq!(owners.filter(|owner| acquires.contains(*owner)).count(), 20_000);
 

@@ -11,19 +11,19 @@ pub(crate) type Pool = lock_sql::Pool<Connector>;
 
 pub(crate) type PooledConnection = lock_sql::PooledConnection<Connector>;
 
-/// Calls a procedure about a claim with this lease, and returns the connection to its pool, even if the answer comes
+/// Sends a request about claims with this lease, and returns the connection to its pool, even if the answer comes
 /// after the future was dropped.
-pub(crate) async fn call(
+pub(crate) async fn send(
     connection: PooledConnection,
     text: AssertSqlSafe<String>,
     lease: Duration,
-) -> sqlx::Result<PgRow> {
+) -> sqlx::Result<Vec<PgRow>> {
     // The application needs its connections back.
     let limit = if matches!(connection.inner(), Connection::Lent(_)) { Duration::ZERO } else { lease };
     let request = |mut connection: PooledConnection| async move {
-        let row = sqlx::raw_sql(text).fetch_one(&mut *connection).await?;
+        let rows = sqlx::raw_sql(text).fetch_all(&mut *connection).await?;
         connection.put_back();
-        Ok(row)
+        Ok(rows)
     };
     connection.send(limit, request, |_| async {}).await
 }

@@ -21,6 +21,8 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Statements {
     schema: Schema,
+    acquire_batch: Arc<str>,
+    release_batch: Arc<str>,
     renew: Arc<str>,
     renew_batch: Arc<str>,
     read_record: Arc<str>,
@@ -47,6 +49,8 @@ impl Statements {
         let deletions = deletions.into_iter().filter(|(table, ..)| catalog.owns(table));
         Self {
             schema: schema.clone(),
+            acquire_batch: text(include_str!("statements/acquire_batch.sql")),
+            release_batch: text(include_str!("statements/release_batch.sql")),
             renew: text(include_str!("statements/renew.sql")),
             renew_batch: text(include_str!("statements/renew_batch.sql")),
             read_record: text(include_str!("statements/read_record.sql")),
@@ -94,6 +98,19 @@ impl Statements {
         self.call(if is_shared(claim) { "release_shares" } else { "release" }, &arguments, 1)
     }
 
+    /// Acquires locks with the same lease and label. Returns the owner and the token of each claim that got its lock,
+    /// and whether the lock is new.
+    pub(crate) fn acquire_batch(&self, claims: &[Claim]) -> AssertSqlSafe<String> {
+        let (names, owners) = (&*names(claims), &*owners(claims));
+        let (label, lease) = (&*text(&claims[0].label), &*interval(claims[0].lease));
+        with_literals(&self.acquire_batch, &[owners, names, label, lease, names, label, lease, names, owners])
+    }
+
+    /// Returns the names of the locks that are released.
+    pub(crate) fn release_batch(&self, claims: &[Claim]) -> AssertSqlSafe<String> {
+        with_literals(&self.release_batch, &[&names(claims), &owners(claims)])
+    }
+
     /// Returns whether the holder is evicted, or no row if the claim does not hold the lock.
     pub(crate) fn renew(&self, claim: &Claim) -> AssertSqlSafe<String> {
         let Claim { name, lease, .. } = claim;
@@ -103,18 +120,15 @@ impl Statements {
     /// Renews claims that have the same lease. Returns the owners of those that are renewed.
     pub(crate) fn renew_batch(&self, claims: &[Claim]) -> AssertSqlSafe<String> {
         let lease = interval(claims.first().map_or(Duration::ZERO, |claim| claim.lease));
-        let names = list(claims.iter().map(|claim| text(claim.name.as_str())));
-        let owners = list(claims.iter().map(|claim| uuid(claim.owner)));
-        with_literals(&self.renew_batch, &[&names, &owners, &lease])
+        with_literals(&self.renew_batch, &[&names(claims), &owners(claims), &lease])
     }
 
     /// Renews claims that share one lock, and have the same lease. Returns the owner of each that holds the lock, and
     /// whether it is evicted.
     pub(crate) fn renew_shares(&self, claims: &[Claim]) -> AssertSqlSafe<String> {
-        let owners = list(claims.iter().map(|claim| uuid(claim.owner)));
         with_literals(
             &self.renew_shares,
-            &[&text(claims[0].name.as_str()), &interval(claims[0].lease), &owners],
+            &[&text(claims[0].name.as_str()), &interval(claims[0].lease), &owners(claims)],
         )
     }
 
@@ -179,6 +193,14 @@ impl Statements {
         let (schema, arguments) = (self.schema.quoted(), arguments.join(", "));
         AssertSqlSafe(format!("CALL {schema}.{procedure}({arguments}{})", ", NULL".repeat(results)))
     }
+}
+
+fn names(claims: &[Claim]) -> String {
+    list(claims.iter().map(|claim| text(claim.name.as_str())))
+}
+
+fn owners(claims: &[Claim]) -> String {
+    list(claims.iter().map(|claim| uuid(claim.owner)))
 }
 
 /// The length of a lease, rounded up as the claim's [lease](lock_sql::lease) is.

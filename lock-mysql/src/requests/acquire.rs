@@ -21,7 +21,7 @@ use crate::{
 impl Requests {
     /// Acquires the lock, or enters the queue. `since` is a time before the call. The lease counts from then,
     /// even if this takes two requests.
-    pub(crate) async fn acquire(
+    pub(super) async fn acquire_alone(
         &self,
         claim: &Claim,
         since: Moment,

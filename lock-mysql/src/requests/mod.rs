@@ -1,6 +1,7 @@
 //! The requests of a backend, as statements.
 
 mod acquire;
+mod batches;
 mod inspection;
 mod records;
 mod release;
@@ -12,17 +13,18 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use lock_core::{
     Result,
-    backend::{Address, Claim, PendingReleases},
+    backend::{Address, Claim, Owner, PendingReleases},
 };
 use lock_sql::{Retries, Retry, UnusedRows};
-use sqlx::mysql::MySqlRow;
+use sqlx::{Row, mysql::MySqlRow};
 
 use crate::{
     connector::Connector,
     contended_names::ContendedNames,
     dialect::Mysql,
-    error::Failure,
+    error::{Failure, unexpected_answer},
     notifications::Notifications,
+    pending_acquires::PendingAcquires,
     pool::{Pool, Pools},
     setup::create_tables,
     statements::Statements,
@@ -38,6 +40,7 @@ use crate::{
 pub(crate) struct Requests {
     pools: Pools,
     statements: Arc<Statements>,
+    acquires: Arc<PendingAcquires>,
     notifications: Notifications,
     contended: Arc<ContendedNames>,
     releases: PendingReleases,
@@ -55,6 +58,7 @@ impl Requests {
             notifications,
             contended,
             releases: PendingReleases::default(),
+            acquires: Arc::default(),
             unused_rows: UnusedRows::default(),
         }
     }
@@ -125,4 +129,10 @@ impl Retry for Requests {
         connection.put_back();
         Ok(())
     }
+}
+
+/// Reads the first column of a row.
+fn owner_in(row: &MySqlRow) -> Result<Owner, Failure> {
+    let owner = row.try_get_unchecked::<&[u8], _>(0)?.try_into().map_err(|_| unexpected_answer())?;
+    Ok(Owner::from_bytes(owner))
 }

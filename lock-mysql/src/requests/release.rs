@@ -20,7 +20,10 @@ use crate::{
 
 impl Requests {
     /// Releases the lock, or leaves the queue.
-    pub(crate) async fn release(&self, claim: &Claim, sent: &AtomicBool) -> Result<Release> {
+    pub(super) async fn release_alone(&self, claim: &Claim, sent: &AtomicBool) -> Result<Release> {
+        if !self.acquires.wait_for_end(claim.owner).await {
+            return Ok(Release::Absent);
+        }
         let _pending = self.releases.begin(&claim.name);
         self.retry(Retries::NOT_AFTER_DISCONNECT.about(claim), || self.try_release(claim, sent)).await
     }

@@ -12,7 +12,7 @@ use lock_core::{
     backend::{Claim, Lease, Moment, Owner, Renewal},
 };
 use lock_sql::{Renew, Retries, Retry as _, lease};
-use sqlx::Row;
+use sqlx::{AssertSqlSafe, Row};
 
 use super::Requests;
 use crate::{
@@ -62,7 +62,9 @@ impl Requests {
         claims: &[Claim],
     ) -> Result<Option<Moment>, Failure> {
         let since = Moment::now();
-        let renewed = sqlx::raw_sql(self.statements.renew_batch(claims)).execute(&mut *connection).await;
+        let renewed = sqlx::raw_sql(AssertSqlSafe(self.statements.batches.renew(claims)))
+            .execute(&mut *connection)
+            .await;
         if !renewed.as_ref().is_err_and(is_disconnect) {
             connection.put_back();
         }

@@ -17,9 +17,9 @@ use lock_sql::lease;
 use sqlx::{Row, mysql::MySqlRow};
 use tokio::{task::JoinHandle, time::timeout};
 
-use super::{Requests, acquire::busy};
+use super::{Requests, acquire::busy, owner_in};
 use crate::{
-    error::{Failure, read_only, unexpected_answer},
+    error::{Failure, read_only},
     notifications::Subscription,
     pending_acquires::PendingAcquire,
     pool::PooledConnection,
@@ -83,15 +83,13 @@ impl Requests {
         let text = self.statements.shares.renew(claims);
         let rows = sqlx::raw_sql(text).fetch_all(&mut *connection).await.map_err(Failure::from);
         let renewal = |row: &MySqlRow| {
-            let owner =
-                row.try_get_unchecked::<Vec<u8>, _>(0)?.try_into().map_err(|_| unexpected_answer())?;
             let renewal = match (row.try_get_unchecked::<i64, _>(1)?, row.try_get_unchecked::<i64, _>(2)?) {
                 // The claim holds the lock, so only `read_only` can have stopped the renewal.
                 (0, 0) => return Err(read_only(self.background().connector().server()).into()),
                 (0, _) => Renewal::Kept(lease),
                 _ => Renewal::Evicted,
             };
-            Ok((Owner::from_bytes(owner), renewal))
+            Ok((owner_in(row)?, renewal))
         };
         let renewals: Result<_, Failure> = rows.and_then(|rows| rows.iter().map(renewal).collect());
         // The server may have no other connection left. After other errors, a new one may find a new primary.

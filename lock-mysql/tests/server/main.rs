@@ -8,10 +8,13 @@ mod support;
 
 mod access;
 mod application;
+mod batches;
 mod conflicts;
 mod connections;
 mod cost;
 mod faults;
+#[path = "../../../lock-sql/tests/support/lock_batches.rs"]
+mod lock_batches;
 mod pool;
 mod records;
 mod recovery;

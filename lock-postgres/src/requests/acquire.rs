@@ -5,15 +5,15 @@ use lock_core::{
     backend::{Attempt, Busy, Claim, Grant, Moment},
 };
 use lock_sql::{Retries, Retry as _, is_shared, lease};
-use sqlx::{Row, postgres::PgRow};
+use sqlx::{AssertSqlSafe, Row, postgres::PgRow};
 use tokio::time::timeout;
 
 use super::Requests;
 use crate::{
-    error::Failure,
+    error::{Failure, unexpected_answer},
     notifications::{HandOver, Notifications, Subscription},
     pending_acquires::PendingAcquire,
-    pool::call,
+    pool::send,
 };
 
 /// What the procedure `acquire` returns.
@@ -29,7 +29,7 @@ struct Answer {
 impl Requests {
     /// Acquires the lock, or enters the queue. `since` is a time before the call. The lease counts from then,
     /// even if this takes two requests.
-    pub(crate) async fn acquire(
+    pub(super) async fn acquire_alone(
         &self,
         claim: &Claim,
         since: Moment,
@@ -119,17 +119,28 @@ impl Requests {
         pending: &PendingAcquire,
     ) -> Result<Answer, Failure> {
         let text = self.statements.acquire(claim, subscription.map(Subscription::channel));
-        let connection = self.pool().checkout().await?;
-        pending.set_sent();
-        let answer = call(connection, text, claim.lease).await.map_err(Failure::from);
-        if !answer.as_ref().is_err_and(Failure::is_disconnect) {
-            pending.set_answered();
-        }
-        let answer = Answer::read(&answer?)?;
+        let rows = self.send_acquire(text, claim.lease, pending).await?;
+        let answer = Answer::read(rows.first().ok_or_else(unexpected_answer)?)?;
         if answer.is_new {
             self.row_added();
         }
         Ok(answer)
+    }
+
+    /// Sends a request to acquire, and notes whether it was answered.
+    pub(super) async fn send_acquire(
+        &self,
+        text: AssertSqlSafe<String>,
+        lease: Duration,
+        pending: &PendingAcquire,
+    ) -> Result<Vec<PgRow>, Failure> {
+        let connection = self.pool().checkout().await?;
+        pending.set_sent();
+        let rows = send(connection, text, lease).await.map_err(Failure::from);
+        if !rows.as_ref().is_err_and(Failure::is_disconnect) {
+            pending.set_answered();
+        }
+        rows
     }
 }
 

@@ -1,6 +1,7 @@
 //! The requests of a backend, as statements.
 
 mod acquire;
+mod batches;
 mod inspection;
 mod records;
 mod release;
@@ -9,15 +10,23 @@ mod renew;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use lock_core::{Result, backend::Address, guarantees::Wakeup};
+use lock_core::{
+    Result,
+    backend::{Address, Owner},
+    guarantees::Wakeup,
+};
 use lock_sql::{Retries, Retry, UnusedRows};
+use sqlx::{Row, postgres::PgRow};
 
 use crate::{
     connector::Connector,
     dialect::Postgres,
+    error::{Failure, unexpected_answer},
     notifications::Notifications,
+    pending_acquires::PendingAcquires,
     pool::{Pool, Pools},
     setup,
+    sql_text::from_uuid,
     statements::Statements,
     unused_rows::delete_unused,
 };
@@ -30,6 +39,7 @@ use crate::{
 pub(crate) struct Requests {
     pools: Pools,
     statements: Arc<Statements>,
+    acquires: Arc<PendingAcquires>,
     /// `None` if they would be lost.
     notifications: Option<Notifications>,
     unused_rows: UnusedRows,
@@ -38,7 +48,13 @@ pub(crate) struct Requests {
 impl Requests {
     pub(crate) fn new(pools: Pools, statements: Statements, wakeup: Wakeup) -> Self {
         let notifications = (wakeup == Wakeup::Push).then(|| Notifications::new(pools.here().clone()));
-        Self { pools, statements: Arc::new(statements), notifications, unused_rows: UnusedRows::default() }
+        Self {
+            pools,
+            statements: Arc::new(statements),
+            notifications,
+            acquires: Arc::default(),
+            unused_rows: UnusedRows::default(),
+        }
     }
 
     /// The connections for a request that starts on this thread.
@@ -94,4 +110,9 @@ impl Retry for Requests {
         connection.put_back();
         Ok(())
     }
+}
+
+/// Reads the first column of a row.
+fn owner_in(row: &PgRow) -> Result<Owner, Failure> {
+    Ok(from_uuid(row.try_get_unchecked(0)?).ok_or_else(unexpected_answer)?)
 }

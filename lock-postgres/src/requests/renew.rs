@@ -14,13 +14,8 @@ use lock_core::{
 use lock_sql::{Renew, Retries, Retry as _, lease};
 use sqlx::{AssertSqlSafe, Row, postgres::PgRow};
 
-use super::Requests;
-use crate::{
-    connector::Connector,
-    error::{Failure, unexpected_answer},
-    pool::Pool,
-    sql_text::from_uuid,
-};
+use super::{Requests, owner_in};
+use crate::{connector::Connector, error::Failure, pool::Pool};
 
 #[async_trait]
 impl Renew for Requests {
@@ -52,11 +47,7 @@ impl Requests {
     ) -> Result<HashMap<Owner, Lease>, Failure> {
         let (rows, since) = self.send_renewal(self.statements.renew_batch(claims), sent).await?;
         let lease = lease(&claims[0], since);
-        let renewed = |row: &PgRow| {
-            let owner = from_uuid(row.try_get_unchecked(0)?).ok_or_else(unexpected_answer)?;
-            Ok((owner, lease))
-        };
-        rows.iter().map(renewed).collect()
+        rows.iter().map(|row| Ok((owner_in(row)?, lease))).collect()
     }
 
     async fn try_renew(&self, claim: &Claim, sent: &AtomicBool) -> Result<Renewal, Failure> {
@@ -76,8 +67,7 @@ impl Requests {
         let (rows, since) = self.send_renewal(self.statements.renew_shares(claims), sent).await?;
         let kept = Renewal::Kept(lease(&claims[0], since));
         let renewal = |row: &PgRow| {
-            let owner = from_uuid(row.try_get_unchecked(0)?).ok_or_else(unexpected_answer)?;
-            Ok((owner, if row.try_get_unchecked(1)? { Renewal::Evicted } else { kept }))
+            Ok((owner_in(row)?, if row.try_get_unchecked(1)? { Renewal::Evicted } else { kept }))
         };
         rows.iter().map(renewal).collect()
     }

@@ -3,8 +3,11 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod application;
+mod batches;
 mod connections;
 mod failover;
+#[path = "../../../lock-sql/tests/support/lock_batches.rs"]
+mod lock_batches;
 mod ownership;
 mod server_info;
 #[path = "../../../lock-sql/tests/support/shared_locks.rs"]

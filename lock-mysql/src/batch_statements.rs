@@ -1,0 +1,95 @@
+use lock_core::backend::Claim;
+use lock_sql::lease_in_microseconds;
+
+use crate::{
+    sql_text::{hex, hex_list, on_one_line, with_literals},
+    statements::Dialect,
+    table::Table,
+};
+
+/// The statements for many exclusive claims that have the same lease. The folder `statements/batches` has their texts.
+///
+/// None waits for a locked row, and each commits by itself. So a client that is stopped or cut off cannot keep a row
+/// locked. An owner has only one lock, so a list of names and a list of owners match in one way only.
+#[derive(Debug)]
+pub(crate) struct BatchStatements {
+    dialect: Dialect,
+    update: String,
+    acquire: String,
+    release: String,
+    renew: String,
+    create: String,
+    tokens: String,
+    holders: String,
+}
+
+impl BatchStatements {
+    pub(crate) fn new(table: &Table, dialect: Dialect) -> Self {
+        let text = |file: &str| table.rename_in(&on_one_line(file));
+        Self {
+            dialect,
+            update: text(match dialect {
+                Dialect::MariaDb => include_str!("statements/mariadb/update_batch.sql"),
+                Dialect::MySql => include_str!("statements/mysql/update_batch.sql"),
+            }),
+            acquire: text(include_str!("statements/batches/acquire.sql")),
+            release: text(include_str!("statements/batches/release.sql")),
+            renew: text(include_str!("statements/batches/renew.sql")),
+            create: text(include_str!("statements/mariadb/create_batch.sql")),
+            tokens: text(include_str!("statements/batches/tokens.sql")),
+            holders: text(include_str!("statements/batches/holders.sql")),
+        }
+    }
+
+    /// Acquires locks with the same label. Then returns the owner, the token and the name of each lock that has a row.
+    pub(crate) fn acquire(&self, claims: &[Claim]) -> String {
+        let (names, label) = (names(claims), hex(&*claims[0].label));
+        let change = with_literals(&self.acquire, &[&names, &owners(claims), &label, &lease(claims)]).0;
+        self.update(claims, &names, &change) + "; " + &with_literals(&self.tokens, &[&names]).0
+    }
+
+    /// The same for locks that have no row. `None` if these claims have to ask alone: MySQL cannot insert a row without
+    /// waiting for other transactions.
+    pub(crate) fn acquire_new(&self, claims: &[Claim]) -> Option<String> {
+        (self.dialect == Dialect::MariaDb && !claims.is_empty()).then(|| {
+            let rows: Vec<_> = claims.iter().map(|claim| format!("({})", hex(claim.name.as_str()))).collect();
+            with_literals(&self.create, &[&rows.join(", ")]).0 + "; " + &self.acquire(claims)
+        })
+    }
+
+    /// Returns the [holders](Self::holders), and then releases their locks.
+    pub(crate) fn release(&self, claims: &[Claim]) -> String {
+        let (names, owners) = (names(claims), owners(claims));
+        let change = with_literals(&self.release, &[&owners]).0;
+        with_literals(&self.holders, &[&names, &owners]).0 + "; " + &self.update(claims, &names, &change)
+    }
+
+    /// Returns the owners of those claims that hold their locks.
+    pub(crate) fn holders(&self, claims: &[Claim]) -> String {
+        with_literals(&self.holders, &[&names(claims), &owners(claims)]).0
+    }
+
+    pub(crate) fn renew(&self, claims: &[Claim]) -> String {
+        self.update(claims, &names(claims), &with_literals(&self.renew, &[&lease(claims), &owners(claims)]).0)
+    }
+
+    /// Completes `SET … WHERE …` to a statement about the rows of these claims.
+    fn update(&self, claims: &[Claim], names: &str, change: &str) -> String {
+        match self.dialect {
+            Dialect::MariaDb => with_literals(&self.update, &[change, names]).0,
+            Dialect::MySql => with_literals(&self.update, &[names, &claims.len().to_string(), change]).0,
+        }
+    }
+}
+
+fn names(claims: &[Claim]) -> String {
+    hex_list(claims.iter().map(|claim| claim.name.as_str()))
+}
+
+fn owners(claims: &[Claim]) -> String {
+    hex_list(claims.iter().map(|claim| claim.owner.as_bytes()))
+}
+
+fn lease(claims: &[Claim]) -> String {
+    lease_in_microseconds(claims[0].lease).to_string()
+}

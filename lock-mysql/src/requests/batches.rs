@@ -1,0 +1,141 @@
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
+
+use futures_util::TryStreamExt;
+use lock_core::{
+    FencingToken, Result,
+    backend::{Attempt, Claim, Moment, Owner, Release},
+};
+use lock_sql::{LockRequests, Retry as _};
+use sqlx::{AssertSqlSafe, Either, Executor, MySqlConnection, Row, mysql::MySqlRow};
+
+use super::{Requests, owner_in};
+use crate::{
+    error::{Failure, is_disconnect},
+    pending_acquires::PendingAcquire,
+    pool::PooledConnection,
+};
+
+/// What the statements of one text return.
+#[derive(Default)]
+struct Answer {
+    rows: Vec<MySqlRow>,
+    changed: u64,
+}
+
+/// A connection that is still usable, and what the server has said on it.
+type Answered = (PooledConnection, Result<Answer, Failure>);
+
+impl LockRequests for Requests {
+    type Pending = Arc<PendingAcquire>;
+
+    fn begin(&self, claims: &[Claim], sent: Arc<AtomicBool>) -> Self::Pending {
+        Arc::new(self.acquires.begin(claims, sent))
+    }
+
+    fn may_batch(&self, claim: &Claim) -> bool {
+        !self.acquires.contains(claim.owner) && !self.contended.contains(&claim.name)
+    }
+
+    fn acquire(
+        &self,
+        claim: &Claim,
+        since: Moment,
+        pending: &Self::Pending,
+    ) -> impl Future<Output = Result<Attempt>> + Send {
+        self.acquire_alone(claim, since, pending)
+    }
+
+    fn release(&self, claim: &Claim, sent: &AtomicBool) -> impl Future<Output = Result<Release>> + Send {
+        self.release_alone(claim, sent)
+    }
+
+    async fn try_acquire_batch(
+        &self,
+        claims: &[Claim],
+        pending: &Self::Pending,
+    ) -> Result<HashMap<Owner, FencingToken>, Failure> {
+        let mut rows = self.send_acquires(self.statements.batches.acquire(claims), pending).await?.rows;
+        if rows.len() < claims.len() {
+            let known =
+                rows.iter().map(|row| row.try_get_unchecked(2)).collect::<sqlx::Result<HashSet<&[u8]>>>()?;
+            let is_new = |claim: &&Claim| !known.contains(claim.name.as_str().as_bytes());
+            let new: Vec<_> = claims.iter().filter(is_new).cloned().collect();
+            if let Some(text) = self.statements.batches.acquire_new(&new) {
+                let added = self.send_acquires(text, pending).await?.rows;
+                added.iter().for_each(|_| self.row_added());
+                rows.extend(added);
+            }
+        }
+        let mut tokens = HashMap::with_capacity(rows.len());
+        for row in &rows {
+            tokens.insert(owner_in(row)?, FencingToken::new(row.try_get_unchecked(1)?));
+        }
+        Ok(tokens)
+    }
+
+    async fn try_release_batch(
+        &self,
+        claims: &[Claim],
+        sent: &AtomicBool,
+    ) -> Result<HashSet<Owner>, Failure> {
+        let (batches, lease) = (&self.statements.batches, claims[0].lease);
+        let request = async |text| {
+            let connection = self.pool().checkout().await?;
+            sent.store(true, Relaxed);
+            let late = |answered: Result<Answered, Failure>| async { drop(answered.map(put_back)) };
+            put_back(connection.send(lease, |connection| send(connection, text), late).await?)
+        };
+        let before = request(batches.release(claims)).await?;
+        let mut removed = before.rows.iter().map(owner_in).collect::<Result<HashSet<_>, _>>()?;
+        if before.changed < claims.len() as u64 {
+            // Some locks are released by now, so this must not look like a refusal of the batch.
+            let after = request(batches.holders(claims)).await;
+            for row in after.map_err(|failure| failure.into_error(self.server()))?.rows {
+                removed.remove(&owner_in(&row)?);
+            }
+        }
+        Ok(removed)
+    }
+}
+
+impl Requests {
+    async fn send_acquires(&self, text: String, pending: &Arc<PendingAcquire>) -> Result<Answer, Failure> {
+        let connection = self.pool().checkout().await?;
+        let late = |answered: Answered| async { drop(put_back(answered)) };
+        put_back(self.answer_or_kill(connection, pending, |connection| send(connection, text), late).await?)
+    }
+}
+
+/// Sends statements that each commit by themselves. Fails only if the connection does.
+async fn send(mut connection: PooledConnection, text: String) -> Result<Answered, Failure> {
+    match read(&mut connection, text).await {
+        Err(error) if is_disconnect(&error) => Err(error.into()),
+        answer => Ok((connection, answer.map_err(Failure::from))),
+    }
+}
+
+async fn read(connection: &mut MySqlConnection, text: String) -> sqlx::Result<Answer> {
+    let (mut parts, mut answer) =
+        (connection.fetch_many(sqlx::raw_sql(AssertSqlSafe(text))), Answer::default());
+    while let Some(part) = parts.try_next().await? {
+        match part {
+            Either::Left(done) => answer.changed += done.rows_affected(),
+            Either::Right(row) => answer.rows.push(row),
+        }
+    }
+    Ok(answer)
+}
+
+/// After an error other than a locked row, the connection is closed, because a new one may find a new primary.
+fn put_back((connection, answer): Answered) -> Result<Answer, Failure> {
+    if answer.as_ref().err().is_none_or(Failure::is_contention) {
+        connection.put_back();
+    }
+    answer
+}

@@ -1,0 +1,40 @@
+//! Acquires and releases of many locks at the same time, which share statements.
+
+use lock_mysql::MysqlBackend;
+
+use crate::{
+    lock_batches::{self, LOCKS, acquire_all, claims},
+    support::{Kind, Server, TIMEOUT},
+};
+
+/// Many requests open their connections at the same time.
+async fn backend(server: &Server) -> MysqlBackend {
+    MysqlBackend::connect(server.options().connect_timeout(TIMEOUT)).await.unwrap()
+}
+
+on_both!(many_locks_take_few_statements);
+async fn many_locks_take_few_statements(kind: Kind) {
+    let server = Server::start(kind, &[]);
+    let backend = backend(&server).await;
+    let writes = || server.status("Com_update") + server.status("Com_update_multi");
+    lock_batches::many_locks_take_few_writes(&backend, writes).await;
+    if kind == Kind::MariaDb {
+        let before = server.status("Com_insert");
+        acquire_all(&backend, &claims("new")).await;
+        let used = server.status("Com_insert") - before;
+        assert!(used < LOCKS as u32 / 2, "{used} statements have created {LOCKS} rows");
+    }
+}
+
+on_both!(a_lock_with_trouble_harms_no_other_in_its_batch);
+async fn a_lock_with_trouble_harms_no_other_in_its_batch(kind: Kind) {
+    let server = Server::start(kind, &[]);
+    let backends = [&backend(&server).await, &backend(&server).await];
+    let expire = |name: &str| {
+        server.sql(&format!("UPDATE polylock SET deadline = UTC_TIMESTAMP(6) WHERE name = '{name}'"));
+    };
+    lock_batches::a_lock_with_trouble_harms_no_other(backends, expire, async |name| {
+        server.lock_row(name).await
+    })
+    .await;
+}

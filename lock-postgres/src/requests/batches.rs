@@ -1,0 +1,76 @@
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
+
+use lock_core::{
+    FencingToken, Result,
+    backend::{Attempt, Claim, Moment, Owner, Release},
+};
+use lock_sql::LockRequests;
+use sqlx::Row;
+
+use super::{Requests, owner_in};
+use crate::{error::Failure, pending_acquires::PendingAcquire, pool::send};
+
+impl LockRequests for Requests {
+    type Pending = PendingAcquire;
+
+    fn begin(&self, claims: &[Claim], sent: Arc<AtomicBool>) -> PendingAcquire {
+        self.acquires.begin(claims, sent)
+    }
+
+    fn may_batch(&self, claim: &Claim) -> bool {
+        !self.acquires.contains(claim.owner)
+    }
+
+    fn acquire(
+        &self,
+        claim: &Claim,
+        since: Moment,
+        pending: &Self::Pending,
+    ) -> impl Future<Output = Result<Attempt>> + Send {
+        self.acquire_alone(claim, since, pending)
+    }
+
+    fn release(&self, claim: &Claim, sent: &AtomicBool) -> impl Future<Output = Result<Release>> + Send {
+        self.release_alone(claim, sent)
+    }
+
+    async fn try_acquire_batch(
+        &self,
+        claims: &[Claim],
+        pending: &PendingAcquire,
+    ) -> Result<HashMap<Owner, FencingToken>, Failure> {
+        let rows = self.send_acquire(self.statements.acquire_batch(claims), claims[0].lease, pending).await?;
+        let mut tokens = HashMap::with_capacity(rows.len());
+        for row in &rows {
+            let token: i64 = row.try_get_unchecked(1)?;
+            tokens.insert(owner_in(row)?, FencingToken::new(token.cast_unsigned()));
+            if row.try_get_unchecked(2)? {
+                self.row_added();
+            }
+        }
+        Ok(tokens)
+    }
+
+    async fn try_release_batch(
+        &self,
+        claims: &[Claim],
+        sent: &AtomicBool,
+    ) -> Result<HashSet<Owner>, Failure> {
+        let connection = self.pool().checkout().await?;
+        sent.store(true, Relaxed);
+        let rows = send(connection, self.statements.release_batch(claims), claims[0].lease).await?;
+        let names =
+            rows.iter().map(|row| row.try_get_unchecked(0)).collect::<sqlx::Result<HashSet<&str>>>()?;
+        Ok(claims
+            .iter()
+            .filter(|claim| names.contains(claim.name.as_str()))
+            .map(|claim| claim.owner)
+            .collect())
+    }
+}

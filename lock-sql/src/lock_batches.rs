@@ -1,0 +1,233 @@
+use std::{
+    collections::{HashMap, HashSet},
+    fmt, slice,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
+
+use lock_core::{
+    FencingToken, Result,
+    backend::{Attempt, Batch, Batched, Batches, Claim, Grant, Moment, Owner, Release},
+};
+
+use crate::{
+    Class, Failure, Retries, Retry, is_shared, lease, request::MAX_CLAIMS, runtime_shut_down, start,
+};
+
+/// Acquires and releases the locks of [`LockBatches`].
+pub trait LockRequests: Retry + fmt::Debug + Send + 'static {
+    /// Keeps the release of a claim from being overtaken by its request to acquire.
+    type Pending: Send + Sync + 'static;
+
+    /// Notes that these claims are about to ask for their locks. `sent` must be set when something is sent.
+    fn begin(&self, claims: &[Claim], sent: Arc<AtomicBool>) -> Self::Pending;
+
+    /// Returns `false` if an earlier request of this claim may still arrive, or its lock is known to be contended.
+    fn may_batch(&self, claim: &Claim) -> bool;
+
+    /// Acquires the lock, or enters the queue. The lease counts from `since`, a time before the call, even if this
+    /// takes two requests.
+    fn acquire(
+        &self,
+        claim: &Claim,
+        since: Moment,
+        pending: &Self::Pending,
+    ) -> impl Future<Output = Result<Attempt>> + Send;
+
+    /// Releases the lock, or leaves the queue. Sets `sent` when something is sent.
+    fn release(&self, claim: &Claim, sent: &AtomicBool) -> impl Future<Output = Result<Release>> + Send;
+
+    /// Acquires those locks that are free and that nobody waits for, and returns the tokens of their owners. The claims
+    /// are exclusive, have different locks, and the same lease and label. It must not wait for a locked row.
+    fn try_acquire_batch(
+        &self,
+        claims: &[Claim],
+        pending: &Self::Pending,
+    ) -> impl Future<Output = Result<HashMap<Owner, FencingToken>, Failure<Self::Dialect>>> + Send;
+
+    /// Releases those locks that these claims hold and that nobody waits for, and returns their owners. It must not wait
+    /// for a locked row. An error of the server, other than a disconnect, must mean that nothing was released.
+    fn try_release_batch(
+        &self,
+        claims: &[Claim],
+        sent: &AtomicBool,
+    ) -> impl Future<Output = Result<HashSet<Owner>, Failure<Self::Dialect>>> + Send;
+}
+
+/// Sends acquires and releases. Those that wait while others are under way share a statement and its commit, see
+/// [`Batches`].
+#[derive(Debug)]
+pub struct LockBatches<R: LockRequests> {
+    statements: Statements<R>,
+    application: Batches<Statements<R>>,
+    background: Batches<Statements<R>>,
+}
+
+/// The statements for many claims.
+#[derive(Debug)]
+struct Statements<R> {
+    requests: Arc<R>,
+    /// The user lacks a right for batches. Procedures may have more rights than their caller.
+    is_denied: Arc<AtomicBool>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verb {
+    Acquire,
+    Release,
+}
+
+enum Answer {
+    Granted(FencingToken),
+    /// The claim has to ask alone. Unlike one that was in no batch, it may be known to the server.
+    NotGranted,
+    Removed,
+}
+
+impl<R: LockRequests> LockBatches<R> {
+    /// Sends batches with these requests. Call it on the runtime on which their pools were opened.
+    ///
+    /// # Errors
+    ///
+    /// There is no runtime, or no background thread.
+    pub fn new(requests: Arc<R>) -> Result<Self> {
+        let statements = Statements { requests, is_denied: Arc::default() };
+        let background = {
+            let _inside = statements.requests.pools().background().runtime().enter();
+            Batches::new(statements.clone())?
+        };
+        Ok(Self { application: Batches::new(statements.clone())?, background, statements })
+    }
+
+    /// See [`Backend::acquire`](lock_core::backend::Backend::acquire).
+    ///
+    /// # Errors
+    ///
+    /// That of the request or of its batch.
+    ///
+    /// # Cancel safety
+    ///
+    /// A request that was sent goes on for a moment, see [`start`].
+    pub async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
+        let (since, mut fresh) = (Moment::now(), claim.fresh);
+        let turn = match self.join(Verb::Acquire, claim).await? {
+            Some(Batched::Answered(Answer::Granted(token))) => {
+                return Ok(Attempt::Held(Grant::new(token, lease(claim, since))));
+            }
+            Some(Batched::Answered(_)) => {
+                fresh = false;
+                None
+            }
+            turn => turn,
+        };
+        let (requests, claim) = (self.statements.requests.clone(), claim.clone().fresh(fresh));
+        let answer = start(self.statements.requests.pools().here(), claim.lease, |sent| async move {
+            let (_turn, pending) = (turn, requests.begin(slice::from_ref(&claim), sent));
+            requests.acquire(&claim, since, &pending).await
+        });
+        answer.await.map_err(runtime_shut_down)?
+    }
+
+    /// See [`Backend::release`](lock_core::backend::Backend::release).
+    ///
+    /// # Errors
+    ///
+    /// That of the request or of its batch.
+    ///
+    /// # Cancel safety
+    ///
+    /// A request that was sent goes on for a moment, see [`start`].
+    pub async fn release(&self, claim: &Claim) -> Result<Release> {
+        let turn = match self.join(Verb::Release, claim).await? {
+            Some(Batched::Answered(_)) => return Ok(Release::Removed),
+            turn => turn,
+        };
+        let (requests, claim) = (self.statements.requests.clone(), claim.clone());
+        let answer = start(self.statements.requests.pools().here(), claim.lease, |sent| async move {
+            let _turn = turn;
+            requests.release(&claim, &sent).await
+        });
+        answer.await.map_err(runtime_shut_down)?
+    }
+
+    /// Returns `None` for a request that is not fit for a batch.
+    async fn join(&self, verb: Verb, claim: &Claim) -> Result<Option<Batched<Statements<R>>>> {
+        let Statements { requests, is_denied } = &self.statements;
+        let is_background = Arc::ptr_eq(requests.pools().here(), requests.pools().background());
+        let batches = if is_background { &self.background } else { &self.application };
+        // Only after the end of an earlier batch does `may_batch` know whether that was answered.
+        batches.in_order(claim).await;
+        let is_plain = !is_shared(claim) && (claim.fresh || verb == Verb::Release);
+        if !is_plain || is_denied.load(Relaxed) || !requests.may_batch(claim) {
+            return Ok(None);
+        }
+        batches.join(claim, || (verb, claim.clone())).await.map(Some)
+    }
+}
+
+impl<R: LockRequests> Batch for Statements<R> {
+    type Request = (Verb, Claim);
+    type Answer = Answer;
+
+    const UNDER_WAY: usize = 4;
+
+    /// A batch ends when all its callers have given up. With the same lease, they do that at about the same time.
+    fn fits(&self, batch: &[(Verb, Claim)], (verb, next): &(Verb, Claim)) -> bool {
+        let (first_verb, first) = &batch[0];
+        batch.len() < MAX_CLAIMS
+            && (first_verb, first.lease, &first.label) == (verb, next.lease, &next.label)
+            && batch.iter().all(|(_, claim)| claim.name != next.name)
+    }
+
+    async fn send(&self, batch: &[(Verb, Claim)]) -> Result<Vec<Option<Answer>>> {
+        let claims: Vec<_> = batch.iter().map(|(_, claim)| claim.clone()).collect();
+        let (this, verb) = (self.clone(), batch[0].0);
+        let answers = start(self.requests.pools().here(), claims[0].lease, |sent| async move {
+            match verb {
+                Verb::Acquire => this.acquire(&claims, sent).await,
+                Verb::Release => this.release(&claims, &sent).await,
+            }
+        });
+        answers.await.map_err(runtime_shut_down)?
+    }
+}
+
+impl<R: LockRequests> Statements<R> {
+    async fn acquire(&self, claims: &[Claim], sent: Arc<AtomicBool>) -> Result<Vec<Option<Answer>>> {
+        let pending = self.requests.begin(claims, sent);
+        let request =
+            || async { self.unless_refused(self.requests.try_acquire_batch(claims, &pending).await) };
+        let tokens = self.requests.retry(Retries::IDEMPOTENT, request).await?;
+        let answer =
+            |claim: &Claim| tokens.get(&claim.owner).copied().map_or(Answer::NotGranted, Answer::Granted);
+        Ok(claims.iter().map(answer).map(Some).collect())
+    }
+
+    async fn release(&self, claims: &[Claim], sent: &AtomicBool) -> Result<Vec<Option<Answer>>> {
+        let request = || async { self.unless_refused(self.requests.try_release_batch(claims, sent).await) };
+        let removed = self.requests.retry(Retries::NOT_AFTER_DISCONNECT, request).await?;
+        Ok(claims.iter().map(|claim| removed.contains(&claim.owner).then_some(Answer::Removed)).collect())
+    }
+
+    /// Turns an error of the server into an empty answer, because one claim alone may have caused it.
+    fn unless_refused<T: Default>(
+        &self,
+        answer: Result<T, Failure<R::Dialect>>,
+    ) -> Result<T, Failure<R::Dialect>> {
+        match answer {
+            Err(failure @ Failure::Sql(..)) if !failure.is_disconnect() => {
+                self.is_denied.fetch_or(failure.class() == Class::MissingRight, Relaxed);
+                Ok(T::default())
+            }
+            answer => answer,
+        }
+    }
+}
+
+impl<R> Clone for Statements<R> {
+    fn clone(&self) -> Self {
+        Self { requests: self.requests.clone(), is_denied: self.is_denied.clone() }
+    }
+}
