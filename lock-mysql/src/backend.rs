@@ -61,11 +61,9 @@ impl MysqlBackend {
         current_runtime()?;
         let connector = Arc::new(Connector::new(&options));
         let pools = Pools::open(connector.clone(), &connector, options.sql.connections)?;
-        let prepared = set_up(pools.here(), &options.table).await;
+        let prepared = set_up(&pools, &options.table).await;
         let (guarantees, statements) = prepared.map_err(|failure| failure.into_error(&options.server))?;
         let requests = Arc::new(Requests::new(pools, statements));
-        // Only an acquire needs the connection for renewals, and reports the error.
-        let _ = requests.background().ready().await;
         let renewals = Arc::new(RenewalBatches::new(requests.clone()));
         Ok(Self { locks: LockBatches::new(requests.clone())?, requests, renewals, guarantees })
     }

@@ -1,5 +1,3 @@
-use std::sync::Arc;
-
 use lock_core::{Error, ErrorKind, Result, guarantees::Guarantees};
 use lock_sql::{Class, Connector as _};
 use sqlx::{AssertSqlSafe, Row};
@@ -11,7 +9,7 @@ use crate::{
     error::{Failure, read_only},
     guarantees,
     migration::migrate,
-    pool::{Pool, PooledConnection},
+    pool::{PooledConnection, Pools},
     statements::{Dialect, Statements},
     table::{FORMAT, Table},
     unused_rows::delete_unused,
@@ -20,17 +18,30 @@ use crate::{
 /// How often the creation of the tables is repeated if other clients create them at the same time.
 const RETRIES: u32 = 5;
 
-/// Creates the tables if they do not exist, converts those of an earlier release, and finds out what kind of
-/// server this is.
+/// Creates the tables if they do not exist, converts those of an earlier release, finds out what kind of
+/// server this is, and opens a connection for renewals.
 ///
 /// # Errors
 ///
 /// `Denied`, with the statements to run, if this user may not create or convert the tables. `Unsupported` if
 /// their engine has no transactions. `ForeignData` if polylock has not created them.
-pub(crate) async fn set_up(pool: &Arc<Pool>, table: &Table) -> Result<(Guarantees, Statements), Failure> {
-    let (connector, names) = (pool.connector(), [table.locks(), &table.queues()]);
-    let mut connection = pool.checkout().await?;
+pub(crate) async fn set_up(pools: &Pools, table: &Table) -> Result<(Guarantees, Statements), Failure> {
+    // The second login follows the first, so that a wrong password is tried only once.
+    let connection = pools.here().checkout().await?;
+    let for_renewals = async {
+        // Only an acquire needs this connection, and reports the error.
+        let _ = pools.background().ready().await;
+        Ok(())
+    };
+    Ok(tokio::try_join!(prepare(connection, pools.here().connector(), table), for_renewals)?.0)
+}
 
+async fn prepare(
+    mut connection: PooledConnection,
+    connector: &Connector,
+    table: &Table,
+) -> Result<(Guarantees, Statements), Failure> {
+    let names = [table.locks(), &table.queues()];
     let mut tables = connector.step(existing_tables(&mut connection, names)).await?;
     if tables.len() < 2 {
         create_tables(&mut connection, connector, table, String::new()).await?;
