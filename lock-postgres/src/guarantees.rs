@@ -1,14 +1,10 @@
-use std::sync::Arc;
-
 use lock_core::{
     Result,
-    backend::Owner,
-    guarantees::{Fairness, Fault, Faults, Guarantees, Promise, Scope, Wakeup},
+    guarantees::{Fairness, Fault, Faults, Guarantees, Promise, Scope},
 };
-use lock_sql::{Connector as _, runtime_shut_down};
-use sqlx::{AssertSqlSafe, PgConnection, Row};
+use sqlx::{PgConnection, Row};
 
-use crate::{connection::Connection, pool::Pool, sql_text};
+use crate::connector::Connector;
 
 pub(crate) const REMEDIES: &[(Promise, &str)] = &[
     (Promise::Exclusion(Fault::ServerRestart), "set `synchronous_commit = on`"),
@@ -40,14 +36,10 @@ pub(crate) fn minimum() -> Guarantees {
     minimum
 }
 
-/// Finds out what this server guarantees. `listens` says that notifications have an address of their own.
-pub(crate) async fn read(
-    connection: &mut PgConnection,
-    background: &Arc<Pool>,
-    listens: bool,
-) -> Result<Guarantees> {
+/// Finds out what this server guarantees, except whether it can notify.
+pub(crate) async fn read(connection: &mut PgConnection, connector: &Connector) -> Result<Guarantees> {
     let mut guarantees = minimum();
-    let (commit, has_standby) = background.connector().step(durability(connection)).await?;
+    let (commit, has_standby) = connector.step(durability(connection)).await?;
     // Every other value writes a transaction to the log before it is answered.
     if commit != "off" {
         guarantees.exclusion = guarantees.exclusion.with(Fault::ServerRestart);
@@ -56,9 +48,6 @@ pub(crate) async fn read(
     if !matches!(&*commit, "off" | "local") && has_standby {
         guarantees.exclusion = guarantees.exclusion.with(Fault::Failover);
         guarantees.fencing = guarantees.fencing.with(Fault::Failover);
-    }
-    if listens || is_direct(connection, background).await? {
-        guarantees.wakeup = Wakeup::Push;
     }
     Ok(guarantees)
 }
@@ -71,31 +60,4 @@ async fn durability(connection: &mut PgConnection) -> sqlx::Result<(String, bool
     );
     let row = row.fetch_one(connection).await?;
     Ok((row.try_get_unchecked(0)?, row.try_get_unchecked(1)?))
-}
-
-/// Returns `false` if a pooler is in front of the server. Its clients share sessions, so notifications are lost.
-///
-/// A new connection to the server itself is a new session. A pooler looks for a session only when it gets a
-/// statement. The new connection is then kept for renewals.
-async fn is_direct(connection: &mut PgConnection, background: &Arc<Pool>) -> Result<bool> {
-    let (connector, name) = (background.connector(), format!("polylock_{}", Owner::random()?.to_hex()));
-    let text = format!("SELECT 1 FROM pg_stat_activity WHERE application_name = '{name}'");
-    let pool = background.clone();
-    let other = background
-        .runtime()
-        .spawn(async move { pool.connector().login.connect(pool.connector().server(), &name).await });
-    let (mut other, _) = other.await.map_err(runtime_shut_down)??;
-    let is_direct =
-        connector.step(sqlx::raw_sql(AssertSqlSafe(text)).fetch_optional(connection)).await?.is_some();
-    if is_direct {
-        let rename = format!(
-            "SELECT set_config('application_name', {}, false)",
-            sql_text::text(&connector.application)
-        );
-        connector.configure(&mut other, &rename).await?;
-        background.put_back(Connection::Own(other));
-    } else {
-        connector.close(Connection::Own(other)).await;
-    }
-    Ok(is_direct)
 }

@@ -15,6 +15,7 @@ mod notifications;
 mod options;
 mod pending_acquires;
 mod pool;
+mod probe;
 mod requests;
 mod schema;
 mod server_info;

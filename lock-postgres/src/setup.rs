@@ -1,5 +1,9 @@
-use lock_core::{Error, ErrorKind, Result, guarantees::Guarantees};
+use lock_core::{
+    Error, ErrorKind, Result,
+    guarantees::{Guarantees, Wakeup},
+};
 use sqlx::{AssertSqlSafe, PgConnection};
+use tokio::time::timeout;
 
 use crate::{
     PostgresOptions,
@@ -7,6 +11,7 @@ use crate::{
     connector::Connector,
     guarantees,
     pool::Pools,
+    probe::Probe,
     schema::{FORMAT, Schema},
     statements::Statements,
     unused_rows::delete_unused,
@@ -29,19 +34,43 @@ pub(crate) async fn set_up(pools: &Pools, options: &PostgresOptions) -> Result<(
     let connector = pool.connector();
     let mut connection = pool.checkout().await?;
     check_version(connection.server_version_num())?;
-    let mut catalog = connector.step(Catalog::read(&mut connection, schema)).await?;
-    if catalog.format.is_none() {
-        create(&mut connection, connector, schema, false).await?;
-        catalog = connector.step(Catalog::read(&mut connection, schema)).await?;
+    // The second login follows the first, so that a wrong password is tried only once.
+    let probe =
+        async { Ok(if options.listen.is_some() { None } else { Some(Probe::open(background).await) }) };
+    let prepared = async {
+        let mut catalog = connector.step(Catalog::read(&mut connection, schema)).await?;
+        if catalog.format.is_none() {
+            create(&mut connection, connector, schema, false).await?;
+            catalog = connector.step(Catalog::read(&mut connection, schema)).await?;
+        }
+        check_format(connector, schema, &catalog)?;
+        Ok::<_, Error>((
+            guarantees::read(&mut connection, connector).await?,
+            Statements::new(schema, &catalog),
+        ))
+    };
+    let (probe, (mut guarantees, statements)) = tokio::try_join!(probe, prepared)?;
+    let probe = probe.transpose()?;
+    let is_direct = match &probe {
+        Some(probe) => connector.step(probe.is_direct(&mut connection)).await?,
+        None => false,
+    };
+    if is_direct || options.listen.is_some() {
+        guarantees.wakeup = Wakeup::Push;
     }
-    check_format(connector, schema, &catalog)?;
-    let guarantees = guarantees::read(&mut connection, background, options.listen.is_some()).await?;
-    let statements = Statements::new(schema, &catalog);
-    // What is not deleted now is deleted another time.
-    let _ =
-        tokio::time::timeout(options.sql.login.connect_timeout, delete_unused(connection, &statements)).await;
-    // Only an acquire needs this connection, and reports the error.
-    let _ = background.ready().await;
+    let deleted = async {
+        // What is not deleted now is deleted another time.
+        let _ = timeout(options.sql.login.connect_timeout, delete_unused(connection, &statements)).await;
+    };
+    let for_renewals = async {
+        if let Some(probe) = probe {
+            probe.end(is_direct, background).await?;
+        }
+        // Only an acquire needs this connection, and reports the error.
+        let _ = background.ready().await;
+        Ok::<_, Error>(())
+    };
+    tokio::join!(deleted, for_renewals).1?;
     Ok((guarantees, statements))
 }
 

@@ -1,0 +1,49 @@
+use std::sync::Arc;
+
+use lock_core::{Result, backend::Owner};
+use lock_sql::{Connector as _, runtime_shut_down};
+use sqlx::{AssertSqlSafe, PgConnection};
+
+use crate::{connection::Connection, pool::Pool, sql_text::text};
+
+/// A connection with a unique name, which shows whether a pooler is in front of the server. The clients of a pooler share
+/// sessions, so notifications are lost.
+///
+/// A new connection to the server itself is a new session. A pooler looks for a session only when it gets a statement.
+#[derive(Debug)]
+pub(crate) struct Probe {
+    connection: PgConnection,
+    name: String,
+}
+
+impl Probe {
+    /// The connection belongs to the runtime of this pool.
+    pub(crate) async fn open(background: &Arc<Pool>) -> Result<Self> {
+        let (pool, name) = (background.clone(), format!("polylock_{}", Owner::random()?.to_hex()));
+        let opened = background.runtime().spawn(async move {
+            let (connection, _) = pool.connector().login.connect(pool.connector().server(), &name).await?;
+            Ok(Self { connection, name })
+        });
+        opened.await.map_err(runtime_shut_down)?
+    }
+
+    /// Asks on another connection whether this one has a session.
+    pub(crate) async fn is_direct(&self, other: &mut PgConnection) -> sqlx::Result<bool> {
+        let query = format!("SELECT 1 FROM pg_stat_activity WHERE application_name = '{}'", self.name);
+        Ok(sqlx::raw_sql(AssertSqlSafe(query)).fetch_optional(other).await?.is_some())
+    }
+
+    /// Keeps a direct connection for renewals, and closes any other.
+    pub(crate) async fn end(mut self, is_direct: bool, background: &Pool) -> Result<()> {
+        let connector = background.connector();
+        if is_direct {
+            let rename =
+                format!("SELECT set_config('application_name', {}, false)", text(&connector.application));
+            connector.configure(&mut self.connection, &rename).await?;
+            background.put_back(Connection::Own(self.connection));
+        } else {
+            connector.close(Connection::Own(self.connection)).await;
+        }
+        Ok(())
+    }
+}
