@@ -26,6 +26,10 @@ pub trait Batch: Send + Sync + 'static {
     /// batches, and a higher one keeps a few tasks from waiting for each other.
     const UNDER_WAY: usize;
 
+    /// As how many requests a batch counts in [`UNDER_WAY`](Self::UNDER_WAY). With more than one, a few tasks need not
+    /// wait for each other, and many still make large batches.
+    const WEIGHT: usize = 1;
+
     /// Whether `next` may join this batch, which is never empty. This keeps a batch within the server's limits.
     fn fits(&self, batch: &[Self::Request], next: &Self::Request) -> bool;
 
@@ -198,26 +202,26 @@ impl<B: Batch> Shared<B> {
         }
         let (mut alone, mut batches) = (Vec::new(), Vec::new());
         for (requests, mut callers) in groups {
-            let turn = self.turn(&mut state);
             if callers.len() == 1 {
-                alone.push((callers.remove(0), turn));
+                alone.push((callers.remove(0), self.turn(&mut state)));
                 continue;
             }
+            let turns: Vec<_> = (0..B::WEIGHT).map(|_| self.turn(&mut state)).collect();
             let ended = CancellationToken::new();
             state.sent.extend(callers.iter().map(|caller| (caller.owner, ended.clone())));
-            batches.push((Sending { shared: self.clone(), requests, callers, ended }, turn));
+            batches.push((Sending { shared: self.clone(), requests, callers, ended }, turns));
         }
         // What follows may drop a turn or a batch, which needs the lock.
         drop(state);
         for (caller, turn) in alone {
             drop(caller.answer.send(Ok(Batched::Alone(turn))));
         }
-        for (batch, turn) in batches {
+        for (batch, turns) in batches {
             self.runtime.spawn(async move {
                 batch.send().await;
                 // The callers come back with their next requests, which then make one batch again.
                 yield_now().await;
-                drop(turn);
+                drop(turns);
             });
         }
     }
