@@ -173,6 +173,9 @@ impl<R: LockRequests> Batch for Statements<R> {
 
     const UNDER_WAY: usize = 4;
 
+    /// Two batches at a time, because planning a statement costs the server as much as many of its rows.
+    const WEIGHT: usize = 3;
+
     /// A batch ends when all its callers have given up. With the same lease, they do that at about the same time.
     fn fits(&self, batch: &[(Verb, Claim)], (verb, next): &(Verb, Claim)) -> bool {
         let (first_verb, first) = &batch[0];
