@@ -8,20 +8,24 @@ use crate::{error::Failure, pool::PooledConnection, statements::Statements};
 ///
 /// The next token of such a lock is larger all the same, because no token is smaller than the server's clock.
 pub(crate) async fn delete_unused(mut connection: PooledConnection, statements: &Statements) {
-    for text in statements.delete_unused() {
-        match sqlx::raw_sql(AssertSqlSafe(text.clone()))
-            .execute(&mut *connection)
-            .await
-            .map_err(Failure::from)
-        {
-            Ok(_) => {}
-            // This user may not use shared locks, records or fences.
-            Err(failure) if failure.class() == Class::MissingRight => {}
-            Err(failure) => {
-                warn!(error = ?failure, "could not delete the rows of unused locks and records");
-                return;
+    let mut delete = async |text: String| {
+        sqlx::raw_sql(AssertSqlSafe(text)).execute(&mut *connection).await.map(drop).map_err(Failure::from)
+    };
+    let is_denied = |failure: &Failure| failure.class() == Class::MissingRight;
+    let mut deleted = delete(statements.delete_unused().join("; ")).await;
+    // This user may not use shared locks, records or fences.
+    if deleted.as_ref().is_err_and(is_denied) {
+        for text in statements.delete_unused() {
+            deleted = delete(text.to_string())
+                .await
+                .or_else(|failure| if is_denied(&failure) { Ok(()) } else { Err(failure) });
+            if deleted.is_err() {
+                break;
             }
         }
     }
-    connection.put_back();
+    match deleted {
+        Ok(()) => connection.put_back(),
+        Err(failure) => warn!(error = ?failure, "could not delete the rows of unused locks and records"),
+    }
 }

@@ -121,10 +121,12 @@ async fn the_documented_rights_are_enough() {
         grants.map(|line| line.replace("polylock", "rights").replace("locks;", "guest;")).collect();
     assert_eq!(grants.len(), 5, "{grants:?}");
     server.sql(&grants[..2].concat()).unwrap();
+    server.sql("INSERT INTO rights.locks (name, used) VALUES ('unused', current_date - 31)").unwrap();
     let (holder, waiter) = (
         PostgresBackend::connect(options.clone()).await.unwrap(),
         PostgresBackend::connect(options).await.unwrap(),
     );
+    assert_eq!(server.sql("SELECT name FROM rights.locks").unwrap(), "", "unused locks are deleted");
     let (ours, theirs) = (claim("a"), claim("a"));
     let token = held(&holder, &ours).await.token;
     let notification = busy(&waiter, &theirs).await.notification.unwrap();
