@@ -3,7 +3,7 @@
 use lock_mysql::MysqlBackend;
 
 use crate::{
-    lock_batches::{self, LOCKS, acquire_all, claims},
+    lock_batches::{self, LOCKS, acquire_all, at_once, claims},
     support::{Kind, Server, TIMEOUT},
 };
 
@@ -17,10 +17,10 @@ async fn many_locks_take_few_statements(kind: Kind) {
     let server = Server::start(kind, &[]);
     let backend = backend(&server).await;
     let writes = || server.status("Com_update") + server.status("Com_update_multi");
-    lock_batches::many_locks_take_few_writes(&backend, writes).await;
+    lock_batches::many_locks_take_few_writes(&server.mysql, &backend, writes).await;
     if kind == Kind::MariaDb {
         let before = server.status("Com_insert");
-        acquire_all(&backend, &claims("new")).await;
+        at_once(&server.mysql, acquire_all(&backend, &claims("new"))).await;
         let used = server.status("Com_insert") - before;
         assert!(used < LOCKS as u32 / 2, "{used} statements have created {LOCKS} rows");
     }

@@ -39,14 +39,17 @@ async fn many_locks_are_renewed_by_few_statements(kind: Kind) {
     let backend = server.backend().await;
     let claims = all_held(&backend).await;
     // A batch must not read the rows of other locks.
-    held(&backend, &claim("other")).await;
+    let mut other = claim("other");
+    other.lease = claims[0].lease;
+    held(&backend, &other).await;
     let _row_lock = server.lock_row("other").await;
     let deadline = "SELECT MIN(deadline) FROM polylock WHERE name <> 'other'";
     let (before, first) = (server.status("Com_update"), server.sql(deadline));
-    // On the thread that sends them, all renewals begin before the first one is answered.
-    let (thread, length) = (BackgroundThread::shared().unwrap(), claims[0].lease);
-    for renewal in thread.runtime().spawn(async move { renewed(&backend, &claims).await }).await.unwrap() {
-        assert!(matches!(renewal, Ok(Renewal::Kept(lease)) if lease.length == length));
+    // On the thread that sends them, all renewals begin while the first one waits for that row.
+    let (thread, all) = (BackgroundThread::shared().unwrap(), [vec![other], claims.clone()].concat());
+    let renewals = thread.runtime().spawn(async move { renewed(&backend, &all).await }).await.unwrap();
+    for renewal in &renewals[1..] {
+        assert!(matches!(renewal, Ok(Renewal::Kept(lease)) if lease.length == claims[0].lease));
     }
     let used = server.status("Com_update") - before;
     assert!(used <= 4, "{used} statements for {LOCKS} renewals");

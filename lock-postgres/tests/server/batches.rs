@@ -5,7 +5,7 @@ use lock_postgres::PostgresBackend;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 
 use crate::{
-    lock_batches::{self, LOCKS, acquire_all, claims, release_all},
+    lock_batches::{self, LOCKS, acquire_all, at_once, claims, release_all},
     options, url,
 };
 
@@ -19,10 +19,10 @@ async fn many_locks_take_few_transactions() {
     let server = &Postgres::start(&[]).unwrap();
     let number = |query| server.sql(query).unwrap().trim().parse::<u32>().unwrap();
     let backend = backend(server, "locks").await;
-    acquire_all(&backend, &claims("new")).await;
+    at_once(server, acquire_all(&backend, &claims("new"))).await;
     let used = number("SELECT count(DISTINCT xmin::text) FROM polylock.locks");
     assert!(used < LOCKS as u32 / 2, "{used} transactions have created {LOCKS} rows");
-    lock_batches::many_locks_take_few_writes(&backend, || number("SELECT txid_current()")).await;
+    lock_batches::many_locks_take_few_writes(server, &backend, || number("SELECT txid_current()")).await;
 }
 
 #[tokio::test]

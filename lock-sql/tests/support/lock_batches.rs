@@ -1,7 +1,10 @@
 //! Checks of batches that are the same on all SQL servers.
 
 use futures_util::future::join_all;
-use lock_conformance::support::{TIMEOUT, busy, held};
+use lock_conformance::{
+    Server, ServerAction,
+    support::{TIMEOUT, busy, held},
+};
 use lock_core::{
     ErrorKind, FencingToken, Name,
     backend::{Attempt, Backend, Claim, Owner, Release},
@@ -18,7 +21,12 @@ pub(crate) fn claims(prefix: &str) -> Vec<Claim> {
     (0..LOCKS).map(claim).collect()
 }
 
-/// Begins all requests before it reads an answer, if the runtime has one thread.
+/// Stops the server until all requests have begun. Otherwise it might answer each before the next one begins.
+pub(crate) async fn at_once<T>(server: &impl Server, requests: impl Future<Output = T>) -> T {
+    server.act(ServerAction::Stop).unwrap();
+    tokio::join!(biased; requests, async { server.act(ServerAction::Continue).unwrap() }).0
+}
+
 pub(crate) async fn acquire_all(backend: &impl Backend, claims: &[Claim]) -> Vec<FencingToken> {
     join_all(claims.iter().map(async |claim| held(backend, claim).await.token)).await
 }
@@ -30,13 +38,17 @@ pub(crate) async fn release_all(backend: &impl Backend, claims: &[Claim]) {
 }
 
 /// `writes` counts the transactions or statements that have changed rows.
-pub(crate) async fn many_locks_take_few_writes(backend: &impl Backend, writes: impl Fn() -> u32) {
+pub(crate) async fn many_locks_take_few_writes(
+    server: &impl Server,
+    backend: &impl Backend,
+    writes: impl Fn() -> u32,
+) {
     let prefix = r"few '?\é";
     let (first, second) = (claims(prefix), claims(prefix));
     let earlier = acquire_all(backend, &first).await;
     let before = writes();
-    release_all(backend, &first).await;
-    let tokens = acquire_all(backend, &second).await;
+    at_once(server, release_all(backend, &first)).await;
+    let tokens = at_once(server, acquire_all(backend, &second)).await;
     let used = writes() - before;
     assert!(used < LOCKS as u32 / 2, "{used} writes for {LOCKS} releases and as many acquires");
     for ((claim, token), earlier) in second.iter().zip(tokens).zip(earlier) {

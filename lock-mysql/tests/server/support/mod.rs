@@ -46,7 +46,7 @@ macro_rules! on_both {
 /// A server on a port of its own, killed when dropped. It has a database `app`, and the users `locks` and
 /// `others`, who have all rights in it.
 pub(crate) struct Server {
-    mysql: Mysql,
+    pub(crate) mysql: Mysql,
     pub(crate) port: u16,
 }
 
