@@ -52,7 +52,8 @@ impl BatchStatements {
     /// waiting for other transactions.
     pub(crate) fn acquire_new(&self, claims: &[Claim]) -> Option<String> {
         (self.dialect == Dialect::MariaDb && !claims.is_empty()).then(|| {
-            let rows: Vec<_> = claims.iter().map(|claim| format!("({})", hex(claim.name.as_str()))).collect();
+            let rows: Vec<_> =
+                claims.iter().map(|claim| format!("({}, UTC_DATE())", hex(claim.name.as_str()))).collect();
             with_literals(&self.create, &[&rows.join(", ")]).0 + "; " + &self.acquire(claims)
         })
     }

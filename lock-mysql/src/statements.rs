@@ -17,7 +17,8 @@ use crate::{
 };
 
 /// The step of `acquire_contended.sql` that creates the row of a lock.
-const CREATE_ROW: &str = "INSERT IGNORE INTO `polylock` (name) VALUES (@name); SET @new = ROW_COUNT(); ";
+const CREATE_ROW: &str =
+    "INSERT IGNORE INTO `polylock` (name, used) VALUES (@name, UTC_DATE()); SET @new = ROW_COUNT(); ";
 
 /// What `acquire_contended.sql` says of a claim that waits, and of one that does not.
 const QUEUE: [&str; 2] = ["@queue = 1", "@queue = 0"];

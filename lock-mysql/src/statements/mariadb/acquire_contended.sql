@@ -35,7 +35,7 @@ SET
     @new = 0;               -- 1 if the row was created
 
 -- This step is left out if the row is known to exist.
-INSERT IGNORE INTO `polylock` (name) VALUES (@name);
+INSERT IGNORE INTO `polylock` (name, used) VALUES (@name, UTC_DATE());
 SET @new = ROW_COUNT();
 
 START TRANSACTION;

@@ -17,7 +17,7 @@ SET
 
 START TRANSACTION;
 
-INSERT INTO `polylock` (name) VALUES (@name) ON DUPLICATE KEY UPDATE version = version + 1;
+INSERT INTO `polylock` (name, used) VALUES (@name, UTC_DATE()) ON DUPLICATE KEY UPDATE version = version + 1;
 SET @new = ROW_COUNT() = 1, @now = UTC_TIMESTAMP(6);
 
 SELECT IF(deadline > @now, owner, NULL), fence, deadline, version, called <=> fence AND nonce <=> 'evicted'
