@@ -85,11 +85,11 @@ async fn a_taken_or_damaged_lock_in_a_batch_harms_no_other() {
     for new in ["/locks/10", "/locks/11", "/locks/12"] {
         admin.delete(new, None).await.unwrap();
     }
-    admin.set_acl("/locks/15", &Acls::anyone_read(), None).await.unwrap();
+    admin.set_acl("/locks/7", &Acls::anyone_read(), None).await.unwrap();
     let tokens = acquire(&backend, &claims).await;
     for (index, (claim, token)) in claims.iter().zip(&tokens).enumerate() {
         match index {
-            15 => assert_eq!(*token, Err(ErrorKind::Denied)),
+            7 => assert_eq!(*token, Err(ErrorKind::Denied)),
             20 => assert_eq!((*token, queue(&admin, claim).await.len()), (Ok(None), 1)),
             _ => assert_eq!(queue(&admin, claim).await, [token.unwrap().unwrap()]),
         }
@@ -101,7 +101,7 @@ async fn a_taken_or_damaged_lock_in_a_batch_harms_no_other() {
     }
     let releases = release(&backend, &claims).await;
     let absent: Vec<_> = (0..CLAIMS).filter(|index| releases[*index] == Release::Absent).collect();
-    assert_eq!(absent, [15, 20, 25, 26, 27]);
+    assert_eq!(absent, [7, 20, 25, 26, 27]);
     assert!(matches!(other.renew(&holder).await.unwrap(), Renewal::Kept(_)));
 
     // Without the node of its session, a batch cannot learn its token.
