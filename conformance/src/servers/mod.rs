@@ -44,6 +44,7 @@ pub use postgres::{PgBouncer, Postgres};
 pub use redis::Redis;
 pub use redis_cluster::RedisCluster;
 pub use redis_quorum::RedisQuorum;
+pub use scratch::in_folder;
 use scratch::template;
 pub(crate) use scratch::{Scratch, scratch};
 pub use sentinel::SentinelGroup;

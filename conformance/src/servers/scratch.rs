@@ -1,4 +1,5 @@
 use std::{
+    cell::RefCell,
     fs::{self, File},
     io,
     path::{Path, PathBuf},
@@ -25,8 +26,29 @@ const KEPT: Duration = Duration::from_mins(30);
 
 const SHARED: &str = "polylock-shared-";
 
+thread_local! {
+    /// The folder of the innermost [`in_folder`].
+    static CHOSEN: RefCell<Option<PathBuf>> = const { RefCell::new(None) };
+}
+
+/// Calls `start`. The servers that it starts on this thread keep their data in `folder` instead of in memory.
+///
+/// Every user must be able to enter the folder, because PostgreSQL does not run as root.
+pub fn in_folder<T>(folder: &Path, start: impl FnOnce() -> T) -> T {
+    struct Restore(Option<PathBuf>);
+
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            CHOSEN.set(self.0.take());
+        }
+    }
+
+    let _restore = Restore(CHOSEN.replace(Some(folder.to_owned())));
+    start()
+}
+
 pub(crate) fn scratch() -> io::Result<Scratch> {
-    let parent = parent();
+    let parent = CHOSEN.with_borrow(Clone::clone).unwrap_or_else(parent);
     // A program that is killed cannot tidy up; the next one does it.
     for entry in fs::read_dir(&parent)?.flatten() {
         let (name, path) = (entry.file_name(), entry.path());
@@ -107,6 +129,13 @@ mod tests {
         assert!(!is_left_over(other.path()).unwrap(), "it may be about to be used");
         age(other.path()).unwrap();
         assert!(is_left_over(other.path()).unwrap());
+    }
+
+    #[test]
+    fn a_chosen_folder_is_used_only_during_the_call() {
+        let chosen = scratch().unwrap();
+        assert_eq!(in_folder(chosen.path(), scratch).unwrap().path().parent(), Some(chosen.path()));
+        assert_eq!(scratch().unwrap().path().parent(), chosen.path().parent());
     }
 
     #[test]
