@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use super::{Harness, Outcomes, TASKS, numbered, rounds, together};
 use crate::{
-    contender::Client,
+    contender::{Client, Lock},
     failure::Result,
     measure::{cpu_time, now},
     results::{Figures, Workload},
@@ -43,27 +43,31 @@ fn warm_up(span: Duration) -> Duration {
 
 /// Runs as many acquire-release pairs as possible within `span`.
 async fn pairs(client: Arc<dyn Client>, names: Arc<[String]>, span: Duration) -> Result<Turn> {
-    run(&client, &names, warm_up(span)).await?;
+    // The handles stay, so that what a lock sets up for each, such as a lease of etcd, is part of the warm-up.
+    let locks = names.iter().map(|name| client.lock(name)).collect::<Result<_>>()?;
+    let (locks, _) = run(locks, warm_up(span)).await?;
     let (begin, cpu) = (now(), cpu_time());
-    let pairs = run(&client, &names, span).await?;
-    Ok(Turn { pairs, seconds: (now() - begin) as f64 / 1e9, cpu: cpu_time() - cpu })
+    let (_, counts) = run(locks, span).await?;
+    Ok(Turn { pairs: counts.iter().sum(), seconds: (now() - begin) as f64 / 1e9, cpu: cpu_time() - cpu })
 }
 
-async fn run(client: &Arc<dyn Client>, names: &[String], span: Duration) -> Result<u64> {
+/// Returns the handles, and the number of pairs of each.
+async fn run(locks: Vec<Box<dyn Lock>>, span: Duration) -> Result<(Vec<Box<dyn Lock>>, Vec<u64>)> {
     let end = now() + span.as_nanos() as u64;
-    let tasks = names.iter().map(|name| {
-        let lock = client.lock(name);
-        async move {
-            let (mut lock, mut count) = (lock?, 0);
-            while now() < end {
+    let mut tasks = Vec::new();
+    for mut lock in locks {
+        tasks.push(async move {
+            let mut count = 0;
+            // At least one pair, so that every task has its connection after the warm-up.
+            while count == 0 || now() < end {
                 lock.acquire().await?;
                 lock.release().await?;
                 count += 1;
             }
-            Ok(count)
-        }
-    });
-    Ok(together(tasks).await?.iter().sum())
+            Ok((lock, count))
+        });
+    }
+    Ok(together(tasks.into_iter()).await?.into_iter().unzip())
 }
 
 fn figures(turns: Vec<Turn>) -> Figures {
