@@ -78,6 +78,12 @@ impl PlanArguments {
         Ok(plan)
     }
 
+    /// Returns `true` if the options have `--only`.
+    #[must_use]
+    pub fn names_workloads(&self) -> bool {
+        !self.only.is_empty()
+    }
+
     /// Returns `true` if the options leave workloads out, or ask for a quick run.
     #[must_use]
     pub fn is_partial(&self) -> bool {

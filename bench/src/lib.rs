@@ -17,6 +17,8 @@ pub mod report;
 )]
 pub mod results;
 mod run;
+#[doc(hidden)]
+pub mod suite;
 mod target;
 mod worker;
 mod workload;

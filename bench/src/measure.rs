@@ -1,6 +1,6 @@
 //! Clocks, distributions, CPU time, memory, and the core that a process runs on.
 
-use std::{fs, time::Duration};
+use std::{fs, io, time::Duration};
 
 use hdrhistogram::Histogram;
 use rustix::{
@@ -74,6 +74,17 @@ impl Latencies {
             max: self.0.max() as f64 / 1_000.0,
         }
     }
+}
+
+/// Repeats an operation, and returns its median time in milliseconds.
+pub(crate) fn median_ms(times: usize, mut operation: impl FnMut() -> io::Result<()>) -> io::Result<f64> {
+    let mut latencies = Latencies::new();
+    for _ in 0..times {
+        let begin = now();
+        operation()?;
+        latencies.add(now() - begin);
+    }
+    Ok(latencies.median() / 1e3)
 }
 
 /// Keeps this process and a server's on one core until dropped.

@@ -131,7 +131,7 @@ pub struct Contender {
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
     Ours,
-    /// The same statements that our backend sends, on the bare driver.
+    /// The same statements that our backend sends for a single lock, on the bare driver.
     Raw,
     /// The cheapest sequence that locks, without a fencing token and a queue.
     Cheapest,

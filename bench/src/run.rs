@@ -23,6 +23,23 @@ use crate::{
 /// If a server or contender fails, the failure is recorded and the run continues. The run removes its data
 /// from the servers. The program's `main` must call [`reexecuted`](crate::reexecuted) first.
 pub async fn run(plan: &Plan, progress: &dyn Progress, stop: impl Future<Output = ()> + Send) -> Results {
+    run_in(Scope { contenders: contender::on, is_relayed: false }, plan, progress, stop).await
+}
+
+/// Who takes part in a run, and where the servers are.
+#[derive(Clone, Copy)]
+pub(crate) struct Scope {
+    pub(crate) contenders: fn(&Target, bool) -> Vec<Box<dyn Contender>>,
+    /// The process that listens at a server's address is a relay, so the server counts as one on another machine.
+    pub(crate) is_relayed: bool,
+}
+
+pub(crate) async fn run_in(
+    scope: Scope,
+    plan: &Plan,
+    progress: &dyn Progress,
+    stop: impl Future<Output = ()> + Send,
+) -> Results {
     let results = Mutex::new(Results {
         made: String::new(),
         commit: plan.commit.clone(),
@@ -42,7 +59,7 @@ pub async fn run(plan: &Plan, progress: &dyn Progress, stop: impl Future<Output 
     let targets: Vec<_> = plan.urls.iter().map(|url| Target::new(url).map_err(Failure::from)).collect();
     let work = async {
         for target in targets.iter().flatten() {
-            measure_at(plan, target, progress, &results).await;
+            measure_at(scope, plan, target, progress, &results).await;
         }
     };
     let stopped = tokio::select! {
@@ -63,7 +80,13 @@ pub async fn run(plan: &Plan, progress: &dyn Progress, stop: impl Future<Output 
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
-async fn measure_at(plan: &Plan, target: &Target, progress: &dyn Progress, results: &Mutex<Results>) {
+async fn measure_at(
+    scope: Scope,
+    plan: &Plan,
+    target: &Target,
+    progress: &dyn Progress,
+    results: &Mutex<Results>,
+) {
     let connecting = async {
         let mut probe = probe::connect(target).await?;
         let described = probe.describe().await?;
@@ -94,10 +117,10 @@ async fn measure_at(plan: &Plan, target: &Target, progress: &dyn Progress, resul
     };
     let index = add_server(results, described);
     let mut participants = Vec::new();
-    for contender in contender::on(target, plan.peers) {
+    for contender in (scope.contenders)(target, plan.peers) {
         participants.push(Participant::new(contender, target).await);
     }
-    let processes = probe::processes(target).await;
+    let processes = if scope.is_relayed { Vec::new() } else { probe::processes(target).await };
     let mut harness = Harness { plan, target, processes, participants, progress };
     if let Some(probe) = &mut probe {
         for workload in &plan.workloads {

@@ -8,11 +8,17 @@ use crate::{
     workspace,
 };
 
-/// Builds `bench/benches/suite` and passes the arguments on to it.
+/// Both steps select the same packages and features, so that the benchmark and the command share their dependencies.
+const TARGETS: &str = "--profile bench -p lock-bench -p polylock-cli --bench suite \
+                       --features lock-bench/all,lock-bench/peers,polylock-cli/etcd";
+
+/// Builds `bench/benches/suite` and the command, and passes the arguments on to the first.
 pub(crate) fn run(arguments: &[String]) -> Result {
     servers::install(&[])?;
-    let mut bench = cargo("bench -p lock-bench --features all,peers --bench suite --");
+    step::run("the benchmark and the command", &mut cargo(&format!("build {TARGETS} --bin polylock")))?;
+    let mut bench = cargo(&format!("bench {TARGETS} --"));
     bench.args(arguments).envs(servers::unpack(&["mysql".into()])?);
+    bench.env("POLYLOCK_PROGRAM", workspace::output()?.with_file_name("release").join("polylock"));
     // Cargo runs the benchmark in the folder of its package.
     bench.env("POLYLOCK_CURRENT_DIR", std::env::current_dir()?);
     if let Some(commit) = commit() {

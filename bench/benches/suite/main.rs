@@ -1,23 +1,25 @@
-//! `cargo xtask bench`: the benchmark on servers of its own, whose data is in memory.
+//! `cargo xtask bench`: the benchmark on servers of its own.
 
 mod servers;
+mod session;
 
 use std::{
     env,
     error::Error,
-    fs,
+    fmt, fs,
     future::pending,
     path::{Path, PathBuf},
     process::ExitCode,
 };
 
-use clap::Parser;
-use futures_util::future::join_all;
+use clap::{Parser, ValueEnum};
 use lock_bench::{
-    Plan, PlanArguments, Progress, report,
-    results::{Measurement, Results, Workload},
+    Plan, PlanArguments, Silent, report,
+    results::{Results, Settings, Workload},
+    suite::SuiteResults,
 };
 use servers::Backend;
+use session::{Session, block_on, text};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
@@ -26,8 +28,8 @@ const SAVED: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/benchmarks.json");
 
 /// Measures polylock, the bare drivers and other libraries, and writes docs/benchmarks.md.
 ///
-/// By default each contender has 3 turns of 0.6 s. A run with backends, --only, --skip or --quick only prints its
-/// tables.
+/// By default each contender has 3 turns of 0.6 s. A run with backends, --parts, --only, --skip or --quick only prints
+/// its tables, unless it has --merge.
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask bench")]
 struct Arguments {
@@ -35,16 +37,43 @@ struct Arguments {
     backends: Vec<Backend>,
     #[command(flatten)]
     plan: PlanArguments,
+    /// These parts only [default: all; with --only, all but the command]
+    #[arg(long, value_name = "PART", value_delimiter = ',')]
+    parts: Vec<Part>,
+    /// Where the servers that sync to disk keep their data; every user must be able to enter it
+    #[arg(long, value_name = "FOLDER", default_value = "/var/tmp")]
+    disk: PathBuf,
+    /// Replace what is measured now in saved results, and write the page: by default, in those of the last whole run
+    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = SAVED)]
+    merge: Option<PathBuf>,
     /// Write the results as JSON, too
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
     /// Measure nothing, and write the page from saved results: by default, those of the last whole run
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = SAVED)]
-    #[arg(conflicts_with_all = ["backends", "json", "PlanArguments"])]
+    #[arg(conflicts_with_all = ["backends", "json", "merge", "parts", "PlanArguments"])]
     from: Option<PathBuf>,
     /// `cargo bench` passes this.
     #[arg(long = "bench", hide = true)]
     _bench: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Part {
+    /// All workloads, on servers whose data is in memory
+    Local,
+    /// Three workloads, through a link with round trips of 1 ms
+    Link,
+    /// The same three, on servers that sync each write to disk
+    Disk,
+    /// The whole time of `polylock run`
+    Command,
+}
+
+impl fmt::Display for Part {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_possible_value().ok_or(fmt::Error)?.get_name())
+    }
 }
 
 fn main() -> ExitCode {
@@ -61,23 +90,41 @@ fn main() -> ExitCode {
 fn bench(arguments: &Arguments) -> Result<ExitCode> {
     let current = PathBuf::from(env::var_os("POLYLOCK_CURRENT_DIR").unwrap_or_default());
     if let Some(path) = &arguments.from {
-        let read = || -> Result<Results> { Ok(serde_json::from_slice(&fs::read(current.join(path))?)?) };
-        write_page(&read().map_err(|error| format!("cannot read {}: {error}", path.display()))?)?;
+        write_page(&read(&current.join(path))?)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let results = measure(arguments)?;
-    print!("{}", report::table(&results));
-    let json = serde_json::to_string_pretty(&results)?;
-    if arguments.backends.is_empty() && !arguments.plan.is_partial() {
-        write(Path::new(SAVED), &json)?;
-        write_page(&results)?;
+    let plan = arguments.plan.apply(default_plan()).map_err(text)?;
+    let empty = block_on(lock_bench::run(&plan, &Silent, pending()))?;
+    let is_whole =
+        arguments.backends.is_empty() && arguments.parts.is_empty() && !arguments.plan.is_partial();
+    let (results, saved) = match arguments.merge.as_ref().map(|path| current.join(path)) {
+        Some(path) => (read_to_merge(&path, &empty)?, Some(path)),
+        None => (empty.into(), is_whole.then(|| SAVED.into())),
+    };
+    let files = saved.iter().chain(&arguments.json).map(|path| current.join(path)).collect();
+    let mut session =
+        Session { plan, parts: arguments.parts(), disk: current.join(&arguments.disk), files, results };
+    let backends = &arguments.backends;
+    session.measure(&if backends.is_empty() { Backend::on_the_page() } else { backends.clone() })?;
+
+    print!("{}", report::suite_tables(&session.results));
+    if let Some(path) = saved {
+        eprintln!("bench: wrote {}", path.display());
+        write_page(&session.results)?;
     }
-    if let Some(path) = &arguments.json {
-        write(&current.join(path), &json)?;
-    }
-    let broken = lock_bench::broken(&results);
+    let broken = session.results.broken();
     broken.iter().for_each(|what| eprintln!("bench: {what}"));
     Ok(if broken.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+impl Arguments {
+    fn parts(&self) -> Vec<Part> {
+        let is_chosen = |part: &Part| match &*self.parts {
+            [] => *part != Part::Command || !self.plan.names_workloads(),
+            parts => parts.contains(part),
+        };
+        Part::value_variants().iter().copied().filter(is_chosen).collect()
+    }
 }
 
 /// What the page shows, as short as its figures allow.
@@ -88,62 +135,39 @@ fn default_plan() -> Plan {
     // Each lock is renewed once in a third of its ttl.
     plan.holding = plan.ttl / 3;
     plan.commit = env::var("POLYLOCK_COMMIT").ok();
+    plan.note = Path::new("/dev/shm").is_dir().then(|| "data in memory (tmpfs)".to_owned());
     plan
 }
 
-fn measure(arguments: &Arguments) -> Result<Results> {
-    let mut plan = arguments.plan.apply(default_plan()).map_err(|failure| failure.to_string())?;
-    let memory = Path::new("/dev/shm");
-    let folder = if memory.is_dir() { tempfile::tempdir_in(memory)? } else { tempfile::tempdir()? };
-    let backends = if arguments.backends.is_empty() { Backend::ON_THE_PAGE } else { &arguments.backends };
-    let (urls, _servers) = servers::start(backends, folder.path())?;
-    plan.urls = urls;
-    plan.note = memory.is_dir().then(|| "data in memory (tmpfs)".to_owned());
-    plan.check().map_err(|failure| failure.to_string())?;
-
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let mut results = runtime.block_on(run(plan));
-    runtime.shutdown_background();
-    for server in results.servers.iter_mut().filter(|server| server.backend == "zookeeper") {
-        // The server does not tell how it was started.
-        let note = server.durability.split("; ").skip(2);
-        server.durability = ["forceSync=no"].into_iter().chain(note).collect::<Vec<_>>().join("; ");
-    }
-    Ok(results)
+fn read(path: &Path) -> Result<SuiteResults> {
+    let read = || -> Result<SuiteResults> { Ok(serde_json::from_slice(&fs::read(path)?)?) };
+    Ok(read().map_err(|error| format!("cannot read {}: {error}", path.display()))?)
 }
 
-/// Runs the plan, with the crashes on all servers at the same time: they only wait for leases to end.
-async fn run(mut plan: Plan) -> Results {
-    let has_crash = plan.workloads.remove(&Workload::Crash);
-    let mut results = lock_bench::run(&plan, &Lines, pending()).await;
-    let crashes = plan.urls.iter().filter(|_| has_crash).map(async |url| {
-        let (urls, workloads) = (vec![url.clone()], [Workload::Crash].into());
-        lock_bench::run(&Plan { urls, workloads, peers: false, ..plan.clone() }, &Lines, pending()).await
-    });
-    for (server, crash) in join_all(crashes).await.into_iter().enumerate() {
-        results.measurements.extend(crash.measurements.into_iter().map(|it| Measurement { server, ..it }));
+/// Refuses results that were measured in another way than `new` will be, because the page describes only one.
+fn read_to_merge(path: &Path, new: &Results) -> Result<SuiteResults> {
+    let saved = read(path)?;
+    let method = |Results { settings, machine, .. }: &Results| {
+        let Settings { rounds, seconds, holding, .. } = settings;
+        format!(
+            "{rounds} rounds of {seconds} s and {holding} s of holding on {} x {}",
+            machine.cpus, machine.cpu
+        )
+    };
+    let (old, new) = (method(&saved.local), method(new));
+    if old == new {
+        Ok(saved)
+    } else {
+        Err(format!("{} has {old}, but this run has {new}", path.display()).into())
     }
-    results
 }
 
-fn write_page(results: &Results) -> Result {
+fn write_page(results: &SuiteResults) -> Result {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("docs");
-    report::manual(results).iter().try_for_each(|(name, text)| write(&docs.join(name), text))
-}
-
-fn write(path: &Path, text: &str) -> Result {
-    fs::write(path, text).map_err(|error| format!("cannot write {}: {error}", path.display()))?;
-    eprintln!("bench: wrote {}", path.display());
-    Ok(())
-}
-
-/// A line on stderr for each workload.
-struct Lines;
-
-impl Progress for Lines {
-    fn begin(&self, what: &str, _steps: u64) {
-        eprintln!("bench: {what}");
+    for (name, text) in report::manual(results) {
+        let path = docs.join(name);
+        fs::write(&path, text).map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+        eprintln!("bench: wrote {}", path.display());
     }
-
-    fn step(&self, _what: &str) {}
+    Ok(())
 }

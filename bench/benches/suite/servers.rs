@@ -1,14 +1,17 @@
-//! The servers that the suite starts for itself.
+//! The servers that the suite starts for itself, and what it measures on each.
 
-use std::{io, path::Path, time::Duration};
+use std::{fmt, net::SocketAddr, time::Duration};
 
 use clap::ValueEnum;
+use lock_bench::{results::Workload, suite::Link};
 use lock_conformance::{
     Server,
-    servers::{Etcd, Mysql, Postgres, Redis, RedisCluster, RedisQuorum, SentinelGroup, ZooKeeper},
+    servers::{Directory, Etcd, Mysql, Postgres, Redis, RedisCluster, RedisQuorum, SentinelGroup, ZooKeeper},
 };
 
-#[derive(Clone, Copy, Debug, ValueEnum)]
+use crate::{Part, Result};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Backend {
     Memory,
     File,
@@ -21,59 +24,124 @@ pub(crate) enum Backend {
     Mariadb,
     Mysql,
     Postgres,
+    Kubernetes,
+    S3,
+}
+
+/// A backend's server, which stops when this is dropped.
+pub(crate) struct Running {
+    pub(crate) backend: Backend,
+    /// `None` for `memory:`.
+    server: Option<Box<dyn Server>>,
 }
 
 impl Backend {
     /// The page compares single servers.
-    pub(crate) const ON_THE_PAGE: &[Self] = &[
-        Self::Memory,
-        Self::File,
-        Self::Redis,
-        Self::Etcd,
-        Self::Zookeeper,
-        Self::Mariadb,
-        Self::Mysql,
-        Self::Postgres,
-    ];
+    pub(crate) fn on_the_page() -> Vec<Self> {
+        let is_single =
+            |it: &Self| !matches!(it, Self::RedisSentinel | Self::RedisCluster | Self::RedisQuorum);
+        Self::value_variants().iter().copied().filter(is_single).collect()
+    }
+
+    pub(crate) fn has(self, part: Part) -> bool {
+        let is_compared =
+            matches!(self, Self::Redis | Self::Etcd | Self::Zookeeper | Self::Mariadb | Self::Postgres);
+        match part {
+            Part::Local => true,
+            Part::Link | Part::Disk => is_compared,
+            Part::Command => is_compared || self == Self::File,
+        }
+    }
+
+    /// Returns `false` for a workload that would take its time and give the page no figure.
+    pub(crate) fn tells(self, workload: Workload) -> bool {
+        match workload {
+            // Nobody counts their commands.
+            Workload::Waiting => !matches!(self, Self::Memory | Self::File | Self::Postgres),
+            // Such a server would run beside the others until the crashes, and is not measured then.
+            Workload::Crash => !self.is_store(),
+            _ => true,
+        }
+    }
+
+    /// Returns `true` for a store of documents, which speaks HTTP.
+    pub(crate) fn is_store(self) -> bool {
+        matches!(self, Self::Kubernetes | Self::S3)
+    }
+
+    /// Returns the reason if the server is not installed, and Debian's release does not have it.
+    pub(crate) fn missing(self) -> Option<&'static str> {
+        match self {
+            Self::Mysql if Mysql::find_oracle().is_none() => Some("POLYLOCK_MYSQLD names no mysqld"),
+            Self::Kubernetes | Self::S3 => Some("TODO"),
+            _ => None,
+        }
+    }
+
+    /// Starts the server with its data in memory.
+    pub(crate) fn start(self) -> Result<Running> {
+        let server: Box<dyn Server> = match self {
+            Self::Memory => return Ok(Running { backend: self, server: None }),
+            Self::File => Box::new(Directory::new("file")?),
+            Self::Redis => Box::new(Redis::start(&[])?),
+            Self::RedisSentinel => Box::new(SentinelGroup::start(&[], 3, Duration::from_secs(5))?),
+            Self::RedisCluster => Box::new(RedisCluster::start(&[])?),
+            // Servers that may forget their locks in a restart would grant none for a minute.
+            Self::RedisQuorum => Box::new(RedisQuorum::start(5, Redis::DURABLE)?),
+            Self::Etcd => Box::new(Etcd::start()?),
+            Self::Zookeeper => Box::new(ZooKeeper::start()?),
+            Self::Mariadb => Box::new(Mysql::mariadb(&[])?),
+            Self::Mysql => Box::new(Mysql::oracle(Mysql::find_oracle().ok_or("there is no mysqld")?, &[])?),
+            Self::Postgres => Box::new(Postgres::start(&[])?),
+            Self::Kubernetes | Self::S3 => return Err("TODO".into()),
+        };
+        Ok(Running { backend: self, server: Some(server) })
+    }
+
+    /// Starts a server that syncs each write before it answers, with logs as large as by default.
+    pub(crate) fn start_durable(self) -> Result<Running> {
+        let server: Box<dyn Server> = match self {
+            Self::Redis => Box::new(Redis::start(Redis::DURABLE)?),
+            Self::Etcd => Box::new(Etcd::start()?),
+            Self::Zookeeper => {
+                Box::new(ZooKeeper::start_with(1, "forceSync=yes\npreAllocSize=65536\n", &[])?)
+            }
+            Self::Mariadb => Box::new(Mysql::mariadb(&[
+                "--innodb-flush-log-at-trx-commit=1",
+                "--innodb-log-file-size=96M",
+            ])?),
+            Self::Postgres => Box::new(Postgres::start(&[
+                "fsync=on",
+                "synchronous_commit=on",
+                "full_page_writes=on",
+                "min_wal_size=80MB",
+                "max_wal_size=1GB",
+            ])?),
+            _ => return Err(format!("{self} is not measured on a disk").into()),
+        };
+        Ok(Running { backend: self, server: Some(server) })
+    }
 }
 
-/// They stop when they are dropped.
-type Servers = Vec<Box<dyn Server>>;
-
-/// Starts the servers of these backends, and returns the URL of each backend, too.
-pub(crate) fn start(backends: &[Backend], folder: &Path) -> io::Result<(Vec<String>, Servers)> {
-    let (mut urls, mut servers) = (Vec::new(), Vec::new());
-    for backend in backends {
-        let server: Box<dyn Server> = match backend {
-            Backend::Memory => {
-                urls.push("memory:".to_owned());
-                continue;
-            }
-            Backend::File => {
-                urls.push(format!("file://{}", folder.display()));
-                continue;
-            }
-            Backend::Redis => Box::new(Redis::start(&[])?),
-            Backend::RedisSentinel => Box::new(SentinelGroup::start(&[], 3, Duration::from_secs(5))?),
-            Backend::RedisCluster => Box::new(RedisCluster::start(&[])?),
-            // Servers that may forget their locks in a restart would grant none for a minute.
-            Backend::RedisQuorum => {
-                Box::new(RedisQuorum::start(5, &["--appendonly", "yes", "--appendfsync", "always"])?)
-            }
-            Backend::Etcd => Box::new(Etcd::start()?),
-            Backend::Zookeeper => Box::new(ZooKeeper::start()?),
-            Backend::Mariadb => Box::new(Mysql::mariadb(&[])?),
-            Backend::Mysql => {
-                let Some(program) = Mysql::find_oracle() else {
-                    eprintln!("bench: mysql is left out: POLYLOCK_MYSQLD names no mysqld");
-                    continue;
-                };
-                Box::new(Mysql::oracle(program, &[])?)
-            }
-            Backend::Postgres => Box::new(Postgres::start(&[])?),
-        };
-        urls.push(server.url(None));
-        servers.push(server);
+impl fmt::Display for Backend {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_possible_value().ok_or(fmt::Error)?.get_name())
     }
-    Ok((urls, servers))
+}
+
+impl Running {
+    pub(crate) fn url(&self, link: Option<&Link>) -> String {
+        self.server.as_ref().map_or_else(|| "memory:".into(), |server| server.url(link.map(Link::address)))
+    }
+
+    pub(crate) fn address(&self) -> Option<SocketAddr> {
+        self.server.as_ref()?.wire()
+    }
+
+    /// Starts a link to the server, and returns it with the URL that leads through it.
+    pub(crate) fn behind(&self, delay: Duration) -> Result<(Link, String)> {
+        let link = Link::to(self.address().ok_or("the server has no address")?, delay)?;
+        let url = self.url(Some(&link));
+        Ok((link, url))
+    }
 }

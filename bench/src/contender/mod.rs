@@ -85,6 +85,20 @@ pub(crate) trait Lock: Send {
 
 /// Returns all contenders for the target's kind of server, with polylock first.
 pub(crate) fn on(target: &Target, peers: bool) -> Vec<Box<dyn Contender>> {
+    let mut libraries = Vec::new();
+    if peers {
+        external::add(&target.kind(), &mut libraries);
+    }
+    let libraries = libraries.into_iter().map(|peer| left_out::unless_plain(peer, target));
+    in_rust(target, peers).into_iter().chain(libraries).collect()
+}
+
+/// Returns polylock, the cheapest lock and the peers in Rust.
+pub(crate) fn rivals(target: &Target, peers: bool) -> Vec<Box<dyn Contender>> {
+    in_rust(target, peers).into_iter().filter(|contender| contender.identity().kind != Kind::Raw).collect()
+}
+
+fn in_rust(target: &Target, peers: bool) -> Vec<Box<dyn Contender>> {
     let kind = target.kind();
     // Those that use the benchmark's connections, and those that open their own.
     let (drivers, libraries): (&[Driver], &[Driver]) = match &*kind {
@@ -108,16 +122,17 @@ pub(crate) fn on(target: &Target, peers: bool) -> Vec<Box<dyn Contender>> {
     let mut all: Vec<Box<dyn Contender>> = vec![Box::new(Ours)];
     all.extend(drivers.iter().filter(|driver| peers || driver.kind != Kind::Peer).map(boxed));
     if peers {
-        let mut libraries: Vec<_> = libraries.iter().map(boxed).collect();
-        external::add(&kind, &mut libraries);
-        all.extend(libraries.into_iter().map(|peer| left_out::unless_plain(peer, target)));
+        all.extend(libraries.iter().map(|peer| left_out::unless_plain(boxed(peer), target)));
     }
     all
 }
 
 /// Returns the contender with this name.
 pub(crate) fn named(target: &Target, name: &str) -> Result<Box<dyn Contender>> {
-    let found = on(target, true).into_iter().find(|contender| contender.identity().name == name);
+    let among =
+        |all: Vec<Box<dyn Contender>>| all.into_iter().find(|contender| contender.identity().name == name);
+    // Looking for the peers in other languages starts their interpreters.
+    let found = among(in_rust(target, true)).or_else(|| among(on(target, true)));
     found.ok_or_else(|| Failure::new(format!("there is no contender {name:?} on {}", target.kind())))
 }
 

@@ -3,14 +3,15 @@
 use super::{
     cell::Cell,
     chart::{Group, chart},
+    comparison::comparison,
     escape, markdown,
     number::{median, number},
-    page::{Table, numbers, words},
+    page::{Section, Table, numbers, words},
     row::{Row, server},
 };
 use crate::{
-    broken::broken,
     results::{Figures, Kind, Outcome, Results, Server, Settings, Since, Workload},
+    suite::{LinkTimes, SuiteResults},
 };
 
 const LATENCY: &str = "benchmarks-latency.svg";
@@ -35,6 +36,12 @@ const HOLDING: [Source; 4] = [
     ("locks lost", Workload::HoldingMany, "lost", ""),
 ];
 
+/// The figures that are also measured with a link and with a disk.
+const COMPARED: [Source; 3] = [SPEED[0], SPEED[2], SPEED[3]];
+
+/// Their requests take so much longer that they have a table of their own, and no bars.
+const STORES: [&str; 2] = ["kubernetes", "s3"];
+
 /// One lock on one server, with a row for each workload in which it was measured.
 struct Contender {
     server: usize,
@@ -43,17 +50,31 @@ struct Contender {
     rows: Vec<(Workload, Row)>,
 }
 
-pub(super) fn files(results: &Results) -> Vec<(&'static str, String)> {
-    let contenders = contenders(results);
+pub(super) fn files(all: &SuiteResults) -> Vec<(&'static str, String)> {
+    let results = &all.local;
+    let is_store = |it: &Contender| STORES.contains(&&*server(results, it.server));
+    let (stores, contenders): (Vec<_>, Vec<_>) = contenders(results).into_iter().partition(is_store);
     let failures =
-        broken(results).into_iter().map(|what| format!("\n**Failed:** {}\n", escape::markdown(&what)));
+        all.broken().into_iter().map(|what| format!("\n**Failed:** {}\n", escape::markdown(&what)));
+    let compared = |results: &Option<Results>| {
+        results.as_ref().map(|results| speed(results, &self::contenders(results), &COMPARED))
+    };
+    let link = |figure: fn(&LinkTimes) -> f64| number(median(all.link_times.values().map(figure).collect()));
     let parts = [
         ("{latency_file}", LATENCY.into()),
         ("{handover_file}", HANDOVER.into()),
-        ("{speed}", markdown::table(&speed(results, &contenders))),
-        ("{holding}", markdown::table(&holding(results, &contenders))),
+        ("{round_trip}", link(|times| times.round_trip_ms)),
+        ("{relay_cpu}", link(|times| times.cpu_us_per_reply)),
+        ("{sync}", number(median(all.sync_ms.values().copied().collect()))),
+        ("{comparison}", shown(comparison(all))),
+        ("{speed}", shown(speed(results, &contenders, &SPEED))),
+        ("{link}", shown(compared(&all.link))),
+        ("{disk}", shown(compared(&all.disk))),
+        ("{commands}", shown(commands(all))),
+        ("{stores}", shown(self::stores(all, &stores))),
+        ("{holding}", shown(holding(results, &contenders))),
         ("{method}", method(results)),
-        ("{servers}", markdown::table(&servers(results))),
+        ("{servers}", shown(servers(all))),
         ("{failures}", failures.collect()),
     ];
     let page = parts
@@ -69,6 +90,21 @@ pub(super) fn files(results: &Results) -> Vec<(&'static str, String)> {
         ),
         (HANDOVER, chart("Hand-overs a second (more is better)", "the fastest other lock", &handover)),
     ]
+}
+
+/// Returns the tables of the page that a report of one setting does not have.
+pub(super) fn summary(all: &SuiteResults) -> Vec<Section> {
+    let mut stores = contenders(&all.local);
+    stores.retain(|it| all.requests.contains_key(&server(&all.local, it.server)));
+    let tables =
+        [("Stores", self::stores(all, &stores)), ("The command", commands(all)), ("Ratios", comparison(all))];
+    let section = |(title, table)| Section { title, text: "", tables: vec![table], rows: Vec::new() };
+    tables.into_iter().filter(|(_, table)| !table.lines.is_empty()).map(section).collect()
+}
+
+fn shown(table: impl Into<Option<Table>>) -> String {
+    let table = table.into().filter(|table| !table.lines.is_empty());
+    table.map_or_else(|| "This was not measured.\n".to_owned(), |table| markdown::table(&table))
 }
 
 /// Returns the contenders that have any figure, by server and with polylock first.
@@ -103,16 +139,49 @@ impl Contender {
     }
 }
 
-fn speed(results: &Results, contenders: &[Contender]) -> Table {
+fn speed(results: &Results, contenders: &[Contender], sources: &[Source]) -> Table {
     let line = |contender: &Contender| {
         // The server's name marks the beginning of its rows.
         let first = contenders.iter().find(|first| first.server == contender.server);
         let is_first = first.is_some_and(|first| first.name == contender.name);
         let server = if is_first { server(results, contender.server) } else { String::new() };
-        [vec![server, contender.name.clone()], contender.texts(&SPEED)].concat()
+        [vec![server, contender.name.clone()], contender.texts(sources)].concat()
     };
-    let columns = ["server", "lock"].map(words).into_iter().chain(SPEED.map(|(head, ..)| numbers(head)));
+    let columns =
+        ["server", "lock"].map(words).into_iter().chain(sources.iter().map(|(head, ..)| numbers(head)));
     Table { columns: columns.collect(), lines: contenders.iter().map(line).collect() }
+}
+
+fn stores(all: &SuiteResults, stores: &[Contender]) -> Table {
+    let mut table = speed(&all.local, stores, &SPEED[..4]);
+    table.columns.push(numbers("requests a pair"));
+    for (line, store) in table.lines.iter_mut().zip(stores) {
+        let counts = all.requests.get(&server(&all.local, store.server));
+        line.push(
+            counts.and_then(|counts| counts.get(&store.name)).map(|count| number(*count)).unwrap_or_default(),
+        );
+    }
+    table
+}
+
+fn commands(all: &SuiteResults) -> Table {
+    let mut backends: Vec<_> = all.commands.iter().collect();
+    backends
+        .sort_by_key(|(backend, _)| all.local.servers.iter().position(|server| server.backend == **backend));
+    let mut lines = Vec::new();
+    for (backend, times) in backends {
+        lines.extend(times.iter().enumerate().map(|(row, time)| {
+            let backend = if row == 0 { backend.clone() } else { String::new() };
+            vec![
+                backend,
+                time.program.clone(),
+                number(time.local_ms),
+                time.link_ms.map(number).unwrap_or_default(),
+            ]
+        }));
+    }
+    let columns = [words("server"), words("program"), numbers("median ms"), numbers("1 ms away, median ms")];
+    Table { columns: columns.into(), lines }
 }
 
 fn holding(results: &Results, contenders: &[Contender]) -> Table {
@@ -165,18 +234,21 @@ fn method(Results { machine, settings, .. }: &Results) -> String {
         "Client and server are not pinned to one core"
     };
     format!(
-        "Clients and servers run on one machine, without TLS: {cpus} cores of {cpu}, {memory:.0} GiB,\n{system}. \
-         A network and a disk add their time to every request.\n\n\
+        "Clients and servers run on one machine: {cpus} cores of {cpu}, {memory:.0} GiB,\n{system}. \
+         Only Kubernetes has TLS.\n\n\
          The locks of a server take turns, in {rounds} rounds of {seconds} s after a warm-up. {core} for\n\
          lock and unlock. Waiting is measured for {waiting} s and holding for {holding} s, with leases of {ttl} s. \
          The holder is killed\n{rounds} times, with leases of {crash_ttl} s. Rust is built with thin LTO."
     )
 }
 
-fn servers(results: &Results) -> Table {
+fn servers(all: &SuiteResults) -> Table {
     let line = |(index, it): (usize, &Server)| {
-        vec![server(results, index), it.version.clone(), it.durability.clone()]
+        let on_disk =
+            all.disk.iter().flat_map(|disk| &disk.servers).find(|other| other.backend == it.backend);
+        let on_disk = on_disk.map(|server| server.durability.clone()).unwrap_or_default();
+        vec![server(&all.local, index), it.version.clone(), it.durability.clone(), on_disk]
     };
-    let lines = results.servers.iter().enumerate().map(line).collect();
-    Table { columns: ["server", "version", "durability"].map(words).into(), lines }
+    let lines = all.local.servers.iter().enumerate().map(line).collect();
+    Table { columns: ["server", "version", "durability", "on disk"].map(words).into(), lines }
 }

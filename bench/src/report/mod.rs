@@ -5,6 +5,7 @@
 
 mod cell;
 mod chart;
+mod comparison;
 mod escape;
 mod html;
 mod manual;
@@ -16,7 +17,7 @@ mod ratio;
 mod row;
 mod terminal;
 
-use crate::results::Results;
+use crate::{results::Results, suite::SuiteResults};
 
 /// Plain text for a terminal of 100 columns.
 #[must_use]
@@ -33,8 +34,16 @@ pub fn markdown(results: &Results) -> String {
 /// The short page `docs/benchmarks.md` and its charts: the name and the text of each file.
 #[doc(hidden)]
 #[must_use]
-pub fn manual(results: &Results) -> Vec<(&'static str, String)> {
+pub fn manual(results: &SuiteResults) -> Vec<(&'static str, String)> {
     manual::files(results)
+}
+
+/// Plain text with the tables of each setting, and those of the page that span settings.
+#[doc(hidden)]
+#[must_use]
+pub fn suite_tables(results: &SuiteResults) -> String {
+    let settings = results.settings().map(|(title, results)| format!("=== Servers {title}\n\n{}", table(results)));
+    settings.collect::<String>() + &terminal::write(&manual::summary(results))
 }
 
 /// One file for a browser, with plots. It loads nothing.

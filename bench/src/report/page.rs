@@ -98,7 +98,10 @@ fn how_to_read() -> Section {
             "the cheapest requests that lock on this server, on the bare driver: without a fencing token, without a \
              queue, and on a database without a lease",
         ),
-        ("raw", "the requests that polylock sends, on the bare driver"),
+        (
+            "raw",
+            "the requests that polylock sends for a single lock, on the bare driver and never in batches",
+        ),
         (
             "to the cheapest",
             "a contender's figure as a multiple of the cheapest one's on the same server, round by round: the \

@@ -18,24 +18,28 @@ pub(super) fn ratio(results: &Results, measurement: &Measurement) -> Option<Cell
         .iter()
         .filter(|other| other.server == measurement.server && other.workload == measurement.workload);
     let (_, standard) = beside.filter_map(standard).max_by(|(one, _), (other, _)| one.total_cmp(other))?;
-    let mut ratios: Vec<_> =
-        rounds(measurement)?.iter().zip(standard).map(|(one, other)| one / other).collect();
-    ratios.retain(|ratio| ratio.is_finite());
+    let mut ratios = ratios(measurement, standard)?;
     ratios.sort_by(f64::total_cmp);
     let (least, middle, most) = (*ratios.first()?, median(ratios.clone())?, *ratios.last()?);
     let text = format!("{middle:.2}x ({least:.2}-{most:.2})");
     Some(Cell { figure, unit, text, values: vec![least, middle, most] })
 }
 
-/// Returns the measurement's rank as a baseline and its rounds, or `None` if it cannot be a baseline.
-fn standard(measurement: &Measurement) -> Option<(f64, &[f64])> {
+/// Returns the figure of `one` as a multiple of that of `other`, for each round.
+pub(super) fn ratios(one: &Measurement, other: &Measurement) -> Option<Vec<f64>> {
+    let ratios = rounds(one)?.iter().zip(rounds(other)?).map(|(one, other)| one / other);
+    Some(ratios.filter(|ratio| ratio.is_finite()).collect())
+}
+
+/// Returns the measurement with its rank as a baseline, or `None` if it cannot be a baseline.
+fn standard(measurement: &Measurement) -> Option<(f64, &Measurement)> {
     let goodness = match (&measurement.outcome, measurement.contender.kind) {
         (Outcome::Measured(Figures::Handover { overlaps: 1.., .. }), _) | (_, Kind::Ours) => return None,
         (Outcome::Measured(Figures::Handover { handovers_per_second, .. }), _) => *handovers_per_second,
         (_, Kind::Cheapest) => 0.0,
         _ => return None,
     };
-    Some((goodness, rounds(measurement)?))
+    rounds(measurement).map(|_| (goodness, measurement))
 }
 
 fn rounds(measurement: &Measurement) -> Option<&[f64]> {

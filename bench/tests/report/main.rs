@@ -5,6 +5,7 @@ mod manual;
 mod page;
 #[path = "../sample/mod.rs"]
 mod sample;
+mod suite;
 mod tables;
 
 use lock_bench::results::{Figures, Kind, Measurement, Outcome, Results, Workload};

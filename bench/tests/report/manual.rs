@@ -15,7 +15,7 @@ fn the_page_has_figures_and_failures_but_no_date_commit_or_empty_row() {
     let mut measurement = results.measurements[0].clone();
     (measurement.contender, measurement.outcome) = (absent, Outcome::Absent("no package".into()));
     results.measurements.push(measurement);
-    let page = &manual(&results)[0].1;
+    let page = &manual(&results.clone().into())[0].1;
     for text in [
         "| etcd | polylock | 1,",
         "after the kill |",
@@ -33,7 +33,7 @@ fn the_page_has_figures_and_failures_but_no_date_commit_or_empty_row() {
 #[test]
 fn the_page_shows_its_own_charts_and_no_other_markup() {
     for results in [sample::results(), sample::empty(), hostile()] {
-        let files = manual(&results);
+        let files = manual(&results.clone().into());
         let images = events(&files[0].1).filter_map(|event| match event {
             Event::Html(markup) | Event::InlineHtml(markup) => panic!("{markup}"),
             Event::Start(Tag::Image { dest_url, .. }) => Some(dest_url.to_string()),
@@ -50,7 +50,7 @@ fn the_page_shows_its_own_charts_and_no_other_markup() {
 fn bars_are_as_long_as_their_figures() {
     let mut results = sample::results();
     results.measurements.retain(|it| it.workload == Workload::Uncontended);
-    let files = manual(&results);
+    let files = manual(&results.clone().into());
     let chart = parsed(&files[1].1);
     // The first two are the legend.
     let bars = elements(&chart, "rect").skip(2).map(|bar| {

@@ -109,7 +109,7 @@ fn rounds(whole: f64) -> Vec<f64> {
     parts.map(|part| part * whole).to_vec()
 }
 
-fn uncontended(pair: f64) -> Figures {
+pub(crate) fn uncontended(pair: f64) -> Figures {
     Figures::Uncontended {
         acquire: times(pair * 0.52),
         release: times(pair * 0.47),
@@ -118,11 +118,11 @@ fn uncontended(pair: f64) -> Figures {
     }
 }
 
-fn throughput(pairs_per_second: f64, cpu_us_per_pair: f64) -> Figures {
+pub(crate) fn throughput(pairs_per_second: f64, cpu_us_per_pair: f64) -> Figures {
     Figures::Throughput { pairs_per_second, cpu_us_per_pair, rounds: rounds(pairs_per_second) }
 }
 
-fn handover(rate: f64, time: f64, barging: u64) -> Figures {
+pub(crate) fn handover(rate: f64, time: f64, barging: u64) -> Figures {
     Figures::Handover {
         handovers_per_second: rate,
         acquisitions_per_second: rate * (1.0 + barging as f64 / 9.0),

@@ -18,7 +18,7 @@ By default each contender has 5 turns of 3 s, and a server takes about seven min
 handover-between and holding-many choose one half of a workload.
 
 Beside our locks, \"cheapest\" sends the fewest requests that lock at all, without a fencing token and a queue, and \
-\"raw\" the same requests as polylock, both on the bare driver. All take turns. The machine's noise is in every time; \
+\"raw\" the requests of polylock without its batches, both on the bare driver. All take turns. The machine's noise is in every time; \
 what can be trusted is the ratio to the cheapest, and for hand-overs to the best other lock. Nothing else should run meanwhile, and the server should \
 be the one that will be used, as it will be configured: it is under full load for minutes.
 

@@ -1,0 +1,249 @@
+//! Measures part after part, and goes on if one fails.
+
+use std::{
+    env, fs,
+    panic::{AssertUnwindSafe, catch_unwind},
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use lock_bench::{
+    Failure, Plan, Progress,
+    results::{Results, Workload},
+    suite::{self, CommandTime, Link, Program, Setting, SuiteResults},
+};
+use lock_conformance::servers::in_folder;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::{
+    Part, Result,
+    servers::{Backend, Running},
+};
+
+const ROUND_TRIP: Duration = Duration::from_millis(1);
+
+/// The workloads that are repeated with a link and with a disk.
+const COMPARED: [Workload; 3] = [Workload::Uncontended, Workload::Throughput, Workload::HandoverBetween];
+
+pub(crate) struct Session {
+    pub(crate) plan: Plan,
+    pub(crate) parts: Vec<Part>,
+    /// A folder on a disk.
+    pub(crate) disk: PathBuf,
+    /// The files that get the results after each part, so that an interrupted run keeps them.
+    pub(crate) files: Vec<PathBuf>,
+    pub(crate) results: SuiteResults,
+}
+
+impl Session {
+    pub(crate) fn measure(&mut self, backends: &[Backend]) -> Result {
+        let mut crashing = Vec::new();
+        for &backend in backends {
+            if let Some(why) = backend.missing() {
+                eprintln!("bench: {backend} is left out: {why}");
+                continue;
+            }
+            let mut running = None;
+            self.attempt(backend, "start", |_| backend.start().map(|server| running = Some(server)))?;
+            let Some(running) = running else { continue };
+            for part in self.parts.clone().into_iter().filter(|part| backend.has(*part)) {
+                self.attempt(backend, &part.to_string(), |session| match part {
+                    Part::Local => session.local(&running),
+                    Part::Link => session.link(&running),
+                    Part::Disk => session.disk(backend),
+                    Part::Command => session.command(&running),
+                })?;
+            }
+            if self.parts.contains(&Part::Local)
+                && !self.plan_for(&running, &[Workload::Crash]).workloads.is_empty()
+            {
+                crashing.push(running);
+            }
+        }
+        self.crash(&crashing)
+    }
+
+    /// Records an error or a panic of `measure`. Fails only if the results cannot be saved.
+    fn attempt(&mut self, backend: Backend, what: &str, measure: impl FnOnce(&mut Self) -> Result) -> Result {
+        let (part, begin) = (format!("{backend}, {what}"), Instant::now());
+        self.results.failures.remove(&part);
+        let outcome = catch_unwind(AssertUnwindSafe(|| measure(self)));
+        eprintln!("bench: {part}: {:.0} s", begin.elapsed().as_secs_f64());
+        if let Err(error) = outcome.unwrap_or_else(|_| Err("it panicked".into())) {
+            eprintln!("bench: {part}: {error}");
+            self.results.failures.insert(part, error.to_string());
+        }
+        let json = serde_json::to_string_pretty(&self.results)?;
+        for path in &self.files {
+            fs::write(path, &json).map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+        }
+        Ok(())
+    }
+
+    fn local(&mut self, running: &Running) -> Result {
+        let mut plan = self.plan_for(running, Workload::ALL);
+        plan.workloads.remove(&Workload::Crash);
+        self.run(running.backend, Setting::Local, &plan)?;
+        if running.backend.is_store() {
+            let (mut link, url) = running.behind(Duration::ZERO)?;
+            let counting = async { timeout(limit(&plan), suite::requests_of_a_pair(&url, &mut link)).await };
+            self.results.requests.insert(running.backend.to_string(), block_on(counting)??.map_err(text)?);
+        }
+        Ok(())
+    }
+
+    fn link(&mut self, running: &Running) -> Result {
+        let (mut link, url) = running.behind(ROUND_TRIP)?;
+        let plan = Plan { urls: vec![url], ..self.plan_for(running, &COMPARED) };
+        self.run(running.backend, Setting::Link, &plan)?;
+        if !plan.workloads.is_empty() {
+            self.results.link_times.insert(running.backend.to_string(), link.times()?);
+        }
+        Ok(())
+    }
+
+    fn disk(&mut self, backend: Backend) -> Result {
+        let running = in_folder(&self.disk, || backend.start_durable())?;
+        let sync = suite::sync_time(&self.disk);
+        let sync = sync.map_err(|error| format!("--disk {}: {error}", self.disk.display()))?;
+        self.results.sync_ms.insert(backend.to_string(), sync);
+        let plan = Plan { note: Some("data on disk".into()), ..self.plan_for(&running, &COMPARED) };
+        self.run(backend, Setting::Disk, &plan)
+    }
+
+    fn command(&mut self, running: &Running) -> Result {
+        let Some(polylock) = env::var_os("POLYLOCK_PROGRAM") else {
+            eprintln!("bench: the command is left out: POLYLOCK_PROGRAM names no program");
+            return Ok(());
+        };
+        let time = |link: Option<&Link>| -> Result<_> {
+            let programs = programs(Path::new(&polylock), running, link);
+            Ok(block_on(suite::time_programs(programs, 15 * self.plan.rounds))?.map_err(text)?)
+        };
+        let local = time(None)?;
+        let distant = if running.backend.has(Part::Link) {
+            time(Some(&running.behind(ROUND_TRIP)?.0))?
+        } else {
+            Vec::new()
+        };
+        let times = local.into_iter().enumerate().map(|(index, (program, local_ms))| CommandTime {
+            program: program.into(),
+            local_ms,
+            link_ms: distant.get(index).map(|(_, time)| *time),
+        });
+        self.results.commands.insert(running.backend.to_string(), times.collect());
+        Ok(())
+    }
+
+    /// Kills holders on all servers at the same time: they only wait for leases to end.
+    fn crash(&mut self, servers: &[Running]) -> Result {
+        let crashes = servers.iter().map(async |running| {
+            let plan = Plan { peers: false, ..self.plan_for(running, &[Workload::Crash]) };
+            run_in_time(Setting::Local, &plan).await
+        });
+        for (running, measured) in servers.iter().zip(block_on(join_all(crashes))?) {
+            self.attempt(running.backend, "crash", |session| {
+                session.add(running.backend, Setting::Local, measured)
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Returns the plan for one server, with those of its workloads that are among `workloads`.
+    fn plan_for(&self, running: &Running, workloads: &[Workload]) -> Plan {
+        let mut plan = Plan { urls: vec![running.url(None)], ..self.plan.clone() };
+        plan.workloads.retain(|workload| workloads.contains(workload) && running.backend.tells(*workload));
+        plan
+    }
+
+    fn run(&mut self, backend: Backend, setting: Setting, plan: &Plan) -> Result {
+        plan.check().map_err(text)?;
+        if plan.workloads.is_empty() {
+            return Ok(());
+        }
+        self.add(backend, setting, block_on(run_in_time(setting, plan))?)
+    }
+
+    fn add(&mut self, backend: Backend, setting: Setting, (mut results, is_late): (Results, bool)) -> Result {
+        for server in &mut results.servers {
+            server.backend = backend.to_string();
+            if backend == Backend::Zookeeper {
+                // The server does not tell how it was started.
+                let sync = if setting == Setting::Disk { "forceSync=yes" } else { "forceSync=no" };
+                let note = server.durability.split("; ").skip(2);
+                server.durability = [sync].into_iter().chain(note).collect::<Vec<_>>().join("; ");
+            }
+        }
+        self.results.merge(setting, results);
+        if is_late { Err("it was stopped because it took too long".into()) } else { Ok(()) }
+    }
+}
+
+/// Returns `polylock run`, and the program that people use on this server for the same purpose.
+fn programs(polylock: &Path, running: &Running, link: Option<&Link>) -> Vec<Program> {
+    let mut ours = Command::new(polylock);
+    ours.args(["run", "bench", "--url", &running.url(link), "--", "true"]);
+    let mut programs = vec![("polylock run", ours)];
+    match (running.backend, link.map(Link::address).or_else(|| running.address())) {
+        (Backend::File, _) => {
+            let mut flock = Command::new("flock");
+            let folder = running.url(None).replace("file://", "");
+            flock.arg(Path::new(&folder).join("flock")).arg("true");
+            programs.extend([("flock", flock), ("no lock", Command::new("true"))]);
+        }
+        (Backend::Etcd, Some(address)) => {
+            let mut etcdctl = Command::new("etcdctl");
+            etcdctl.env("ETCDCTL_API", "3").args([
+                "--endpoints",
+                &address.to_string(),
+                "lock",
+                "etcdctl",
+                "true",
+            ]);
+            programs.push(("etcdctl lock", etcdctl));
+        }
+        _ => {}
+    }
+    programs
+}
+
+/// Runs a plan for one server. Also returns whether it was stopped at its time limit.
+async fn run_in_time(setting: Setting, plan: &Plan) -> (Results, bool) {
+    let (end, mut is_late) = (Instant::now() + limit(plan), false);
+    let stop = async {
+        sleep_until(end).await;
+        is_late = true;
+    };
+    (suite::run(setting, plan, &Lines, stop).await, is_late)
+}
+
+/// More than twice the time of the slowest server, so that only one that hangs reaches it.
+fn limit(plan: &Plan) -> Duration {
+    Duration::from_secs_f64(plan.rounds as f64 * (40.0 + 40.0 * plan.seconds))
+        + (plan.waiting + plan.holding) * 4
+}
+
+/// Runs a future on a runtime of its own, so that no task of one part runs during the next.
+pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let output = runtime.block_on(future);
+    runtime.shutdown_background();
+    Ok(output)
+}
+
+pub(crate) fn text(failure: Failure) -> String {
+    failure.to_string()
+}
+
+/// A line on stderr for each workload.
+struct Lines;
+
+impl Progress for Lines {
+    fn begin(&self, what: &str, _steps: u64) {
+        eprintln!("bench: {what}");
+    }
+
+    fn step(&self, _what: &str) {}
+}

@@ -1,0 +1,43 @@
+//! What `cargo xtask bench` measures beyond a [`run`](crate::run): a distant server, a disk, and the command.
+
+mod command;
+mod disk;
+mod link;
+pub(crate) mod relay;
+mod requests;
+mod results;
+
+pub use command::{Program, time_programs};
+pub use disk::sync_time;
+pub use link::Link;
+pub use requests::requests_of_a_pair;
+pub use results::{CommandTime, LinkTimes, SuiteResults};
+
+use crate::{
+    contender,
+    plan::{Plan, Progress},
+    results::Results,
+    run::{Scope, run_in},
+};
+
+/// Where a server runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Setting {
+    /// On this machine, with its data in memory.
+    Local,
+    /// The same server, behind a [`Link`].
+    Link,
+    /// On this machine, with every write synced to a disk.
+    Disk,
+}
+
+/// Like [`run`](crate::run). With a link or a disk, only the locks that polylock is compared with take part.
+pub async fn run(
+    setting: Setting,
+    plan: &Plan,
+    progress: &dyn Progress,
+    stop: impl Future<Output = ()> + Send,
+) -> Results {
+    let contenders = if setting == Setting::Local { contender::on } else { contender::rivals };
+    run_in(Scope { contenders, is_relayed: setting == Setting::Link }, plan, progress, stop).await
+}

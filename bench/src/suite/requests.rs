@@ -1,0 +1,45 @@
+//! How many requests a lock sends to a server that speaks HTTP.
+
+use std::collections::BTreeMap;
+
+use super::Link;
+use crate::{
+    contender,
+    failure::{Failure, Result},
+    probe,
+    target::Target,
+};
+
+const PAIRS: u32 = 20;
+
+/// Returns the mean number of requests of an acquire and a release, for each contender. `url` must lead through `link`.
+///
+/// # Errors
+///
+/// A contender cannot connect or lock.
+///
+/// # Cancel safety
+///
+/// The locks stay on the server.
+pub async fn requests_of_a_pair(url: &str, link: &mut Link) -> Result<BTreeMap<String, f64>> {
+    let target = Target::new(url)?;
+    count(&target, link).await.map_err(|failure| Failure::new(target.redact(failure.text())))
+}
+
+async fn count(target: &Target, link: &mut Link) -> Result<BTreeMap<String, f64>> {
+    let mut counts = BTreeMap::new();
+    for contender in contender::on(target, false) {
+        let client = contender.open(target).await?;
+        let mut lock = client.lock(&target.name("requests"))?;
+        // The first pair also connects, and creates the lock.
+        lock.pair().await?;
+        let before = link.requests()?;
+        for _ in 0..PAIRS {
+            lock.pair().await?;
+        }
+        counts.insert(contender.identity().name, (link.requests()? - before) as f64 / f64::from(PAIRS));
+        client.close().await;
+    }
+    probe::connect(target).await?.clean_up().await?;
+    Ok(counts)
+}

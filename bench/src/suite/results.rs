@@ -1,0 +1,120 @@
+//! The results of the suite, to which each server is added by itself.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::Setting;
+use crate::{
+    broken::broken,
+    results::{Measurement, Results},
+};
+
+/// The fields of [`Results`] for the local servers, and beside them the other parts. The maps have a key for each backend.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SuiteResults {
+    /// [`Setting::Local`].
+    #[serde(flatten)]
+    pub local: Results,
+    /// [`Setting::Link`].
+    pub link: Option<Results>,
+    /// [`Setting::Disk`].
+    pub disk: Option<Results>,
+    /// The link, as measured after each server.
+    #[serde(default)]
+    pub link_times: BTreeMap<String, LinkTimes>,
+    /// The time of a synced write, as measured before each server.
+    #[serde(default)]
+    pub sync_ms: BTreeMap<String, f64>,
+    /// The programs that run a command under a lock.
+    #[serde(default)]
+    pub commands: BTreeMap<String, Vec<CommandTime>>,
+    /// The requests of an acquire and a release, by contender.
+    #[serde(default)]
+    pub requests: BTreeMap<String, BTreeMap<String, f64>>,
+    /// Why a part was not measured to its end. The key names the backend and the part.
+    #[serde(default)]
+    pub failures: BTreeMap<String, String>,
+}
+
+/// What a link adds to a request.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct LinkTimes {
+    /// The median time for one byte to an echo server and back, without load.
+    pub round_trip_ms: f64,
+    /// The CPU time of the relay for each reply that it delayed, with the requests in between.
+    pub cpu_us_per_reply: f64,
+}
+
+/// The median time of a program from its start to its end.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CommandTime {
+    /// `polylock run`, `flock`, …
+    pub program: String,
+    /// In [`Setting::Local`].
+    pub local_ms: f64,
+    /// In [`Setting::Link`].
+    pub link_ms: Option<f64>,
+}
+
+impl From<Results> for SuiteResults {
+    fn from(local: Results) -> Self {
+        Self {
+            local,
+            link: None,
+            disk: None,
+            link_times: BTreeMap::new(),
+            sync_ms: BTreeMap::new(),
+            commands: BTreeMap::new(),
+            requests: BTreeMap::new(),
+            failures: BTreeMap::new(),
+        }
+    }
+}
+
+impl SuiteResults {
+    /// Returns the settings that have results, each with its title.
+    pub fn settings(&self) -> impl Iterator<Item = (&'static str, &Results)> {
+        let all = [
+            ("in memory", Some(&self.local)),
+            ("1 ms away", self.link.as_ref()),
+            ("on disk", self.disk.as_ref()),
+        ];
+        all.into_iter().filter_map(|(title, results)| Some((title, results.filter(|it| !it.servers.is_empty())?)))
+    }
+
+    /// Adds results. They replace those of the same backend and workload in this setting.
+    pub fn merge(&mut self, setting: Setting, new: Results) {
+        let empty = || Results { servers: Vec::new(), measurements: Vec::new(), ..new.clone() };
+        let old = match setting {
+            Setting::Local => &mut self.local,
+            Setting::Link => self.link.get_or_insert_with(empty),
+            Setting::Disk => self.disk.get_or_insert_with(empty),
+        };
+        for (index, described) in new.servers.into_iter().enumerate() {
+            let known = old.servers.iter().position(|server| server.backend == described.backend);
+            let server = known.unwrap_or(old.servers.len());
+            match old.servers.get_mut(server) {
+                Some(known) => *known = described,
+                None => old.servers.push(described),
+            }
+            let own = || new.measurements.iter().filter(|it| it.server == index);
+            old.measurements.retain(|it| it.server != server || own().all(|own| own.workload != it.workload));
+            old.measurements.extend(own().map(|it| Measurement { server, ..it.clone() }));
+        }
+        old.settings.pinned &= new.settings.pinned;
+        old.made = new.made;
+        if old.commit != new.commit {
+            old.commit = None;
+        }
+    }
+
+    /// Returns one message for each failure or violated guarantee.
+    #[must_use]
+    pub fn broken(&self) -> Vec<String> {
+        let of_settings = self.settings().flat_map(|(title, results)| {
+            broken(results).into_iter().map(move |what| format!("{title}, {what}"))
+        });
+        of_settings.chain(self.failures.iter().map(|(part, why)| format!("{part}: {why}"))).collect()
+    }
+}
