@@ -144,6 +144,9 @@ async fn one(
     probe: &mut dyn Probe,
     results: &Mutex<Results>,
 ) -> Outcomes {
+    if let Some(absent) = harness.left_out(workload) {
+        return absent;
+    }
     match workload {
         Workload::Uncontended => {
             let (measured, pinned) = workload::uncontended(harness).await;

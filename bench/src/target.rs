@@ -84,12 +84,18 @@ impl Target {
     }
 
     /// Returns the URL for polylock. If unique names are not enough to isolate the run, the URL selects a
-    /// separate folder, node, table or schema.
+    /// separate folder, node, prefix, table or schema.
     pub(crate) fn ours(&self) -> String {
         let (path, query) = self.url.split_once('?').map_or((&*self.url, None), |(p, q)| (p, Some(q)));
         let (path, query) = match self.backend() {
             "file" | "zookeeper" => {
                 (format!("{}/{}", path.trim_end_matches('/'), self.mark), query.map(str::to_owned))
+            }
+            "s3" => {
+                // The rights of the keys may end at the default prefix.
+                let has_prefix = self.authority().is_ok_and(|it| !it.path.trim_matches('/').is_empty());
+                let default = if has_prefix { "" } else { "/polylock" };
+                (format!("{}{default}/{}", path.trim_end_matches('/'), self.mark), query.map(str::to_owned))
             }
             backend @ ("mysql" | "postgres") => {
                 let key = if backend == "mysql" { "table=" } else { "schema=" };
@@ -119,7 +125,9 @@ impl Target {
     pub(crate) fn authority(&self) -> Result<Authority> {
         let url = self.parsed()?;
         Ok(match &*self.kind() {
-            "redis" | "redis-cluster" | "redis-quorum" if !self.is_unix() => url.authority_after_last_at()?,
+            "redis" | "redis-cluster" | "redis-quorum" | "s3" if !self.is_unix() => {
+                url.authority_after_last_at()?
+            }
             "etcd" => {
                 // Each endpoint may have a scheme in front and a slash behind it.
                 let without = |rest: String, scheme: &str| {
@@ -142,7 +150,8 @@ impl Target {
     pub(crate) fn redact(&self, text: &str) -> String {
         let Ok(url) = self.parsed() else { return text.to_owned() };
         let own = self.authority().ok().and_then(|authority| authority.password);
-        let options = ["pass", "password", "sentinel_password"].map(|key| url.option(key).map(str::to_owned));
+        let options = ["pass", "password", "sentinel_password", "session_token"]
+            .map(|key| url.option(key).map(str::to_owned));
         let files = ["password_file", "sentinel_password_file"]
             .map(|key| Password::in_file(url.option(key)?).read().ok());
         let secrets =
@@ -194,6 +203,17 @@ mod tests {
     #[test]
     fn we_lock_in_a_folder_of_our_own() {
         assert_eq!(target("file:///tmp/x/?ttl=1s").ours(), "file:///tmp/x/polylock-bench-0?ttl=1s");
+    }
+
+    #[cfg(feature = "s3")]
+    #[test]
+    fn we_lock_below_a_prefix_of_our_own() {
+        assert_eq!(
+            target("s3://k:a/b@bucket?skew=1s").ours(),
+            "s3://k:a/b@bucket/polylock/polylock-bench-0?skew=1s"
+        );
+        assert_eq!(target("s3://bucket/app/").ours(), "s3://bucket/app/polylock-bench-0");
+        assert_eq!(target("s3://k:a/b@bucket?session_token=t0k3n").redact("a/b t0k3n"), "… …");
     }
 
     #[cfg(feature = "mysql")]

@@ -36,6 +36,10 @@ fn main() -> ExitCode {
         Trial::test("full::mariadb_is_measured_and_left_without_tables", mariadb),
         #[cfg(feature = "postgres")]
         Trial::test("full::postgres_is_measured_and_left_without_schemas", postgres),
+        #[cfg(feature = "kubernetes")]
+        Trial::test("full::kubernetes::is_measured_briefly_and_keeps_only_the_leases_of_others", kubernetes),
+        #[cfg(feature = "s3")]
+        Trial::test("full::s3::is_measured_briefly_and_keeps_only_the_objects_of_others", s3),
         #[cfg(all(feature = "mysql", feature = "postgres"))]
         Trial::test("no_password_is_sent_without_tls_by_default", passwords),
         #[cfg(all(feature = "memory", feature = "redis"))]
@@ -227,6 +231,53 @@ fn postgres() -> Result<(), Failed> {
     let results = short(&server);
     assert_eq!(results.servers[0].durability, "synchronous_commit=on, fsync=off");
     assert_eq!(server.sql("SELECT nspname FROM pg_namespace WHERE nspname LIKE 'polylock%'")?, "");
+    Ok(())
+}
+
+/// Runs the workloads of a store of documents, and counts the requests of a pair through a link.
+#[cfg(any(feature = "kubernetes", feature = "s3"))]
+fn store(server: &impl lock_conformance::Server) -> Result<(), Failed> {
+    use lock_bench::suite::{Link, requests_of_a_pair};
+
+    let mut plan = quick(&server.url(None));
+    plan.workloads = [Workload::Uncontended, Workload::Holding, Workload::Crash].into();
+    let results = run(&plan);
+    judge(&results);
+    let measured = results.measurements.iter().filter(|it| matches!(it.outcome, Outcome::Measured(_)));
+    let measured: Vec<_> = measured.map(|it| (it.workload, it.contender.kind)).collect();
+    assert_eq!(measured, [(Workload::Uncontended, Kind::Ours), (Workload::Uncontended, Kind::Cheapest)]);
+
+    let mut link = Link::to(server.wire().unwrap(), Duration::ZERO)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let counts = runtime.block_on(requests_of_a_pair(&server.url(Some(link.address())), &mut link))?;
+    assert!(
+        counts["cheapest"].round() == 2.0 && (2.0..=3.0).contains(&counts["polylock"].round()),
+        "{counts:?}"
+    );
+    Ok(())
+}
+
+#[cfg(feature = "kubernetes")]
+fn kubernetes() -> Result<(), Failed> {
+    use lock_conformance::Server;
+
+    let server = lock_conformance::servers::Kubernetes::start()?;
+    server.command(&["POST", &server.leases(), r#"{"metadata": {"name": "of-others"}}"#])?;
+    store(&server)?;
+    let left = server.command(&["GET", &server.leases()])?;
+    assert!(left.contains("of-others") && !left.contains("polylock-bench"), "{left}");
+    Ok(())
+}
+
+#[cfg(feature = "s3")]
+fn s3() -> Result<(), Failed> {
+    use lock_conformance::Server;
+
+    let server = lock_conformance::servers::Minio::start()?;
+    server.command(&["PUT", "suite/of-others", "text"])?;
+    store(&server)?;
+    let left = server.command(&["GET", "?list-type=2"])?;
+    assert!(left.contains("of-others") && !left.contains("polylock-bench"), "{left}");
     Ok(())
 }
 

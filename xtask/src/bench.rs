@@ -10,7 +10,7 @@ use crate::{
 
 /// Both steps select the same packages and features, so that the benchmark and the command share their dependencies.
 const TARGETS: &str = "--profile bench -p lock-bench -p polylock-cli --bench suite \
-                       --features lock-bench/all,lock-bench/peers,polylock-cli/etcd";
+                       --features lock-bench/all,lock-bench/kubernetes,lock-bench/peers,polylock-cli/etcd";
 
 /// Builds `bench/benches/suite` and the command, and passes the arguments on to the first.
 pub(crate) fn run(arguments: &[String]) -> Result {
@@ -18,6 +18,12 @@ pub(crate) fn run(arguments: &[String]) -> Result {
     step::run("the benchmark and the command", &mut cargo(&format!("build {TARGETS} --bin polylock")))?;
     let mut bench = cargo(&format!("bench {TARGETS} --"));
     bench.args(arguments).envs(servers::unpack(&["mysql".into()])?);
+    for backend in ["kubernetes", "s3"] {
+        match servers::conda::install(&[backend]) {
+            Ok(places) => _ = bench.envs(places),
+            Err(error) => eprintln!("{backend} is left out: {error}"),
+        }
+    }
     bench.env("POLYLOCK_PROGRAM", workspace::output()?.with_file_name("release").join("polylock"));
     // Cargo runs the benchmark in the folder of its package.
     bench.env("POLYLOCK_CURRENT_DIR", std::env::current_dir()?);

@@ -1,12 +1,15 @@
 //! The servers that the suite starts for itself, and what it measures on each.
 
-use std::{fmt, net::SocketAddr, time::Duration};
+use std::{env, fmt, net::SocketAddr, time::Duration};
 
 use clap::ValueEnum;
 use lock_bench::{results::Workload, suite::Link};
 use lock_conformance::{
     Server,
-    servers::{Directory, Etcd, Mysql, Postgres, Redis, RedisCluster, RedisQuorum, SentinelGroup, ZooKeeper},
+    servers::{
+        Directory, Etcd, Kubernetes, Minio, Mysql, Postgres, Redis, RedisCluster, RedisQuorum, SentinelGroup,
+        ZooKeeper,
+    },
 };
 
 use crate::{Part, Result};
@@ -73,7 +76,12 @@ impl Backend {
     pub(crate) fn missing(self) -> Option<&'static str> {
         match self {
             Self::Mysql if Mysql::find_oracle().is_none() => Some("POLYLOCK_MYSQLD names no mysqld"),
-            Self::Kubernetes | Self::S3 => Some("TODO"),
+            Self::Kubernetes if env::var_os("POLYLOCK_KUBE_APISERVER").is_none() => Some(
+                "POLYLOCK_KUBE_APISERVER names no kube-apiserver; `cargo xtask bench` installs one with micromamba",
+            ),
+            Self::S3 if env::var_os("POLYLOCK_MINIO").is_none() => {
+                Some("POLYLOCK_MINIO names no minio; `cargo xtask bench` installs one with micromamba")
+            }
             _ => None,
         }
     }
@@ -93,7 +101,8 @@ impl Backend {
             Self::Mariadb => Box::new(Mysql::mariadb(&[])?),
             Self::Mysql => Box::new(Mysql::oracle(Mysql::find_oracle().ok_or("there is no mysqld")?, &[])?),
             Self::Postgres => Box::new(Postgres::start(&[])?),
-            Self::Kubernetes | Self::S3 => return Err("TODO".into()),
+            Self::Kubernetes => Box::new(Kubernetes::start()?),
+            Self::S3 => Box::new(Minio::start()?),
         };
         Ok(Running { backend: self, server: Some(server) })
     }
@@ -132,6 +141,10 @@ impl fmt::Display for Backend {
 impl Running {
     pub(crate) fn url(&self, link: Option<&Link>) -> String {
         self.server.as_ref().map_or_else(|| "memory:".into(), |server| server.url(link.map(Link::address)))
+    }
+
+    pub(crate) fn version(&self) -> Option<String> {
+        self.server.as_ref()?.version()
     }
 
     pub(crate) fn address(&self) -> Option<SocketAddr> {

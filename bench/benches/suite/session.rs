@@ -86,7 +86,12 @@ impl Session {
         let mut plan = self.plan_for(running, Workload::ALL);
         plan.workloads.remove(&Workload::Crash);
         self.run(running.backend, Setting::Local, &plan)?;
-        if running.backend.is_store() {
+        let minio = self.results.local.servers.iter_mut().find(|server| server.backend == "s3");
+        if let Some(minio) = minio.filter(|_| running.backend == Backend::S3) {
+            // Its answers have no version.
+            minio.version = format!("MinIO {}", running.version().unwrap_or_default());
+        }
+        if running.backend.is_store() && plan.workloads.contains(&Workload::Uncontended) {
             let (mut link, url) = running.behind(Duration::ZERO)?;
             let counting = async { timeout(limit(&plan), suite::requests_of_a_pair(&url, &mut link)).await };
             self.results.requests.insert(running.backend.to_string(), block_on(counting)??.map_err(text)?);

@@ -5,6 +5,8 @@ mod driver;
 #[cfg(feature = "etcd")]
 mod etcd;
 mod external;
+#[cfg(feature = "kubernetes")]
+mod kubernetes;
 mod left_out;
 #[cfg(feature = "mysql")]
 mod mysql;
@@ -17,6 +19,8 @@ mod pool;
 mod postgres;
 #[cfg(feature = "redis")]
 mod redis;
+#[cfg(feature = "s3")]
+mod s3;
 #[cfg(feature = "zookeeper")]
 mod zookeeper;
 
@@ -116,6 +120,10 @@ fn in_rust(target: &Target, peers: bool) -> Vec<Box<dyn Contender>> {
         "mysql" => (&mysql::ALL, &[]),
         #[cfg(feature = "postgres")]
         "postgres" => (&postgres::ALL, &[]),
+        #[cfg(feature = "kubernetes")]
+        "kubernetes" => (&kubernetes::ALL, &[]),
+        #[cfg(feature = "s3")]
+        "s3" => (&s3::ALL, &[]),
         _ => (&[], &[]),
     };
     let boxed = |driver: &Driver| Box::new(*driver) as Box<dyn Contender>;

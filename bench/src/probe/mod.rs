@@ -2,6 +2,8 @@
 
 #[cfg(feature = "etcd")]
 pub(crate) mod etcd;
+#[cfg(feature = "kubernetes")]
+pub(crate) mod kubernetes;
 pub(crate) mod login;
 #[cfg(feature = "mysql")]
 pub(crate) mod mysql;
@@ -11,6 +13,10 @@ pub(crate) mod postgres;
 pub(crate) mod process;
 #[cfg(feature = "redis")]
 pub(crate) mod redis;
+#[cfg(feature = "s3")]
+pub(crate) mod s3;
+#[cfg(any(feature = "kubernetes", feature = "s3"))]
+mod store;
 #[cfg(any(feature = "etcd", feature = "redis", feature = "zookeeper"))]
 mod stream;
 #[cfg(feature = "zookeeper")]
@@ -74,6 +80,10 @@ pub(crate) async fn connect(target: &Target) -> Result<Box<dyn Probe>> {
         "mysql" => Box::new(mysql::Mysql::connect(target).await?),
         #[cfg(feature = "postgres")]
         "postgres" => Box::new(postgres::Postgres::connect(target).await?),
+        #[cfg(feature = "kubernetes")]
+        "kubernetes" => Box::new(kubernetes::Kubernetes::connect(target).await?),
+        #[cfg(feature = "s3")]
+        "s3" => Box::new(s3::S3(target.clone())),
         _ => Box::new(none::NoServer::new(target)),
     })
 }

@@ -42,7 +42,8 @@ pub fn manual(results: &SuiteResults) -> Vec<(&'static str, String)> {
 #[doc(hidden)]
 #[must_use]
 pub fn suite_tables(results: &SuiteResults) -> String {
-    let settings = results.settings().map(|(title, results)| format!("=== Servers {title}\n\n{}", table(results)));
+    let settings =
+        results.settings().map(|(title, results)| format!("=== Servers {title}\n\n{}", table(results)));
     settings.collect::<String>() + &terminal::write(&manual::summary(results))
 }
 

@@ -80,7 +80,8 @@ impl SuiteResults {
             ("1 ms away", self.link.as_ref()),
             ("on disk", self.disk.as_ref()),
         ];
-        all.into_iter().filter_map(|(title, results)| Some((title, results.filter(|it| !it.servers.is_empty())?)))
+        all.into_iter()
+            .filter_map(|(title, results)| Some((title, results.filter(|it| !it.servers.is_empty())?)))
     }
 
     /// Adds results. They replace those of the same backend and workload in this setting.

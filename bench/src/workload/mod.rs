@@ -176,6 +176,19 @@ impl Harness<'_> {
         }
     }
 
+    /// Returns the outcomes to record if a workload does not run on this backend.
+    pub(crate) fn left_out(&self, workload: Workload) -> Option<Outcomes> {
+        let why = match (self.target.backend(), workload) {
+            ("s3", Workload::HandoverBetween) => "waiters poll, so this would only measure `poll_interval`",
+            (
+                "kubernetes" | "s3",
+                Workload::Waiting | Workload::Holding | Workload::HoldingMany | Workload::Crash,
+            ) => "long workloads do not run on a cluster's API server or on a store that bills each request",
+            _ => return None,
+        };
+        Some(self.ours(Outcome::Absent(why.into())))
+    }
+
     /// Returns the CPU time of the server's processes, if they run on this machine.
     fn server_cpu(&self) -> Option<Duration> {
         process::cpu_time(&self.processes)

@@ -15,7 +15,7 @@ What is measured:
   crash        the holder is killed with SIGKILL: when the next one holds
 
 By default each contender has 5 turns of 3 s, and a server takes about seven minutes. handover-within, \
-handover-between and holding-many choose one half of a workload.
+handover-between and holding-many choose one half of a workload. Kubernetes and S3 skip waiting, holding and crash.
 
 Beside our locks, \"cheapest\" sends the fewest requests that lock at all, without a fencing token and a queue, and \
 \"raw\" the requests of polylock without its batches, both on the bare driver. All take turns. The machine's noise is in every time; \
@@ -24,7 +24,7 @@ be the one that will be used, as it will be configured: it is under full load fo
 
 All that is made on a server is called polylock-bench- and something random, and removed at the end, also after \
 Ctrl-C, which stops and prints what was measured. In a database there are tables for that time, so its user must be \
-allowed to make them.
+allowed to make them. On Kubernetes it needs the verbs update, list and delete on Leases, and on S3 the right to delete.
 
 Exit codes:
   0      all was measured

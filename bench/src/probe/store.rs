@@ -1,0 +1,23 @@
+//! What Kubernetes and S3 have in common.
+
+use crate::{failure::Result, results, target::Target};
+
+/// Asks the backend for the server's version.
+pub(super) async fn describe(target: &Target, durability: &str) -> Result<results::Server> {
+    let backend = (target.driver()?.connect)(target.backend_url()?).await?;
+    let info = backend.server_info().await;
+    backend.close().await;
+    Ok(results::Server {
+        backend: target.kind(),
+        url: target.shown(),
+        version: info?.version.unwrap_or_else(|| "not told".into()),
+        durability: durability.into(),
+        topology: "not told".into(),
+    })
+}
+
+/// The bare clients use the default provider of rustls, and panic if there is none.
+pub(super) fn choose_cryptography() {
+    // An error means that the program has chosen one.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+}
