@@ -226,7 +226,7 @@ async fn run_in_time(setting: Setting, plan: &Plan) -> (Results, bool) {
 
 /// More than twice the time of the slowest server, so that only one that hangs reaches it.
 fn limit(plan: &Plan) -> Duration {
-    Duration::from_secs_f64(plan.rounds as f64 * (40.0 + 40.0 * plan.seconds))
+    Duration::from_secs_f64(60.0 + plan.rounds as f64 * (20.0 + 40.0 * plan.seconds))
         + (plan.waiting + plan.holding) * 4
 }
 
