@@ -1,7 +1,10 @@
 use std::{
     collections::HashMap,
-    fmt, mem,
+    fmt,
+    future::poll_fn,
+    mem,
     sync::{Arc, MutexGuard, Weak},
+    task::Poll,
     time::{Duration, Instant},
 };
 
@@ -14,6 +17,9 @@ use crate::{Error, ErrorKind, Result};
 /// How long a request waits for those that are under way. They may hang on a locked row, or in a future that nobody
 /// polls, and a distant server should not cost a second round trip.
 const PATIENCE: Duration = Duration::from_millis(5);
+
+/// A batch that a caller has left has a sixth of its lease, as a request has by default, and at least this.
+const SHORTEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The request of a server for many claims, which [`Batches`] sends.
 pub trait Batch: Send + Sync + 'static {
@@ -35,11 +41,13 @@ pub trait Batch: Send + Sync + 'static {
 
     /// Sends two or more requests in one, and returns their answers in the same order.
     ///
-    /// `None` says that the batch had no effect on this claim, which is then sent alone. So are all claims that the list
-    /// is too short for. That is the answer for whatever is contended, and for a refusal that one claim may have caused.
+    /// A claim with `None` is then sent alone, and so are all that the list is too short for. That is the answer for
+    /// whatever is contended, and for a refusal that one claim may have caused. If the batch may have had an effect on
+    /// such a claim, its own request must find that, although the claim is still [`fresh`](Claim::fresh).
     ///
-    /// The future is dropped when all callers are gone. Then, and after an error, each claim counts as one whose own
-    /// request was given up: the backend must keep law 7 of [`Backend`](super::Backend) for it.
+    /// The future is dropped when all callers are gone, or when one is and the answer is overdue. Then, and after an
+    /// error, each claim counts as one whose own request was given up: the backend must keep law 7 of
+    /// [`Backend`](super::Backend) for it.
     ///
     /// # Errors
     ///
@@ -248,21 +256,24 @@ async fn end_long_waits<B: Batch>(shared: Weak<Shared<B>>) {
 
 impl<B: Batch> Sending<B> {
     async fn send(mut self) {
-        // A caller whose future is not polled never goes, and must not keep the claims of the others waiting for ever.
-        let too_late = {
+        let lease = self.callers.iter().map(|caller| caller.lease).max().unwrap_or_default();
+        let overdue = {
             let _inside = self.shared.thread.runtime().enter();
-            sleep(self.callers.iter().map(|caller| caller.lease).max().unwrap_or_default())
+            sleep((lease / 6).max(SHORTEST_TIMEOUT))
         };
-        let callers_gone = async {
-            for caller in &mut self.callers {
-                caller.answer.closed().await;
+        let given_up = async {
+            tokio::select! {
+                biased;
+                () = gone(&mut self.callers, Gone::All) => return,
+                () = overdue => {}
             }
+            // A caller whose future is not polled never goes. The claims of those that have gone must not wait for it.
+            gone(&mut self.callers, Gone::Any).await;
         };
         let answers = tokio::select! {
             biased;
-            () = callers_gone => return,
+            () = given_up => Err(Error::new(ErrorKind::Timeout, "the server did not answer in time")),
             answers = self.shared.batch.send(&self.requests) => answers,
-            () = too_late => Err(Error::new(ErrorKind::Timeout, "the server did not answer in time")),
         };
         let mut answers = answers.map(Vec::into_iter);
         for caller in self.end() {
@@ -286,6 +297,25 @@ impl<B: Batch> Sending<B> {
         }
         callers
     }
+}
+
+#[derive(Clone, Copy)]
+enum Gone {
+    All,
+    Any,
+}
+
+/// Waits until these callers have dropped their futures.
+async fn gone<B: Batch>(callers: &mut [Caller<B>], which: Gone) {
+    poll_fn(|context| {
+        let mut closed = callers.iter_mut().map(|caller| caller.answer.poll_closed(context));
+        let are_gone = match which {
+            Gone::All => closed.all(|closed| closed.is_ready()),
+            Gone::Any => closed.any(|closed| closed.is_ready()),
+        };
+        if are_gone { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
 }
 
 impl<B: Batch> Drop for Sending<B> {

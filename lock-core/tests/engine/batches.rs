@@ -174,8 +174,10 @@ async fn a_batch_is_dropped_with_its_last_caller() {
 }
 
 #[tokio::test]
-async fn a_batch_without_an_answer_ends_with_its_leases() {
-    let mut scene = Scene { lease: Duration::from_millis(50), ..Scene::new() };
-    let (tasks, _reply) = scene.batch(&[1, 2]).await;
-    assert_eq!(answers(tasks).await, [Err(ErrorKind::Timeout); 2]);
+async fn a_caller_that_stays_does_not_keep_the_others_in_an_overdue_batch() {
+    let mut scene = Scene { lease: Duration::from_secs(1), ..Scene::new() };
+    let (mut tasks, _reply) = scene.batch(&[1, 2]).await;
+    tasks.pop().unwrap().abort();
+    assert_eq!(answers(tasks).await, [Err(ErrorKind::Timeout)]);
+    timeout(TIMEOUT, scene.batches.in_order(&scene.claim(2))).await.unwrap();
 }
