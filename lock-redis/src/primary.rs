@@ -57,7 +57,7 @@ impl Primary {
     pub(crate) async fn guarantees(&self) -> Result<Guarantees> {
         let connection = self.connections.here().connection().await?;
         let (guarantees, settings) = guarantees::read(&connection, &self.connector).await?;
-        if self.connector.options().batches {
+        if self.connector.options().batches && !self.connector.is_cluster() {
             self.batcher.turn_on_for(&settings);
         }
         if let Some(replicas) = connection.replicas() {
