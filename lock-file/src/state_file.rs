@@ -108,13 +108,15 @@ impl<'a> StateFile<'a> {
     /// A grant without its lease means that the lock is free, and a process can be killed between two writes. So this
     /// replaces the whole file.
     pub(crate) fn add_grant(&mut self, previous: &Grant, grant: &Grant, lease: &Lease) -> Result<()> {
-        self.file = self.directory.replace_file(self.name, &file_name::temporary(self.name), |file| {
+        let new = self.directory.replace_file(self.name, &file_name::temporary(self.name), |file| {
             file.try_lock()?;
             for grant in [previous, grant] {
                 file.write_all_at(&format::format_page(grant)?, (grant.page() * PAGE) as u64)?;
             }
             file.write_all_at(&format::format_page(lease)?, (LEASE_PAGE * PAGE) as u64)
         })?;
+        // Unlocks the old file in the same way as `drop`.
+        let _ = std::mem::replace(&mut self.file, new).unlock();
         Ok(())
     }
 
