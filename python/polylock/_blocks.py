@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 import threading
-from types import TracebackType
+from types import FrameType, TracebackType
 from typing import Generic, TypeVar
 
 from . import _native
@@ -18,11 +18,12 @@ G = TypeVar("G", bound=Guard | None)
 
 
 class _Block:
-    """One execution of a `with` statement, by the thread or task `owner`. A job that is done has no guard."""
+    """One execution of `with` in `frame`, by the thread or task `owner`. A job that is done has no guard."""
 
-    __slots__ = ("guard", "owner", "watch")
+    __slots__ = ("frame", "guard", "owner", "watch")
 
-    def __init__(self, owner: object, guard: Guard | None) -> None:
+    def __init__(self, frame: FrameType, owner: object, guard: Guard | None) -> None:
+        self.frame = frame
         self.owner = owner
         self.guard = guard
         self.watch: _LossWatch | None = None
@@ -117,22 +118,27 @@ class Blocks(Generic[G]):
             raise loss from error
 
     def _enter(self, guard: G) -> G:
-        self._blocks.append(_Block(threading.get_ident(), guard))
+        self._blocks.append(_Block(_frame_of_with(), threading.get_ident(), guard))
         return guard
 
     def _enter_task(self, guard: G) -> G:
         task = asyncio.current_task()
-        block = _Block(task, guard)
+        block = _Block(_frame_of_with(), task, guard)
         if guard is not None and task is not None:
             block.watch = _LossWatch(task, guard._native)
         self._blocks.append(block)
         return guard
 
     def _leave(self, owner: object) -> _Block:
-        blocks = self._blocks[::-1]
-        for block in blocks:
-            if block.owner == owner:
-                break
-        # Otherwise it is the oldest one: a framework may leave a block in another thread than it entered it.
+        # The frame tells generators apart, which may share a thread or change it. `ExitStack` leaves a block
+        # in another frame, and maybe in another thread, too.
+        frame, blocks = _frame_of_with(), self._blocks[::-1]
+        found = [block for block in blocks if block.frame is frame]
+        block = (found or [block for block in blocks if block.owner == owner] or blocks[-1:])[0]
         self._blocks.remove(block)
         return block
+
+
+def _frame_of_with() -> FrameType:
+    """For the methods that `__enter__`, `__exit__` and their asynchronous forms call."""
+    return sys._getframe(3)

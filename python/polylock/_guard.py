@@ -71,6 +71,7 @@ class Guard:
         return f"<polylock.{type(self).__name__} {self.name!r} token={self.token} held={self.held}>"
 
     def __del__(self) -> None:
-        if self._native.held:
+        # An exception from a signal handler may have ended `__init__`.
+        if hasattr(self, "_native") and self._native.held:
             text = f"the lock {self.name!r} is released because nothing refers to its guard; keep the guard"
             warnings.warn(text, RuntimeWarning, stacklevel=2)

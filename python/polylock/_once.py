@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import functools
 import inspect
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Callable, Coroutine
 from typing import Any, ParamSpec, TypeVar, overload
 
 from . import _native
@@ -77,14 +77,16 @@ class Once(Blocks[Job | None]):
             except Exception:
                 logger.exception("the job %r has failed", self._name)
 
-    async def repeat_async(self, work: Callable[[], Awaitable[object]]) -> None:
+    async def repeat_async(self, work: Callable[[], object]) -> None:
         """As `repeat`, for asyncio. Cancel its task to stop it."""
         _check_work(work)
         ticker = self._native.ticker()
         while due := await run_async(ticker.next()):
             try:
                 async with _Due(due):
-                    await work()
+                    # A plain function has done its work by now, and must not count as failed.
+                    if inspect.isawaitable(result := work()):
+                        await result
             except Exception:
                 logger.exception("the job %r has failed", self._name)
 

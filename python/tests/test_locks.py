@@ -3,6 +3,7 @@ import contextlib
 import gc
 import os
 import time
+from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
@@ -25,6 +26,20 @@ def test_a_block_holds_the_lock_and_tokens_grow(locks: polylock.Locks, server: S
         assert second.token > first.token
         second.release()
         assert server.holders(name) == []
+
+
+def test_generators_on_one_thread_leave_their_own_blocks(locks: polylock.Locks, name: str) -> None:
+    semaphore = locks.semaphore(name, 2)
+
+    def permit() -> Generator[polylock.Guard, None, None]:
+        with semaphore as guard:
+            yield guard
+
+    first, second = permit(), permit()
+    guards = next(first), next(second)
+    first.close()
+    assert [guard.held for guard in guards] == [False, True]
+    second.close()
 
 
 def test_an_exception_releases_the_lock(locks: polylock.Locks, server: Server, name: str) -> None:

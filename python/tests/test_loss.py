@@ -88,7 +88,7 @@ def test_a_failed_release_does_not_fail_the_work_of_a_block(
     stoppable_redis: tuple[Server, contextlib.ExitStack], name: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     server, stack = stoppable_redis
-    locks = polylock.connect(server.url.replace("request_timeout=60s", "request_timeout=1s"), ttl="10m")
+    locks = polylock.connect(server.url.replace("request_timeout=60s", "request_timeout=4s"), ttl="10m")
     other = locks.lock(f"{name}/other").acquire()
     with locks.lock(name):
         stack.close()

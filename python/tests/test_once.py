@@ -105,6 +105,19 @@ def test_repeat_goes_on_after_an_exception_until_close(
     assert "ZeroDivisionError" in caplog.text
 
 
+def test_repeat_async_counts_the_work_of_a_plain_function_as_done(
+    locks: polylock.Locks, server: Server, name: str
+) -> None:
+    async def main() -> None:
+        called = asyncio.Event()
+        task = asyncio.create_task(locks.once(name, per="1s").repeat_async(called.set))
+        await called.wait()
+        await asyncio.to_thread(until, lambda: "done" in server.outcomes(name))
+        task.cancel()
+
+    asyncio.run(main())
+
+
 def test_repeat_async_ends_with_its_task(locks: polylock.Locks, server: Server, name: str) -> None:
     async def main() -> None:
         started = asyncio.Event()
