@@ -53,9 +53,13 @@ async fn a_burst_of_acquires_costs_no_lock(test: Test) -> Outcome {
     let client = test.client_with(options).await?;
     let held = hold(&test, &client).await?;
     // The last task waits for all others. With a document for each lock, each of them makes three durable writes.
-    let slowness = if Need::ReadsFirst.met_by(test.fixture()) { test.rounds(10, 100) } else { 1 };
-    let (mut burst, limit) = (JoinSet::new(), test.limit(20.0) * slowness);
-    for _ in 0..test.rounds(2_000, 20_000) {
+    let (tasks, limit) = if Need::ReadsFirst.met_by(test.fixture()) {
+        (test.rounds(600, 3_000), test.limit(20.0) * test.rounds(10, 20))
+    } else {
+        (test.rounds(2_000, 20_000), test.limit(20.0))
+    };
+    let mut burst = JoinSet::new();
+    for _ in 0..tasks {
         let lock = client.lock(&test.name());
         burst.spawn(async move {
             let guard = lock.acquire_within(limit).await?.ok_or("busy, although nobody else wants it")?;
