@@ -4,8 +4,8 @@ use async_trait::async_trait;
 use lock_core::{
     Error, Name, Result,
     backend::{
-        Attempt, Backend, BackgroundThread, Claim, Owner, RecordNotification, RecordWrite, Release, Renewal,
-        ServerInfo, Written, current_runtime,
+        Attempt, Backend, Claim, Owner, RecordNotification, RecordWrite, Release, Renewal, ServerInfo,
+        Written, current_runtime,
     },
     guarantees::Guarantees,
     state::{LockStatus, Record},
@@ -17,7 +17,7 @@ use crate::{
     client::{Client, Environment},
     clock::ServerClock,
     error::Context,
-    objects::Objects,
+    objects::{Objects, RunsOn},
     options::Source,
     store::S3Store,
 };
@@ -73,7 +73,7 @@ impl S3Backend {
                     let built = client.builder.clone().build().map_err(|error| {
                         Error::invalid_input("the variables AWS_* are not valid").with_source(error)
                     })?;
-                    let objects = Objects::new(Arc::new(built), Arc::clone(&context), None);
+                    let objects = Objects::new(Arc::new(built), Arc::clone(&context), RunsOn::Caller)?;
                     Ok(store(objects, Some(client.tls)))
                 };
                 let probed = open()?;
@@ -83,9 +83,8 @@ impl S3Backend {
                 DocumentBackend::open(|| probed.take().map_or_else(open, Ok), protocol)?
             }
             Source::Store(given) => {
-                let (context, thread) =
-                    (context(format!("the store {given}")), Some(BackgroundThread::shared()?));
-                let store = store(Objects::new(Arc::clone(given), context, thread), None);
+                let context = context(format!("the store {given}"));
+                let store = store(Objects::new(Arc::clone(given), context, RunsOn::BackgroundThread)?, None);
                 store.probe(limit).await?;
                 guarantees.expiry_lag = guarantees.expiry_lag.saturating_add(ServerClock::LAG);
                 DocumentBackend::new(store, protocol)

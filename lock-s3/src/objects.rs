@@ -13,6 +13,7 @@ use lock_core::{
 use object_store::{
     Error as StoreError, GetOptions, ObjectMeta, ObjectStore, PutMode, PutOptions, PutResult, path::Path,
 };
+use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
@@ -23,14 +24,26 @@ use crate::{
 /// A larger object is not polylock's, and is not downloaded.
 const MAX_SIZE: u64 = 1 << 20;
 
+/// How many requests of the application's tasks may be under way. A store works on all that it gets at once, so more
+/// would delay the renewals.
+const MAX_REQUESTS: usize = 16;
+
 /// The three requests that locks need of a store.
 #[derive(Clone)]
 pub(crate) struct Objects {
     store: Arc<dyn ObjectStore>,
     pub(crate) context: Arc<Context>,
-    /// Where the requests run, if not in the caller's task. A connection belongs to the runtime that has opened it.
-    thread: Option<Arc<BackgroundThread>>,
+    thread: Arc<BackgroundThread>,
+    runs_on: RunsOn,
+    requests: Arc<Semaphore>,
     is_failing: Arc<AtomicBool>,
+}
+
+/// Where requests run. A connection belongs to the runtime that has opened it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RunsOn {
+    Caller,
+    BackgroundThread,
 }
 
 /// An object that was read.
@@ -41,12 +54,9 @@ pub(crate) struct Object {
 }
 
 impl Objects {
-    pub(crate) fn new(
-        store: Arc<dyn ObjectStore>,
-        context: Arc<Context>,
-        thread: Option<Arc<BackgroundThread>>,
-    ) -> Self {
-        Self { store, context, thread, is_failing: Arc::default() }
+    pub(crate) fn new(store: Arc<dyn ObjectStore>, context: Arc<Context>, runs_on: RunsOn) -> Result<Self> {
+        let (thread, requests) = (BackgroundThread::shared()?, Arc::new(Semaphore::new(MAX_REQUESTS)));
+        Ok(Self { store, context, thread, runs_on, requests, is_failing: Arc::default() })
     }
 
     /// Returns `true` if the request that ended last had a transient error.
@@ -105,12 +115,15 @@ impl Objects {
         &self,
         request: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<T> {
-        let result = match self.thread.as_ref().filter(|thread| !thread.is_current()) {
-            None => request.await,
-            Some(thread) => match AbortOnDropHandle::new(thread.runtime().spawn(request)).await {
+        let is_background = self.thread.is_current();
+        let _permit = if is_background { None } else { self.requests.acquire().await.ok() };
+        let result = if is_background || self.runs_on == RunsOn::Caller {
+            request.await
+        } else {
+            match AbortOnDropHandle::new(self.thread.runtime().spawn(request)).await {
                 Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                 result => result.map_err(|_| runtime_shut_down())?,
-            },
+            }
         };
         self.is_failing.store(result.as_ref().is_err_and(Error::is_transient), Relaxed);
         result
