@@ -8,15 +8,9 @@ pub(crate) const REMEDIES: &[(Promise, &str)] = &[(
 
 /// The default options, with what every store guarantees that passes the probe.
 pub(crate) fn store_options() -> StoreOptions {
-    let survived = Faults::of(&[
-        Fault::HolderCrash,
-        Fault::HolderPause,
-        Fault::Partition,
-        Fault::ServerRestart,
-        // A full store refuses writes, and deletes nothing.
-        Fault::Eviction,
-    ]);
-    let mut guarantees = Guarantees::nothing("s3", Scope::Network);
+    let survived =
+        Faults::of(&[Fault::HolderCrash, Fault::HolderPause, Fault::Partition, Fault::ServerRestart]);
+    let mut guarantees = Guarantees::nothing("S3", Scope::Network);
     (guarantees.exclusion, guarantees.fencing) = (survived, survived);
     StoreOptions::new(guarantees)
 }
