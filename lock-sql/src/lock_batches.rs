@@ -12,9 +12,7 @@ use lock_core::{
     backend::{Attempt, Batch, Batched, Batches, Claim, Grant, Moment, Owner, Release},
 };
 
-use crate::{
-    Class, Failure, Retries, Retry, is_shared, lease, request::MAX_CLAIMS, runtime_shut_down, start,
-};
+use crate::{Class, Failure, Retries, Retry, is_shared, lease, request::is_small, runtime_shut_down, start};
 
 /// Acquires and releases the locks of [`LockBatches`].
 pub trait LockRequests: Retry + fmt::Debug + Send + 'static {
@@ -173,14 +171,14 @@ impl<R: LockRequests> Batch for Statements<R> {
 
     const UNDER_WAY: usize = 4;
 
-    /// Two batches at a time, because planning a statement costs the server as much as many of its rows.
+    /// Two batches make the next requests wait, because planning a statement costs the server as much as many of its rows.
     const WEIGHT: usize = 3;
 
     /// A batch ends when all its callers have given up. With the same lease, they do that at about the same time.
     fn fits(&self, batch: &[(Verb, Claim)], (verb, next): &(Verb, Claim)) -> bool {
         let (first_verb, first) = &batch[0];
-        batch.len() < MAX_CLAIMS
-            && (first_verb, first.lease, &first.label) == (verb, next.lease, &next.label)
+        (first_verb, first.lease, &first.label) == (verb, next.lease, &next.label)
+            && is_small(batch.iter().map(|(_, claim)| claim).chain([next]))
             && batch.iter().all(|(_, claim)| claim.name != next.name)
     }
 

@@ -11,7 +11,7 @@ use lock_core::{
 };
 use tokio::sync::oneshot;
 
-use crate::{Connector, Pool, is_shared, request::MAX_CLAIMS, runtime_shut_down, start};
+use crate::{Connector, Pool, is_shared, request::is_small, runtime_shut_down, start};
 
 /// Renews the locks of [`RenewalBatches`].
 #[async_trait]
@@ -109,7 +109,7 @@ impl<R: Renew> Batch for Renewals<R> {
     fn fits(&self, batch: &[Claim], next: &Claim) -> bool {
         let first = &batch[0];
         let is_alike = is_shared(first) == is_shared(next) && (!is_shared(next) || first.name == next.name);
-        batch.len() < MAX_CLAIMS && first.lease == next.lease && is_alike
+        first.lease == next.lease && is_alike && is_small(batch.iter().chain([next]))
     }
 
     async fn send(&self, claims: &[Claim]) -> Result<Vec<Option<Renewal>>> {
@@ -140,6 +140,7 @@ mod tests {
     };
 
     use super::*;
+    use crate::request::MAX_CLAIMS;
 
     /// A server that cannot be reached.
     #[derive(Debug)]
@@ -207,6 +208,7 @@ mod tests {
         for (batch, next, fits) in [
             (vec![claim("a")], claim("b"), true),
             (vec![claim("a"); MAX_CLAIMS], claim("b"), false),
+            (vec![claim(&"a".repeat(255)); 32], claim(&"b".repeat(255)), false),
             (vec![claim("a")], longer, false),
             (vec![claim("a")], reader("a"), false),
             (vec![reader("a")], claim("a"), false),

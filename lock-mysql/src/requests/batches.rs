@@ -67,7 +67,11 @@ impl LockRequests for Requests {
             let is_new = |claim: &&Claim| !known.contains(claim.name.as_str().as_bytes());
             let new: Vec<_> = claims.iter().filter(is_new).cloned().collect();
             if let Some(text) = self.statements.batches.acquire_new(&new) {
-                let added = self.send_acquires(text, pending).await?.rows;
+                let added = match self.send_acquires(text, pending).await {
+                    // The grants so far are committed, and only the new locks have to ask alone.
+                    Err(failure) if failure.is_contention() => Vec::new(),
+                    answer => answer?.rows,
+                };
                 added.iter().for_each(|_| self.row_added());
                 rows.extend(added);
             }
