@@ -59,7 +59,7 @@ fn insert(document: &mut Document, write: &RecordWrite, now: SystemTime) -> Resu
     if document.to_json().len() > if is_new { MAX_LEN_WITH_NEW_KEY } else { MAX_LEN } {
         let text = format!(
             "the lock's document is full: its {} records must fit 64 KiB, and each stays for 100 days; use fewer keys \
-             with one lock, or put the key into the name of the lock",
+             with one lock, such as a period or a schedule, or put the key into the name of the lock",
             document.records.len()
         );
         return Err(Error::new(ErrorKind::Unsupported, text));

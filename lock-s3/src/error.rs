@@ -35,8 +35,7 @@ impl Context {
         }
         let last_cause = causes().last().map(ToString::to_string).unwrap_or_default();
         let is_transport = causes().any(|cause| cause.is::<HttpError>());
-        let status = between(&text, "status code: ", " ").and_then(|status| status.parse::<u16>().ok());
-        let code = code_of(&text);
+        let (status, code) = (status_of(&text), code_of(&text));
         let answer = match (code, between(&text, "<Message>", "</"), status) {
             (Some(code), Some(message), _) => format!("{code}: {}", message.escape_debug()),
             (Some(code), None, _) => code.into(),
@@ -64,7 +63,12 @@ impl Context {
                 ),
                 None => (ErrorKind::Unavailable, format!("no answer from {place}: {answer}")),
             },
-            (Some("NoSuchBucket"), _) | (None, Some(404)) => {
+            // A proxy that has lost its route, for example. It may find it again.
+            (None, Some(404)) => (
+                ErrorKind::Unavailable,
+                format!("{place} answered 404, but not as S3 does; is the endpoint right?"),
+            ),
+            (Some("NoSuchBucket"), _) => {
                 (ErrorKind::InvalidInput, format!("{place} does not exist; create it, or correct the URL"))
             }
             (Some("AccessDenied"), _) | (None, Some(403)) => {
@@ -112,9 +116,15 @@ impl Context {
     }
 }
 
-/// object_store reports a missing bucket like a missing object, and for a conditional write like a conflict.
-pub(crate) fn is_missing_bucket(error: &object_store::Error) -> bool {
-    code_of(&error.to_string()) == Some("NoSuchBucket")
+/// object_store reports every 404 like a missing object, and for a conditional write like a conflict. But the bucket
+/// may be missing, or the route of a proxy.
+pub(crate) fn lacks_more_than_the_object(error: &object_store::Error) -> bool {
+    let text = error.to_string();
+    status_of(&text) == Some(404) && !matches!(code_of(&text), Some("NoSuchKey" | "BlobNotFound"))
+}
+
+fn status_of(text: &str) -> Option<u16> {
+    between(text, "status code: ", " ")?.parse().ok()
 }
 
 fn code_of(text: &str) -> Option<&str> {

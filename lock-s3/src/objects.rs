@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
-    error::{Action, Context, is_missing_bucket},
+    error::{Action, Context, lacks_more_than_the_object},
     http::Origin,
 };
 
@@ -70,7 +70,9 @@ impl Objects {
         self.run(async move {
             let failed = |error| context.explain(Action::Read, &error);
             let mut result = match store.get_opts(&key, GetOptions::default()).await {
-                Err(error @ StoreError::NotFound { .. }) if !is_missing_bucket(&error) => return Ok(None),
+                Err(error @ StoreError::NotFound { .. }) if !lacks_more_than_the_object(&error) => {
+                    return Ok(None);
+                }
                 result => result.map_err(failed)?,
             };
             let (meta, origin) = (result.meta.clone(), result.extensions.remove().unwrap_or_default());
@@ -90,7 +92,7 @@ impl Objects {
             let options = PutOptions { mode, ..PutOptions::default() };
             match store.put_opts(&key, json.into(), options).await {
                 Err(error @ (StoreError::Precondition { .. } | StoreError::AlreadyExists { .. }))
-                    if !is_missing_bucket(&error) =>
+                    if !lacks_more_than_the_object(&error) =>
                 {
                     Ok(None)
                 }

@@ -67,6 +67,17 @@ async fn a_write_that_meets_another_is_a_conflict_and_no_error() {
 }
 
 #[tokio::test]
+async fn a_proxy_without_a_route_does_not_say_that_a_lock_is_gone() {
+    let url = stub(|request| match request.contains("polylock-probe") {
+        true => refusal(412, "PreconditionFailed"),
+        false => (404, "404 page not found".into()),
+    });
+    let (backend, claim) = (connect(&url).await.unwrap(), claim("a", LONG));
+    assert_says(&backend.renew(&claim).await.unwrap_err(), ErrorKind::Unavailable, "404");
+    assert_says(&backend.release(&claim).await.unwrap_err(), ErrorKind::Unavailable, "404");
+}
+
+#[tokio::test]
 async fn a_missing_object_that_is_refused_names_the_right_to_list() {
     let url = stub(|request| match request.starts_with("put") {
         true => refusal(412, "PreconditionFailed"),
