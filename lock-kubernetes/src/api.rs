@@ -5,7 +5,7 @@ use hyper::{
     header::{ACCEPT, CONTENT_TYPE, DATE, USER_AGENT},
 };
 use jiff::fmt::rfc2822::DateTimeParser;
-use kube::client::Body;
+use kube::client::{AuthError, Body};
 use lock_core::{Error, ErrorKind, Result};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -134,7 +134,8 @@ impl fmt::Debug for Api {
 
 /// The error of a request without a complete answer.
 pub(crate) fn unanswered(error: kube::Error) -> Error {
-    if let kube::Error::Auth(error) = &error {
+    // The error of a failed refresh quotes the arguments, the environment and the output of the plugin.
+    if let Some(error) = causes(&error).find_map(<dyn StdError>::downcast_ref::<AuthError>) {
         return Error::new(ErrorKind::Unavailable, crate::client::login_failure(error));
     }
     let own = causes(&error).find_map(<dyn StdError>::downcast_ref::<Error>).cloned();

@@ -5,7 +5,7 @@ mod connector;
 mod pool;
 mod tls;
 
-use std::{error::Error as StdError, iter, sync::Arc, time::Duration};
+use std::{error::Error as StdError, fs, iter, sync::Arc, time::Duration};
 
 use kube::{
     Config,
@@ -58,6 +58,15 @@ impl Cluster {
         }
         let config = self.config.clone();
         let layer = blocking(move || {
+            // client-go trims the file, but `kube` does not.
+            if let Some(file) =
+                config.auth_info.token_file.as_ref().filter(|_| config.auth_info.token.is_none())
+                && fs::read_to_string(file).is_ok_and(|token| token.contains(char::is_control))
+            {
+                return Err(Error::invalid_input(format!(
+                    "the token file {file:?} has a line break or a control character; write it without a final newline"
+                )));
+            }
             config.auth_layer().map_err(|error| match error {
                 kube::Error::Auth(error) => Error::new(ErrorKind::Denied, login_failure(&error)),
                 error => Error::new(ErrorKind::Denied, "could not log in to Kubernetes").with_source(error),
@@ -100,6 +109,7 @@ pub(crate) fn login_failure(error: &AuthError) -> String {
         AuthError::AuthExecStart(error) => {
             format!("the kubeconfig's login plugin cannot be started: {error}")
         }
+        AuthError::InvalidBearerToken(_) => "the token has a line break or a control character".into(),
         error => error.to_string(),
     };
     format!("could not log in to Kubernetes: {cause}")

@@ -1,6 +1,6 @@
 //! How the cluster is found, and the ways to log in.
 
-use std::{env, fs, process::Command};
+use std::{env, fs, path::Path, process::Command};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use lock_conformance::{
@@ -55,6 +55,16 @@ fn plugin(status: &Value, code: u8) -> Value {
     let output = json!({ "apiVersion": version, "kind": "ExecCredential", "status": status }).to_string();
     let arguments = json!(["-c", format!("printf %s \"$0\"; exit {code}"), output]);
     json!({ "exec": { "apiVersion": version, "command": "sh", "args": arguments, "interactiveMode": "Never" } })
+}
+
+/// A user whose login plugin runs a script in a folder, and then prints a token that expires in the year `$year`. By
+/// default it has expired, so each request runs the plugin.
+fn scripted_plugin(folder: &Path, script: &str) -> Value {
+    let status = json!({ "token": Kubernetes::ADMIN_TOKEN, "expirationTimestamp": "YEAR-01-01T00:00:00Z" });
+    let mut user = plugin(&status, 0);
+    user["exec"]["args"][1] =
+        format!("cd {folder:?}; year=2000; {script}; printf '%s\\n' \"$0\" | sed s/YEAR/$year/").into();
+    user
 }
 
 #[tokio::test]
@@ -113,7 +123,10 @@ async fn what_cannot_be_used_is_named_without_its_secrets() {
     let server = namespace();
     let key = json!({ "client-certificate": server.certificate("client.pem"), "client-key-data": "s3cr3t!" });
     let other_authority = json!(server.certificate("client.pem"));
+    let token_file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&token_file, "s3cr3t\n").unwrap();
     for (options, kind, text) in [
+        (as_user(&server, json!({ "tokenFile": token_file.path() })), InvalidInput, "final newline"),
         (with_kubeconfig(&server.certificate("absent")), InvalidInput, "cannot read the kubeconfig"),
         (changed(&server, |all| all["users"] = json!("s3cr3t")), InvalidInput, "not valid in line"),
         (changed(&server, |_| {}).context("other"), InvalidInput, "no context \"other\""),
@@ -173,4 +186,13 @@ async fn a_pod_needs_no_options() {
     pod.env_remove("KUBECONFIG").env("KUBERNETES_SERVICE_HOST", "127.0.0.1");
     passes(pod.env("KUBERNETES_SERVICE_PORT", server.wire().unwrap().port().to_string()));
     assert!(lease(&server, "of-a-pod")["spec"]["holderIdentity"].is_string());
+}
+
+#[tokio::test]
+async fn a_failed_refresh_is_named_without_its_secrets() {
+    let (server, folder) = (namespace(), tempfile::tempdir().unwrap());
+    let user = scripted_plugin(folder.path(), "if [ -e fail ]; then echo s3cr3t; exit 3; fi");
+    let backend = connect(as_user(&server, user)).await;
+    fs::write(folder.path().join("fail"), "").unwrap();
+    assert_error(&backend.names("").await.unwrap_err(), ErrorKind::Unavailable, "ended with exit status: 3");
 }
