@@ -5,8 +5,8 @@ use std::{collections::HashMap, io, time::Duration};
 use rustix::{
     io::Errno,
     process::{
-        Pid, Signal, WaitOptions, WaitStatus, kill_process, kill_process_group, test_kill_process_group,
-        wait, waitpid,
+        Pid, Signal, WaitId, WaitIdOptions, WaitOptions, WaitStatus, kill_process, kill_process_group,
+        test_kill_process_group, wait, waitid, waitpid,
     },
 };
 use tokio::signal::unix::{Signal as Stream, SignalKind, signal};
@@ -15,6 +15,9 @@ use super::procfs;
 
 /// Some programs leave dead children faster than we can reap them.
 const REAPED_AT_ONCE: usize = 1000;
+
+/// `__WNOTHREAD` of Linux: leaves out the children of other threads.
+const OF_THIS_THREAD: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
 
 /// All processes below this one.
 ///
@@ -29,10 +32,17 @@ pub(crate) struct Tree {
 }
 
 /// Reaps every child that ends, such as the orphans of a container of which this is the first process.
+///
+/// It must run on the main thread, to which Linux gives the orphans. A child of another thread, such as a login
+/// plugin of Kubernetes, is left to that thread, which waits for its status.
 pub(crate) async fn reap() {
+    if !cfg!(target_os = "linux") {
+        // No orphans are adopted there.
+        return;
+    }
     let Ok(mut children) = signal(SignalKind::child()) else { return };
     loop {
-        while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {
+        while let Ok(Some(_)) = wait(WaitOptions::NOHANG | OF_THIS_THREAD) {
             // The lock is renewed and reported meanwhile.
             tokio::task::yield_now().await;
         }
@@ -55,7 +65,13 @@ impl Tree {
         #[cfg(target_os = "linux")]
         rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
         let mut tree = Self { children, group: None, others: Vec::new() };
-        if !tree.is_empty() {
+        let has_children = if cfg!(target_os = "linux") {
+            // Only a look: the dead are left to `reap`, or to the thread that waits for them.
+            waitid(WaitId::All, WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT).is_ok()
+        } else {
+            !tree.is_empty()
+        };
+        if has_children {
             tree.others = tree.members()?;
         }
         Ok(tree)
