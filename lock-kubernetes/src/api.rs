@@ -1,4 +1,4 @@
-use std::{error::Error as StdError, fmt, sync::Arc, time::SystemTime};
+use std::{collections::HashSet, error::Error as StdError, fmt, sync::Arc, time::SystemTime};
 
 use hyper::{
     Method, Request, Response, StatusCode,
@@ -6,7 +6,7 @@ use hyper::{
 };
 use jiff::fmt::rfc2822::DateTimeParser;
 use kube::client::{AuthError, Body};
-use lock_core::{Error, ErrorKind, Result};
+use lock_core::{Error, ErrorKind, Result, backend::Mutex};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -18,7 +18,11 @@ pub(crate) struct Api {
     /// `None` if the client is the application's.
     pub(crate) pool: Option<Arc<Pool>>,
     pub(crate) namespace: String,
+    pub(crate) allowed: Arc<Allowed>,
 }
+
+/// The verbs that the server has allowed at least once.
+pub(crate) type Allowed = Mutex<HashSet<&'static str>>;
 
 /// A complete answer of the server.
 pub(crate) struct Answer {
@@ -30,7 +34,7 @@ pub(crate) struct Answer {
 
 impl Api {
     pub(crate) fn new(client: kube::Client, pool: Option<Arc<Pool>>, namespace: String) -> Self {
-        Self { client, pool, namespace }
+        Self { client, pool, namespace, allowed: Arc::default() }
     }
 
     /// The path of the namespace's Leases.
@@ -63,6 +67,21 @@ impl Api {
         self.client.send(request).await.map_err(unanswered)
     }
 
+    /// Like [`request`](Self::request), for a request on Leases that needs the right `verb`.
+    pub(crate) async fn request_as(
+        &self,
+        verb: &'static str,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Answer> {
+        let answer = self.request(method, path, body).await?;
+        if answer.status.is_success() || answer.status == StatusCode::CONFLICT || answer.lacks("leases") {
+            self.allowed.lock().insert(verb);
+        }
+        Ok(answer)
+    }
+
     /// Returns the body of a successful answer. `verb` is the right that the request needs.
     pub(crate) fn parse<T: DeserializeOwned>(&self, answer: &Answer, verb: &str) -> Result<T> {
         if !answer.status.is_success() {
@@ -79,16 +98,19 @@ impl Api {
     pub(crate) fn refusal(&self, answer: &Answer, verb: &str) -> Error {
         let (namespace, details) = (&self.namespace, answer.details());
         let said = details["message"].as_str().map_or_else(|| answer.status.to_string(), str::to_owned);
+        // A server that has just started refuses everybody, until it has read the roles.
+        let denied =
+            if self.allowed.lock().contains(verb) { ErrorKind::Unavailable } else { ErrorKind::Denied };
         let (kind, text) = match answer.status.as_u16() {
             401 => (
-                ErrorKind::Denied,
+                denied,
                 "Kubernetes does not accept the credentials: the token or the certificate is wrong, or has expired"
                     .into(),
             ),
             403 if said.contains("resource \"leases\"") => {
-                (ErrorKind::Denied, format!("{said}; {}", self.advice_to_grant(verb)))
+                (denied, format!("{said}; {}", self.advice_to_grant(verb)))
             }
-            403 => (ErrorKind::Denied, format!("Kubernetes has refused the request: {said}")),
+            403 => (denied, format!("Kubernetes has refused the request: {said}")),
             404 if answer.lacks("namespaces") => (
                 ErrorKind::InvalidInput,
                 format!("the namespace {namespace:?} does not exist; create it, or use kubernetes:NAMESPACE"),

@@ -43,9 +43,9 @@ impl Leases {
         format!("{}/{}", self.api.leases(), self.prefix.lease(name))
     }
 
-    async fn write(&self, method: Method, path: String, write: Write, verb: &str) -> Result<Outcome> {
+    async fn write(&self, method: Method, path: String, write: Write, verb: &'static str) -> Result<Outcome> {
         let path = format!("{path}?fieldManager={}", write.manager);
-        let answer = self.api.request(method, &path, Some(&write.body)).await?;
+        let answer = self.api.request_as(verb, method, &path, Some(&write.body)).await?;
         if answer.status == StatusCode::CONFLICT || answer.lacks("leases") {
             return Ok(Outcome::Conflict);
         }
@@ -64,7 +64,7 @@ impl Store for Leases {
 
     async fn read(&self, name: &Name) -> Result<Option<Snapshot>> {
         // Without a `resourceVersion`, the answer does not come from a stale cache.
-        let answer = self.api.request(Method::GET, &self.path(name), None).await?;
+        let answer = self.api.request_as("get", Method::GET, &self.path(name), None).await?;
         if answer.lacks("leases") {
             return Ok(None);
         }
@@ -96,6 +96,7 @@ impl Store for Leases {
         if !response.status().is_success() {
             return Err(self.api.refusal(&Answer::read(response).await?, "watch"));
         }
+        self.api.allowed.lock().insert("watch");
         Ok(Some(Box::new(Events::new(response.into_body()))))
     }
 
@@ -103,7 +104,7 @@ impl Store for Leases {
         let (mut found, mut next) = (Vec::new(), String::new());
         loop {
             let path = format!("{}?limit={PAGE}&continue={next}", self.api.leases());
-            let answer = self.api.request(Method::GET, &path, None).await?;
+            let answer = self.api.request_as("list", Method::GET, &path, None).await?;
             let page: Page = self.api.parse(&answer, "list")?;
             for lease in page.items {
                 if let Some(name) = lease.lock(&self.prefix).filter(|name| name.as_str().starts_with(prefix))

@@ -20,13 +20,19 @@ use tower::{BoxError, Layer, ServiceBuilder, service_fn};
 
 pub(crate) use self::pool::Pool;
 use self::{connector::Connector, tls::Tls};
-use crate::{KubernetesOptions, api::Api, options::Given};
+use crate::{
+    KubernetesOptions,
+    api::{Allowed, Api},
+    options::Given,
+};
 
 /// The server, the credentials and the namespace to use.
 pub(crate) struct Cluster {
     config: Arc<Config>,
     namespace: String,
     connect_timeout: Duration,
+    /// Shared by all clients: the first renewal relies on what the grant has shown.
+    allowed: Arc<Allowed>,
 }
 
 /// What adds a token to each request, and refreshes it. `None` if the user has only a certificate.
@@ -39,7 +45,12 @@ impl Cluster {
             _ => config::find(options.kubeconfig.clone(), options.context.clone()).await?,
         };
         let namespace = options.namespace_or(&config.default_namespace)?;
-        Ok(Self { config: Arc::new(config), namespace, connect_timeout: options.connect_timeout })
+        Ok(Self {
+            config: Arc::new(config),
+            namespace,
+            connect_timeout: options.connect_timeout,
+            allowed: Arc::default(),
+        })
     }
 
     /// Reads the token, or runs the login plugin.
@@ -95,7 +106,9 @@ impl Cluster {
             Some(login) => kube::Client::new(base.layer(login.layer(service)), &self.namespace),
             None => kube::Client::new(base.layer(service), &self.namespace),
         };
-        Ok(Api::new(client, Some(pool), self.namespace.clone()))
+        let mut api = Api::new(client, Some(pool), self.namespace.clone());
+        api.allowed = self.allowed.clone();
+        Ok(api)
     }
 }
 

@@ -15,7 +15,7 @@ use lock_kubernetes::KubernetesBackend;
 use serde_json::json;
 
 use crate::support::{
-    admin, assert_error, claim, connect, grant, name, namespace, options, request, until_allowed,
+    admin, assert_error, claim, connect, eventually, grant, name, namespace, options, request, until_allowed,
 };
 
 #[tokio::test]
@@ -37,6 +37,19 @@ async fn each_missing_verb_is_named() {
     held(&app, &claim("a")).await;
     assert_error(&app.names("").await.unwrap_err(), ErrorKind::Denied, "grant the verb `list`");
     assert_eq!(missing().await, ["watch false", "list false"]);
+}
+
+#[tokio::test]
+async fn the_refusal_of_a_verb_that_has_worked_is_transient() {
+    let server = namespace();
+    grant(&server, "app", &["get"]).await;
+    let app = connect(options(&server, Kubernetes::APP_TOKEN)).await;
+    app.status(&name("a")).await.unwrap();
+    let roles = format!("/apis/rbac.authorization.k8s.io/v1/namespaces/{}/roles", server.namespace());
+    request(&server, "PATCH", &format!("{roles}/get"), &json!({ "rules": [] }));
+    eventually("the right is withdrawn", async || app.status(&name("a")).await.is_err()).await;
+    assert_error(&app.status(&name("a")).await.unwrap_err(), ErrorKind::Unavailable, "grant the verb `get`");
+    assert_error(&app.names("").await.unwrap_err(), ErrorKind::Denied, "grant the verb `list`");
 }
 
 #[tokio::test]
