@@ -34,7 +34,7 @@ impl KubernetesBackend {
     ///
     /// - [`ErrorKind::InvalidInput`]: there is neither a kubeconfig nor a pod, or the kubeconfig cannot be used.
     /// - [`ErrorKind::Denied`]: the login fails, or a certificate is refused.
-    /// - [`ErrorKind::Unavailable`], [`ErrorKind::Timeout`]: the server cannot be reached.
+    /// - [`ErrorKind::Unavailable`], [`ErrorKind::Timeout`]: the server cannot be reached, or a login plugin hangs.
     /// - [`ErrorKind::NoRuntime`]: there is no Tokio runtime here.
     ///
     /// # Cancel safety

@@ -2,14 +2,23 @@
 
 mod config;
 mod connector;
+mod login;
 mod pool;
 mod tls;
 
-use std::{error::Error as StdError, fs, iter, sync::Arc, time::Duration};
+use std::{
+    error::Error as StdError,
+    fs,
+    io::{self, IsTerminal},
+    iter,
+    sync::Arc,
+    time::Duration,
+};
 
 use kube::{
     Config,
     client::{AuthError, ConfigExt, middleware::AuthLayer},
+    config::ExecInteractiveMode,
 };
 use lock_core::{
     Error, ErrorKind, Result,
@@ -19,7 +28,7 @@ use secrecy::ExposeSecret;
 use tower::{BoxError, Layer, ServiceBuilder, service_fn};
 
 pub(crate) use self::pool::Pool;
-use self::{connector::Connector, tls::Tls};
+use self::{connector::Connector, login::Refresher, tls::Tls};
 use crate::{
     KubernetesOptions,
     api::{Allowed, Api},
@@ -36,7 +45,7 @@ pub(crate) struct Cluster {
 }
 
 /// What adds a token to each request, and refreshes it. `None` if the user has only a certificate.
-pub(crate) struct Login(Option<AuthLayer>);
+pub(crate) struct Login(Option<Arc<AuthLayer>>);
 
 impl Cluster {
     pub(crate) async fn find(options: &KubernetesOptions) -> Result<Self> {
@@ -83,13 +92,28 @@ impl Cluster {
                 error => Error::new(ErrorKind::Denied, "could not log in to Kubernetes").with_source(error),
             })
         });
-        layer.await.map(Login)
+        self.limit_plugin(layer).await.map(|layer| Login(layer.map(Arc::new)))
     }
 
     pub(crate) async fn connector(&self, login: &Login) -> Result<Arc<Connector>> {
         let plugin_gives_certificate = self.config.auth_info.exec.is_some() && login.0.is_none();
-        let tls = Tls::new(self.config.clone(), plugin_gives_certificate).await?;
+        let tls = self.limit_plugin(Tls::new(self.config.clone(), plugin_gives_certificate)).await?;
         Connector::new(&self.config, tls, self.connect_timeout).map(Arc::new)
+    }
+
+    /// Limits the time of what may run the login plugin, unless the plugin may be waiting for a person.
+    async fn limit_plugin<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let Some(plugin) = &self.config.auth_info.exec else { return work.await };
+        if plugin.interactive_mode != Some(ExecInteractiveMode::Never) && io::stdin().is_terminal() {
+            return work.await;
+        }
+        let timeout = self.connect_timeout;
+        tokio::time::timeout(timeout, work).await.map_err(|_| {
+            let text = format!(
+                "the kubeconfig's login plugin has not ended within {timeout:?}; see `connect_timeout`"
+            );
+            Error::new(ErrorKind::Timeout, text)
+        })?
     }
 
     /// Makes a client whose tasks run on the current runtime.
@@ -98,12 +122,24 @@ impl Cluster {
         let headers = self.config.extra_headers_layer().map_err(|e| {
             Error::invalid_input("the user or group to impersonate is not valid").with_source(e)
         })?;
+        let (mut layer, base) = (login.0.clone(), self.config.base_uri_layer());
+        let refresher = match layer.take_if(|_| self.config.auth_info.exec.is_some()) {
+            Some(layer) => Some(Arc::new(Refresher::new(layer, current_runtime()?))),
+            None => None,
+        };
         let sender = pool.clone();
-        let send = service_fn(move |request| sender.clone().send(request));
+        let send = service_fn(move |mut request| {
+            let (sender, refresher) = (sender.clone(), refresher.clone());
+            async move {
+                if let Some(refresher) = refresher {
+                    request = refresher.authorize(request).await?;
+                }
+                sender.send(request).await
+            }
+        });
         let service = ServiceBuilder::new().layer(headers).map_err(BoxError::from).service(send);
-        let base = self.config.base_uri_layer();
-        let client = match &login.0 {
-            Some(login) => kube::Client::new(base.layer(login.layer(service)), &self.namespace),
+        let client = match layer {
+            Some(layer) => kube::Client::new(base.layer(layer.layer(service)), &self.namespace),
             None => kube::Client::new(base.layer(service), &self.namespace),
         };
         let mut api = Api::new(client, Some(pool), self.namespace.clone());

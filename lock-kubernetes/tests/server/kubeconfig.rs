@@ -1,6 +1,6 @@
 //! How the cluster is found, and the ways to log in.
 
-use std::{env, fs, path::Path, process::Command};
+use std::{env, fs, path::Path, process::Command, time::Duration};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use lock_conformance::{
@@ -19,7 +19,9 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use crate::support::{admin, assert_error, claim, connect, grant, lease, name, namespace, with_kubeconfig};
+use crate::support::{
+    admin, assert_error, claim, connect, eventually, grant, lease, name, namespace, with_kubeconfig,
+};
 
 /// Set in a process that runs one test again.
 const IN_CHILD: &str = "POLYLOCK_TEST_IN_CHILD";
@@ -195,4 +197,32 @@ async fn a_failed_refresh_is_named_without_its_secrets() {
     let backend = connect(as_user(&server, user)).await;
     fs::write(folder.path().join("fail"), "").unwrap();
     assert_error(&backend.names("").await.unwrap_err(), ErrorKind::Unavailable, "ended with exit status: 3");
+}
+
+#[tokio::test]
+async fn a_refresh_outlasts_the_request_that_began_it() {
+    let (server, folder) = (namespace(), tempfile::tempdir().unwrap());
+    let [slow, hold, runs] = ["slow", "hold", "runs"].map(|file| folder.path().join(file));
+    let script = "if [ -e slow ]; then year=2999; echo >> runs; while [ -e hold ]; do sleep 0.05; done; fi";
+    let backend = connect(as_user(&server, scripted_plugin(folder.path(), script))).await;
+    fs::write(&slow, "").unwrap();
+    fs::write(&hold, "").unwrap();
+    tokio::select! {
+        names = backend.names("") => panic!("did not wait for the plugin: {names:?}"),
+        () = eventually("the plugin runs", async || runs.exists()) => {}
+    }
+    fs::remove_file(hold).unwrap();
+    backend.names("").await.unwrap();
+    assert_eq!(fs::read_to_string(runs).unwrap(), "\n");
+}
+
+#[tokio::test]
+async fn a_plugin_that_hangs_is_given_up_when_connecting() {
+    let (server, folder) = (namespace(), tempfile::tempdir().unwrap());
+    fs::write(folder.path().join("hold"), "").unwrap();
+    let user = scripted_plugin(folder.path(), "while [ -e hold ]; do sleep 0.05; done");
+    let connecting =
+        KubernetesBackend::connect(as_user(&server, user).connect_timeout(Duration::from_millis(100)));
+    let error = tokio::time::timeout(TIMEOUT, connecting).await.unwrap().unwrap_err();
+    assert_error(&error, ErrorKind::Timeout, "login plugin has not ended");
 }
