@@ -19,10 +19,6 @@ use crate::{
 /// once. The lock cannot be free before that guard has ended, and an earlier request would delay its release.
 const WAIT_FOR_GUARD: Duration = Duration::from_millis(1);
 
-/// The same if other processes want the lock, too. One of them is next, so the request is not urgent. A timer wakes the
-/// background thread even if it was dropped, and with this length, one does for many hand-overs.
-const WAIT_FOR_CONTENDED_GUARD: Duration = Duration::from_millis(10);
-
 impl Engine {
     /// Waits for the lock until `deadline`. Returns `None` if it was still busy then.
     pub(crate) async fn acquire(
@@ -178,12 +174,11 @@ impl Engine {
         }
         let mut head = ticket.into_head();
         if let Some(guard) = head.take_previous_guard() {
-            let at_most = if guard.found_free { WAIT_FOR_GUARD } else { WAIT_FOR_CONTENDED_GUARD };
             tokio::select! {
                 biased;
                 _ = close_called(&mut closing) => return Err(closed()),
                 () = guard.ended.cancelled() => head.notified_at = Some(requests.clock.now()),
-                () = requests.sleep(at_most) => {}
+                () = requests.sleep(WAIT_FOR_GUARD) => {}
             }
             if !guard.found_free && guard.ended.is_cancelled() {
                 // Another process probably waits, so let `Guard::release` send its request before this one. Redis,
