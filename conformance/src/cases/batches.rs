@@ -6,7 +6,6 @@ use std::{sync::Arc, time::Duration};
 use lock_core::{Ended, Name};
 use tokio::{task::JoinSet, time::sleep};
 
-use super::support::next_request;
 use crate::{
     Test,
     case::{Case, Failure, Outcome, case},
@@ -63,16 +62,31 @@ impl Scene {
         Ok(())
     }
 
-    /// Lets the server answer what `begin` sends, and then breaks the connections in place of the replies.
-    async fn without_replies<T>(&self, test: &Test, begin: impl FnOnce() -> T + Send) -> Result<T, Failure>
-    where
-        T: Send,
-    {
-        self.client.link.blackhole(Direction::ToClient);
-        let sent = next_request(&self.client);
+    /// Holds back all data in this direction, and waits until what `begin` starts is on its way.
+    async fn held_back<T: Send>(
+        &self,
+        test: &Test,
+        way: Direction,
+        begin: impl FnOnce() -> T + Send,
+    ) -> Result<T, Failure> {
+        // Leaves a connection open. On a new one, a client of MySQL sends nothing before the server's greeting.
+        self.client.acquire(&test.name()).await?.release().await?;
+        let (link, before) = (&self.client.link, self.client.link.requests());
+        link.blackhole(way);
         let begun = begin();
+        let sent = link.sent(|now| now.total > before.total || now.connections > before.connections);
         test.within(8.0, "a request", sent).await?;
         sleep(SENT).await;
+        Ok(begun)
+    }
+
+    /// Lets the server answer what `begin` sends, and then breaks the connections in place of the replies.
+    async fn without_replies<T: Send>(
+        &self,
+        test: &Test,
+        begin: impl FnOnce() -> T + Send,
+    ) -> Result<T, Failure> {
+        let begun = self.held_back(test, Direction::ToClient, begin).await?;
         self.client.link.cut();
         self.client.link.heal();
         Ok(begun)
@@ -150,12 +164,7 @@ async fn tasks_that_leave_a_batch_leave_nothing_and_harm_nobody(test: Test) -> O
 /// All tasks give up while the server cannot be reached. Their releases may take new connections, and overtake the batch.
 async fn a_batch_that_arrives_late_takes_no_lock(test: Test) -> Outcome {
     let scene = Scene::new(&test).await?;
-    scene.client.link.blackhole(Direction::ToServer);
-    let sent = next_request(&scene.client);
-    let tasks = scene.start();
-    test.within(8.0, "a request", sent).await?;
-    sleep(SENT).await;
-    drop(tasks);
+    drop(scene.held_back(&test, Direction::ToServer, || scene.start()).await?);
     test.pass(0.5).await;
     scene.client.link.heal_late(test.part(1.0));
     test.pass(1.5).await;
