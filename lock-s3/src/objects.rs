@@ -66,6 +66,26 @@ impl Objects {
 
     /// Returns `None` if there is no such object.
     pub(crate) async fn get(&self, key: Path) -> Result<Option<Object>> {
+        self.repeating(|| self.get_once(key.clone())).await
+    }
+
+    /// Sends a request that may be repeated. MinIO closes a connection after a conflict without saying so, and the HTTP
+    /// client of an application sends its next request there.
+    pub(crate) async fn repeating<T, F>(&self, request: impl Fn() -> F + Send) -> Result<T>
+    where
+        F: Future<Output = Result<T>> + Send,
+    {
+        let repetitions = if self.runs_on == RunsOn::BackgroundThread { 2 } else { 0 };
+        for _ in 0..repetitions {
+            match request().await {
+                Err(error) if error.is_transient() => {}
+                result => return result,
+            }
+        }
+        request().await
+    }
+
+    async fn get_once(&self, key: Path) -> Result<Option<Object>> {
         let Self { store, context, .. } = self.clone();
         self.run(async move {
             let failed = |error| context.explain(Action::Read, &error);

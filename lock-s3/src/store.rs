@@ -41,8 +41,9 @@ impl S3Store {
     /// Checks that the store refuses two writes whose conditions do not hold. Each may take as long as `limit`.
     pub(crate) async fn probe(&self, limit: Duration) -> Result<()> {
         let place = &self.objects.context.place;
-        let is_written = async |mode| {
-            let write = self.objects.put(self.keys.probe(), "{}".into(), mode);
+        let is_written = async |mode: PutMode| {
+            let write =
+                self.objects.repeating(|| self.objects.put(self.keys.probe(), "{}".into(), mode.clone()));
             let written = tokio::time::timeout(limit, write).await.map_err(|_| {
                 let text = format!("no answer from {place} within {limit:?} (the option `connect_timeout`)");
                 Error::new(ErrorKind::Unavailable, text)

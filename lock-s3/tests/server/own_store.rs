@@ -59,6 +59,15 @@ async fn it_shares_locks_with_a_url_and_passes_a_dead_holder_with_one_try() {
     assert!(try_acquire(&holder, &claim("dead", LONG)).await.is_none());
 }
 
+/// The probe ends with a conflict, after which MinIO closes the connection.
+#[tokio::test]
+async fn its_first_try_succeeds() {
+    let server = Minio::start().unwrap();
+    for number in 0..20 {
+        try_acquire(&connect_own(&server).await, &claim(&number.to_string(), LONG)).await.unwrap();
+    }
+}
+
 #[tokio::test]
 async fn it_renews_while_the_runtime_of_the_application_is_blocked() {
     let server = Minio::start().unwrap();
