@@ -21,6 +21,10 @@ from support import PASSWORD, PATIENCE, Server, free_port, running, until
 OPTIONS = "request_timeout=60s&connect_timeout=60s"
 NOBODY = 65534
 
+# A shell's `&` makes its programs and their children ignore these, and the tests send them.
+signal.signal(signal.SIGQUIT, signal.SIG_DFL)
+signal.signal(signal.SIGINT, signal.default_int_handler)
+
 
 @contextlib.contextmanager
 def folder() -> Iterator[Path]:
