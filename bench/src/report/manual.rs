@@ -238,7 +238,7 @@ fn method(Results { machine, settings, .. }: &Results) -> String {
          Only Kubernetes has TLS.\n\n\
          The locks of a server take turns, in {rounds} rounds of {seconds} s after a warm-up. {core} for\n\
          lock and unlock. Waiting is measured for {waiting} s and holding for {holding} s, with leases of {ttl} s. \
-         The holder is killed\n{rounds} times, with leases of {crash_ttl} s. Rust is built with thin LTO."
+         The holder is killed\n{rounds} times, with leases of {crash_ttl} s. Rust is built with the default settings of `--release`."
     )
 }
 
