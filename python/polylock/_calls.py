@@ -12,6 +12,7 @@ import itertools
 import os
 import socket
 import threading
+import time
 import weakref
 from collections.abc import Callable
 from typing import TypeVar
@@ -19,6 +20,9 @@ from typing import TypeVar
 from . import _logs, _native
 
 T = TypeVar("T")
+
+_QUICK = 0.0003
+"""Seconds. If a call takes no longer, waking the thread is a large part of its time."""
 
 
 class _Channel:
@@ -29,6 +33,19 @@ class _Channel:
         self.completions, descriptor = _native.Completions.open()
         self.socket = socket.socket(fileno=descriptor)
         self.socket.setblocking(True)
+        self.was_quick = False
+
+    def wait(self) -> None:
+        """Waits for the end of a call. After a quick call, it polls for a moment before it sleeps."""
+        soon = time.monotonic() + _QUICK
+        while self.was_quick and time.monotonic() < soon:
+            try:
+                self.socket.recv(1, socket.MSG_DONTWAIT)
+                return
+            except BlockingIOError:
+                os.sched_yield()
+        self.socket.recv(1)
+        self.was_quick = time.monotonic() < soon
 
     def __del__(self) -> None:
         if hasattr(self, "socket"):
@@ -67,7 +84,7 @@ def run(call: _native.Call[T]) -> T:
         if channel is None or channel.process != process:
             channel = _Channel()
         call.start(channel.completions, 0)
-        channel.socket.recv(1)
+        channel.wait()
         channel.completions.take()
         _idle.channel = channel
         return call.result()
