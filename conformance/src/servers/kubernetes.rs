@@ -171,10 +171,13 @@ impl Server for Kubernetes {
                 self.command(&["DELETE", &format!("{}/{lease}", self.leases())]).map(drop)
             }
             (_, None) => Err(io::Error::new(io::ErrorKind::Unsupported, "this server is shared")),
-            (ServerAction::Start, Some(cluster)) => cluster.etcd.act(action).and_then(|()| cluster.run()),
+            (ServerAction::Start, Some(cluster)) => {
+                // Waiting clients flood the server at once, and `/readyz` may fail for as long as they do.
+                cluster.etcd.act(action).and_then(|()| cluster.run(&format!("{}?limit=1", self.leases())))
+            }
             (ServerAction::StartEmpty, Some(cluster)) => {
                 cluster.etcd.act(action)?;
-                cluster.run()?;
+                cluster.run(READY)?;
                 self.create_namespace()
             }
             (_, Some(cluster)) => cluster.process.act(action).and_then(|()| cluster.etcd.act(action)),
@@ -194,6 +197,9 @@ impl Server for Kubernetes {
     }
 }
 
+/// Succeeds when the server has started all its parts.
+const READY: &str = "/readyz";
+
 impl Cluster {
     fn start() -> io::Result<Self> {
         on_free_ports(|| {
@@ -209,11 +215,12 @@ impl Cluster {
                 etcd: Etcd::start()?,
                 _certificates: certificates,
             };
-            cluster.run().map(|()| cluster)
+            cluster.run(READY).map(|()| cluster)
         })
     }
 
-    fn run(&self) -> io::Result<()> {
+    /// Starts the API server, and waits until it answers a request for this path.
+    fn run(&self, path: &str) -> io::Result<()> {
         let mut command = guarded(Kubernetes::program("kube-apiserver"));
         command.current_dir(&self.endpoint.folder).args([
             &format!("--etcd-servers=http://{}", self.etcd.address()),
@@ -235,7 +242,7 @@ impl Cluster {
             // Each look starts a program, which must not take the processor from the server.
             thread::sleep(Duration::from_millis(200));
             TcpStream::connect(self.endpoint.address).is_ok()
-                && self.endpoint.request("GET", "/readyz", None).is_ok()
+                && self.endpoint.request("GET", path, None).is_ok()
         })
     }
 }
