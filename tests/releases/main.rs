@@ -8,3 +8,4 @@
 
 mod c24c0ef;
 mod e7c0c12;
+mod v0_1_2;

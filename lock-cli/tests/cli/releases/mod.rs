@@ -23,8 +23,11 @@ use serde_json::Value;
 
 use crate::support::{Place, hold_at, polylock, shown, text};
 
-const LISTS: [(&str, &str); 2] =
-    [("e7c0c12", include_str!("e7c0c12.txt")), ("c24c0ef", include_str!("c24c0ef.txt"))];
+const LISTS: [(&str, &str); 3] = [
+    ("e7c0c12", include_str!("e7c0c12.txt")),
+    ("c24c0ef", include_str!("c24c0ef.txt")),
+    ("0.1.2", include_str!("0.1.2.txt")),
+];
 
 #[test]
 fn the_flags_of_every_release_work() {
@@ -85,22 +88,39 @@ fn the_url_options_of_every_release_have_an_effect() {
     }
 }
 
+/// A line has the name of a driver, and then URLs that it must take.
+#[cfg(feature = "all")]
+#[test]
+fn the_urls_of_every_release_are_taken() {
+    let lines: Vec<_> = LISTS.iter().flat_map(|(_, list)| section(list, "urls")).collect();
+    assert!(!lines.is_empty(), "no list has the section [urls]");
+    for (driver, urls) in lines.iter().map(|line| line.split_once(' ').unwrap()) {
+        for url in urls.split(' ') {
+            settings(url).expect(url);
+            assert_eq!(polylock::backend::driver_for(url).unwrap().name, driver, "{url}");
+        }
+    }
+}
+
 /// Describes everything that the library reads from a URL.
 #[cfg(feature = "all")]
 fn settings(url: &str) -> polylock::Result<String> {
-    use polylock::backend::{Url, etcd, file, memcached, mysql, postgres, redis, zookeeper};
+    use polylock::backend::{Url, etcd, file, kubernetes, memcached, mysql, postgres, redis, s3, zookeeper};
 
+    let driver = polylock::backend::driver_for(url)?;
     let mut url = Url::parse(url)?;
     let common = url.take_core_options(polylock::Options::default())?;
-    let own: Box<dyn std::fmt::Debug> = match url.scheme() {
+    let own: Box<dyn std::fmt::Debug> = match driver.name {
         "memory" => Box::new(()),
         "file" => Box::new(file::FileOptions::from_url(url)?),
-        "etcd" | "etcds" => Box::new(etcd::EtcdOptions::from_url(url)?),
+        "etcd" => Box::new(etcd::EtcdOptions::from_url(url)?),
         "zookeeper" => Box::new(zookeeper::ZookeeperOptions::from_url(url)?),
-        "mysql" | "mariadb" => Box::new(mysql::MysqlOptions::from_url(url)?),
-        "postgres" | "postgresql" => Box::new(postgres::PostgresOptions::from_url(url)?),
+        "mysql" => Box::new(mysql::MysqlOptions::from_url(url)?),
+        "postgres" => Box::new(postgres::PostgresOptions::from_url(url)?),
         "memcached" => Box::new(memcached::MemcachedOptions::from_url(url)?),
-        "redis-quorum" | "rediss-quorum" => Box::new(redis::QuorumOptions::from_url(url)?),
+        "kubernetes" => Box::new(kubernetes::KubernetesOptions::from_url(url)?),
+        "s3" => Box::new(s3::S3Options::from_url(url)?),
+        _ if url.scheme().ends_with("-quorum") => Box::new(redis::QuorumOptions::from_url(url)?),
         _ => Box::new(redis::RedisOptions::from_url(url)?),
     };
     Ok(format!("{common:?} {own:?}"))
