@@ -6,6 +6,6 @@
 #![allow(deprecated, reason = "old programs use old names")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod c24c0ef;
-mod e7c0c12;
+mod v0_1_0;
+mod v0_1_1;
 mod v0_1_2;

@@ -6,12 +6,12 @@ use crate::sample::{Sample, check_job};
 
 #[test]
 fn the_keys_of_e7c0c12_open() {
-    opens("e7c0c12/etcd.txt");
+    opens("0.1.0/etcd.txt");
 }
 
 #[test]
 fn the_keys_of_c24c0ef_open() {
-    check_job(&url(&opens("c24c0ef/etcd.txt"), ""));
+    check_job(&url(&opens("0.1.1/etcd.txt"), ""));
 }
 
 fn opens(file: &str) -> Etcd {

@@ -22,17 +22,17 @@ const PAGE: usize = 4096;
 
 #[test]
 fn the_files_of_e7c0c12_open() {
-    opens("e7c0c12/file.txt");
+    opens("0.1.0/file.txt");
 }
 
 #[test]
 fn the_files_of_c24c0ef_open() {
-    check_job(&url(&opens("c24c0ef/file.txt")));
+    check_job(&url(&opens("0.1.1/file.txt")));
 }
 
 #[test]
 fn a_lease_of_format_1_ends_with_a_reboot() {
-    let sample = Sample::read("e7c0c12/file.txt");
+    let sample = Sample::read("0.1.0/file.txt");
     let directory = restore(&sample);
     edit(&directory, "backup.lock", "until", u64::MAX);
     edit(&directory, "backup.lock", "boot", "another boot");
@@ -41,14 +41,14 @@ fn a_lease_of_format_1_ends_with_a_reboot() {
 
 #[test]
 fn one_grant_converts_a_whole_file() {
-    let directory = restore(&Sample::read("e7c0c12/file.txt"));
+    let directory = restore(&Sample::read("0.1.0/file.txt"));
     Lock::new(&url(&directory), FREE).take(Current);
     assert_eq!(formats(&directory), ["polylock 2"; 3]);
 }
 
 #[test]
 fn readers_share_the_files_of_both_releases() {
-    for sample in ["e7c0c12/file.txt", "c24c0ef/file.txt"] {
+    for sample in ["0.1.0/file.txt", "0.1.1/file.txt"] {
         let directory = restore(&Sample::read(sample));
         let lock = Lock::new(&url(&directory), FREE);
         let readers = [(); 2].map(|()| lock.hold(Current, &["--shared"]));
@@ -62,7 +62,7 @@ fn readers_share_the_files_of_both_releases() {
 
 #[test]
 fn an_interrupted_conversion_is_completed() {
-    let sample = Sample::read("e7c0c12/file.txt");
+    let sample = Sample::read("0.1.0/file.txt");
     // The new grant is written first, then the old one, and then the lease.
     for written_pages in [1, 2] {
         let directory = restore(&sample);
@@ -81,7 +81,7 @@ fn an_interrupted_conversion_is_completed() {
 
 #[test]
 fn one_of_many_processes_converts_a_file() {
-    let sample = Sample::read("e7c0c12/file.txt");
+    let sample = Sample::read("0.1.0/file.txt");
     let directory = restore(&sample);
     let lock = Lock::new(&url(&directory), FREE);
     let runs = [(); 6].map(|()| lock.start(Current, &["--wait"]));
@@ -92,7 +92,7 @@ fn one_of_many_processes_converts_a_file() {
 
 #[test]
 fn an_unused_file_of_format_1_is_not_removed() {
-    let directory = restore(&Sample::read("e7c0c12/file.txt"));
+    let directory = restore(&Sample::read("0.1.0/file.txt"));
     File::open(free_file(&directory)).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
     let lock = Lock::new(&url(&directory), "other");
     let mut run = lock.hold(Current, &[]);
@@ -106,7 +106,7 @@ fn an_unused_file_of_format_1_is_not_removed() {
 /// A cleanup has removed the file, and e7c0c12 has begun it again with the token 1.
 #[test]
 fn tokens_of_a_file_of_format_1_continue_above_the_floor() {
-    let directory = restore(&Sample::read("e7c0c12/file.txt"));
+    let directory = restore(&Sample::read("0.1.0/file.txt"));
     fs::write(directory.path().join(".floor"), page(r#"polylock 2 checksum {"floor":0}"#)).unwrap();
     edit(&directory, ".floor", "floor", 70);
     let lock = Lock::new(&url(&directory), FREE);

@@ -6,7 +6,7 @@ use crate::sample::Sample;
 
 #[test]
 fn the_items_of_c24c0ef_open() {
-    let (sample, server) = (Sample::read("c24c0ef/memcached.txt"), Memcached::start().unwrap());
+    let (sample, server) = (Sample::read("0.1.1/memcached.txt"), Memcached::start().unwrap());
     for row in sample.rows() {
         let set = format!("set {} 0 3600 {}\r\n{}", row[0], row[1].len(), row[1]);
         assert_eq!(server.command(&[&set]).unwrap(), "STORED");

@@ -31,7 +31,7 @@ fn check_samples(server: &Mysql) {
 
 fn the_tables_of_c24c0ef_open(server: &Mysql) {
     let database = Database::new(server, "c24c0ef");
-    let sample = database.restore("c24c0ef/mysql.sql");
+    let sample = database.restore("0.1.1/mysql.sql");
     database.sql("UPDATE polylock_record SET written = UTC_TIMESTAMP()");
     database.check_locks(&sample);
     check_job(&database.url());
@@ -40,7 +40,7 @@ fn the_tables_of_c24c0ef_open(server: &Mysql) {
 
 fn the_tables_of_e7c0c12_are_converted(server: &Mysql) {
     let database = Database::new(server, "e7c0c12");
-    database.check_locks(&database.restore("e7c0c12/mysql.sql"));
+    database.check_locks(&database.restore("0.1.0/mysql.sql"));
     database.assert_converted();
     let kept = database.sql("SELECT COUNT(*) FROM polylock WHERE name = 'report'");
     assert_eq!(kept.trim(), "1", "the row of a free lock was deleted as unused");
@@ -48,7 +48,7 @@ fn the_tables_of_e7c0c12_are_converted(server: &Mysql) {
 
 fn many_clients_convert_at_once(server: &Mysql) {
     let database = Database::new(server, "at_once");
-    let sample = database.restore("e7c0c12/mysql.sql");
+    let sample = database.restore("0.1.0/mysql.sql");
     let lock = Lock::new(&database.url(), FREE);
     let runs = [(); 8].map(|()| lock.start(Current, &["--wait"]));
     runs.iter().for_each(|run| run.end_job());
@@ -59,7 +59,7 @@ fn many_clients_convert_at_once(server: &Mysql) {
 
 fn an_interrupted_conversion_is_completed(server: &Mysql) {
     let database = Database::new(server, "interrupted");
-    let sample = database.restore("e7c0c12/mysql.sql");
+    let sample = database.restore("0.1.0/mysql.sql");
     database.sql(FIRST_STEP);
     database.check_locks(&sample);
     database.assert_converted();
@@ -67,7 +67,7 @@ fn an_interrupted_conversion_is_completed(server: &Mysql) {
 
 fn a_user_who_may_not_convert_gets_the_statements(server: &Mysql) {
     let database = Database::new(server, "restricted");
-    let sample = database.restore("e7c0c12/mysql.sql");
+    let sample = database.restore("0.1.0/mysql.sql");
     database.sql("REVOKE CREATE, ALTER ON restricted.* FROM restricted@'127.0.0.1'");
     let error = Lock::new(&database.url(), HELD).refusal(Current);
     let (_, remedy) = error.split_once("run the SQL from `polylock schema`, and then: ").expect(&error);
@@ -82,7 +82,7 @@ fn a_user_who_may_not_convert_gets_the_statements(server: &Mysql) {
 
 fn nothing_is_converted_beside_a_foreign_table(server: &Mysql) {
     let database = Database::new(server, "mixed");
-    database.restore("e7c0c12/mysql.sql");
+    database.restore("0.1.0/mysql.sql");
     database.sql("DROP TABLE polylock_queue; CREATE TABLE polylock_queue (name INT, deadline INT)");
     let before = database.sql("SHOW CREATE TABLE polylock; SHOW CREATE TABLE polylock_queue");
     let error = Lock::new(&database.url(), FREE).refusal(Current);

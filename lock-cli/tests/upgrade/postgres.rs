@@ -9,7 +9,7 @@ use crate::{
 
 #[test]
 fn the_schema_of_c24c0ef_opens() {
-    let (sample, server) = (Sample::read("c24c0ef/postgres.sql"), Postgres::start(&[]).unwrap());
+    let (sample, server) = (Sample::read("0.1.1/postgres.sql"), Postgres::start(&[]).unwrap());
     server.sql(&format!("SET ROLE locks;\n{}", sample.text())).unwrap();
     let refresh = "UPDATE polylock.locks SET deadline = now() + interval '1 hour' WHERE name = 'backup';
                    UPDATE polylock.queue SET deadline = 'epoch';

@@ -10,12 +10,12 @@ use crate::{
 
 #[test]
 fn the_keys_of_e7c0c12_open() {
-    opens("e7c0c12/redis.txt");
+    opens("0.1.0/redis.txt");
 }
 
 #[test]
 fn the_keys_of_c24c0ef_open() {
-    check_job(&opens("c24c0ef/redis.txt").url(None));
+    check_job(&opens("0.1.1/redis.txt").url(None));
 }
 
 #[test]

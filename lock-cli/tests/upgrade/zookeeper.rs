@@ -11,8 +11,8 @@ use crate::sample::{Sample, check_job};
 #[test]
 fn the_nodes_of_both_releases_open() {
     let server = ZooKeeper::start().unwrap();
-    opens(&server, "/old", "e7c0c12/zookeeper.txt");
-    opens(&server, "/new", "c24c0ef/zookeeper.txt");
+    opens(&server, "/old", "0.1.0/zookeeper.txt");
+    opens(&server, "/new", "0.1.1/zookeeper.txt");
     check_job(&url(&server, "/new"));
 }
 
