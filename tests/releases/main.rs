@@ -1,6 +1,6 @@
 //! A program that was written against a release keeps working.
 //!
-//! Each module is such a program, named after the commit of its release. A new release adds a module. If one no longer
+//! Each module is such a program, named after the number of its release. A new release adds a module. If one no longer
 //! compiles or passes, change the library: `src/deprecated.rs` and `lock-core/src/deprecated.rs` keep the old names.
 #![cfg(target_os = "linux")]
 #![allow(deprecated, reason = "old programs use old names")]

@@ -1,4 +1,4 @@
-//! A program for the release e7c0c12. Never edit it: it stands for the programs that we cannot edit.
+//! A program for the release 0.1.0. Never edit it: it stands for the programs that we cannot edit.
 //!
 //! It leaves out the parts of that release that no alias restores. `docs/upgrading.md` lists them.
 

@@ -1,4 +1,4 @@
-//! A program for the release c24c0ef. Never edit it: it stands for the programs that we cannot edit.
+//! A program for the release 0.1.1. Never edit it: it stands for the programs that we cannot edit.
 
 use std::{
     future::pending,
@@ -77,11 +77,11 @@ async fn a_lock_is_acquired_used_and_released() -> Result<()> {
 
 #[test]
 fn locks_work_without_async_code() -> Result<()> {
-    let locks: blocking::Locks = blocking::connect_with("memory:c24c0ef", patient())?;
+    let locks: blocking::Locks = blocking::connect_with("memory:0.1.1", patient())?;
     let lock: blocking::Lock = locks.lock("n")?;
     let guard: blocking::Guard = lock.acquire()?;
     guard.ensure(SECOND)?;
-    assert!(blocking::connect("memory:c24c0ef?request_timeout=1h")?.lock("n")?.try_acquire()?.is_none());
+    assert!(blocking::connect("memory:0.1.1?request_timeout=1h")?.lock("n")?.try_acquire()?.is_none());
     assert_eq!(guard.release()?, Ended::Released);
     let readers = [lock.shared().acquire_within(HOUR)?, lock.shared().try_acquire()?];
     assert!(readers.iter().all(Option::is_some));
@@ -139,7 +139,7 @@ async fn readers_and_permits_share_a_lock() -> Result<()> {
 
 #[tokio::test]
 async fn a_holder_is_shown_and_evicted() -> Result<()> {
-    let store = Memory::named("c24c0ef-status");
+    let store = Memory::named("0.1.1-status");
     let locks = Locks::with_options(store.clone(), patient())?;
     let lock = locks.lock("orders/42")?;
     let guard = lock.acquire().await?;

@@ -5,12 +5,12 @@ use lock_conformance::{Server, servers::Etcd};
 use crate::sample::{Sample, check_job};
 
 #[test]
-fn the_keys_of_e7c0c12_open() {
+fn the_keys_of_0_1_0_open() {
     opens("0.1.0/etcd.txt");
 }
 
 #[test]
-fn the_keys_of_c24c0ef_open() {
+fn the_keys_of_0_1_1_open() {
     check_job(&url(&opens("0.1.1/etcd.txt"), ""));
 }
 
@@ -38,23 +38,23 @@ mod full {
     use super::*;
     use crate::{
         side_by_side::{check_jobs, check_locks, excludes, follows},
-        version::{C24C0EF, E7C0C12, Version::Current},
+        version::{V0_1_0, V0_1_1, Version::Current},
     };
 
     #[test]
-    fn c24c0ef_runs_beside_this_version() {
+    fn v0_1_1_runs_beside_this_version() {
         let server = Etcd::start().unwrap();
         let urls = [url(&server, ""), url(&server, "/app/locks")];
-        check_locks(C24C0EF, &urls);
-        check_jobs(C24C0EF, &urls);
+        check_locks(V0_1_1, &urls);
+        check_jobs(V0_1_1, &urls);
     }
 
     #[test]
-    fn this_version_follows_e7c0c12() {
+    fn this_version_follows_0_1_0() {
         let server = Etcd::start().unwrap();
-        follows(&url(&server, ""), E7C0C12, Current);
-        excludes(&url(&server, ""), E7C0C12, Current);
+        follows(&url(&server, ""), V0_1_0, Current);
+        excludes(&url(&server, ""), V0_1_0, Current);
         // With a prefix, the two use different keys, and do not exclude each other.
-        follows(&url(&server, "/app/locks"), E7C0C12, Current);
+        follows(&url(&server, "/app/locks"), V0_1_0, Current);
     }
 }

@@ -21,12 +21,12 @@ use crate::{
 const PAGE: usize = 4096;
 
 #[test]
-fn the_files_of_e7c0c12_open() {
+fn the_files_of_0_1_0_open() {
     opens("0.1.0/file.txt");
 }
 
 #[test]
-fn the_files_of_c24c0ef_open() {
+fn the_files_of_0_1_1_open() {
     check_job(&url(&opens("0.1.1/file.txt")));
 }
 
@@ -103,7 +103,7 @@ fn an_unused_file_of_format_1_is_not_removed() {
     assert_eq!(formats(&directory), ["polylock 1"; 3]);
 }
 
-/// A cleanup has removed the file, and e7c0c12 has begun it again with the token 1.
+/// A cleanup has removed the file, and 0.1.0 has begun it again with the token 1.
 #[test]
 fn tokens_of_a_file_of_format_1_continue_above_the_floor() {
     let directory = restore(&Sample::read("0.1.0/file.txt"));
@@ -187,34 +187,34 @@ mod full {
     use super::*;
     use crate::{
         side_by_side::{check_jobs, check_locks, follows, waits_through_renewals},
-        version::{C24C0EF, E7C0C12},
+        version::{V0_1_0, V0_1_1},
     };
 
     #[test]
-    fn c24c0ef_runs_beside_this_version() {
+    fn v0_1_1_runs_beside_this_version() {
         let directories = [empty_directory(), empty_directory()];
         let urls = directories.each_ref().map(url);
-        check_locks(C24C0EF, &urls);
-        check_jobs(C24C0EF, &urls);
+        check_locks(V0_1_1, &urls);
+        check_jobs(V0_1_1, &urls);
     }
 
     /// The leases are longer than a test waits.
     const READER: &[&str] = &["--shared", "--ttl=5m"];
 
     #[test]
-    fn a_writer_of_c24c0ef_waits_for_the_last_reader() {
+    fn a_writer_of_0_1_1_waits_for_the_last_reader() {
         for first_to_leave in [0, 1] {
             let directory = empty_directory();
             let lock = Lock::new(&url(&directory), FREE);
-            lock.take(C24C0EF);
+            lock.take(V0_1_1);
             let mut readers = Vec::new();
             for _ in 0..2 {
                 readers.push(lock.hold(Current, READER));
-                lock.assert_busy(C24C0EF);
+                lock.assert_busy(V0_1_1);
             }
-            let writer = lock.wait(C24C0EF, &[]);
+            let writer = lock.wait(V0_1_1, &[]);
             readers.remove(first_to_leave).succeeds();
-            lock.assert_busy(C24C0EF);
+            lock.assert_busy(V0_1_1);
             readers.remove(0).succeeds();
             writer.succeeds();
             assert_eq!(lock.history(), "begin 1\nend\nbegin 2\nbegin 3\nend\nend\nbegin 4\nend\n");
@@ -222,10 +222,10 @@ mod full {
     }
 
     #[test]
-    fn readers_wait_for_a_writer_of_c24c0ef() {
+    fn readers_wait_for_a_writer_of_0_1_1() {
         let directory = empty_directory();
         let lock = Lock::new(&url(&directory), FREE);
-        let writer = lock.hold(C24C0EF, &["--ttl=5m"]);
+        let writer = lock.hold(V0_1_1, &["--ttl=5m"]);
         let readers = [(); 2].map(|()| lock.wait(Current, READER));
         writer.succeeds();
         readers.into_iter().for_each(|reader| reader.succeeds());
@@ -234,48 +234,48 @@ mod full {
 
     /// A run is killed when it is dropped.
     #[test]
-    fn a_writer_of_c24c0ef_gets_the_lock_of_killed_readers() {
+    fn a_writer_of_0_1_1_gets_the_lock_of_killed_readers() {
         let directory = empty_directory();
         let lock = Lock::new(&url(&directory), FREE);
         let [first, second, last] = [(); 3].map(|()| lock.hold(Current, READER));
         drop(last);
-        lock.assert_busy(C24C0EF);
-        let mut writer = lock.wait(C24C0EF, &[]);
+        lock.assert_busy(V0_1_1);
+        let mut writer = lock.wait(V0_1_1, &[]);
         writer.until("waits for two holders", |_| {
             let status = Current.command().args(["status", FREE, "--url", &url(&directory)]).output();
             String::from_utf8_lossy(&status.unwrap().stdout).contains("2 holders")
         });
         first.succeeds();
-        lock.assert_busy(C24C0EF);
+        lock.assert_busy(V0_1_1);
         // One process is left, so its end frees the lock at once.
         drop(second);
         writer.succeeds();
 
         // With several processes, their leases decide.
         drop([(); 2].map(|()| lock.hold(Current, &["--shared", "--ttl=9s"])));
-        lock.wait(C24C0EF, &[]).succeeds();
+        lock.wait(V0_1_1, &[]).succeeds();
         let history = lock.history();
         let tokens: Vec<_> = history.lines().filter_map(|line| line.strip_prefix("begin ")).collect();
         assert_eq!(tokens, ["1", "2", "3", "4", "5", "6", "7"]);
     }
 
     #[test]
-    fn this_version_follows_e7c0c12() {
+    fn this_version_follows_0_1_0() {
         let directory = empty_directory();
-        follows(&url(&directory), E7C0C12, Current);
-        waits_through_renewals(&url(&directory), E7C0C12, Current);
+        follows(&url(&directory), V0_1_0, Current);
+        waits_through_renewals(&url(&directory), V0_1_0, Current);
     }
 
     #[test]
-    fn c24c0ef_uses_a_converted_file_and_e7c0c12_refuses_it() {
+    fn v0_1_1_uses_a_converted_file_and_0_1_0_refuses_it() {
         let directory = empty_directory();
         let lock = Lock::new(&url(&directory), FREE);
-        lock.take(E7C0C12);
+        lock.take(V0_1_0);
         let holder = lock.hold(Current, &[]);
-        lock.refusal(E7C0C12);
-        lock.assert_busy(C24C0EF);
+        lock.refusal(V0_1_0);
+        lock.assert_busy(V0_1_1);
         holder.succeeds();
-        lock.take(C24C0EF);
+        lock.take(V0_1_1);
         lock.check_history();
     }
 }

@@ -5,7 +5,7 @@ use lock_conformance::{Server, servers::Memcached};
 use crate::sample::Sample;
 
 #[test]
-fn the_items_of_c24c0ef_open() {
+fn the_items_of_0_1_1_open() {
     let (sample, server) = (Sample::read("0.1.1/memcached.txt"), Memcached::start().unwrap());
     for row in sample.rows() {
         let set = format!("set {} 0 3600 {}\r\n{}", row[0], row[1].len(), row[1]);
@@ -16,11 +16,11 @@ fn the_items_of_c24c0ef_open() {
 
 mod full {
     use super::*;
-    use crate::{side_by_side::check_locks, version::C24C0EF};
+    use crate::{side_by_side::check_locks, version::V0_1_1};
 
     #[test]
-    fn c24c0ef_runs_beside_this_version() {
+    fn v0_1_1_runs_beside_this_version() {
         let server = Memcached::start().unwrap();
-        check_locks(C24C0EF, &[server.url(None), server.url(None) + "?prefix=app:"]);
+        check_locks(V0_1_1, &[server.url(None), server.url(None) + "?prefix=app:"]);
     }
 }

@@ -21,16 +21,16 @@ fn the_tables_of_both_releases_open_on_mariadb() {
 
 /// One server for all checks, because it takes longer to start than they take.
 fn check_samples(server: &Mysql) {
-    the_tables_of_c24c0ef_open(server);
-    the_tables_of_e7c0c12_are_converted(server);
+    the_tables_of_0_1_1_open(server);
+    the_tables_of_0_1_0_are_converted(server);
     many_clients_convert_at_once(server);
     an_interrupted_conversion_is_completed(server);
     a_user_who_may_not_convert_gets_the_statements(server);
     nothing_is_converted_beside_a_foreign_table(server);
 }
 
-fn the_tables_of_c24c0ef_open(server: &Mysql) {
-    let database = Database::new(server, "c24c0ef");
+fn the_tables_of_0_1_1_open(server: &Mysql) {
+    let database = Database::new(server, "v0_1_1");
     let sample = database.restore("0.1.1/mysql.sql");
     database.sql("UPDATE polylock_record SET written = UTC_TIMESTAMP()");
     database.check_locks(&sample);
@@ -38,8 +38,8 @@ fn the_tables_of_c24c0ef_open(server: &Mysql) {
     check_sharing(&database.url());
 }
 
-fn the_tables_of_e7c0c12_are_converted(server: &Mysql) {
-    let database = Database::new(server, "e7c0c12");
+fn the_tables_of_0_1_0_are_converted(server: &Mysql) {
+    let database = Database::new(server, "v0_1_0");
     database.check_locks(&database.restore("0.1.0/mysql.sql"));
     database.assert_converted();
     let kept = database.sql("SELECT COUNT(*) FROM polylock WHERE name = 'report'");
@@ -140,7 +140,7 @@ mod full {
     use super::*;
     use crate::{
         side_by_side::{check_jobs, check_locks, check_readers, follows, waits_through_renewals},
-        version::{C24C0EF, E7C0C12},
+        version::{V0_1_0, V0_1_1},
     };
 
     #[test]
@@ -150,41 +150,41 @@ mod full {
     }
 
     #[test]
-    fn c24c0ef_runs_beside_this_version() {
+    fn v0_1_1_runs_beside_this_version() {
         let server = Mysql::mariadb(&["--max-connections=300"]).unwrap();
         let urls = urls(&server);
-        check_locks(C24C0EF, &urls);
-        check_jobs(C24C0EF, &urls);
+        check_locks(V0_1_1, &urls);
+        check_jobs(V0_1_1, &urls);
     }
 
     #[test]
-    fn a_writer_of_c24c0ef_takes_turns_with_readers() {
+    fn a_writer_of_0_1_1_takes_turns_with_readers() {
         let server = Mysql::mariadb(&[]).unwrap();
         let url = Database::new(&server, "app").url();
-        Lock::new(&url, FREE).take(C24C0EF);
-        check_readers(C24C0EF, &url);
+        Lock::new(&url, FREE).take(V0_1_1);
+        check_readers(V0_1_1, &url);
     }
 
     #[test]
-    fn this_version_follows_e7c0c12() {
+    fn this_version_follows_0_1_0() {
         let server = Mysql::mariadb(&[]).unwrap();
         for url in urls(&server) {
-            follows(&url, E7C0C12, Current);
+            follows(&url, V0_1_0, Current);
         }
     }
 
     #[test]
-    fn e7c0c12_keeps_its_lock_through_the_conversion_and_both_releases_go_on() {
+    fn v0_1_0_keeps_its_lock_through_the_conversion_and_both_releases_go_on() {
         let server = Mysql::mariadb(&[]).unwrap();
         let url = Database::new(&server, "app").url();
-        waits_through_renewals(&url, E7C0C12, Current);
+        waits_through_renewals(&url, V0_1_0, Current);
         let lock = Lock::new(&url, FREE);
         let holder = lock.hold(Current, &[]);
-        lock.assert_busy(E7C0C12);
-        lock.assert_busy(C24C0EF);
+        lock.assert_busy(V0_1_0);
+        lock.assert_busy(V0_1_1);
         holder.succeeds();
-        lock.take(E7C0C12);
-        lock.take(C24C0EF);
+        lock.take(V0_1_0);
+        lock.take(V0_1_1);
         lock.check_history();
     }
 

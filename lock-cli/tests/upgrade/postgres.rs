@@ -8,7 +8,7 @@ use crate::{
 };
 
 #[test]
-fn the_schema_of_c24c0ef_opens() {
+fn the_schema_of_0_1_1_opens() {
     let (sample, server) = (Sample::read("0.1.1/postgres.sql"), Postgres::start(&[]).unwrap());
     server.sql(&format!("SET ROLE locks;\n{}", sample.text())).unwrap();
     let refresh = "UPDATE polylock.locks SET deadline = now() + interval '1 hour' WHERE name = 'backup';
@@ -27,22 +27,22 @@ mod full {
         lock::Lock,
         sample::FREE,
         side_by_side::{check_jobs, check_locks, check_readers},
-        version::C24C0EF,
+        version::V0_1_1,
     };
 
     #[test]
-    fn c24c0ef_runs_beside_this_version() {
+    fn v0_1_1_runs_beside_this_version() {
         let server = Postgres::start(&["max_connections=300"]).unwrap();
         let urls = ["", "&schema=other"].map(|schema| server.url(None) + "&connect_timeout=30s" + schema);
-        check_locks(C24C0EF, &urls);
-        check_jobs(C24C0EF, &urls);
+        check_locks(V0_1_1, &urls);
+        check_jobs(V0_1_1, &urls);
     }
 
     #[test]
-    fn a_writer_of_c24c0ef_takes_turns_with_readers() {
+    fn a_writer_of_0_1_1_takes_turns_with_readers() {
         let server = Postgres::start(&[]).unwrap();
         let url = server.url(None) + "&connect_timeout=30s";
-        Lock::new(&url, FREE).take(C24C0EF);
-        check_readers(C24C0EF, &url);
+        Lock::new(&url, FREE).take(V0_1_1);
+        check_readers(V0_1_1, &url);
     }
 }

@@ -9,12 +9,12 @@ use crate::{
 };
 
 #[test]
-fn the_keys_of_e7c0c12_open() {
+fn the_keys_of_0_1_0_open() {
     opens("0.1.0/redis.txt");
 }
 
 #[test]
-fn the_keys_of_c24c0ef_open() {
+fn the_keys_of_0_1_1_open() {
     check_job(&opens("0.1.1/redis.txt").url(None));
 }
 
@@ -39,27 +39,27 @@ mod full {
     use super::*;
     use crate::{
         side_by_side::{check_jobs, check_locks, check_periods, excludes, follows},
-        version::{C24C0EF, E7C0C12},
+        version::{V0_1_0, V0_1_1},
     };
 
     #[test]
-    fn c24c0ef_runs_beside_this_version() {
+    fn v0_1_1_runs_beside_this_version() {
         let server = Redis::start(&[]).unwrap();
-        check_locks(C24C0EF, &urls(&server));
-        check_jobs(C24C0EF, &urls(&server));
+        check_locks(V0_1_1, &urls(&server));
+        check_jobs(V0_1_1, &urls(&server));
     }
 
     #[test]
-    fn c24c0ef_shares_periods_with_this_version_in_every_time_zone() {
-        check_periods(C24C0EF, &Redis::start(&[]).unwrap().url(None));
+    fn v0_1_1_shares_periods_with_this_version_in_every_time_zone() {
+        check_periods(V0_1_1, &Redis::start(&[]).unwrap().url(None));
     }
 
     #[test]
-    fn this_version_follows_e7c0c12() {
+    fn this_version_follows_0_1_0() {
         let server = Redis::start(&[]).unwrap();
         for url in urls(&server) {
-            follows(&url, E7C0C12, Current);
-            excludes(&url, E7C0C12, Current);
+            follows(&url, V0_1_0, Current);
+            excludes(&url, V0_1_0, Current);
         }
     }
 

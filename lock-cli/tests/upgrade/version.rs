@@ -6,12 +6,12 @@ use std::{
     process::{Command, Stdio},
 };
 
-pub(crate) const E7C0C12: Version = Version::Release("e7c0c12");
-pub(crate) const C24C0EF: Version = Version::Release("c24c0ef");
+pub(crate) const V0_1_0: Version = Version::Release("0.1.0");
+pub(crate) const V0_1_1: Version = Version::Release("0.1.1");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Version {
-    /// The release of this commit.
+    /// The release with this number.
     Release(&'static str),
     Current,
 }
@@ -25,11 +25,11 @@ impl Version {
     }
 
     fn program(self) -> PathBuf {
-        let Self::Release(commit) = self else { return env!("CARGO_BIN_EXE_polylock").into() };
+        let Self::Release(number) = self else { return env!("CARGO_BIN_EXE_polylock").into() };
         let remedy = "`cargo xtask test --full` builds the commands of the releases";
         let releases = env::var_os("POLYLOCK_RELEASES");
         let releases = releases.unwrap_or_else(|| panic!("POLYLOCK_RELEASES is not set; {remedy}"));
-        let program = Path::new(&releases).join(commit).join("polylock");
+        let program = Path::new(&releases).join(number).join("polylock");
         assert!(program.is_file(), "{} is missing; {remedy}", program.display());
         program
     }

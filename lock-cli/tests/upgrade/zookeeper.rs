@@ -56,22 +56,22 @@ mod full {
     use super::*;
     use crate::{
         side_by_side::{check_jobs, check_locks, excludes, follows},
-        version::{C24C0EF, E7C0C12, Version::Current},
+        version::{V0_1_0, V0_1_1, Version::Current},
     };
 
     #[test]
-    fn c24c0ef_runs_beside_this_version() {
+    fn v0_1_1_runs_beside_this_version() {
         let server = ZooKeeper::start().unwrap();
-        check_locks(C24C0EF, &urls(&server));
-        check_jobs(C24C0EF, &urls(&server));
+        check_locks(V0_1_1, &urls(&server));
+        check_jobs(V0_1_1, &urls(&server));
     }
 
     #[test]
-    fn this_version_follows_e7c0c12() {
+    fn this_version_follows_0_1_0() {
         let server = ZooKeeper::start().unwrap();
         for url in urls(&server) {
-            follows(&url, E7C0C12, Current);
-            excludes(&url, E7C0C12, Current);
+            follows(&url, V0_1_0, Current);
+            excludes(&url, V0_1_0, Current);
         }
     }
 

@@ -11,17 +11,19 @@ use crate::{
     tools, workspace,
 };
 
-/// The released commits, the oldest first.
-const RELEASES: [&str; 2] = ["e7c0c12", "c24c0ef"];
+/// The number and the commit of each release, the oldest first.
+const RELEASES: [(&str, &str); 3] = [("0.1.0", "e7c0c12"), ("0.1.1", "c24c0ef"), ("0.1.2", "c67725e")];
 
 /// Builds the command of each release, unless it is there. Returns the variable that tells the tests where.
 pub(super) fn build_commands() -> Result<(&'static str, PathBuf)> {
     let folder = folder()?;
-    for release in RELEASES {
+    for (release, commit) in RELEASES {
         let program = folder.join(release).join("polylock");
         if !program.exists() {
             let mut build = cargo("build --locked --manifest-path lock-cli/Cargo.toml --features all");
-            build.current_dir(source(&folder, release)?).env("CARGO_TARGET_DIR", folder.join("target"));
+            build
+                .current_dir(source(&folder, release, commit)?)
+                .env("CARGO_TARGET_DIR", folder.join("target"));
             run(&format!("the command of {release}"), build.env("CARGO_INCREMENTAL", "0"))?;
             fs::copy(folder.join("target/debug/polylock"), program)?;
         }
@@ -31,8 +33,8 @@ pub(super) fn build_commands() -> Result<(&'static str, PathBuf)> {
 
 /// Compares the API of all libraries with that of the last release.
 pub(super) fn check_semver() -> Result {
-    let ([.., last], folder) = (RELEASES, folder()?);
-    let old = describe_api(&source(&folder, last)?, &folder)?;
+    let ([.., (last, commit)], folder) = (RELEASES, folder()?);
+    let old = describe_api(&source(&folder, last, commit)?, &folder)?;
     let today = folder.join("today/source");
     workspace::copy_tree(&today)?;
     let new = describe_api(&today, &folder)?;
@@ -71,11 +73,11 @@ fn folder() -> Result<PathBuf> {
 }
 
 /// Unpacks the files of a release. They get today's date, so that cargo does not take another release's build for theirs.
-fn source(folder: &Path, release: &str) -> Result<PathBuf> {
+fn source(folder: &Path, release: &str, commit: &str) -> Result<PathBuf> {
     let source = folder.join(release).join("source");
     fs::create_dir_all(&source)?;
     let mut unpack = Command::new("bash");
-    unpack.args(["-o", "pipefail", "-c", "git archive \"$0\" | tar -x -m -C \"$1\"", release]).arg(&source);
+    unpack.args(["-o", "pipefail", "-c", "git archive \"$0\" | tar -x -m -C \"$1\"", commit]).arg(&source);
     run(&format!("the files of {release}, from the history"), unpack.current_dir(workspace::root()))?;
     Ok(source)
 }

@@ -24,8 +24,8 @@ use serde_json::Value;
 use crate::support::{Place, hold_at, polylock, shown, text};
 
 const LISTS: [(&str, &str); 3] = [
-    ("e7c0c12", include_str!("0.1.0.txt")),
-    ("c24c0ef", include_str!("0.1.1.txt")),
+    ("0.1.0", include_str!("0.1.0.txt")),
+    ("0.1.1", include_str!("0.1.1.txt")),
     ("0.1.2", include_str!("0.1.2.txt")),
 ];
 
