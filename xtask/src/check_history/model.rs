@@ -1,0 +1,99 @@
+//! A fenced mutex whose holders may share it, as a model for Porcupine.
+
+use porcupine_rs::{Model, Operation, check_operations};
+
+use crate::history::Hold;
+
+/// The shares of a whole lock.
+const ALL: u64 = 1 << 32;
+
+/// How many operations Porcupine gets at once. Its memory grows with the square of their number, and its time with
+/// that of the clients that wait.
+const PIECE: usize = 64;
+
+/// The state of one lock.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+struct FencedMutex {
+    /// The shares that are held.
+    taken: u64,
+    /// The largest token so far.
+    token: Option<u64>,
+    /// The largest token of those who held the whole lock.
+    exclusive_token: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Request {
+    Acquire {
+        shares: u64,
+        token: u64,
+    },
+    Release {
+        shares: u64,
+    },
+    /// Continues with the state after the earlier pieces of the history.
+    Resume(FencedMutex),
+}
+
+impl Model for FencedMutex {
+    type State = Self;
+    type Op = Request;
+    /// The position of the hold.
+    type Metadata = usize;
+
+    fn init() -> Self {
+        Self::default()
+    }
+
+    fn step(lock: &Self, request: &Request) -> (bool, Self) {
+        match *request {
+            Request::Acquire { shares, token } => {
+                let (taken, token) = (lock.taken.saturating_add(shares), Some(token));
+                if shares == ALL {
+                    (taken <= ALL && token > lock.token, Self { taken, token, exclusive_token: token })
+                } else {
+                    // Those who share a lock may learn of their grants in any order.
+                    let next = Self { taken, token: token.max(lock.token), ..*lock };
+                    (taken <= ALL && token > lock.exclusive_token, next)
+                }
+            }
+            Request::Release { shares } => {
+                (shares <= lock.taken, Self { taken: lock.taken.saturating_sub(shares), ..*lock })
+            }
+            Request::Resume(state) => (true, state),
+        }
+    }
+}
+
+/// Returns the position of the first hold with which the history of a lock is not linearizable.
+pub(crate) fn first_rejected(holds: &[Hold]) -> Option<usize> {
+    let mut operations: Vec<_> = holds.iter().enumerate().flat_map(operations).collect();
+    operations.sort_by_key(|done| (done.return_time, matches!(done.op, Request::Acquire { .. })));
+    let mut state = FencedMutex::init();
+    for piece in operations.chunks(PIECE) {
+        let resume = [operation(None, i64::MIN, i64::MIN, Request::Resume(state))];
+        let is_accepted = |length: usize| check_operations(&[&resume, &piece[..length]].concat());
+        if !is_accepted(piece.len()) {
+            let length = (1..piece.len()).find(|length| !is_accepted(*length)).unwrap_or(piece.len());
+            return piece[length - 1].metadata;
+        }
+        state = piece.iter().fold(state, |state, done| FencedMutex::step(&state, &done.op).1);
+    }
+    None
+}
+
+/// An acquire takes effect between its call and its return. A release takes effect when the hold ends, which is the
+/// earliest time at which another client may get the lock.
+fn operations((position, hold): (usize, &Hold)) -> [Operation<FencedMutex>; 2] {
+    let Hold { shares, token, asked, granted, .. } = *hold;
+    // A shared grant counts at its return. That allows no history more, and spares a search of all sets of readers.
+    let called = if shares == ALL { asked.min(granted) } else { granted };
+    [
+        operation(Some(position), called, granted, Request::Acquire { shares, token }),
+        operation(Some(position), hold.end(), hold.end(), Request::Release { shares }),
+    ]
+}
+
+fn operation(hold: Option<usize>, call_time: i64, return_time: i64, op: Request) -> Operation<FencedMutex> {
+    Operation { client_id: None, call_time, return_time, op, metadata: hold }
+}
