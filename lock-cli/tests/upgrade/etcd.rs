@@ -37,8 +37,8 @@ fn url(server: &Etcd, prefix: &str) -> String {
 mod full {
     use super::*;
     use crate::{
-        side_by_side::{check_jobs, check_locks, excludes, follows},
-        version::{V0_1_0, V0_1_1, Version::Current},
+        side_by_side::{check_histories, check_jobs, check_locks, check_shares, excludes, follows},
+        version::{V0_1_0, V0_1_1, V0_1_2, Version::Current},
     };
 
     #[test]
@@ -47,6 +47,16 @@ mod full {
         let urls = [url(&server, ""), url(&server, "/app/locks")];
         check_locks(V0_1_1, &urls);
         check_jobs(V0_1_1, &urls);
+    }
+
+    #[test]
+    fn v0_1_2_runs_beside_this_version() {
+        let server = Etcd::start().unwrap();
+        let urls = [url(&server, ""), url(&server, "/app/locks")];
+        check_locks(V0_1_2, &urls);
+        check_jobs(V0_1_2, &urls);
+        check_histories(V0_1_2, &urls[0]);
+        check_shares(V0_1_2, &urls[0]);
     }
 
     #[test]

@@ -14,11 +14,12 @@ use tempfile::TempDir;
 
 use crate::{
     lock::Lock,
-    sample::{FREE, HELD, Sample, check_job},
+    sample::{FREE, HELD, POOL, READ, Sample, check_history, check_job},
     version::Version::Current,
 };
 
 const PAGE: usize = 4096;
+const HOUR: Duration = Duration::from_hours(1);
 
 #[test]
 fn the_files_of_0_1_0_open() {
@@ -28,6 +29,17 @@ fn the_files_of_0_1_0_open() {
 #[test]
 fn the_files_of_0_1_1_open() {
     check_job(&url(&opens("0.1.1/file.txt")));
+}
+
+#[test]
+fn the_files_of_0_1_2_open() {
+    let directory = opens("0.1.2/file.txt");
+    let shared = [READ, POOL].map(|name| [format!("{name}.lock"), format!("{name}.claims")]).concat();
+    lease_for(&directory, &shared, HOUR);
+    let end_leases = || lease_for(&directory, &shared, Duration::ZERO);
+    Sample::read("0.1.2/file.txt").check_shares(&url(&directory), end_leases);
+    check_history(&url(&directory));
+    check_job(&url(&directory));
 }
 
 #[test]
@@ -47,7 +59,7 @@ fn one_grant_converts_a_whole_file() {
 }
 
 #[test]
-fn readers_share_the_files_of_both_releases() {
+fn readers_share_the_files_of_0_1_0_and_0_1_1() {
     for sample in ["0.1.0/file.txt", "0.1.1/file.txt"] {
         let directory = restore(&Sample::read(sample));
         let lock = Lock::new(&url(&directory), FREE);
@@ -117,24 +129,30 @@ fn tokens_of_a_file_of_format_1_continue_above_the_floor() {
 fn opens(file: &str) -> TempDir {
     let sample = Sample::read(file);
     let directory = restore(&sample);
-    // The lease is moved into this boot.
+    let held = [HELD.to_owned() + ".lock"];
+    lease_for(&directory, &held, HOUR);
+    sample.check_locks(&url(&directory), || lease_for(&directory, &held, Duration::ZERO));
+    directory
+}
+
+/// Moves the leases of these files into this boot, where they begin now.
+fn lease_for(directory: &TempDir, files: &[String], length: Duration) {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
     let uptime = fs::read_to_string("/proc/uptime").unwrap();
     let now = Duration::from_secs(uptime.split_once('.').unwrap().0.parse().unwrap());
     let nanoseconds = |time: Duration| u64::try_from(time.as_nanos()).unwrap();
-    edit(&directory, "backup.lock", "boot", boot.trim());
-    edit(&directory, "backup.lock", "since", nanoseconds(now));
-    edit(&directory, "backup.lock", "until", nanoseconds(now + Duration::from_hours(1)));
-    sample.check_locks(&url(&directory), || edit(&directory, "backup.lock", "until", nanoseconds(now)));
-    directory
+    for file in files {
+        edit(directory, file, "boot", boot.trim());
+        edit(directory, file, "since", nanoseconds(now));
+        edit(directory, file, "until", nanoseconds(now + length));
+    }
 }
 
 fn restore(sample: &Sample) -> TempDir {
     let mut files = BTreeMap::<_, String>::new();
     for row in sample.rows() {
         let contents = match row[..] {
-            [file, line] if file.ends_with(".record") => format!("{line}\n"),
-            [_, line] => page(line),
+            [file, line] => stored(file, line),
             _ => "\0".repeat(PAGE),
         };
         files.entry(row[0]).or_default().push_str(&contents);
@@ -146,19 +164,33 @@ fn restore(sample: &Sample) -> TempDir {
     directory
 }
 
-/// Changes a field in all pages that have it.
+/// Changes a field in all pages and claims that have it.
 fn edit(directory: &TempDir, file: &str, field: &str, value: impl Into<Value>) {
     let (path, value) = (directory.path().join(file), value.into());
-    let edit_page = |line: &str| {
+    let edit_line = |line: &str| {
+        let (zeros, line) = line.split_at(line.find("polylock").unwrap());
         let words: Vec<_> = line.splitn(4, ' ').collect();
         let mut json: Value = serde_json::from_str(words[3]).unwrap();
-        let Some(old) = json.get_mut(field) else { return page(line) };
-        *old = value.clone();
+        replace(&mut json, field, &value);
         let checksum = format!("{:x}", Sha256::digest(json.to_string()));
-        page(&format!("polylock {} {} {json}", words[1], &checksum[..16]))
+        zeros.to_owned() + &stored(file, &format!("polylock {} {} {json}", words[1], &checksum[..16]))
     };
-    let pages: String = fs::read_to_string(&path).unwrap().lines().step_by(2).map(edit_page).collect();
-    fs::write(path, pages).unwrap();
+    let text: String = fs::read_to_string(&path).unwrap().lines().step_by(2).map(edit_line).collect();
+    fs::write(path, text).unwrap();
+}
+
+fn replace(json: &mut Value, field: &str, value: &Value) {
+    match json {
+        Value::Object(object) if object.contains_key(field) => object[field] = value.clone(),
+        Value::Object(object) => object.values_mut().for_each(|inner| replace(inner, field, value)),
+        Value::Array(array) => array.iter_mut().for_each(|inner| replace(inner, field, value)),
+        _ => {}
+    }
+}
+
+/// Records and claims are one line. The other files have pages.
+fn stored(file: &str, line: &str) -> String {
+    if file.ends_with(".record") || file.ends_with(".claims") { format!("{line}\n") } else { page(line) }
 }
 
 fn page(line: &str) -> String {
@@ -186,8 +218,10 @@ fn formats(directory: &TempDir) -> Vec<String> {
 mod full {
     use super::*;
     use crate::{
-        side_by_side::{check_jobs, check_locks, follows, waits_through_renewals},
-        version::{V0_1_0, V0_1_1},
+        side_by_side::{
+            check_histories, check_jobs, check_locks, check_shares, follows, waits_through_renewals,
+        },
+        version::{V0_1_0, V0_1_1, V0_1_2},
     };
 
     #[test]
@@ -196,6 +230,16 @@ mod full {
         let urls = directories.each_ref().map(url);
         check_locks(V0_1_1, &urls);
         check_jobs(V0_1_1, &urls);
+    }
+
+    #[test]
+    fn v0_1_2_runs_beside_this_version() {
+        let directories = [empty_directory(), empty_directory()];
+        let urls = directories.each_ref().map(url);
+        check_locks(V0_1_2, &urls);
+        check_jobs(V0_1_2, &urls);
+        check_histories(V0_1_2, &urls[0]);
+        check_shares(V0_1_2, &urls[0]);
     }
 
     /// The leases are longer than a test waits.

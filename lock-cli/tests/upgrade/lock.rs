@@ -77,7 +77,12 @@ impl Lock {
     }
 
     pub(crate) fn assert_busy(&self, version: Version) {
-        let mut run = self.start(version, &["--no-wait"]);
+        self.assert_busy_for(version, &[]);
+    }
+
+    /// Checks that a reader or a permit does not get the lock.
+    pub(crate) fn assert_busy_for(&self, version: Version, flags: &[&str]) {
+        let mut run = self.start(version, &[&["--no-wait"], flags].concat());
         assert_eq!((run.finish(), run.began()), (Some(BUSY), false), "{}", run.report());
     }
 

@@ -4,6 +4,7 @@
 //! the releases, which they expect at `$POLYLOCK_RELEASES/NUMBER/polylock`.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod documents;
 mod etcd;
 mod file;
 mod memcached;

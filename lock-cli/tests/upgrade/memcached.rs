@@ -16,11 +16,20 @@ fn the_items_of_0_1_1_open() {
 
 mod full {
     use super::*;
-    use crate::{side_by_side::check_locks, version::V0_1_1};
+    use crate::{
+        side_by_side::check_locks,
+        version::{V0_1_1, V0_1_2},
+    };
 
     #[test]
     fn v0_1_1_runs_beside_this_version() {
         let server = Memcached::start().unwrap();
         check_locks(V0_1_1, &[server.url(None), server.url(None) + "?prefix=app:"]);
+    }
+
+    #[test]
+    fn v0_1_2_runs_beside_this_version() {
+        let server = Memcached::start().unwrap();
+        check_locks(V0_1_2, &[server.url(None), server.url(None) + "?prefix=app:"]);
     }
 }

@@ -4,7 +4,7 @@ use lock_conformance::{Server, servers::Mysql};
 
 use crate::{
     lock::Lock,
-    sample::{FREE, HELD, Sample, check_job},
+    sample::{FREE, HELD, Sample, check_history, check_job},
     side_by_side::check_sharing,
     version::Version::Current,
 };
@@ -15,18 +15,36 @@ const FIRST_STEP: &str = "ALTER TABLE polylock ADD used DATE NOT NULL DEFAULT '9
     COMMENT='polylock, between formats 1 and 2'";
 
 #[test]
-fn the_tables_of_both_releases_open_on_mariadb() {
+fn the_tables_of_all_releases_open_on_mariadb() {
     check_samples(&Mysql::mariadb(&[]).unwrap());
 }
 
 /// One server for all checks, because it takes longer to start than they take.
 fn check_samples(server: &Mysql) {
+    the_tables_of_0_1_2_open(server);
     the_tables_of_0_1_1_open(server);
     the_tables_of_0_1_0_are_converted(server);
     many_clients_convert_at_once(server);
     an_interrupted_conversion_is_completed(server);
     a_user_who_may_not_convert_gets_the_statements(server);
     nothing_is_converted_beside_a_foreign_table(server);
+}
+
+fn the_tables_of_0_1_2_open(server: &Mysql) {
+    let database = Database::new(server, "v0_1_2");
+    let sample = database.restore("0.1.2/mysql.sql");
+    database.sql("UPDATE polylock_record SET written = UTC_TIMESTAMP()");
+    let lease_shares_until = |time: &str| {
+        database.sql(&format!(
+            "UPDATE polylock_share SET deadline = {time};
+             UPDATE polylock SET deadline = {time} WHERE label = 'shared'"
+        ));
+    };
+    lease_shares_until("UTC_TIMESTAMP() + INTERVAL 1 HOUR");
+    sample.check_shares(&database.url(), || lease_shares_until("'1970-01-01'"));
+    database.check_locks(&sample);
+    check_history(&database.url());
+    check_job(&database.url());
 }
 
 fn the_tables_of_0_1_1_open(server: &Mysql) {
@@ -139,12 +157,15 @@ impl<'a> Database<'a> {
 mod full {
     use super::*;
     use crate::{
-        side_by_side::{check_jobs, check_locks, check_readers, follows, waits_through_renewals},
-        version::{V0_1_0, V0_1_1},
+        side_by_side::{
+            check_histories, check_jobs, check_locks, check_readers, check_shares, follows,
+            waits_through_renewals,
+        },
+        version::{V0_1_0, V0_1_1, V0_1_2},
     };
 
     #[test]
-    fn the_tables_of_both_releases_open_on_oracle() {
+    fn the_tables_of_all_releases_open_on_oracle() {
         let program = Mysql::find_oracle().expect("Oracle's mysqld is missing; set POLYLOCK_MYSQLD");
         check_samples(&Mysql::oracle(program, &[]).unwrap());
     }
@@ -155,6 +176,16 @@ mod full {
         let urls = urls(&server);
         check_locks(V0_1_1, &urls);
         check_jobs(V0_1_1, &urls);
+    }
+
+    #[test]
+    fn v0_1_2_runs_beside_this_version() {
+        let server = Mysql::mariadb(&["--max-connections=300"]).unwrap();
+        let urls = urls(&server);
+        check_locks(V0_1_2, &urls);
+        check_jobs(V0_1_2, &urls);
+        check_histories(V0_1_2, &urls[0]);
+        check_shares(V0_1_2, &urls[0]);
     }
 
     #[test]
@@ -174,7 +205,7 @@ mod full {
     }
 
     #[test]
-    fn v0_1_0_keeps_its_lock_through_the_conversion_and_both_releases_go_on() {
+    fn v0_1_0_keeps_its_lock_through_the_conversion_and_goes_on_beside_0_1_1() {
         let server = Mysql::mariadb(&[]).unwrap();
         let url = Database::new(&server, "app").url();
         waits_through_renewals(&url, V0_1_0, Current);

@@ -3,22 +3,51 @@
 use lock_conformance::{Server, servers::Postgres};
 
 use crate::{
-    sample::{Sample, check_job},
+    sample::{Sample, check_history, check_job},
     side_by_side::check_sharing,
 };
 
 #[test]
 fn the_schema_of_0_1_1_opens() {
-    let (sample, server) = (Sample::read("0.1.1/postgres.sql"), Postgres::start(&[]).unwrap());
+    let (sample, server) = restore("0.1.1/postgres.sql");
+    check_locks_and_job(&sample, &server);
+    check_sharing(&url(&server));
+}
+
+#[test]
+fn the_schema_of_0_1_2_opens() {
+    let (sample, server) = restore("0.1.2/postgres.sql");
+    let lease_shares_until = |time: &str| {
+        let update = format!(
+            "UPDATE polylock.shared_claims SET deadline = {time};
+             UPDATE polylock.locks SET deadline = {time} WHERE label = 'shared'"
+        );
+        server.sql(&update).unwrap();
+    };
+    lease_shares_until("now() + interval '1 hour'");
+    sample.check_shares(&url(&server), || lease_shares_until("'epoch'"));
+    check_history(&url(&server));
+    check_locks_and_job(&sample, &server);
+}
+
+fn restore(file: &str) -> (Sample, Postgres) {
+    let (sample, server) = (Sample::read(file), Postgres::start(&[]).unwrap());
     server.sql(&format!("SET ROLE locks;\n{}", sample.text())).unwrap();
     let refresh = "UPDATE polylock.locks SET deadline = now() + interval '1 hour' WHERE name = 'backup';
                    UPDATE polylock.queue SET deadline = 'epoch';
                    UPDATE polylock.records SET written = now()";
     server.sql(refresh).unwrap();
-    let url = server.url(None) + "&connect_timeout=30s";
+    (sample, server)
+}
+
+fn check_locks_and_job(sample: &Sample, server: &Postgres) {
+    let url = url(server);
     sample.check_locks(&url, || drop(server.sql("UPDATE polylock.locks SET deadline = 'epoch'").unwrap()));
     check_job(&url);
-    check_sharing(&url);
+}
+
+fn url(server: &Postgres) -> String {
+    server.url(None) + "&connect_timeout=30s"
 }
 
 mod full {
@@ -26,23 +55,37 @@ mod full {
     use crate::{
         lock::Lock,
         sample::FREE,
-        side_by_side::{check_jobs, check_locks, check_readers},
-        version::V0_1_1,
+        side_by_side::{check_histories, check_jobs, check_locks, check_readers, check_shares},
+        version::{V0_1_1, V0_1_2},
     };
 
     #[test]
     fn v0_1_1_runs_beside_this_version() {
         let server = Postgres::start(&["max_connections=300"]).unwrap();
-        let urls = ["", "&schema=other"].map(|schema| server.url(None) + "&connect_timeout=30s" + schema);
+        let urls = urls(&server);
         check_locks(V0_1_1, &urls);
         check_jobs(V0_1_1, &urls);
     }
 
     #[test]
+    fn v0_1_2_runs_beside_this_version() {
+        let server = Postgres::start(&["max_connections=300"]).unwrap();
+        let urls = urls(&server);
+        check_locks(V0_1_2, &urls);
+        check_jobs(V0_1_2, &urls);
+        check_histories(V0_1_2, &urls[0]);
+        check_shares(V0_1_2, &urls[0]);
+    }
+
+    #[test]
     fn a_writer_of_0_1_1_takes_turns_with_readers() {
         let server = Postgres::start(&[]).unwrap();
-        let url = server.url(None) + "&connect_timeout=30s";
+        let url = url(&server);
         Lock::new(&url, FREE).take(V0_1_1);
         check_readers(V0_1_1, &url);
+    }
+
+    fn urls(server: &Postgres) -> [String; 2] {
+        [url(server), url(server) + "&schema=other"]
     }
 }

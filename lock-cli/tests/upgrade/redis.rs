@@ -38,8 +38,10 @@ fn opens(file: &str) -> Redis {
 mod full {
     use super::*;
     use crate::{
-        side_by_side::{check_jobs, check_locks, check_periods, excludes, follows},
-        version::{V0_1_0, V0_1_1},
+        side_by_side::{
+            check_histories, check_jobs, check_locks, check_periods, check_shares, excludes, follows,
+        },
+        version::{V0_1_0, V0_1_1, V0_1_2},
     };
 
     #[test]
@@ -50,8 +52,23 @@ mod full {
     }
 
     #[test]
+    fn v0_1_2_runs_beside_this_version() {
+        let server = Redis::start(&[]).unwrap();
+        let urls = urls(&server);
+        check_locks(V0_1_2, &urls);
+        check_jobs(V0_1_2, &urls);
+        check_histories(V0_1_2, &urls[0]);
+        check_shares(V0_1_2, &urls[0]);
+    }
+
+    #[test]
     fn v0_1_1_shares_periods_with_this_version_in_every_time_zone() {
         check_periods(V0_1_1, &Redis::start(&[]).unwrap().url(None));
+    }
+
+    #[test]
+    fn v0_1_2_shares_periods_with_this_version_in_every_time_zone() {
+        check_periods(V0_1_2, &Redis::start(&[]).unwrap().url(None));
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 use std::{fs, path::Path};
 
+use serde_json::{Value, json};
+
 use crate::{lock::Lock, version::Version::Current};
 
 /// The lock that was taken and released.
@@ -10,6 +12,10 @@ pub(crate) const FREE: &str = "orders/42";
 pub(crate) const HELD: &str = "backup";
 /// The lock of the job `--once v1`, if the release has such jobs.
 const JOB: &str = "report";
+/// The lock that two readers hold, if the release has shared locks.
+pub(crate) const READ: &str = "catalog";
+/// The semaphore of which one of two permits is held.
+pub(crate) const POOL: &str = "pool";
 
 #[derive(Debug)]
 pub(crate) struct Sample {
@@ -52,6 +58,22 @@ impl Sample {
         }
     }
 
+    /// Checks that the readers and the permit count until `end_leases` is called, and that their tokens grow.
+    pub(crate) fn check_shares(&self, url: &str, end_leases: impl FnOnce()) {
+        let status = &Current.json(url, &["status", READ])[0];
+        assert_eq!(column(&status["holders"], "label"), json!(["web-1", "web-2"]));
+        let (read, pool) = (Lock::new(url, READ), Lock::new(url, POOL));
+        read.start(Current, &["--shared", "--no-wait"]).succeeds();
+        read.assert_busy(Current);
+        let second = pool.hold(Current, &["--at-most=2", "--ttl=2m"]);
+        pool.assert_busy_for(Current, &["--at-most=2"]);
+        second.succeeds();
+        end_leases();
+        for name in [READ, POOL] {
+            self.check_token(url, name);
+        }
+    }
+
     /// Checks that the lock is free, and that its next tokens are larger than the release's.
     pub(crate) fn check_token(&self, url: &str, name: &str) {
         let lock = Lock::new(url, name);
@@ -60,6 +82,26 @@ impl Sample {
         let (last, next) = (self.token(name), lock.check_history()[0]);
         assert!(next > last, "{name} has the token {next} after {last}");
     }
+}
+
+/// Checks the list of jobs of a sample, and their runs.
+pub(crate) fn check_history(url: &str) {
+    let jobs = Value::from(Current.json(url, &["jobs"]));
+    assert_eq!(column(&jobs, "name"), json!([JOB, "yearly"]));
+    assert_eq!(column(&jobs, "schedule"), json!([null, "@yearly"]));
+    assert_eq!(jobs[0]["last_done"]["by"], "web-1");
+    assert_eq!(column(&jobs[0]["runs"], "result"), json!(["done", "failed"]));
+    assert_eq!(column(&jobs[0]["runs"], "exit_code"), json!([0, 3]));
+    assert_eq!(column(&jobs[0]["runs"], "attempt"), json!([2, 1]));
+    assert_eq!(column(&jobs[0]["runs"], "key"), json!(["v1", "v1"]));
+    // The beginnings of 2026 and 2027.
+    assert_eq!(column(&jobs[1]["runs"], "slot"), json!([1_767_225_600]));
+    assert_eq!(jobs[1]["next"]["at"], 1_798_761_600);
+}
+
+/// One field of each object of an array.
+pub(crate) fn column(rows: &Value, field: &str) -> Value {
+    rows.as_array().unwrap().iter().map(|row| row[field].clone()).collect()
 }
 
 /// Checks that the job of a sample stays done, and that another one of the same lock runs.

@@ -2,8 +2,11 @@
 
 use std::{thread, time::Duration};
 
+use serde_json::json;
+
 use crate::{
     lock::Lock,
+    sample::column,
     version::Version::{self, Current},
 };
 
@@ -41,6 +44,27 @@ pub(crate) fn check_jobs(release: Version, urls: &[String; 2]) {
                 lock.start(first, &flags).succeeds();
                 lock.assert_done(second, &flags);
             }
+        }
+    }
+}
+
+/// Checks that the versions share the times of a schedule, and that each lists and continues the other's runs.
+pub(crate) fn check_histories(release: Version, url: &str) {
+    // A new slot begins only every four years.
+    let flags = ["--schedule", "0 0 29 2 *", "--time-zone=Asia/Kolkata"];
+    for (first, second) in [(release, Current), (Current, release)] {
+        let name = format!("history {first:?}");
+        let lock = Lock::new(url, &name);
+        let mut failing = first.command();
+        failing.args(["run", &name, "--url", url]).args(flags).args(["--", "false"]);
+        assert_eq!(failing.status().unwrap().code(), Some(1));
+        lock.start(second, &flags).succeeds();
+        lock.assert_done(first, &flags);
+        for version in [first, second] {
+            let jobs = version.json(url, &["jobs"]);
+            let job = jobs.iter().find(|job| job["name"] == name).expect("the job is not listed");
+            assert_eq!(column(&job["runs"], "result"), json!(["done", "failed"]), "{version:?}");
+            assert_eq!(column(&job["runs"], "attempt"), json!([2, 1]), "{version:?}");
         }
     }
 }
@@ -95,6 +119,28 @@ pub(crate) fn check_readers(release: Version, url: &str) {
     together.assert_busy(release);
     earlier.succeeds();
     together.take(release);
+}
+
+/// Checks that readers and permits of both versions hold a lock together, and that a writer follows them.
+pub(crate) fn check_shares(release: Version, url: &str) {
+    for versions @ [first, second] in [[release, Current], [Current, release]] {
+        for flag in ["--shared", "--at-most=2"] {
+            let lock = lock(url, flag, &versions);
+            let [earlier, later] = versions.map(|version| lock.hold(version, &[flag, LONG_TTL]));
+            if flag != "--shared" {
+                lock.assert_busy_for(first, &[flag]);
+            }
+            earlier.succeeds();
+            lock.assert_busy(first);
+            let writer = lock.wait(first, &[LONG_TTL]);
+            later.succeeds();
+            writer.succeeds();
+            lock.take(second);
+            let history = lock.history();
+            let steps: Vec<_> = history.lines().filter_map(|line| line.split(' ').next()).collect();
+            assert_eq!(steps, ["begin", "begin", "end", "end", "begin", "end", "begin", "end"]);
+        }
+    }
 }
 
 /// Checks that two readers hold a lock together, and exclude a writer.

@@ -6,8 +6,11 @@ use std::{
     process::{Command, Stdio},
 };
 
+use serde_json::Value;
+
 pub(crate) const V0_1_0: Version = Version::Release("0.1.0");
 pub(crate) const V0_1_1: Version = Version::Release("0.1.1");
+pub(crate) const V0_1_2: Version = Version::Release("0.1.2");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Version {
@@ -22,6 +25,13 @@ impl Version {
         let mut command = Command::new(self.program());
         command.env_remove("POLYLOCK_URL").env_remove("POLYLOCK_URL_FILE").stdin(Stdio::null());
         command
+    }
+
+    /// Runs a command that prints JSON, and returns its lines.
+    pub(crate) fn json(self, url: &str, words: &[&str]) -> Vec<Value> {
+        let output = self.command().args(words).args(["--json", "--url", url]).output().unwrap();
+        assert!(output.status.success(), "{self:?} {words:?}: {output:?}");
+        serde_json::Deserializer::from_slice(&output.stdout).into_iter().map(Result::unwrap).collect()
     }
 
     fn program(self) -> PathBuf {

@@ -9,7 +9,7 @@ use zookeeper_client::{Acls, Client, CreateMode};
 use crate::sample::{Sample, check_job};
 
 #[test]
-fn the_nodes_of_both_releases_open() {
+fn the_nodes_of_0_1_0_and_0_1_1_open() {
     let server = ZooKeeper::start().unwrap();
     opens(&server, "/old", "0.1.0/zookeeper.txt");
     opens(&server, "/new", "0.1.1/zookeeper.txt");
@@ -55,8 +55,8 @@ fn url(server: &ZooKeeper, root: &str) -> String {
 mod full {
     use super::*;
     use crate::{
-        side_by_side::{check_jobs, check_locks, excludes, follows},
-        version::{V0_1_0, V0_1_1, Version::Current},
+        side_by_side::{check_histories, check_jobs, check_locks, check_shares, excludes, follows},
+        version::{V0_1_0, V0_1_1, V0_1_2, Version::Current},
     };
 
     #[test]
@@ -64,6 +64,16 @@ mod full {
         let server = ZooKeeper::start().unwrap();
         check_locks(V0_1_1, &urls(&server));
         check_jobs(V0_1_1, &urls(&server));
+    }
+
+    #[test]
+    fn v0_1_2_runs_beside_this_version() {
+        let server = ZooKeeper::start().unwrap();
+        let urls = urls(&server);
+        check_locks(V0_1_2, &urls);
+        check_jobs(V0_1_2, &urls);
+        check_histories(V0_1_2, &urls[0]);
+        check_shares(V0_1_2, &urls[0]);
     }
 
     #[test]

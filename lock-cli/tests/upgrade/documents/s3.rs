@@ -1,0 +1,42 @@
+//! A row of a sample is the key of an object and its body.
+
+use lock_conformance::{Server, servers::Minio};
+
+use super::{expired, refreshed};
+use crate::sample::{Sample, check_history, check_job};
+
+#[test]
+fn the_objects_of_0_1_2_open() {
+    let (sample, server) = (Sample::read("0.1.2/s3.txt"), Minio::start().unwrap());
+    for row in sample.rows() {
+        server.command(&["PUT", row[0], &refreshed(row[1]).to_string()]).unwrap();
+    }
+    let (url, held) = (url(&server, ""), sample.rows().find(|row| row[0].contains("/backup.")).unwrap());
+    sample.check_locks(&url, || {
+        drop(server.command(&["PUT", held[0], &expired(held[1]).to_string()]).unwrap())
+    });
+    check_history(&url);
+    check_job(&url);
+}
+
+fn url(server: &Minio, prefix: &str) -> String {
+    let (key, secret, bucket) = (Minio::ACCESS_KEY, Minio::SECRET_KEY, Minio::BUCKET);
+    format!("s3://{key}:{secret}@{bucket}{prefix}?endpoint={}&connect_timeout=30s", server.endpoint())
+}
+
+mod full {
+    use super::*;
+    use crate::{
+        side_by_side::{check_histories, check_jobs, check_locks},
+        version::V0_1_2,
+    };
+
+    #[test]
+    fn v0_1_2_runs_beside_this_version() {
+        let server = Minio::start().unwrap();
+        let urls = [url(&server, ""), url(&server, "/app/locks")];
+        check_locks(V0_1_2, &urls);
+        check_jobs(V0_1_2, &urls);
+        check_histories(V0_1_2, &urls[0]);
+    }
+}
