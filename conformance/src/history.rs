@@ -8,6 +8,7 @@ use lock_core::{
     FencingToken,
     backend::{Moment, Shares},
 };
+use serde::Serialize;
 
 /// Records who held which lock and when, to check exclusion and fencing.
 ///
@@ -67,7 +68,7 @@ impl Hold {
 }
 
 /// One hold in a history.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) struct HoldId(usize);
 
 impl History {

@@ -1,7 +1,7 @@
 use std::{sync::Arc, time::Duration};
 
 use fastrand::Rng;
-use lock_core::{Ended, Error, Guard, Lock, Locks, Loss, Name, Result, backend::Shares};
+use lock_core::{Ended, Error, ErrorKind, Guard, Lock, Locks, Loss, Name, Result, backend::Shares};
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
@@ -11,15 +11,16 @@ use tokio_util::sync::CancellationToken;
 use super::{
     event::{Event, now},
     event_writer::{Entry, EventWriter},
+    job::Kind,
     stalls::Stalls,
-    work::Work,
+    work::{SINGLE_JOBS, Work},
 };
 
 /// How often a holder checks its lease.
 const LOOK: Duration = Duration::from_millis(100);
 
 /// How long after an error a task tries again.
-const RETRY_AFTER: Duration = Duration::from_millis(200);
+pub(super) const RETRY_AFTER: Duration = Duration::from_millis(200);
 
 /// How long after an answer a polling task tries again.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -35,10 +36,12 @@ pub(super) struct Client {
     pub(super) stalls: Stalls,
     /// Once this is cancelled, no new attempts start. Tasks that already wait still get their turn.
     pub(super) finish: CancellationToken,
+    /// Jobs and the election go on until this is cancelled, which happens after `finish`.
+    pub(super) stop: CancellationToken,
 }
 
 impl Client {
-    /// Runs until `finish` is cancelled and all waiters have had their turn. Returns the names whose release
+    /// Runs until `stop` is cancelled and all waiters have had their turn. Returns the names whose release
     /// the server did not confirm.
     pub(super) async fn run(self) -> Vec<Name> {
         let client = Arc::new(self);
@@ -56,6 +59,10 @@ impl Client {
         if client.work.burst > 0 {
             tasks.spawn(client.clone().burst(rng.fork()));
         }
+        if client.work.recipes {
+            // Last, so that known seeds keep the random values of the other tasks.
+            client.start_recipes(&mut tasks, &mut rng);
+        }
         while let Some(ended) = tasks.join_next().await {
             if let Err(error) = ended {
                 std::panic::resume_unwind(error.into_panic());
@@ -65,7 +72,23 @@ impl Client {
         client.locks.close(10 * client.work.ttl).await
     }
 
-    fn lock(&self, name: &str) -> Lock {
+    fn start_recipes(self: &Arc<Self>, tasks: &mut JoinSet<()>, rng: &mut Rng) {
+        for number in 0..SINGLE_JOBS {
+            tasks.spawn(self.clone().until_stop(self.clone().run_single_job(number, rng.fork())));
+        }
+        for kind in [Kind::Keys, Kind::Period] {
+            tasks.spawn(self.clone().until_stop(self.clone().run_shared_job(kind, rng.fork())));
+        }
+        tasks.spawn(self.clone().until_stop(self.clone().repeat_job(rng.fork())));
+        tasks.spawn(self.clone().until_stop(self.clone().observe()));
+        tasks.spawn(self.clone().campaign(rng.fork()));
+    }
+
+    async fn until_stop(self: Arc<Self>, task: impl Future<Output = ()> + Send) {
+        self.stop.run_until_cancelled(task).await;
+    }
+
+    pub(super) fn lock(&self, name: &str) -> Lock {
         self.locks.lock(name).unwrap_or_else(|error| panic!("{error}"))
     }
 
@@ -150,12 +173,12 @@ impl Client {
     /// Tries again after each error, as programs do that have a loop of their own.
     async fn try_until_served(self: Arc<Self>, name: String) {
         while !self.finish.is_cancelled() {
+            let entry = self.event_writer.attempt();
             let asked = self.lock(&name).try_acquire().await;
             if asked.as_ref().is_err_and(Error::is_transient) {
                 sleep(RETRY_AFTER).await;
                 continue;
             }
-            let entry = self.event_writer.attempt();
             if let Some(guard) = self.granted(entry, &name, Shares::ALL, asked) {
                 self.hold(entry, &name, guard, std::future::ready(())).await;
             }
@@ -190,9 +213,7 @@ impl Client {
         let at = now();
         match asked {
             Ok(Some(guard)) => {
-                let (token, valid_until) = (guard.fencing_token().value(), at + guard.remaining());
-                let (name, shares) = (name.into(), shares.count());
-                entry.write(Event::Holds { name, shares, token, at, valid_until });
+                entry.holds(name, shares, guard.fencing_token(), at, guard.remaining());
                 return Some(guard);
             }
             Ok(None) => entry.write(Event::Leaves),
@@ -205,19 +226,16 @@ impl Client {
         None
     }
 
+    /// Reports the error of a job or an election. It has made several requests, and may have lost a lock in between.
+    pub(super) fn recipe_failed(&self, entry: Entry<'_>, name: &str, error: &Error) {
+        let (why, at) = (format!("{:?}: {error}", error.kind()), now());
+        let transient = error.is_transient() || error.kind() == ErrorKind::Lost;
+        entry.write(Event::Fails { name: name.into(), why, at, delayed: at - entry.began, transient });
+    }
+
     /// Holds the lock until `over` completes or the lock is lost, and then releases or drops the guard.
     async fn hold(&self, entry: Entry<'_>, name: &str, guard: Guard, over: impl Future<Output = ()> + Send) {
-        tokio::select! {
-            biased;
-            ended = guard.ended() => {
-                entry.write(Event::Lost { why: ended.to_string(), at: now(), delayed: self.stalls.worst() });
-                return;
-            }
-            () = over => {}
-            () = self.watch_lease(entry, &guard) => {}
-        }
-        let at = now();
-        entry.write(Event::Releases { at, valid_until: at + guard.remaining() });
+        let Some(at) = self.hold_until(entry, &guard, over).await else { return };
         match fastrand::u8(0..4) {
             0 => drop(guard),
             1 => drop(timeout(Duration::from_micros(fastrand::u64(0..2000)), guard.release()).await),
@@ -227,6 +245,30 @@ impl Client {
                 }
             }
         }
+    }
+
+    /// Waits until `over` completes or the lock is lost, and reports the end of the hold. Returns its time, unless the
+    /// lock is lost.
+    pub(super) async fn hold_until(
+        &self,
+        entry: Entry<'_>,
+        guard: &Guard,
+        over: impl Future<Output = ()> + Send,
+    ) -> Option<Duration> {
+        tokio::select! {
+            biased;
+            _ = guard.ended() => {}
+            () = over => {}
+            () = self.watch_lease(entry, guard) => {}
+        }
+        let (at, left) = (now(), guard.remaining());
+        if left.is_zero() {
+            let why = guard.ended().await.to_string();
+            entry.write(Event::Lost { why, at, delayed: self.stalls.worst() });
+            return None;
+        }
+        entry.write(Event::Releases { at, valid_until: at + left });
+        Some(at)
     }
 
     /// Reports overdue renewals. Never returns.

@@ -4,9 +4,12 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
-use super::event::Event;
+use lock_core::{FencingToken, backend::Shares};
+
+use super::event::{Event, now};
 
 /// Numbers a client's attempts and records their events.
 #[derive(Clone)]
@@ -22,7 +25,7 @@ impl EventWriter {
 
     /// Begins a new attempt.
     pub(super) fn attempt(&self) -> Entry<'_> {
-        Entry { number: self.attempts.fetch_add(1, Ordering::Relaxed), event_writer: self }
+        Entry { number: self.attempts.fetch_add(1, Ordering::Relaxed), began: now(), event_writer: self }
     }
 }
 
@@ -36,11 +39,25 @@ impl fmt::Debug for EventWriter {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entry<'a> {
     number: u64,
+    pub(super) began: Duration,
     event_writer: &'a EventWriter,
 }
 
 impl Entry<'_> {
     pub(super) fn write(&self, event: Event) {
         (self.event_writer.write)(self.number, event);
+    }
+
+    /// Reports a grant, of whose lease `left` is left at the time `at`.
+    pub(super) fn holds(
+        &self,
+        name: &str,
+        shares: Shares,
+        token: FencingToken,
+        at: Duration,
+        left: Duration,
+    ) {
+        let (name, shares, token) = (name.into(), shares.count(), token.value());
+        self.write(Event::Holds { name, shares, token, asked: self.began, at, valid_until: at + left });
     }
 }

@@ -16,6 +16,8 @@ pub(super) struct Plan {
     pub(super) pattern: Pattern,
     /// Whether tasks share the locks.
     pub(super) shared: bool,
+    /// Whether the clients also run jobs and an election.
+    pub(super) recipes: bool,
     /// The work of each client in this process.
     pub(super) clients: Vec<Work>,
     /// The work of each client in a separate process.
@@ -45,7 +47,7 @@ const LONG: Duration = Duration::from_secs(12);
 const SHORT: Duration = Duration::from_secs(4);
 
 impl Plan {
-    pub(super) fn new(fixture: &dyn Fixture, seed: u64) -> Self {
+    pub(super) fn new(fixture: &dyn Fixture, seed: u64, round: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
         // With long leases, having to wait for an expiry is a bug. Short leases are expected to expire.
         let long = rng.bool();
@@ -75,10 +77,13 @@ impl Plan {
         // Use a separate generator, so that the other random values stay the same for each seed.
         let shared =
             fixture.guarantees().shares && pattern != Pattern::Bursts && Rng::with_seed(!seed).bool();
-        let mut work = |count| (0..count).map(|_| Work::new(pattern, shared, ttl, &mut rng)).collect();
+        let recipes = fixture.guarantees().records;
+        let mut work = |count| {
+            (0..count).map(|_| Work { round, recipes, ..Work::new(pattern, shared, ttl, &mut rng) }).collect()
+        };
         let (clients, processes) = (work(2), work(processes));
         let terms = Terms { ttl, patience, floods: pattern == Pattern::Bursts };
-        Self { terms, pattern, shared, clients, processes, strikes }
+        Self { terms, pattern, shared, recipes, clients, processes, strikes }
     }
 }
 

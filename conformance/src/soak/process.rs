@@ -51,7 +51,7 @@ enum Line {
 #[derive(Debug)]
 pub(super) struct ClientProcess {
     child: Child,
-    /// Closing this makes the child finish.
+    /// A line makes the child finish, and closing this makes it stop.
     orders: Option<ChildStdin>,
     /// The child's output, except for events.
     lines: UnboundedReceiver<Line>,
@@ -96,8 +96,13 @@ impl ClientProcess {
         Ok(())
     }
 
-    /// Asks all tasks of the process to finish.
-    pub(super) fn finish(&mut self) {
+    /// Cancels [`Client::finish`].
+    pub(super) fn finish(&mut self) -> io::Result<()> {
+        self.orders.as_mut().map_or(Ok(()), |orders| writeln!(orders))
+    }
+
+    /// Cancels [`Client::stop`].
+    pub(super) fn stop(&mut self) {
         drop(self.orders.take());
     }
 
@@ -138,13 +143,14 @@ async fn serve(fixture: &dyn Fixture, Setting { url, number, work }: Setting) ->
     say(&Line::Ready)?;
     // Ignore write errors: if the parent is gone, this process ends too.
     let event_writer = EventWriter::new(|attempt, event| _ = say(&Line::Event(attempt, event)));
-    let finish = CancellationToken::new();
-    let told = finish.clone();
+    let stop = CancellationToken::new();
+    let finish = stop.child_token();
+    let (told_to_finish, told_to_stop) = (finish.clone(), stop.clone());
     thread::spawn(move || {
-        let _ = io::stdin().lock().lines().count();
-        told.cancel();
+        io::stdin().lock().lines().map_while(Result::ok).for_each(|_| told_to_finish.cancel());
+        told_to_stop.cancel();
     });
-    let client = Client { number, locks, work, event_writer, stalls: Stalls::start(), finish };
+    let client = Client { number, locks, work, event_writer, stalls: Stalls::start(), finish, stop };
     let names = client.run().await;
     say(&Line::Finished(names.iter().map(ToString::to_string).collect()))?;
     Ok(())

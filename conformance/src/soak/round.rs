@@ -39,6 +39,7 @@ pub(super) struct Round {
     clients: Vec<LocalClient>,
     processes: Vec<(Work, usize, ClientProcess)>,
     finish: CancellationToken,
+    stop: CancellationToken,
     /// How many clients there were.
     count: usize,
     /// The backends of the clients in this process.
@@ -51,6 +52,9 @@ const LATE: Duration = Duration::from_millis(1500);
 
 /// Longer than the interval at which a holder checks its lease.
 const PAUSE: Duration = Duration::from_millis(500);
+
+/// How often the list of jobs is read at the end of a round.
+const LIST_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A client in this process.
 #[derive(Debug)]
@@ -77,6 +81,7 @@ impl Round {
             clients,
             processes,
             finish,
+            stop: CancellationToken::new(),
             count: 0,
             backends: Vec::new(),
             baseline,
@@ -105,7 +110,12 @@ impl Round {
         // It takes this long to detect a lock that is not renewed after the last fault.
         sleep(plan.terms.renewed_within() + PAUSE).await;
         self.finish.cancel();
-        self.processes.iter_mut().for_each(|(_, _, process)| process.finish());
+        self.processes.iter_mut().try_for_each(|(_, _, process)| process.finish())?;
+        if plan.recipes {
+            self.wait_for_recipes().await;
+        }
+        self.stop.cancel();
+        self.processes.iter_mut().for_each(|(_, _, process)| process.stop());
         // Only the links are kept, so that each backend can clean up through its link when its client ends.
         let (links, clients): (Vec<_>, Vec<_>) =
             self.clients.drain(..).map(|client| (client.link, client.work)).unzip();
@@ -120,8 +130,20 @@ impl Round {
         if !unconfirmed.is_empty() {
             self.checker.unconfirmed(&unconfirmed);
         }
+        self.checker.end();
         drop(links);
         self.nothing_left(plan.terms.patience + 2 * plan.terms.ttl).await
+    }
+
+    /// Waits until the jobs and the election have recovered from the faults. The checker limits the time.
+    async fn wait_for_recipes(&self) {
+        while !self.checker.have_recipes_recovered() {
+            sleep(LIST_INTERVAL).await;
+            // After an error, the jobs still count as not listed.
+            if let Ok(names) = self.clients[0].locks.jobs().await {
+                self.checker.listed(names.iter().map(ToString::to_string).collect());
+            }
+        }
     }
 
     async fn connect_client(&mut self, work: Work) -> Result<(Client, Link), Failure> {
@@ -132,8 +154,8 @@ impl Round {
         let locks = Locks::with_options(bare.backend, Options::default().with_ttl(work.ttl))?;
         let checker = self.checker.clone();
         let event_writer = EventWriter::new(move |attempt, event| checker.told(number, attempt, event));
-        let (stalls, finish) = (Stalls::start(), self.finish.clone());
-        Ok((Client { number, locks, work, event_writer, stalls, finish }, bare.link))
+        let (stalls, finish, stop) = (Stalls::start(), self.finish.clone(), self.stop.clone());
+        Ok((Client { number, locks, work, event_writer, stalls, finish, stop }, bare.link))
     }
 
     async fn start_process(&mut self, work: Work) -> Result<(), Failure> {

@@ -1,11 +1,12 @@
-use std::time::Duration;
+use std::{env, io, path::PathBuf, time::Duration};
 
-/// The command-line options of a soak: `--soak 30m --seed 7`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The command-line options of a soak: `--soak 30m --seed 7 --history redis.jsonl`.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
     pub(super) length: Duration,
     /// The seed of the first round. Each further round adds one.
     pub(super) seed: u64,
+    history: Option<PathBuf>,
 }
 
 impl Settings {
@@ -25,7 +26,21 @@ impl Settings {
             Some(seed) => seed?.parse().map_err(|error| format!("--seed: {error}"))?,
             None => fastrand::u64(0..1_000_000_000),
         };
-        Ok(Some(Self { length, seed }))
+        let history = value("--history").transpose()?.map(PathBuf::from);
+        Ok(Some(Self { length, seed, history }))
+    }
+
+    /// Where the history goes: `target/debug/soak/NAME.jsonl`, unless another file was named.
+    pub(super) fn history(&self, name: &str) -> io::Result<PathBuf> {
+        if let Some(path) = &self.history {
+            return Ok(path.clone());
+        }
+        let mut folder = env::current_exe()?;
+        folder.pop();
+        if folder.ends_with("deps") {
+            folder.pop();
+        }
+        Ok(folder.join("soak").join(format!("{name}.jsonl")))
     }
 }
 
@@ -40,10 +55,18 @@ mod tests {
     #[test]
     fn the_command_line_says_how_long_and_which() {
         let length = Duration::from_secs(1800);
-        assert_eq!(read("program --soak 30m --seed 7"), Ok(Some(Settings { length, seed: 7 })));
+        assert_eq!(
+            read("program --soak 30m --seed 7"),
+            Ok(Some(Settings { length, seed: 7, history: None }))
+        );
+        let history = |line| read(line).unwrap().unwrap().history("etcd-3.5").unwrap();
+        assert_eq!(history("program --soak 1s --history a.jsonl"), PathBuf::from("a.jsonl"));
+        assert!(history("program --soak 1s").ends_with("soak/etcd-3.5.jsonl"));
         assert_eq!(read("program --soak 30m").unwrap().unwrap().length, length);
         assert_eq!(read("program --list"), Ok(None));
-        for wrong in ["--soak", "--soak long", "--soak 1s --seed", "--soak 1s --seed x"] {
+        for wrong in
+            ["--soak", "--soak long", "--soak 1s --seed", "--soak 1s --seed x", "--soak 1s --history"]
+        {
             assert!(read(wrong).is_err(), "{wrong}");
         }
     }

@@ -23,7 +23,17 @@ pub(super) struct Work {
     pub(super) polling: usize,
     /// Number of tasks that each acquire a separate lock at the same time, every few seconds.
     pub(super) burst: usize,
+    /// The number of the round, from 0.
+    pub(super) round: u64,
+    /// Whether the client also runs jobs and takes part in an election.
+    pub(super) recipes: bool,
 }
+
+/// How many jobs of its own a client runs in a round.
+pub(super) const SINGLE_JOBS: usize = 3;
+
+/// The tasks for those jobs, for three shared jobs, and for the candidate.
+const RECIPE_TASKS: usize = SINGLE_JOBS + 4;
 
 /// The kind of load, which determines the numbers in `Work`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +60,7 @@ impl fmt::Display for Pattern {
 }
 
 impl Work {
-    /// Work of this pattern.
+    /// Work of this pattern, without recipes.
     pub(super) fn new(pattern: Pattern, shared: bool, ttl: Duration, rng: &mut Rng) -> Self {
         let millis = Duration::from_millis;
         let (tasks, names, hold, burst) = match pattern {
@@ -60,12 +70,25 @@ impl Work {
             // Most bursts are small, and some have thousands of tasks.
             Pattern::Bursts => (4, 4, millis(20), 200 + (4000.0 * rng.f64().powi(3)) as usize),
         };
-        Self { seed: rng.u64(..), ttl, pattern, tasks, names, hold, shared, kept: 5, polling: 10, burst }
+        Self {
+            seed: rng.u64(..),
+            ttl,
+            pattern,
+            tasks,
+            names,
+            hold,
+            shared,
+            kept: 5,
+            polling: 10,
+            burst,
+            round: 0,
+            recipes: false,
+        }
     }
 
     /// Returns how many tasks can want a lock at the same time.
     pub(super) fn all_tasks(&self) -> usize {
-        self.kept + self.polling + self.tasks + self.burst
+        self.kept + self.polling + self.tasks + self.burst + if self.recipes { RECIPE_TASKS } else { 0 }
     }
 
     /// Returns one of the names that all clients compete for.

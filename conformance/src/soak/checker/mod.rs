@@ -1,10 +1,13 @@
+mod election;
+mod jobs;
 mod state;
 #[cfg(test)]
 mod tests;
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{BTreeSet, HashMap, VecDeque},
     fmt::Write,
+    io,
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -15,9 +18,17 @@ use lock_core::{
 };
 use tokio::sync::watch;
 
-use super::{event::Event, machine::Machine, outages::Outages, probe::Probe};
+use super::{
+    event::{ElectionEvent, Event, JobEvent, now},
+    history_file::{HistoryFile, Line},
+    job::{NEW_NAMES, wall_time},
+    machine::Machine,
+    outages::Outages,
+    probe::Probe,
+};
 use crate::history::History;
-use state::{Attempt, AttemptState, RECOVERY, State};
+use jobs::Jobs;
+use state::{Attempt, AttemptState, RECOVERY, Recipes, State};
 
 /// Checks the events that the clients report while they run.
 ///
@@ -28,6 +39,10 @@ use state::{Attempt, AttemptState, RECOVERY, State};
 /// 4. A waiter gets an error only if its client was cut off or kept from running, as in rule 2.
 /// 5. While no fault lasts, a name that somebody waits for and nobody holds is granted within a bound.
 /// 6. While a client cannot connect, its pending releases grow by at most two per task.
+/// 7. Runs of jobs and leaderships are holds, so rule 1 applies. [`Jobs`] and [`Election`](election::Election) have
+///    their other rules.
+/// 8. After the faults, and within a bound, every due job runs, every job that ran is listed, and every observer
+///    learns who leads.
 #[derive(Debug)]
 pub(super) struct Checker {
     history: History,
@@ -54,6 +69,29 @@ impl Terms {
     }
 }
 
+/// What all rounds have done so far.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Counts {
+    pub(super) granted: u64,
+    pub(super) runs: u64,
+    pub(super) leaderships: u64,
+    /// Number of possible violations that were ignored because the machine or the server was too slow.
+    pub(super) not_judged: u64,
+}
+
+/// A broken rule, and the lock whose time line explains it.
+#[derive(Debug)]
+struct Violation {
+    name: String,
+    text: String,
+}
+
+impl Violation {
+    fn of(name: &str, text: String) -> Self {
+        Self { name: name.into(), text }
+    }
+}
+
 /// The probe's number. No client has it, so only faults that affect all clients affect the probe.
 const PROBE: usize = 0;
 
@@ -64,7 +102,7 @@ const CROWD: usize = 64;
 const SLOW: Duration = Duration::from_millis(300);
 
 impl Checker {
-    pub(super) fn new(terms: Terms, probe: Probe, machine: Machine) -> Self {
+    pub(super) fn new(terms: Terms, probe: Probe, machine: Machine, file: HistoryFile) -> Self {
         let state = State {
             terms,
             attempts: HashMap::new(),
@@ -72,9 +110,10 @@ impl Checker {
             outages: Outages::default(),
             refusals: Outages::default(),
             faults: VecDeque::new(),
-            granted: 0,
-            not_judged: 0,
+            counts: Counts::default(),
             quiet: Duration::ZERO,
+            file,
+            recipes: Recipes::default(),
         };
         let (history, state, violation) = (History::default(), Mutex::new(state), watch::Sender::new(None));
         Self { history, probe, machine, state, violation }
@@ -89,9 +128,11 @@ impl Checker {
         &self.machine
     }
 
-    /// Begins a round.
-    pub(super) fn begin(&self, terms: Terms) {
+    /// Begins a round. The first one has the number 0.
+    pub(super) fn begin(&self, terms: Terms, round: u64, seed: u64) {
         let mut state = self.state();
+        state.file.write(&Line::Round { seed, at: now().into() });
+        state.recipes = Recipes { jobs: Jobs::new(wall_time(), round < NEW_NAMES), ..Recipes::default() };
         state.terms = terms;
         state.outages = Outages::default();
         state.refusals = Outages::default();
@@ -102,23 +143,37 @@ impl Checker {
     /// Handles an event that a client reports for an attempt.
     pub(super) fn told(&self, client: usize, attempt: u64, event: Event) {
         let mut state = self.state();
-        state.quiet = Duration::ZERO;
+        if !matches!(event, Event::Job(..) | Event::Election(_)) {
+            state.quiet = Duration::ZERO;
+        }
         let (key, who) = ((client, attempt), format!("client {client}"));
         match event {
             Event::Waits { name, at } => {
                 state.names.entry(name.clone()).or_default().waiting += 1;
                 state.attempts.insert(key, AttemptState { name, since: Moment::from_start(at), hold: None });
             }
-            Event::Holds { name, shares, token, at, valid_until } => {
-                let (at, valid_until) = (Moment::from_start(at), Moment::from_start(valid_until));
+            Event::Holds { name, shares, token, asked, at, valid_until } => {
+                let (since, until) = (Moment::from_start(at), Moment::from_start(valid_until));
                 state.left(key);
-                let (shares, token) = (Shares::new(shares).unwrap_or(Shares::ALL), FencingToken::new(token));
-                let hold = self.history.acquired_part((&name, &who), shares, token, at, valid_until);
+                let part = Shares::new(shares).unwrap_or(Shares::ALL);
+                let hold =
+                    self.history.acquired_part((&name, &who), part, FencingToken::new(token), since, until);
+                let [asked, at, valid_until] = [asked, at, valid_until].map(Into::into);
+                state.file.write(&Line::Grant {
+                    hold,
+                    client,
+                    lock: &name,
+                    shares,
+                    token,
+                    asked,
+                    at,
+                    valid_until,
+                });
                 let demand = state.names.entry(name.clone()).or_default();
                 demand.holding += 1;
                 demand.idle = Duration::ZERO;
-                state.granted += 1;
-                state.attempts.insert(key, AttemptState { name, since: at, hold: Some(hold) });
+                state.counts.granted += 1;
+                state.attempts.insert(key, AttemptState { name, since, hold: Some(hold) });
             }
             Event::Overdue { at, valid_until } => {
                 let (at, valid_until) = (Moment::from_start(at), Moment::from_start(valid_until));
@@ -128,12 +183,14 @@ impl Checker {
                 if let Some(AttemptState { hold: Some(hold), .. }) = state.left(key) {
                     self.history.confirmed(hold, Moment::from_start(valid_until));
                     self.history.ended(hold, Moment::from_start(at));
+                    state.file.write(&Line::Release { hold, at: at.into(), valid_until: valid_until.into() });
                 }
             }
             Event::Lost { why, at, delayed } => {
                 let at = Moment::from_start(at);
                 let Some(AttemptState { name, hold: Some(hold), .. }) = state.left(key) else { return };
                 self.history.lost(hold, Moment::from_start(at.since_start().saturating_sub(delayed)));
+                state.file.write(&Line::Loss { hold, at: at.since_start().into() });
                 if !state.explains_loss(client, at) {
                     let text = format!("{who} lost {name:?} for no good reason: {why}");
                     self.violated_unless_slow(&mut state, &name, at, delayed, text);
@@ -164,7 +221,38 @@ impl Checker {
                     self.violated_unless_slow(&mut state, &name, at, delayed, text);
                 }
             }
+            Event::Job(job, event) => {
+                state.counts.runs += u64::from(matches!(event, JobEvent::Runs { .. }));
+                let checked = state.recipes.jobs.told(client, &job, event);
+                self.report(&state, checked);
+            }
+            Event::Election(event) => {
+                state.counts.leaderships += u64::from(matches!(event, ElectionEvent::Leads { .. }));
+                let checked = state.recipes.election.told(key, event);
+                self.report(&state, checked);
+            }
         }
+    }
+
+    /// Handles the latest list of jobs.
+    pub(super) fn listed(&self, names: BTreeSet<String>) {
+        self.state().recipes.jobs.listed = names;
+    }
+
+    /// Returns `true` if the jobs and the election have done all that rule 8 demands. Their time for it counts from the
+    /// first call.
+    pub(super) fn have_recipes_recovered(&self) -> bool {
+        let mut state = self.state();
+        let waited = state.recipes.waited.unwrap_or_default();
+        state.recipes.waited = state.awaited().map(|_| waited);
+        state.recipes.waited.is_none()
+    }
+
+    /// Runs the checks that need all events of a round.
+    pub(super) fn end(&self) {
+        self.settle();
+        let state = self.state();
+        self.report(&state, state.recipes.jobs.end().and_then(|()| state.recipes.election.end()));
     }
 
     /// Checks a held lock whose renewal is overdue.
@@ -208,10 +296,12 @@ impl Checker {
     /// A client was killed or has ended, not before this time.
     pub(super) fn gone(&self, client: usize, at: Moment) {
         let mut state = self.state();
+        state.recipes.gone.insert(client);
         let attempts: Vec<_> = state.attempts.keys().copied().filter(|(of, _)| *of == client).collect();
         for attempt in attempts {
             if let Some(AttemptState { hold: Some(hold), .. }) = state.left(attempt) {
                 self.history.ended(hold, at);
+                state.file.write(&Line::Exit { hold, at: at.since_start().into() });
             }
         }
     }
@@ -222,6 +312,7 @@ impl Checker {
         let mut state = self.state();
         state.outages.begin(client, now);
         state.remark(now, what.into());
+        state.file.write(&Line::Fault { what, at: now.since_start().into() });
     }
 
     /// From now on, until all faults are over, the server may refuse what clients ask.
@@ -236,14 +327,13 @@ impl Checker {
         state.outages.end(now);
         state.refusals.end(now);
         state.remark(now, "everything is healed".into());
+        state.recipes.healed = wall_time();
+        state.file.write(&Line::Healed { at: now.since_start().into() });
     }
 
     /// Runs the checks that depend on elapsed time. Call it periodically.
     pub(super) fn look(&self, elapsed: Duration) {
-        if let Err(text) = self.history.settle() {
-            let name = text.split('"').nth(1).unwrap_or_default().to_owned();
-            self.violated(&self.state(), &name, text);
-        }
+        self.settle();
         let mut state = self.state();
         let outage = state.outages.is_any();
         let slow = self.slowness(&state, Moment::now(), Duration::ZERO) >= SLOW;
@@ -267,14 +357,30 @@ impl Checker {
             let text = format!("{} wait for {name:?}, and nobody got it within {patience:?}", demand.waiting);
             self.violated(&state, &name.clone(), text);
         }
+        if let Some(waited) = state.recipes.waited.as_mut().filter(|_| !slow && !busy) {
+            *waited += elapsed;
+            // A job may have to wait for its own lock, and then for that of the list.
+            let limit = 2 * (patience + ttl);
+            if *waited > limit
+                && let Some(Violation { name, text }) = state.awaited()
+            {
+                self.violated(&state, &name, format!("{text}, {limit:?} after the faults"));
+            }
+        }
     }
 
-    pub(super) fn granted(&self) -> u64 {
-        self.state().granted
+    pub(super) fn counts(&self) -> Counts {
+        self.state().counts
     }
 
-    pub(super) fn not_judged(&self) -> u64 {
-        self.state().not_judged
+    /// Completes the history file.
+    pub(super) fn close_history(&self) -> io::Result<()> {
+        self.state().file.close()
+    }
+
+    /// Returns the first violation, if there was one.
+    pub(super) fn found(&self) -> Option<String> {
+        self.violation.borrow().clone()
     }
 
     /// Waits for the first violation.
@@ -282,6 +388,13 @@ impl Checker {
         let mut violation = self.violation.subscribe();
         let found = violation.wait_for(Option::is_some).await;
         found.map(|text| text.clone().unwrap_or_default()).unwrap_or_default()
+    }
+
+    fn settle(&self) {
+        if let Err(text) = self.history.settle() {
+            let name = text.split('"').nth(1).unwrap_or_default().to_owned();
+            self.violated(&self.state(), &name, text);
+        }
     }
 
     /// Returns the probe's longest response time in the period of length `before` that ends at `at`.
@@ -303,9 +416,15 @@ impl Checker {
         let slowness = self.slowness(state, at, ttl).max(delayed);
         // Half of the request timeout.
         if slowness > ttl / 12 {
-            state.not_judged += 1;
+            state.counts.not_judged += 1;
         } else {
             self.violated(state, name, format!("{text} (the slowest answer to others took {slowness:?})"));
+        }
+    }
+
+    fn report(&self, state: &State, checked: Result<(), Violation>) {
+        if let Err(Violation { name, text }) = checked {
+            self.violated(state, &name, text);
         }
     }
 

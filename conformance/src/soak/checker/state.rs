@@ -1,11 +1,16 @@
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{BTreeSet, HashMap, VecDeque},
     time::Duration,
 };
 
 use lock_core::backend::Moment;
 
-use super::{super::outages::Outages, Terms};
+use super::{
+    super::{history_file::HistoryFile, outages::Outages},
+    Counts, Terms, Violation,
+    election::Election,
+    jobs::Jobs,
+};
 use crate::history::HoldId;
 
 /// What the checker knows of the clients and their names.
@@ -19,11 +24,24 @@ pub(super) struct State {
     pub(super) refusals: Outages,
     /// What was done to the clients and the server.
     pub(super) faults: VecDeque<(Moment, String)>,
-    pub(super) granted: u64,
-    /// Number of possible violations that were ignored because the machine or the server was too slow.
-    pub(super) not_judged: u64,
-    /// Time since the last event.
+    pub(super) counts: Counts,
+    /// Time since the last event of a lock.
     pub(super) quiet: Duration,
+    pub(super) file: HistoryFile,
+    pub(super) recipes: Recipes,
+}
+
+/// What the checker knows of the jobs and the election of a round.
+#[derive(Debug, Default)]
+pub(super) struct Recipes {
+    pub(super) jobs: Jobs,
+    pub(super) election: Election,
+    /// The clients that were killed or have ended.
+    pub(super) gone: BTreeSet<usize>,
+    /// When the last fault ended, as a time since 1970.
+    pub(super) healed: Duration,
+    /// For how long the round has waited for them to recover. `None` if it does not wait.
+    pub(super) waited: Option<Duration>,
 }
 
 /// A client, and the number that it gave the attempt.
@@ -85,6 +103,16 @@ impl State {
     pub(super) fn renewal_due(&self, client: usize, at: Moment, valid_until: Moment) -> Moment {
         let due = Moment::from_start(valid_until.since_start().saturating_sub(self.terms.ttl * 2 / 3));
         self.outages.last(client, at).map_or(due, |back| back.max(due))
+    }
+
+    /// Returns something that the jobs or the election must still do after the faults.
+    pub(super) fn awaited(&self) -> Option<Violation> {
+        let Recipes { jobs, election, gone, healed, .. } = &self.recipes;
+        let now = Moment::now();
+        // A refusal affects all clients.
+        let refused_since = |asked| self.explains_refusal(0, now, now.since_start().saturating_sub(asked));
+        jobs.awaited(*healed, gone, refused_since)
+            .or_else(|| election.awaited(gone, |attempt| self.attempts.contains_key(&attempt)))
     }
 
     pub(super) fn remark(&mut self, at: Moment, text: String) {

@@ -1,3 +1,5 @@
+mod recipes;
+
 use Event::{Fails, Holds, Leaves, Lost, Missed, Overdue, Releases, Waits};
 
 use super::*;
@@ -15,10 +17,15 @@ struct Judged {
 
 impl Judged {
     fn new() -> Self {
+        Self::writing(HistoryFile::default())
+    }
+
+    fn writing(file: HistoryFile) -> Self {
         let checker = Checker::new(
             Terms { ttl: TTL, patience: TIMEOUT, floods: false },
             Probe::default(),
             Machine::default(),
+            file,
         );
         Self { checker, now: Moment::now().since_start() }
     }
@@ -38,7 +45,11 @@ impl Judged {
     fn holds(&self, client: usize, name: &str, token: u64, at: u64) {
         let (at, valid_until) = (self.at(at), self.at(at) + TTL);
         let shares = Shares::ALL.count();
-        self.checker.told(client, 0, Holds { name: name.into(), shares, token, at, valid_until });
+        self.checker.told(
+            client,
+            0,
+            Holds { name: name.into(), shares, token, asked: self.now, at, valid_until },
+        );
     }
 
     fn releases(&self, client: usize, at: u64) {
@@ -71,7 +82,7 @@ impl Judged {
     /// Returns the violation, if any, without its timeline.
     fn found(&self) -> Option<String> {
         self.checker.look(TICK);
-        self.checker.violation.borrow().as_ref().map(|text| text.lines().next().unwrap_or_default().into())
+        self.checker.found().map(|text| text.lines().next().unwrap_or_default().into())
     }
 
     #[track_caller]
@@ -165,7 +176,7 @@ fn a_lock_is_renewed_soon_after_an_outage() {
 fn a_flooded_server_is_no_excuse() {
     for floods in [false, true] {
         let game = Judged::new();
-        game.checker.begin(Terms { ttl: TTL, patience: TIMEOUT, floods });
+        game.checker.begin(Terms { ttl: TTL, patience: TIMEOUT, floods }, 0, 7);
         game.checker.probe.answers(game.moment(4), game.moment(8));
         game.holds(1, "a", 1, 0);
         game.still_holds(1, 0, 9);
@@ -174,7 +185,7 @@ fn a_flooded_server_is_no_excuse() {
         } else {
             game.is_good()
         }
-        assert_eq!(game.checker.not_judged(), u64::from(!floods));
+        assert_eq!(game.checker.counts().not_judged, u64::from(!floods));
     }
 }
 
@@ -208,7 +219,7 @@ fn a_free_lock_is_granted_soon() {
     game.is_good();
     game.passes(TICK * 2);
     game.is_bad("1 wait for \"a\"");
-    let text = game.checker.violation.borrow().clone().unwrap_or_default();
+    let text = game.checker.found().unwrap_or_default();
     assert!(text.contains("client 1 begins to wait") && text.contains("server killed"), "{text}");
 }
 
@@ -245,4 +256,38 @@ fn an_outage_leaves_few_releases_for_each_task() {
     game.is_good();
     game.checker.releases_added_in_outage(1, 500, 100);
     game.is_bad("500 more claims to release");
+}
+
+#[test]
+fn the_history_file_has_the_documented_lines() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("soak/history.jsonl");
+    let game = Judged { now: Duration::ZERO, ..Judged::writing(HistoryFile::create(&path).unwrap()) };
+    game.holds(1, "a", 7, 1);
+    game.releases(1, 2);
+    game.holds(2, "a", 8, 3);
+    game.loses(2, 4);
+    game.holds(3, "a", 9, 5);
+    game.checker.gone(3, game.moment(6));
+    game.checker.close_history().unwrap();
+    game.holds(1, "a", 10, 7);
+    let text = std::fs::read_to_string(path).unwrap();
+    let lines: Vec<_> = text.lines().collect();
+    assert_eq!(lines.len(), 6, "{text}");
+    let expected = [
+        r#"{"event":"grant","hold":0,"client":1,"lock":"a","shares":4294967296,"token":7,"asked":0,"at":1000000000,"valid_until":13000000000}"#,
+        r#"{"event":"release","hold":0,"at":2000000000,"valid_until":14000000000}"#,
+        r#"{"event":"loss","hold":1,"at":4000000000}"#,
+        r#"{"event":"exit","hold":2,"at":6000000000}"#,
+    ];
+    assert_eq!([lines[0], lines[1], lines[3], lines[5]], expected);
+}
+
+#[test]
+fn a_history_that_cannot_be_written_is_an_error() {
+    for grants in [1, 1000] {
+        let game = Judged::writing(HistoryFile::create("/dev/full".as_ref()).unwrap());
+        (0..grants).for_each(|token| game.holds(1, "a", token, 0));
+        assert_eq!(game.checker.close_history().unwrap_err().kind(), io::ErrorKind::StorageFull);
+    }
 }
