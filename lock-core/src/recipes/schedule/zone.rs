@@ -1,17 +1,21 @@
 //! Time zones: how they are loaded and named, and what a change of the clocks does to a period.
 
-use std::{env, fs};
+use std::{env, fs, io, path::Path};
 
 use jiff::{Timestamp, tz::TimeZone};
 
-use crate::{Error, Result, recipes::Slot};
+use crate::{Error, Result, backend::read_limited, recipes::Slot};
 
 const UTC: [&str; 2] = ["UTC", "Etc/UTC"];
+
+/// How many bytes the file of a zone may have. The largest of tzdata has less than 4 KiB.
+const MAX_FILE: u64 = 256 * 1024;
 
 pub(super) fn named(name: &str) -> Result<TimeZone> {
     if UTC.contains(&name) {
         return Ok(TimeZone::UTC);
     }
+    check_file_in_tzdir(name)?;
     TimeZone::get(name).ok().filter(|zone| !zone.is_unknown()).ok_or_else(|| {
         Error::invalid_input(format!(
             "cannot load the time zone {name:?}: expected a name such as Europe/Berlin, and the package tzdata"
@@ -20,6 +24,14 @@ pub(super) fn named(name: &str) -> Result<TimeZone> {
 }
 
 pub(super) fn of_machine() -> Result<TimeZone> {
+    let setting = env::var_os("TZ").unwrap_or_else(|| "/etc/localtime".into());
+    let setting = setting.to_string_lossy();
+    let setting = setting.strip_prefix(':').unwrap_or(&setting);
+    check_file_in_tzdir(setting.rsplit("zoneinfo/").next().unwrap_or(setting))?;
+    // What is not the name of a zone may be a path.
+    if TimeZone::get(setting).is_err() {
+        check_file(Path::new(setting))?;
+    }
     if let Some(zone) = TimeZone::try_system().ok().filter(|zone| !zone.is_unknown()) {
         return Ok(zone);
     }
@@ -33,6 +45,23 @@ pub(super) fn of_machine() -> Result<TimeZone> {
     Err(Error::invalid_input(format!(
         "cannot load the time zone of {source}: correct its name, install the package tzdata, or set one for the job"
     )))
+}
+
+fn check_file_in_tzdir(name: &str) -> Result<()> {
+    env::var_os("TZDIR").map_or(Ok(()), |directory| check_file(&Path::new(&directory).join(name)))
+}
+
+/// Refuses a file that may have no end, because jiff reads it without a limit. Other errors are left to jiff.
+fn check_file(path: &Path) -> Result<()> {
+    let problem = match fs::metadata(path) {
+        Ok(found) if found.is_file() => match read_limited(path, MAX_FILE) {
+            Err(error) if error.kind() == io::ErrorKind::FileTooLarge => error.to_string(),
+            _ => return Ok(()),
+        },
+        Ok(found) if !found.is_dir() => "it is not a regular file".into(),
+        _ => return Ok(()),
+    };
+    Err(Error::invalid_input(format!("cannot load the time zone in {}: {problem}", path.display())))
 }
 
 /// The name that is recorded. A zone such as `TZ=CET-1CEST` has none.
