@@ -1,6 +1,10 @@
 //! Finds the cluster as `kubectl` does.
 
-use std::{env, io, net::IpAddr, path::PathBuf};
+use std::{
+    env, io,
+    net::IpAddr,
+    path::{Path, PathBuf},
+};
 
 use hyper::Uri;
 use hyper_util::client::proxy::matcher::Matcher;
@@ -8,18 +12,28 @@ use kube::{
     Config,
     config::{KubeConfigOptions, Kubeconfig, KubeconfigError},
 };
-use lock_core::{Error, Result};
+use lock_core::{Error, Result, backend::read_limited};
 
-use super::blocking;
+use super::{blocking, files};
+
+/// How many bytes a kubeconfig may have. That is enough for a thousand clusters with their certificates.
+const MAX_KUBECONFIG: u64 = 16 * 1024 * 1024;
+
+const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 /// Only a kubeconfig that nobody has named may be missing. `Config::infer` turns to the pod's cluster after any
 /// error, where a process would lock apart from its peers.
 pub(super) async fn find(path: Option<PathBuf>, context: Option<String>) -> Result<Config> {
     let is_named =
         path.is_some() || context.is_some() || env::var_os("KUBECONFIG").is_some_and(|v| !v.is_empty());
-    let read = blocking(move || match path.map_or_else(Kubeconfig::read, Kubeconfig::read_from) {
+    let chosen = context.clone();
+    let read = blocking(move || match read_all(path) {
         Err(error) if !is_named && is_missing(&error) => Ok(None),
-        read => read.map(Some).map_err(unusable),
+        read => {
+            let kubeconfig = read.map_err(unusable)?;
+            files::check_size(authority_file(&kubeconfig, chosen.as_ref()))?;
+            Ok(Some(kubeconfig))
+        }
     });
     let Some(kubeconfig) = read.await? else { return blocking(of_the_pod).await };
 
@@ -35,6 +49,38 @@ pub(super) async fn find(path: Option<PathBuf>, context: Option<String>) -> Resu
     Ok(config)
 }
 
+/// Reads this file, or else those of `KUBECONFIG`, or else `~/.kube/config`.
+fn read_all(path: Option<PathBuf>) -> Result<Kubeconfig, KubeconfigError> {
+    if let Some(path) = path {
+        return read(&path);
+    }
+    let listed = env::var_os("KUBECONFIG").unwrap_or_default();
+    let paths: Vec<_> = env::split_paths(&listed).filter(|path| !path.as_os_str().is_empty()).collect();
+    if paths.is_empty() {
+        return read(&env::home_dir().ok_or(KubeconfigError::FindPath)?.join(".kube").join("config"));
+    }
+    paths.iter().try_fold(Kubeconfig::default(), |merged, path| merged.merge(read(path)?))
+}
+
+fn read(path: &Path) -> Result<Kubeconfig, KubeconfigError> {
+    let bytes =
+        read_limited(path, MAX_KUBECONFIG).map_err(|e| KubeconfigError::ReadConfig(e, path.into()))?;
+    if path.is_file() {
+        // This also resolves the relative paths in the file.
+        return Kubeconfig::read_from(path);
+    }
+    // A pipe can be read only once.
+    Kubeconfig::from_yaml(&String::from_utf8_lossy(&bytes))
+}
+
+/// The file of certificates that `kube` reads for this context, or for the current one.
+fn authority_file<'a>(kubeconfig: &'a Kubeconfig, context: Option<&String>) -> Option<&'a String> {
+    let name = context.or(kubeconfig.current_context.as_ref())?;
+    let context = kubeconfig.contexts.iter().find(|named| named.name == *name)?.context.as_ref()?;
+    let cluster = kubeconfig.clusters.iter().find(|named| named.name == context.cluster)?.cluster.as_ref()?;
+    cluster.certificate_authority.as_ref()
+}
+
 fn of_the_pod() -> Result<Config> {
     if env::var_os("KUBERNETES_SERVICE_HOST").is_none() {
         return Err(Error::invalid_input(
@@ -42,6 +88,7 @@ fn of_the_pod() -> Result<Config> {
              use kubernetes:?kubeconfig=FILE",
         ));
     }
+    files::check_size(["ca.crt", "namespace"].map(|name| Path::new(SERVICE_ACCOUNT).join(name)))?;
     Config::incluster().map_err(|e| {
         Error::invalid_input(
             "cannot read the pod's service account; set `automountServiceAccountToken: true`",

@@ -2,13 +2,13 @@
 
 mod config;
 mod connector;
+mod files;
 mod login;
 mod pool;
 mod tls;
 
 use std::{
     error::Error as StdError,
-    fs,
     io::{self, IsTerminal},
     iter,
     sync::Arc,
@@ -78,10 +78,11 @@ impl Cluster {
         }
         let config = self.config.clone();
         let layer = blocking(move || {
+            let file = config.auth_info.token_file.as_ref().filter(|_| config.auth_info.token.is_none());
+            files::check_size(file)?;
             // client-go trims the file, but `kube` does not.
-            if let Some(file) =
-                config.auth_info.token_file.as_ref().filter(|_| config.auth_info.token.is_none())
-                && fs::read_to_string(file).is_ok_and(|token| token.contains(char::is_control))
+            if let Some(file) = file
+                && files::read(file).is_ok_and(|token| token.iter().any(u8::is_ascii_control))
             {
                 return Err(Error::invalid_input(format!(
                     "the token file {file:?} has a line break or a control character; write it without a final newline"

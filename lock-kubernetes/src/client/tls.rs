@@ -1,6 +1,5 @@
 use std::{
     error::Error as StdError,
-    fs,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -11,7 +10,6 @@ use lock_core::{
     Error, Result,
     backend::{Mutex, TlsMode},
 };
-use lock_tls::files;
 use rustls::{
     ClientConfig, RootCertStore,
     crypto::{CryptoProvider, ring},
@@ -19,7 +17,7 @@ use rustls::{
 };
 use secrecy::ExposeSecret;
 
-use super::blocking;
+use super::{blocking, files};
 
 /// The certificates for new connections.
 pub(super) struct Tls {
@@ -64,9 +62,9 @@ async fn load(config: Arc<Config>, plugin_gives_certificate: bool) -> Result<loc
     }
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(match (&config.root_cert_file, &config.root_cert) {
-        (Some(file), _) => files::certificates(file).await?,
+        (Some(file), _) => lock_tls::files::certificates(file).await?,
         (None, Some(given)) => given.iter().cloned().map(CertificateDer::from).collect(),
-        (None, None) => files::system_certificates().await?,
+        (None, None) => lock_tls::files::system_certificates().await?,
     });
     // The provider is explicit, so none is installed for the process, and the application's does not matter.
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
@@ -81,6 +79,8 @@ async fn load(config: Arc<Config>, plugin_gives_certificate: bool) -> Result<loc
 
 /// `kube` uses the default provider of rustls, which panics if there is none and two are compiled in.
 fn made_by_kube(config: &Config) -> Result<ClientConfig> {
+    files::check_size(config.auth_info.client_certificate.iter().chain(&config.auth_info.client_key))?;
+    files::check_size(&config.root_cert_file)?;
     if CryptoProvider::get_default().is_none() {
         // It fails only if another thread was faster.
         let _ = ring::default_provider().install_default();
@@ -117,7 +117,9 @@ fn identity(config: &Config) -> Result<Option<(Vec<CertificateDer<'static>>, Pri
 fn pem(field: &str, data: Option<&str>, file: Option<&str>) -> Result<Option<Vec<u8>>> {
     let read = match (data, file) {
         (Some(data), _) => BASE64_STANDARD.decode(data).map_err(|_| format!("`{field}-data` is not Base64")),
-        (None, Some(file)) => fs::read(file).map_err(|e| format!("`{field}` {file:?} cannot be read: {e}")),
+        (None, Some(file)) => {
+            files::read(file).map_err(|e| format!("`{field}` {file:?} cannot be read: {e}"))
+        }
         (None, None) => return Ok(None),
     };
     read.map(Some).map_err(|problem| Error::invalid_input(format!("the kubeconfig's {problem}")))

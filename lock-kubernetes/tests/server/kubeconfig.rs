@@ -226,3 +226,32 @@ async fn a_plugin_that_hangs_is_given_up_when_connecting() {
     let error = tokio::time::timeout(TIMEOUT, connecting).await.unwrap().unwrap_err();
     assert_error(&error, ErrorKind::Timeout, "login plugin has not ended");
 }
+
+#[tokio::test]
+async fn a_kubeconfig_and_the_files_that_it_names_have_a_size_limit() {
+    let folder = tempfile::tempdir().unwrap();
+    let (path, large) = (folder.path().join("config"), folder.path().join("large"));
+    fs::File::create(&large).unwrap().set_len(17 * 1024 * 1024).unwrap();
+    let is_refused = async |path: &Path| {
+        let error = KubernetesBackend::connect(with_kubeconfig(path)).await.unwrap_err().to_string();
+        assert!(error.contains("large\"") && error.contains("is larger than"), "{error}");
+    };
+    is_refused(&large).await;
+    let identity = json!({ "client-certificate": "large", "client-key": "large" });
+    for (mut cluster, user) in [
+        (json!({ "certificate-authority": "large" }), json!({})),
+        (json!({}), json!({ "tokenFile": "large" })),
+        (json!({}), identity.clone()),
+        (json!({ "insecure-skip-tls-verify": true }), identity),
+    ] {
+        cluster["server"] = "https://127.0.0.1:1".into();
+        let kubeconfig = json!({
+            "current-context": "it",
+            "contexts": [{ "name": "it", "context": { "cluster": "it", "user": "it" } }],
+            "clusters": [{ "name": "it", "cluster": cluster }],
+            "users": [{ "name": "it", "user": user }],
+        });
+        fs::write(&path, kubeconfig.to_string()).unwrap();
+        is_refused(&path).await;
+    }
+}
