@@ -1,11 +1,11 @@
 //! Builds object_store's client from the options and the variables `AWS_*`.
 
-use std::{env, path::PathBuf, sync::Arc};
+use std::{env, io, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
 use lock_core::{
     Error, Result,
-    backend::{Login, Password, TlsMode},
+    backend::{Login, Password, TlsMode, read_file},
 };
 use object_store::{
     ClientConfigKey, CredentialProvider, RetryConfig,
@@ -42,7 +42,8 @@ impl Environment {
             if name == "AWS_CA_BUNDLE" {
                 ca_bundle = Some(value.into());
             } else if let Ok(key) = name.to_ascii_lowercase().parse() {
-                settings = settings.with_config(key, value);
+                let is_url = name.contains("ENDPOINT") || name.ends_with("_URI");
+                settings = settings.with_config(key, if is_url { value.trim() } else { &value });
             }
         }
         Self { settings, ca_bundle }
@@ -72,6 +73,10 @@ impl Client {
         match &options.login.user {
             Some(access_key) => check_header([Some(access_key.clone())])?,
             None => check_header([Key::AccessKeyId, Key::Token].map(setting))?,
+        }
+
+        for file in [Key::WebIdentityTokenFile, Key::ContainerAuthorizationTokenFile].map(setting) {
+            check_size(file).await?;
         }
 
         let mut trusted = options.login.tls.clone();
@@ -126,6 +131,18 @@ fn tls_mode(endpoint: &str, login: &Login) -> Result<TlsMode> {
         _ => "must be a URL such as https://minio.internal:9000, without a user and without options",
     };
     Err(Error::invalid_input(format!("the S3 endpoint {problem}")))
+}
+
+/// Refuses a token file that is too large, before object_store reads it without a limit. Other errors are left to
+/// object_store, which may not need the file.
+async fn check_size(file: Option<String>) -> Result<()> {
+    let Some(file) = file else { return Ok(()) };
+    match read_file(file.as_ref()).await {
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => {
+            Err(Error::invalid_input(format!("cannot read the token file {file:?}: {error}")))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Checks the parts of credentials that are sent as they are.
@@ -194,6 +211,12 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn white_space_around_the_endpoint_in_a_variable_is_ignored() {
+        let variables = [("AWS_ENDPOINT_URL", " http://127.0.0.1:1\n")];
+        assert_eq!(client("", &variables).await.unwrap().endpoint, "http://127.0.0.1:1");
+    }
+
+    #[tokio::test]
     async fn a_setting_that_cannot_work_is_refused_with_its_cause_and_without_secrets() {
         let plain = "endpoint=http://127.0.0.1:1";
         for (query, variable, cause) in [
@@ -207,6 +230,8 @@ mod tests {
             ("endpoint=https://127.0.0.1:1", Some(("AWS_CA_BUNDLE", "/no/bundle")), "/no/bundle"),
             (plain, Some(("AWS_REGION", "eu west")), "region"),
             (plain, Some(("AWS_SESSION_TOKEN", "s3cr3t\n")), "line end"),
+            (plain, Some(("AWS_WEB_IDENTITY_TOKEN_FILE", "/dev/zero")), "larger than"),
+            (plain, Some(("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "/dev/zero")), "larger than"),
         ] {
             let error = client(query, variable.as_slice()).await.map(drop).unwrap_err();
             assert!(error.to_string().contains(cause), "{query}: {error}");
