@@ -3,7 +3,7 @@
 //! It exists only while there are any, and is changed only while the state file is locked. It is replaced in one step,
 //! and not synced, because no claim survives a loss of power.
 
-use std::io::{Read, Write};
+use std::io::Write;
 
 use lock_core::{Result, backend::Moment};
 use rustix::fs::OFlags;
@@ -15,6 +15,9 @@ use crate::{
     file_name, format,
     state_file::{RequestError, StateFile},
 };
+
+/// Enough for more than 100,000 claims.
+const MAX_BYTES: u64 = 64 * 1024 * 1024;
 
 /// The claims file beside one state file.
 #[derive(Debug)]
@@ -38,11 +41,11 @@ impl<'a> ClaimsFile<'a> {
     }
 
     pub(crate) fn read(&self) -> Result<Contents> {
-        let Some(mut file) = self.directory.open_file(&self.name, OFlags::RDONLY)? else {
+        let Some(file) = self.directory.open_file(&self.name, OFlags::RDONLY)? else {
             return Ok(Contents::Missing);
         };
-        let (path, mut bytes) = (self.directory.path_of(&self.name), Vec::new());
-        file.read_to_end(&mut bytes).map_err(|e| failed("read", &path, e))?;
+        let (path, bytes) =
+            (self.directory.path_of(&self.name), self.directory.read(&self.name, file, MAX_BYTES)?);
         // A loss of power can leave an empty file, or zeros.
         if bytes.first().is_some_and(|first| *first != 0) {
             format::check_version(&bytes).map_err(|corrupt| foreign(&path, corrupt))?;

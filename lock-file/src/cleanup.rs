@@ -7,7 +7,7 @@
 
 use std::{
     fs::{File, Metadata},
-    io::{Read, Write},
+    io::Write,
     sync::{Arc, Weak},
     thread,
     time::{Duration, SystemTime},
@@ -93,9 +93,8 @@ impl Cleanup {
 
 /// Returns the token floor.
 pub(crate) fn floor(directory: &Directory) -> Result<u64> {
-    let Some(mut file) = directory.open_file(FLOOR, OFlags::RDONLY)? else { return Ok(0) };
-    let mut bytes = Vec::with_capacity(PAGE);
-    file.read_to_end(&mut bytes).map_err(|e| failed("read", &directory.path_of(FLOOR), e))?;
+    let Some(file) = directory.open_file(FLOOR, OFlags::RDONLY)? else { return Ok(0) };
+    let bytes = directory.read(FLOOR, file, 16 * PAGE as u64)?;
     match parse_page::<Floor>(&bytes) {
         Some(Floor { floor }) => Ok(floor),
         None => {

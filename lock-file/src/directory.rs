@@ -2,7 +2,7 @@ use std::{
     ffi::OsString,
     fs::File,
     hash::{BuildHasher, RandomState},
-    io,
+    io::{self, Read},
     os::{
         fd::{AsFd, AsRawFd},
         unix::fs::MetadataExt,
@@ -10,17 +10,22 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use lock_core::{Error, ErrorKind, Result, backend::Mutex};
+use lock_core::{
+    Error, ErrorKind, Result,
+    backend::{Finding, Mutex},
+};
 use rustix::{
     fs::{Access, AtFlags, CWD, Mode, OFlags, RenameFlags, renameat_with},
     io::Errno,
 };
 
 use crate::{
-    error::{failed, foreign},
+    advice,
+    error::{failed, foreign, unusable},
     file_name,
     file_system::FileSystem,
-    safe_path,
+    format::PAGE,
+    safe_path::{self, Sharing},
 };
 
 /// How many files a renewal or a release has open at once: the state file, and one other.
@@ -31,16 +36,16 @@ const RESERVED_DESCRIPTORS: usize = 2;
 pub(crate) struct Directory {
     handle: File,
     path: PathBuf,
-    /// Whether the members of the directory's group share the files.
-    is_shared: bool,
+    /// The group whose members share the files.
+    group: Option<u32>,
     /// Closed to open a file when the process has no other descriptor left.
     reserved: Mutex<Vec<File>>,
 }
 
 impl Directory {
     /// Opens the directory, or creates it for this user only. Refuses a directory that other users can
-    /// change, except the members of `group`. With a group, the directory must exist.
-    pub(crate) fn open(path: &Path, group: Option<u32>) -> Result<Self> {
+    /// change, unless it is shared with them. With a group, the directory must exist.
+    pub(crate) fn open(path: &Path, sharing: Sharing) -> Result<Self> {
         if !path.is_absolute() {
             let path = path.display();
             return Err(Error::invalid_input(format!("the lock directory {path} must be an absolute path")));
@@ -50,48 +55,40 @@ impl Directory {
         if path.is_symlink() {
             return Err(refused(&path, "is a symbolic link, which is not followed; use the real path"));
         }
-        if let Some(group) = group
+        if let Some(group) = sharing.group
             && matches!(path.try_exists(), Ok(false))
         {
+            let quoted = advice::quoted(&path);
             let text =
-                format!("does not exist; run `install -d -m 2770 -g {group} {}` as root", path.display());
+                format!("does not exist; run `install -d -m 2770 -g {group} {quoted}`, as root if need be");
             return Err(refused(&path, &text));
         }
-        safe_path::create(&path, group.is_some())?;
-        let handle = open_directory(CWD, &path).map_err(|e| failed("open the lock directory", &path, e))?;
-        let found = handle.metadata().map_err(|e| failed("examine the lock directory", &path, e))?;
-        if let Some(group) = group {
-            if found.gid() != group || !safe_path::is_shared_with_group_only(&found) {
-                let text = format!(
-                    "is not shared with the group {group} alone; run `chgrp {group} {0} && chmod 2770 {0}`",
-                    path.display()
-                );
-                return Err(refused(&path, &text));
+        safe_path::create(&path, sharing)?;
+        let handle = open_directory(CWD, &path).map_err(|error| match (error, sharing.group) {
+            (Errno::ACCESS, Some(group)) => {
+                let text = format!("this user may not open {}; add it to the group {group}", path.display());
+                Error::new(ErrorKind::Denied, text)
             }
-        } else if found.uid() != rustix::process::geteuid().as_raw() {
-            return Err(refused(&path, "belongs to another user"));
-        } else if found.mode() & safe_path::WRITABLE_BY_OTHERS != 0 {
-            let text = format!("can be written by other users; run `chmod go-w {}`", path.display());
-            return Err(refused(&path, &text));
-        }
-        Ok(Self { handle, path, is_shared: group.is_some(), reserved: Mutex::default() })
+            _ => unusable("open the lock directory", &path, error),
+        })?;
+        Ok(Self { handle, path, group: sharing.group, reserved: Mutex::default() })
     }
 
     /// Opens a directory in this one, or creates it.
     pub(crate) fn subdirectory(&self, name: &str) -> Result<Self> {
         let path = self.path.join(name);
         let create = |name: &str| rustix::fs::mkdirat(&self.handle, name, Mode::RWXU);
-        let created = if self.is_shared {
+        let created = if self.group.is_some() {
             self.create_shared(name, 0o2770, create)
         } else {
             create(name).and_then(|()| rustix::fs::chmodat(&self.handle, name, Mode::RWXU, AtFlags::empty()))
         };
         match created {
             Ok(()) | Err(Errno::EXIST) => {}
-            Err(error) => return Err(failed("create", &path, error)),
+            Err(error) => return Err(unusable("create", &path, error)),
         }
         let handle = open_directory(&self.handle, name).map_err(|e| failed("open", &path, e))?;
-        Ok(Self { handle, path, is_shared: self.is_shared, reserved: Mutex::default() })
+        Ok(Self { handle, path, group: self.group, reserved: Mutex::default() })
     }
 
     /// Returns the kind of file system. A network file system is an error unless `allow_network` is set.
@@ -138,9 +135,20 @@ impl Directory {
         Ok(Some(file))
     }
 
+    /// Reads an open file of this directory. polylock writes no such file with more than `limit` bytes.
+    pub(crate) fn read(&self, name: &str, file: File, limit: u64) -> Result<Vec<u8>> {
+        let mut bytes = Vec::with_capacity(PAGE);
+        file.take(limit + 1).read_to_end(&mut bytes).map_err(|e| failed("read", &self.path_of(name), e))?;
+        if bytes.len() as u64 > limit {
+            let problem = format!("is larger than {} KiB, so polylock did not write it", limit / 1024);
+            return Err(foreign(&self.path_of(name), &problem));
+        }
+        Ok(bytes)
+    }
+
     /// Opens a regular file, and creates it if it does not exist.
     pub(crate) fn create_file(&self, name: &str, flags: OFlags) -> Result<File> {
-        let create = if self.is_shared { OFlags::empty() } else { OFlags::CREATE };
+        let create = if self.group.is_some() { OFlags::empty() } else { OFlags::CREATE };
         // Another process may remove a shared file before it is opened.
         loop {
             if let Some(file) = self.open_file(name, flags | create)? {
@@ -190,15 +198,22 @@ impl Directory {
         }
     }
 
-    /// Returns an error if this process may not list, create and remove files here.
-    pub(crate) fn check_access(&self) -> rustix::io::Result<()> {
+    /// Says what to do if this process may not list, create and remove files here.
+    pub(crate) fn missing_rights(&self) -> Option<Finding> {
         let all = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
-        rustix::fs::accessat(&self.handle, ".", all, AtFlags::EACCESS)
+        let error = rustix::fs::accessat(&self.handle, ".", all, AtFlags::EACCESS).err()?;
+        let path = advice::quoted(&self.path);
+        let remedy = match (error, self.group) {
+            (Errno::ROFS, _) => advice::instead_of(&self.path, "mount it for writing"),
+            (_, Some(group)) => format!("run `chmod 2770 {path}`, and add this user to the group {group}"),
+            (_, None) => format!("run `chmod 700 {path}`"),
+        };
+        Some(Finding::error(format!("this user cannot list and create files in {path}: {error}"), remedy))
     }
 
-    /// Returns `true` if the members of the directory's group share the files.
-    pub(crate) fn is_shared(&self) -> bool {
-        self.is_shared
+    /// The group whose members share the files.
+    pub(crate) fn group(&self) -> Option<u32> {
+        self.group
     }
 
     /// Returns `true` if this open file still has this name.

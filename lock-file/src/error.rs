@@ -2,6 +2,8 @@ use std::{io, path::Path};
 
 use lock_core::{Error, ErrorKind};
 
+use crate::advice;
+
 /// A file operation failed. `doing` completes "could not … PATH".
 pub(crate) fn failed(doing: &str, path: &Path, error: impl Into<io::Error>) -> Error {
     let error = error.into();
@@ -20,6 +22,18 @@ pub(crate) fn failed(doing: &str, path: &Path, error: impl Into<io::Error>) -> E
         _ => (ErrorKind::Unavailable, ""),
     };
     Error::new(kind, format!("could not {doing} {path}{hint}: {error}")).with_source(error)
+}
+
+/// Like [`failed`], for the first use of the lock directory. It names a directory that this user can use instead.
+pub(crate) fn unusable(doing: &str, path: &Path, error: impl Into<io::Error>) -> Error {
+    let error = error.into();
+    let mend = match error.kind() {
+        io::ErrorKind::PermissionDenied => advice::instead_of(path, "give this user access"),
+        io::ErrorKind::ReadOnlyFilesystem => advice::instead_of(path, "mount it for writing"),
+        _ => return failed(doing, path, error),
+    };
+    Error::new(ErrorKind::Denied, format!("could not {doing} {}: {error}; {mend}", path.display()))
+        .with_source(error)
 }
 
 /// A file was not written by polylock, or is damaged. `problem` completes "PATH …".

@@ -5,6 +5,10 @@ mod backend;
 mod options;
 
 #[cfg(target_os = "linux")]
+mod access;
+#[cfg(target_os = "linux")]
+mod advice;
+#[cfg(target_os = "linux")]
 mod caller;
 #[cfg(target_os = "linux")]
 mod claims;
@@ -23,8 +27,6 @@ mod file_system;
 mod flock_holder;
 #[cfg(target_os = "linux")]
 mod format;
-#[cfg(target_os = "linux")]
-mod group;
 mod guarantees;
 #[cfg(target_os = "linux")]
 mod inspection;
@@ -52,6 +54,10 @@ mod state_file;
 mod store;
 #[cfg(target_os = "linux")]
 mod thread_pool;
+#[cfg(target_os = "linux")]
+mod trust;
+#[cfg(target_os = "linux")]
+mod users;
 
 use lock_core::{
     Name, Result,

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use lock_core::{Result, backend::Owner};
+use lock_core::{Error, ErrorKind, Result, backend::Owner};
 use rustix::fs::OFlags;
 
 use crate::{directory::Directory, error::failed};
@@ -49,7 +49,12 @@ impl Liveness {
         let path = processes.directory.path_of(&id);
         // Open for writing, so that waiters are notified when it is closed (IN_CLOSE_WRITE), but not when
         // others check it.
-        let file = processes.directory.create_file(&id, OFlags::RDWR)?;
+        let file = processes.directory.create_file(&id, OFlags::RDWR).map_err(|error| {
+            match processes.directory.missing_rights().filter(|_| error.kind() == ErrorKind::Denied) {
+                Some(found) => Error::new(ErrorKind::Denied, format!("{}; {}", found.problem, found.remedy)),
+                None => error,
+            }
+        })?;
         file.try_lock().map_err(|e| failed("lock", &path, e))?;
         Ok(Self { processes: Arc::new(processes), id, file })
     }
@@ -129,10 +134,11 @@ fn is_unlocked(directory: &Directory, id: &str) -> Option<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::safe_path::Sharing;
 
     fn locks() -> (tempfile::TempDir, Directory) {
         let folder = tempfile::tempdir().unwrap();
-        let directory = Directory::open(&folder.path().join("locks"), None).unwrap();
+        let directory = Directory::open(&folder.path().join("locks"), Sharing::default()).unwrap();
         (folder, directory)
     }
 

@@ -17,13 +17,14 @@ pub struct FileOptions {
     directory: PathBuf,
     pub(crate) allow_network: bool,
     pub(crate) group: Option<String>,
+    pub(crate) trusts_users: bool,
 }
 
 impl FileOptions {
     /// Locks in this directory. It is created with mode 0700 if it does not exist. The path must be absolute.
     #[must_use]
     pub fn new(directory: impl Into<PathBuf>) -> Self {
-        Self { directory: directory.into(), allow_network: false, group: None }
+        Self { directory: directory.into(), allow_network: false, group: None, trusts_users: false }
     }
 
     /// Parses `file:///var/lib/locks?force_network=true`. The path may be percent-encoded.
@@ -34,15 +35,12 @@ impl FileOptions {
     /// is a host other than `localhost`, or if an option is unknown.
     pub fn from_url(mut url: Url) -> Result<Self> {
         let mut options = Self::new(path(&url)?);
-        match url.take_option("force_network").as_deref() {
-            None | Some("false") => {}
-            Some("true") => options = options.force_network(),
-            Some(_) => return Err(url.invalid("`force_network` must be `true` or `false`")),
-        }
+        options.allow_network = take_flag(&mut url, "force_network")?;
+        options.trusts_users = take_flag(&mut url, "trust_users")?;
         if let Some(group) = url.take_option("group") {
             options = options.shared_with(group);
         }
-        url.deny_unknown_options(&["force_network", "group"])?;
+        url.deny_unknown_options(&["force_network", "group", "trust_users"])?;
         Ok(options)
     }
 
@@ -53,6 +51,16 @@ impl FileOptions {
     #[must_use]
     pub fn shared_with(mut self, group: impl Into<String>) -> Self {
         self.group = Some(group.into());
+        self
+    }
+
+    /// Accepts a directory that other users can write to or replace. URL: `trust_users=true`.
+    ///
+    /// Use it where all users belong to one application, as with a volume of a container. Each of them can break the
+    /// locks.
+    #[must_use]
+    pub fn trust_users(mut self) -> Self {
+        self.trusts_users = true;
         self
     }
 
@@ -71,6 +79,14 @@ impl FileOptions {
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
+    }
+}
+
+fn take_flag(url: &mut Url, key: &str) -> Result<bool> {
+    match url.take_option(key).as_deref() {
+        None | Some("false") => Ok(false),
+        Some("true") => Ok(true),
+        Some(_) => Err(url.invalid(&format!("`{key}` must be `true` or `false`"))),
     }
 }
 
@@ -125,6 +141,7 @@ mod tests {
         assert_eq!(parse("file:///l?force_network=true").unwrap(), FileOptions::new("/l").force_network());
         assert_eq!(parse("file:///l?force_network=false").unwrap(), FileOptions::new("/l"));
         assert_eq!(parse("file:///l?group=deploy").unwrap(), FileOptions::new("/l").shared_with("deploy"));
+        assert_eq!(parse("file:///l?trust_users=true").unwrap(), FileOptions::new("/l").trust_users());
     }
 
     #[test]

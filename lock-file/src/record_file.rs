@@ -1,6 +1,6 @@
 //! The file of a record, and its removal when it is old.
 
-use std::{fs::File, io::Read};
+use std::fs::File;
 
 use lock_core::{
     FencingToken, Name, Result,
@@ -16,6 +16,9 @@ use crate::{
     state_file::{RequestError, StateFile},
 };
 
+/// Far more than the encoding of the longest record needs.
+const MAX_BYTES: u64 = 1024 * 1024;
+
 /// The contents of a record's file.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Stored {
@@ -28,10 +31,9 @@ pub(crate) struct Stored {
 }
 
 impl Stored {
-    pub(crate) fn read(directory: &Directory, name: &str, mut file: File) -> Result<Self> {
+    pub(crate) fn read(directory: &Directory, name: &str, file: File) -> Result<Self> {
         let path = directory.path_of(name);
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes).map_err(|e| failed("read", &path, e))?;
+        let bytes = directory.read(name, file, MAX_BYTES)?;
         format::check_version(&bytes).map_err(|corrupt| foreign(&path, corrupt))?;
         match format::parse_line(&bytes) {
             Some((stored, "")) => Ok(stored),

@@ -1,83 +1,131 @@
+//! Follows the path of the lock directory, creates what is missing, and refuses it if it is not safe.
+
 use std::{
+    cell::LazyCell,
     ffi::{OsStr, OsString},
     fs::{self, DirBuilder, File, Metadata, Permissions},
     io,
-    os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt},
+    os::unix::fs::{DirBuilderExt, PermissionsExt},
     path::{Component, Path, PathBuf},
 };
 
 use lock_core::{Error, Result};
+use rustix::process::geteuid;
 
-use crate::error::failed;
+use crate::{
+    access::{Access, Grantee},
+    advice,
+    error::{failed, unusable},
+    trust::{Threat, Trust},
+    users::Users,
+};
 
-/// The permission bits that allow the group or others to write.
-pub(crate) const WRITABLE_BY_OTHERS: u32 = 0o022;
-/// The permission bit of a directory in which only the owner of a file can remove or rename it.
-const STICKY: u32 = 0o1000;
 /// As many as the kernel follows.
 const MAX_LINKS: usize = 40;
 
-/// Creates the missing directories of a path. Returns an error if another user could put another directory in
-/// its place.
+/// Who may use the lock directory besides this user.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Sharing {
+    pub(crate) group: Option<u32>,
+    /// Whether all users who can write to the path are trusted.
+    pub(crate) trusts_users: bool,
+}
+
+/// A part of the path that another user can replace or write to.
+struct Problem {
+    path: PathBuf,
+    owner: u32,
+    threat: Threat,
+}
+
+/// Creates the missing directories of a path. Returns an error if another user could write to the last one, or
+/// put another directory in its place.
 ///
-/// Every directory and symbolic link of the path must belong to root or to this user. No other user may write
-/// to a directory, unless it is sticky, as `/tmp` is. New directories are synced, because the fencing tokens
+/// Nothing is created below such a place, or for a group. New directories are synced, because the fencing tokens
 /// must survive a loss of power.
-///
-/// If the directory `is_shared` with a group, this creates nothing. Its members may write to the last
-/// directory. It may belong to any user if only root or this user can have put it there.
-pub(crate) fn create(path: &Path, is_shared: bool) -> Result<()> {
-    let root = fs::metadata("/").map_err(|e| failed("examine", Path::new("/"), e))?;
-    // The owner of `/` is as powerful as root. In a user namespace it is not user 0.
-    let trusted = [0, rustix::process::geteuid().as_raw(), root.uid()];
-    // The owner of `/` can be the number that stands for all users whom the namespace does not have. One of
-    // them may have put something into a directory where everybody can.
-    let unmapped = unmapped_user().filter(|user| *user == root.uid());
-    let mut writable: Vec<PathBuf> = Vec::new();
-    let mut remaining = components(path);
+pub(crate) fn create(path: &Path, sharing: Sharing) -> Result<()> {
     let mut current = PathBuf::from("/");
-    check_owner(path, &current, &root, &trusted)?;
-    check_mode(path, &current, &root)?;
-    let mut links = 0;
-    while let Some(component) = remaining.pop() {
-        if component == ".." {
-            current.pop();
-            continue;
+    let root = fs::metadata(&current).and_then(|found| Access::of(&current, &found));
+    let root = root.map_err(|e| failed("examine", &current, e))?;
+    let trust = Trust {
+        // The owner of `/` is as powerful as root. In a user namespace it is not user 0.
+        users: vec![0, geteuid().as_raw(), root.owner],
+        group: sharing.group,
+        unmapped: unmapped_user().filter(|user| *user == root.owner),
+        tables: LazyCell::new(Users::of_machine),
+    };
+    let mut problems: Vec<Problem> = Vec::new();
+    let (mut remaining, mut above, mut entry, mut links) = (components(path), Vec::new(), root, 0);
+    loop {
+        let is_last = remaining.is_empty() && !entry.is_link();
+        if is_last && problems.is_empty() {
+            check_is_ours(path, &entry, sharing.group)?;
         }
-        current.push(component);
-        let found = match fs::symlink_metadata(&current) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound && !is_shared => create_one(&current),
-            found => found,
+        let threat = match (sharing.trusts_users, is_last) {
+            (true, _) => None,
+            (false, true) => trust.threat_at_the_end(&above, &entry),
+            (false, false) => trust.threat_on_the_way(&above, &entry),
         };
-        let found = found.map_err(|e| failed("create the lock directory", &current, e))?;
-        let is_shared = is_shared && remaining.is_empty() && found.is_dir();
-        if !is_shared || writable.iter().any(|directory| current.parent() == Some(directory.as_path())) {
-            check_owner(path, &current, &found, &trusted)?;
+        if let Some(threat) = threat.filter(|_| problems.iter().all(|known| known.path != current)) {
+            problems.push(Problem { path: current.clone(), owner: entry.owner, threat });
         }
-        if !is_shared {
-            check_mode(path, &current, &found)?;
-        }
-        if Some(found.uid()) == unmapped && writable.iter().any(|directory| current.starts_with(directory)) {
-            let text = "belongs to a user outside of this user namespace, who could put another directory in its place";
-            return Err(refused(path, &current, text));
-        }
-        if others_can_write(&found) {
-            writable.push(current.clone());
-        }
-        if found.is_symlink() {
+        if entry.is_link() {
             links += 1;
             if links > MAX_LINKS {
-                return Err(refused(path, &current, "is one symbolic link too many"));
+                return Err(Error::invalid_input(format!("{} has too many symbolic links", path.display())));
             }
             let target = fs::read_link(&current).map_err(|e| failed("read the link", &current, e))?;
             current.pop();
             if target.is_absolute() {
                 current = PathBuf::from("/");
+                above.truncate(1);
             }
             remaining.extend(components(&target));
+        } else {
+            above.push(entry.clone());
         }
+        let Some(component) = remaining.pop() else { break };
+        if component == ".." {
+            // The parent is examined again, because it may be the lock directory.
+            current.pop();
+            above.truncate(above.len().saturating_sub(2));
+        } else {
+            current.push(component);
+        }
+        let may_create = problems.is_empty() && sharing.group.is_none();
+        let found = match fs::symlink_metadata(&current) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && may_create => create_one(&current),
+            found => found,
+        };
+        entry = match found.and_then(|found| Access::of(&current, &found)) {
+            Ok(entry) => entry,
+            Err(_) if !problems.is_empty() => break,
+            Err(error) => return Err(unusable("create the lock directory", &current, error)),
+        };
     }
-    Ok(())
+    match &problems[..] {
+        [] => Ok(()),
+        [first, ..] => Err(refused(path, sharing, first, &problems)),
+    }
+}
+
+/// Refuses a lock directory whose files this user, or this group, could not share with those who use it.
+fn check_is_ours(path: &Path, found: &Access, group: Option<u32>) -> Result<()> {
+    let quoted = advice::quoted(path);
+    let problem = match group {
+        Some(group) if !found.is_shared_with(group) => {
+            format!(
+                "is not shared with the group {group}; run `chgrp {group} {quoted} && chmod 2770 {quoted}`"
+            )
+        }
+        None if found.owner != geteuid().as_raw() => format!(
+            "belongs to another user ({}); use a directory of your own, which may be a new one in it, or share it \
+             with the option `group`",
+            found.owner
+        ),
+        _ => return Ok(()),
+    };
+    Err(Error::invalid_input(format!("the lock directory {} {problem}", path.display())))
 }
 
 /// The components of a path, the last one first.
@@ -88,39 +136,6 @@ fn components(path: &Path) -> Vec<OsString> {
         _ => None,
     });
     components.rev().map(Into::into).collect()
-}
-
-fn check_owner(path: &Path, current: &Path, found: &Metadata, trusted: &[u32]) -> Result<()> {
-    if trusted.contains(&found.uid()) {
-        return Ok(());
-    }
-    let owner = found.uid();
-    let text = format!("belongs to user {owner}, who could put another directory in its place");
-    Err(refused(path, current, &text))
-}
-
-fn check_mode(path: &Path, current: &Path, found: &Metadata) -> Result<()> {
-    if others_can_write(found) && found.mode() & STICKY == 0 {
-        let text = format!(
-            "can be written by other users, who could put another directory in its place; run `chmod go-w {}`, or use \
-             another path",
-            current.display()
-        );
-        return Err(refused(path, current, &text));
-    }
-    Ok(())
-}
-
-/// Returns `true` if the group can create and remove all files in a directory, nobody else can, and new files belong
-/// to the group, too.
-pub(crate) fn is_shared_with_group_only(found: &Metadata) -> bool {
-    const SET_GROUP: u32 = 0o2000;
-    found.mode() & (SET_GROUP | STICKY | 0o072) == SET_GROUP | 0o070
-}
-
-fn others_can_write(found: &Metadata) -> bool {
-    // Links have no permissions of their own.
-    !found.is_symlink() && found.mode() & WRITABLE_BY_OTHERS != 0
 }
 
 /// The number that the kernel shows for users without one in this user namespace.
@@ -142,9 +157,34 @@ fn create_one(path: &Path) -> io::Result<Metadata> {
     fs::symlink_metadata(path)
 }
 
-fn refused(path: &Path, current: &Path, problem: &str) -> Error {
-    let (path, current) = (path.display(), current.display());
+/// Names the first problem, and how to mend all of them.
+fn refused(path: &Path, sharing: Sharing, first: &Problem, all: &[Problem]) -> Error {
+    let problem = match first.threat {
+        Threat::Owner(user) => format!("belongs to user {user}"),
+        Threat::UnmappedOwner => "belongs to a user outside of this user namespace".into(),
+        Threat::Writable(Grantee::User(user)) => format!("can be written by user {user}"),
+        Threat::Writable(Grantee::Group(group)) => {
+            format!("can be written by the group {group}, which may have other members")
+        }
+        Threat::Writable(Grantee::Everybody) => "can be written by all users".into(),
+    };
+    let is_ours = |problem: &Problem| {
+        matches!(problem.threat, Threat::Writable(_)) && problem.owner == geteuid().as_raw()
+    };
+    let mend = if all.iter().all(is_ours) {
+        // The group that shares the locks must keep its permission.
+        let is_open = |problem: &Problem| problem.path == path && sharing.group.is_some();
+        let paths: Vec<_> = all.iter().map(|problem| advice::quoted(&problem.path)).collect();
+        format!("run `chmod {} {}`", if all.iter().any(is_open) { "o-w" } else { "go-w" }, paths.join(" "))
+    } else {
+        "use another directory".into()
+    };
+    let group = sharing.group.map(|group| format!("group={group}&")).unwrap_or_default();
     Error::invalid_input(format!(
-        "the lock directory {path} is not safe from other users: {current} {problem}"
+        "the lock directory {} is not safe from other users: {} {problem}; {mend}, or if you trust them, as in a \
+         container, use the URL {}?{group}trust_users=true",
+        path.display(),
+        first.path.display(),
+        advice::url(path)
     ))
 }

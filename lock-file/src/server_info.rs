@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use lock_core::backend::{Finding, ServerInfo};
-use rustix::io::Errno;
+use rustix::process::geteuid;
 
-use crate::{directory::Directory, file_system::FileSystem, store::Store};
+use crate::{advice, directory::Directory, file_system::FileSystem, store::Store};
 
 /// systemd-tmpfiles and similar programs remove old files from these directories.
 const TEMPORARY: [&str; 2] = ["/tmp", "/var/tmp"];
@@ -14,48 +14,38 @@ impl Store {
     pub(crate) fn server_info(&self) -> ServerInfo {
         let mut info = ServerInfo::new(Some(format!("a directory on {}", self.file_system.name())), None);
         let directories = [&*self.directory, &self.liveness.processes.directory];
-        info.findings.extend(directories.into_iter().filter_map(missing_rights));
-        info.findings.extend(risky_file_system(self.file_system));
-        info.findings.extend(risky_path(self.directory.path()));
+        info.findings.extend(directories.into_iter().filter_map(Directory::missing_rights));
+        let better = advice::lasting_directory(geteuid().as_raw(), self.directory.group());
+        info.findings.extend(risky_file_system(self.file_system, &better));
+        info.findings.extend(risky_path(self.directory.path(), &better));
         info
     }
 }
 
-fn missing_rights(directory: &Directory) -> Option<Finding> {
-    let error = directory.check_access().err()?;
-    let path = directory.path().display();
-    let remedy = match error {
-        Errno::ROFS => "mount the file system for writing, or use another directory".into(),
-        _ if directory.is_shared() => format!("run `chmod 2770 {path}`, and add this user to its group"),
-        _ => format!("run `chmod 700 {path}`"),
-    };
-    Some(Finding::error(format!("this user cannot list and create files in {path}: {error}"), remedy))
-}
-
-fn risky_file_system(file_system: FileSystem) -> Option<Finding> {
+fn risky_file_system(file_system: FileSystem, better: &str) -> Option<Finding> {
     let (problem, remedy) = match file_system {
         FileSystem::Disk(_) => return None,
         FileSystem::Overlay => (
             "in a container, other containers do not see these locks, and a new one has no tokens and no records",
-            "use a directory in a volume",
+            "use a directory in a volume".into(),
         ),
         FileSystem::Memory => (
             "after a reboot, fencing tokens begin again at 1, and jobs that run once run again",
-            "use a directory on a disk",
+            format!("use a directory on a disk, {better}"),
         ),
         FileSystem::Network(_) => (
             "processes of different machines can hold the same lock",
-            "use a local directory, or a server for several machines",
+            format!("use a server for several machines, or a local directory, {better}"),
         ),
     };
     Some(Finding::risk(format!("the directory is on {}: {problem}", file_system.name()), remedy))
 }
 
-fn risky_path(path: &Path) -> Option<Finding> {
+fn risky_path(path: &Path, better: &str) -> Option<Finding> {
     let temporary = TEMPORARY.into_iter().find(|temporary| path.starts_with(temporary))?;
     Some(Finding::risk(
         format!("old files in {temporary} may be removed automatically, and tokens and records with them"),
-        "use a directory such as /var/lib/locks",
+        format!("use another directory, {better}"),
     ))
 }
 
@@ -65,12 +55,12 @@ mod tests {
 
     #[test]
     fn only_a_disk_outside_of_the_temporary_directories_has_no_risk() {
-        assert_eq!(risky_file_system(FileSystem::Disk(None)), None);
+        assert_eq!(risky_file_system(FileSystem::Disk(None), ""), None);
         for risky in [FileSystem::Overlay, FileSystem::Memory, FileSystem::Network("NFS")] {
-            let finding = risky_file_system(risky).unwrap();
+            let finding = risky_file_system(risky, "").unwrap();
             assert!(!finding.is_error && finding.problem.contains(risky.name()), "{finding:?}");
         }
         let paths = ["/tmp/locks", "/var/tmp/a/b", "/tmp2/locks", "/var/lib/locks"];
-        assert_eq!(paths.map(|path| risky_path(Path::new(path)).is_some()), [true, true, false, false]);
+        assert_eq!(paths.map(|path| risky_path(Path::new(path), "").is_some()), [true, true, false, false]);
     }
 }

@@ -175,11 +175,12 @@ mod tests {
     use std::fs;
 
     use super::*;
+    use crate::safe_path::Sharing;
 
     #[test]
     fn the_lock_ends_although_a_child_of_fork_has_the_descriptor() {
         let folder = tempfile::tempdir().unwrap();
-        let directory = Directory::open(&folder.path().join("locks"), None).unwrap();
+        let directory = Directory::open(&folder.path().join("locks"), Sharing::default()).unwrap();
         let first = StateFile::open_or_create(&directory, "a.lock").unwrap();
         assert!(first.try_lock().unwrap());
         let _inherited = first.file.try_clone().unwrap();
@@ -190,7 +191,7 @@ mod tests {
     #[test]
     fn a_file_that_was_replaced_cannot_be_locked() {
         let folder = tempfile::tempdir().unwrap();
-        let directory = Directory::open(&folder.path().join("locks"), None).unwrap();
+        let directory = Directory::open(&folder.path().join("locks"), Sharing::default()).unwrap();
         let path = directory.path_of("a.lock");
 
         let first = StateFile::open_or_create(&directory, "a.lock").unwrap();

@@ -15,13 +15,15 @@ use crate::{
     directory::Directory,
     file_name,
     file_system::FileSystem,
-    group, guarantees,
+    guarantees,
     liveness::Liveness,
     notifications::{Subscription, Watcher},
+    safe_path::Sharing,
     snapshot::Snapshot,
     state::{self, Entry, State},
     state_file::{RequestError, StateFile},
     thread_pool::ThreadPool,
+    users,
 };
 
 /// The requests as blocking functions. Each changes the state file of the name while it has locked it.
@@ -59,8 +61,9 @@ impl Store {
         threads: Arc<Connections<ThreadPool>>,
         runtime: Handle,
     ) -> Result<Self> {
-        let group = options.group.as_deref().map(group::number).transpose()?;
-        let directory = Arc::new(Directory::open(options.directory(), group)?);
+        let group = options.group.as_deref().map(users::group_number).transpose()?;
+        let sharing = Sharing { group, trusts_users: options.trusts_users };
+        let directory = Arc::new(Directory::open(options.directory(), sharing)?);
         let file_system = directory.file_system(options.allow_network)?;
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").map_err(|e| {
             let text = "could not read /proc/sys/kernel/random/boot_id, which is needed to notice a reboot";

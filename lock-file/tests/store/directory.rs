@@ -2,7 +2,9 @@
 
 use std::{
     fs,
-    os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink},
+    os::unix::fs::{MetadataExt, PermissionsExt, symlink},
+    path::Path,
+    process::Command,
     time::Duration,
 };
 
@@ -19,13 +21,25 @@ async fn refused(path: impl Into<std::path::PathBuf>) -> Error {
     FileBackend::connect(FileOptions::new(path)).await.unwrap_err()
 }
 
+fn make(directory: &Path, mode: u32) {
+    fs::create_dir_all(directory).unwrap();
+    fs::set_permissions(directory, fs::Permissions::from_mode(mode)).unwrap();
+}
+
+/// Runs the command that an error advises.
+fn follow(error: &Error) {
+    let text = error.to_string();
+    let command = text.split('`').nth(1).unwrap();
+    assert!(Command::new("sh").args(["-c", command]).status().unwrap().success(), "{text}");
+}
+
 #[tokio::test]
 async fn all_files_are_created_for_this_user_only() {
     let locks = Locks::new();
     let deep = locks.path().join("a/b");
     let backend = connect(&deep).await;
     held(&backend, &claim("x", LONG)).await;
-    let mode = |path: &std::path::Path| fs::metadata(path).unwrap().mode() & 0o777;
+    let mode = |path: &Path| fs::metadata(path).unwrap().mode() & 0o777;
     for directory in [&locks.path(), &deep, &deep.join(".alive")] {
         assert_eq!(mode(directory), 0o700, "{directory:?}");
     }
@@ -36,7 +50,7 @@ async fn all_files_are_created_for_this_user_only() {
 async fn a_directory_that_others_can_change_is_refused() {
     let locks = Locks::new();
     fs::create_dir(locks.path()).unwrap();
-    for mode in [0o777, 0o770, 0o702] {
+    for mode in [0o777, 0o1777, 0o703] {
         fs::set_permissions(locks.path(), fs::Permissions::from_mode(mode)).unwrap();
         let error = refused(locks.path()).await;
         assert_eq!(error.kind(), ErrorKind::InvalidInput);
@@ -63,9 +77,10 @@ async fn a_link_a_file_and_a_relative_path_are_refused() {
 #[tokio::test]
 async fn a_path_that_another_user_can_change_is_refused() {
     let locks = Locks::new();
+    make(&locks.path(), 0o755);
     let open = locks.path().join("open");
     fs::create_dir_all(open.join("mine")).unwrap();
-    for (mode, is_safe) in [(0o777, false), (0o775, false), (0o1777, true), (0o755, true)] {
+    for (mode, is_safe) in [(0o777, false), (0o1777, true), (0o755, true)] {
         fs::set_permissions(&open, fs::Permissions::from_mode(mode)).unwrap();
         for path in [open.join("mine"), open.join("mine/deep/new"), open.join(format!("new{mode}"))] {
             let connected = FileBackend::connect(FileOptions::new(&path)).await;
@@ -81,25 +96,88 @@ async fn a_path_that_another_user_can_change_is_refused() {
 }
 
 #[tokio::test]
-async fn a_path_through_a_directory_or_link_of_another_user_is_refused() {
+async fn a_private_directory_protects_what_is_below_it_but_not_where_a_link_leads() {
     let locks = Locks::new();
-    let theirs = locks.path().join("theirs");
-    fs::create_dir_all(theirs.join("mine")).unwrap();
-    let link = locks.path().join("link");
-    symlink(&theirs, &link).unwrap();
-    connect(&theirs.join("mine")).await;
-    connect(&link.join("mine")).await;
-    if !rustix::process::geteuid().is_root() {
-        // Only root can give a file away.
-        return;
+    let (home, open) = (locks.path(), locks.path().with_file_name("open"));
+    make(&home.join("open"), 0o777);
+    make(&home, 0o700);
+    make(&open, 0o777);
+    symlink(&open, home.join("absolute")).unwrap();
+    symlink("../open", home.join("relative")).unwrap();
+    symlink(home.join("open"), home.with_file_name("inwards")).unwrap();
+    for path in ["open", "open/locks", "../inwards/locks"] {
+        connect(&home.join(path)).await;
     }
-    lchown(&link, Some(1234), Some(1234)).unwrap();
-    connect(&theirs.join("mine")).await;
-    let error = refused(link.join("mine")).await.to_string();
-    assert!(error.contains(link.to_str().unwrap()) && error.contains("1234"), "{error}");
-    lchown(&theirs, Some(1234), Some(1234)).unwrap();
-    let error = refused(theirs.join("mine")).await.to_string();
-    assert!(error.contains(theirs.to_str().unwrap()) && error.contains("1234"), "{error}");
+    for path in ["absolute/locks", "relative/locks", "../open/locks", "open/../../open"] {
+        let error = refused(home.join(path)).await.to_string();
+        assert!(error.contains(&format!("`chmod go-w {}`", open.display())), "{path}: {error}");
+    }
+}
+
+#[tokio::test]
+async fn each_advice_of_a_refusal_mends_it() {
+    let locks = Locks::new();
+    let outer = locks.path().with_file_name("it's 100% open?");
+    let path = outer.join("inner/locks");
+    make(&outer.join("inner"), 0o777);
+    make(&outer, 0o2777);
+    let error = refused(&path).await;
+    let url = Url::parse(error.to_string().rsplit(' ').next().unwrap()).unwrap();
+    (DRIVER.connect)(url).await.unwrap().acquire(&claim("x", LONG)).await.unwrap();
+    assert!(path.join("x.lock").exists());
+    follow(&error);
+    connect(&path).await;
+
+    let group = rustix::process::getegid().as_raw().to_string();
+    for (name, mode) in [("missing", None), ("private", Some(0o700)), ("open", Some(0o2777))] {
+        let path = outer.join(name);
+        mode.inspect(|mode| make(&path, *mode));
+        let connect = || FileBackend::connect(FileOptions::new(&path).shared_with(&group));
+        follow(&connect().await.unwrap_err());
+        connect().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_user_whom_an_acl_lets_write_is_noticed() {
+    let locks = Locks::new();
+    make(&locks.path(), 0o755);
+    let other = rustix::process::geteuid().as_raw() + 1;
+    let allow = |bits: u8| {
+        // The owner, the other user, the group, the mask and the rest, as `setfacl` writes them.
+        let entries = [(1, 7, !0), (2, bits, other), (4, 5, !0), (0x10, 7, !0), (0x20, 5, !0)];
+        let entries = entries.map(|(tag, bits, id)| [[tag, 0, bits, 0], id.to_le_bytes()].concat());
+        let acl = [vec![2, 0, 0, 0], entries.concat()].concat();
+        rustix::fs::setxattr(locks.path(), "system.posix_acl_access", &acl, rustix::fs::XattrFlags::empty())
+            .expect("the file system of the temporary directory has ACLs");
+    };
+    let path = locks.path().join("below");
+    allow(5);
+    connect(&path).await;
+    allow(7);
+    let error = refused(&path).await;
+    assert!(error.to_string().contains(&format!("can be written by user {other};")), "{error}");
+    follow(&error);
+    connect(&path).await;
+}
+
+#[tokio::test]
+async fn a_file_that_is_too_large_is_not_read() {
+    let locks = Locks::new();
+    let backend = locks.connect().await;
+    let enlarge = |path| fs::File::create(path).unwrap().set_len(65 * 1024 * 1024).unwrap();
+    let is_refused = |error: Error, file: &str| {
+        assert_eq!(error.kind(), ErrorKind::ForeignData);
+        assert!(error.to_string().contains(&format!("{file} is larger than")), "{error}");
+    };
+    enlarge(locks.record_file("x"));
+    is_refused(backend.read_record(&Name::new("x").unwrap(), "").await.unwrap_err(), "x.record");
+    enlarge(locks.claims_file("x"));
+    is_refused(backend.acquire(&claim("x", LONG)).await.unwrap_err(), "x.claims");
+    let other = Locks::new();
+    make(&other.path(), 0o700);
+    enlarge(other.path().join(".floor"));
+    is_refused(other.connect().await.acquire(&claim("x", LONG)).await.unwrap_err(), ".floor");
 }
 
 #[tokio::test]
@@ -119,19 +197,9 @@ async fn a_shared_directory_is_refused_if_others_than_its_group_can_change_it() 
         assert_eq!(connected.is_ok(), is_safe, "{mode:o}: {connected:?}");
         assert!(connect(locks.path(), group + 1).await.is_err());
     }
-    // The checks of the directories above it are the same.
     let above = locks.path().parent().unwrap().to_owned();
-    fs::set_permissions(&above, fs::Permissions::from_mode(0o770)).unwrap();
+    make(&above, 0o777);
     assert!(connect(locks.path(), group).await.unwrap_err().to_string().contains("chmod go-w"));
-    if rustix::process::geteuid().is_root() {
-        lchown(locks.path(), Some(1234), None).unwrap();
-        fs::set_permissions(locks.path(), fs::Permissions::from_mode(0o2770)).unwrap();
-        for (mode, is_safe) in [(0o755, true), (0o1777, false)] {
-            fs::set_permissions(&above, fs::Permissions::from_mode(mode)).unwrap();
-            let connected = connect(locks.path(), group).await;
-            assert_eq!(connected.is_ok(), is_safe, "{mode:o}: {connected:?}");
-        }
-    }
 }
 
 #[tokio::test]

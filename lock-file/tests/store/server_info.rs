@@ -7,6 +7,7 @@ use std::{
 };
 
 use lock_core::{ErrorKind, backend::Backend};
+use lock_file::{FileBackend, FileOptions};
 use rustix::{fs::Uid, process::geteuid, thread::set_thread_res_uid};
 
 use crate::support::*;
@@ -43,6 +44,12 @@ async fn child_without_rights() {
     assert_eq!(errors().await, [format!("run `chmod 700 {}`", path.display())]);
     fs::set_permissions(&path, Permissions::from_mode(0o700)).unwrap();
     assert!(errors().await.is_empty());
+    let alive = path.join(".alive");
+    fs::set_permissions(&alive, Permissions::from_mode(0o500)).unwrap();
+    let error = FileBackend::connect(FileOptions::new(&path)).await.unwrap_err();
+    assert!(error.to_string().ends_with(&format!("run `chmod 700 {}`", alive.display())), "{error}");
+    fs::set_permissions(&alive, Permissions::from_mode(0o700)).unwrap();
+    connect(&path).await;
     println!("done");
 }
 

@@ -1,0 +1,203 @@
+//! What the files in `/etc` say about users and groups.
+//!
+//! The C library would also ask a directory service, but needs `unsafe`, and cannot list its members reliably.
+
+use std::{fs, io, path::Path};
+
+use lock_core::{Error, Result, backend::read_limited};
+use rustix::process::{getegid, geteuid, getgroups};
+
+use crate::error::failed;
+
+/// How many bytes a table may have. That is enough for 100,000 users.
+const MAX_TABLE: u64 = 16 * 1024 * 1024;
+
+/// Where systemd keeps users that `/etc/passwd` does not list.
+const SYSTEMD_USERS: [&str; 3] = ["/etc/userdb", "/run/userdb", "/var/lib/systemd/home"];
+
+/// The users and groups of this machine, as one process sees them.
+#[derive(Debug, Default)]
+pub(crate) struct Users {
+    /// The text of `/etc/passwd`.
+    pub(crate) users: String,
+    /// The text of `/etc/group`.
+    pub(crate) groups: String,
+    /// Whether there are no users besides those of the tables.
+    pub(crate) is_complete: bool,
+    pub(crate) own_user: u32,
+    pub(crate) own_groups: Vec<u32>,
+}
+
+/// A line such as `anna:x:1000:1000:Anna:/home/anna:/bin/sh`.
+struct User<'a> {
+    name: &'a str,
+    number: u32,
+    group: u32,
+}
+
+/// A line such as `deploy:x:1005:anna,ben`.
+struct Group<'a> {
+    name: &'a str,
+    number: u32,
+    members: &'a str,
+}
+
+impl Users {
+    /// Reads the tables. If that fails, they describe no group.
+    pub(crate) fn of_machine() -> Self {
+        let read = || {
+            // In a user namespace, the numbers stand for other groups than in the tables.
+            if fs::read_to_string("/proc/self/gid_map")
+                .is_ok_and(|map| !map.split_whitespace().eq(["0", "0", "4294967295"]))
+            {
+                return None;
+            }
+            let (users, groups) = (table("/etc/passwd").ok()?, table("/etc/group").ok()?);
+            let has_files = |directory| fs::read_dir(directory).is_ok_and(|mut files| files.next().is_some());
+            let is_complete = match table("/etc/nsswitch.conf") {
+                Ok(sources) => are_local(&sources),
+                Err(error) => error.kind() == io::ErrorKind::NotFound,
+            } && !SYSTEMD_USERS.into_iter().any(has_files)
+                // A line with `+` includes the entries of NIS.
+                && !users.lines().chain(groups.lines()).any(|line| line.starts_with('+'));
+            let own_groups = getgroups().ok()?.into_iter().chain([getegid()]).map(|g| g.as_raw()).collect();
+            Some(Self { users, groups, is_complete, own_user: geteuid().as_raw(), own_groups })
+        };
+        read().unwrap_or_default()
+    }
+
+    /// Returns `true` if it is certain that a group has no members but these users.
+    pub(crate) fn has_only(&self, group: u32, allowed: &[u32]) -> bool {
+        let entries: Vec<_> = groups(&self.groups).filter(|entry| entry.number == group).collect();
+        let listed: Vec<_> = entries
+            .iter()
+            .flat_map(|entry| entry.members.split(','))
+            .filter(|name| !name.is_empty())
+            .collect();
+        let members: Vec<_> =
+            users(&self.users).filter(|user| user.group == group || listed.contains(&user.name)).collect();
+        let is_ours = |user: &User<'_>| user.number == self.own_user;
+        // A container's runtime gives out users and groups that no table knows, and gives them to others, too.
+        let describes_us = users(&self.users).any(|user| is_ours(&user))
+            && (members.iter().any(is_ours) || !self.own_groups.contains(&group));
+        // `useradd` makes such a group for one user. A directory service does not add others to it.
+        let is_private = members
+            .iter()
+            .any(|user| user.group == group && entries.iter().any(|entry| entry.name == user.name));
+        !entries.is_empty()
+            && describes_us
+            && (self.is_complete || is_private)
+            && listed.iter().all(|name| members.iter().any(|user| user.name == *name))
+            && members.iter().all(|user| allowed.contains(&user.number))
+    }
+}
+
+/// Returns the number of a group, which is given by its number or its name.
+pub(crate) fn group_number(group: &str) -> Result<u32> {
+    if let Ok(number) = group.parse() {
+        return Ok(number);
+    }
+    let table = table("/etc/group").map_err(|e| failed("read", Path::new("/etc/group"), e))?;
+    let found = groups(&table).find(|entry| entry.name == group).map(|entry| entry.number);
+    found.ok_or_else(|| {
+        Error::invalid_input(format!(
+            "/etc/group has no group {group:?}; if another service knows it, use its number, which `getent group` \
+             prints"
+        ))
+    })
+}
+
+fn table(path: &str) -> io::Result<String> {
+    Ok(String::from_utf8_lossy(&read_limited(Path::new(path), MAX_TABLE)?).into_owned())
+}
+
+fn users(table: &str) -> impl Iterator<Item = User<'_>> {
+    table.lines().filter_map(|line| match line.split(':').collect::<Vec<_>>()[..] {
+        [name, _, number, group, ..] => {
+            Some(User { name, number: number.parse().ok()?, group: group.parse().ok()? })
+        }
+        _ => None,
+    })
+}
+
+fn groups(table: &str) -> impl Iterator<Item = Group<'_>> {
+    table.lines().filter_map(|line| match line.split(':').collect::<Vec<_>>()[..] {
+        [name, _, number, members] => Some(Group { name, number: number.parse().ok()?, members }),
+        _ => None,
+    })
+}
+
+/// Returns `true` if this `nsswitch.conf` names no directory service for users and groups.
+fn are_local(sources: &str) -> bool {
+    let lines = sources.lines().filter_map(|line| line.split('#').next()?.split_once(':'));
+    lines
+        .filter(|(database, _)| ["passwd", "group", "initgroups"].contains(&database.trim()))
+        .flat_map(|(_, sources)| sources.split_whitespace())
+        // The last case is an action, such as `[SUCCESS=merge]`.
+        .all(|source| ["files", "compat", "systemd"].contains(&source) || source.contains('='))
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    pub(crate) const ANNA: u32 = 1000;
+    pub(crate) const BEN: u32 = 1001;
+    /// A group of Anna and Ben.
+    pub(crate) const TEAM: u32 = 2000;
+
+    /// A machine as Anna sees it.
+    pub(crate) fn machine() -> Users {
+        Users {
+            users:
+                "root:x:0:0::/root:/bin/sh\nanna:x:1000:1000::/:\nben:x:1001:1001::/:\ncarl:x:1002:100::/:\n"
+                    .into(),
+            groups: "root:x:0:\nstaff:x:50:\nusers:x:100:\nanna:x:1000:\nben:x:1001:\nteam:x:2000:anna,ben\n\
+                     conda:x:2001:anna,root\nremote:x:2002:anna,dora\ntwice:x:2003:anna\nagain:x:2003:ben\n"
+                .into(),
+            is_complete: true,
+            own_user: ANNA,
+            own_groups: vec![ANNA, TEAM, 2001],
+        }
+    }
+
+    fn without_others(users: &Users) -> Vec<u32> {
+        let groups = [0, 50, 100, ANNA, BEN, TEAM, 2001, 2002, 2003, 9999];
+        groups.into_iter().filter(|group| users.has_only(*group, &[0, users.own_user])).collect()
+    }
+
+    #[test]
+    fn members_are_those_of_both_tables() {
+        assert_eq!(without_others(&machine()), [0, 50, ANNA, 2001]);
+    }
+
+    #[test]
+    fn with_a_directory_service_only_private_groups_are_known() {
+        assert_eq!(without_others(&Users { is_complete: false, ..machine() }), [0, ANNA]);
+    }
+
+    #[test]
+    fn users_and_groups_that_a_container_was_given_are_unknown() {
+        assert_eq!(without_others(&Users { own_groups: vec![ANNA, 0, 50], ..machine() }), [ANNA, 2001]);
+        assert!(
+            without_others(&Users { own_user: 1_000_650_000, own_groups: vec![0], ..machine() }).is_empty()
+        );
+        assert!(without_others(&Users::default()).is_empty());
+    }
+
+    #[test]
+    fn a_directory_service_is_noticed() {
+        assert!(are_local(
+            "passwd: files systemd # ldap\ngroup: files [SUCCESS=merge] systemd\nhosts: dns\n"
+        ));
+        for sources in ["passwd: files sss", "passwd: files\n group:ldap files", "initgroups: winbind"] {
+            assert!(!are_local(sources), "{sources}");
+        }
+    }
+
+    #[test]
+    fn a_group_is_found_by_its_whole_name_or_its_number() {
+        assert_eq!((group_number("1005").unwrap(), group_number("root").unwrap()), (1005, 0));
+        assert!(group_number("roo").unwrap_err().to_string().contains("getent"));
+    }
+}
