@@ -213,6 +213,7 @@ mod tests {
     #[tokio::test]
     #[allow(clippy::zombie_processes, reason = "the supervisor reaps them")]
     async fn a_deadline_does_not_wait_until_all_dead_children_are_reaped() {
+        let _turn = crate::command::tree::TURN.lock().await;
         let (clock, mut tree) = (SystemClock::new().unwrap(), Tree::adopt().unwrap());
         let mut sleep = Command::new("sleep").arg("30").process_group(0).spawn().unwrap();
         let command = Pid::from_child(&sleep);

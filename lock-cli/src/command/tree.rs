@@ -178,6 +178,10 @@ impl Tree {
     }
 }
 
+/// A tree reaps all children of the process, so tests that have one take turns.
+#[cfg(test)]
+pub(super) static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 #[cfg(test)]
 mod tests {
     use std::{os::unix::process::CommandExt, process::Command};
@@ -187,6 +191,7 @@ mod tests {
     #[tokio::test]
     #[allow(clippy::zombie_processes, reason = "the tree reaps it")]
     async fn an_empty_group_is_forgotten() {
+        let _turn = TURN.lock().await;
         let mut tree = Tree::adopt().unwrap();
         let child = Command::new("sleep").arg("30").process_group(0).spawn().unwrap();
         tree.group = Some(Pid::from_child(&child));
