@@ -43,7 +43,7 @@ pub(crate) struct Server {
     /// cargo install --locked --path lock-cli --features etcd
     #[arg(long)]
     pub(crate) url: Option<String>,
-    /// File that contains the URL, alone or as POLYLOCK_URL=…; lines that begin with # are comments
+    /// File that contains the URL, alone or as a variable such as POLYLOCK_URL=…; lines that begin with # are comments
     #[arg(long, value_name = "PATH", conflicts_with = "url")]
     pub(crate) url_file: Option<PathBuf>,
     /// Use the locks of this machine and user, in ~/.local/state/polylock
@@ -75,7 +75,7 @@ impl Location {
             return Self::parse(&local_url()?, Some("--local".into()));
         }
         if let Some(url) = env::var_os(URL) {
-            if url.is_empty() {
+            if url.to_string_lossy().trim().is_empty() {
                 // Probably a variable that is missing. Other machines would not see locks of this one.
                 let text = format!(
                     "{URL} is empty; set it to the server of the locks, or use --local to lock only here"
@@ -118,12 +118,19 @@ impl Location {
 
     fn parse(text: &str, found_in: Option<String>) -> Result<Self, Failure> {
         let origin = found_in.as_deref().unwrap_or("no configuration: this machine only");
-        // `docker --env-file` keeps quotes, and a script from Windows a carriage return. A URL that is valid with them
-        // keeps them, because other clients may lock there.
+        // `docker --env-file` keeps quotes. A URL that is valid with them keeps them, because other clients may lock
+        // there.
         let valid = validate(text).or_else(|_| validate(url_file::unquoted(text)));
         let (driver, url, options) = valid.map_err(|error| Failure::from(error).after(origin))?;
         if url.masked().to_string().contains(char::is_control) {
             tracing::warn!(target: "polylock::url", "the URL in {origin} has a control character, such as a carriage return");
+        }
+        if let Some(end) = end_that_moves_locks(text) {
+            tracing::warn!(
+                target: "polylock::url",
+                "the white space after the URL in {origin} is ignored, but polylock 0.1.2 and earlier lock elsewhere \
+                 with it; remove it on all machines, or write {end} in its place"
+            );
         }
         // Whoever looks for a lock on the wrong server finds out here.
         tracing::info!(%url, found_in = origin, "using the locks of");
@@ -138,6 +145,17 @@ fn validate(text: &str) -> polylock::Result<(&'static Driver, Url, Options)> {
     let options = url.take_core_options(Options::default())?;
     (driver.key)(&url, &Name::new("any")?)?;
     Ok((driver, url, options))
+}
+
+/// Returns the white space at the end of a URL, percent-encoded, if it would give the locks other keys.
+fn end_that_moves_locks(text: &str) -> Option<String> {
+    let url = text.trim_end();
+    let end = percent_encode(&text.as_bytes()[url.len()..], RESERVED).to_string();
+    let key = |text: &str| {
+        let (driver, url, _) = validate(text).ok()?;
+        (driver.key)(&url, &Name::new("any").ok()?).ok()
+    };
+    (!end.is_empty() && key(url)? != key(&format!("{url}{end}"))?).then_some(end)
 }
 
 /// What COMMAND's environment may hold of the URL in ours: all of it unless there is a secret in it.
@@ -168,12 +186,16 @@ fn default_url(state: Option<OsString>, home: Option<OsString>) -> Result<String
     // Relative paths are to be ignored, says the XDG specification.
     let absolute = |path: Option<OsString>| path.map(PathBuf::from).filter(|path| path.is_absolute());
     let state = absolute(state).or_else(|| absolute(home).map(|home| home.join(".local/state")));
-    let state = state.ok_or_else(|| {
-        Failure::usage("HOME is not set, so there is no directory for locks; set --url, for example --url file:///var/lib/locks")
-    })?;
-    DirBuilder::new().recursive(true).mode(0o700).create(&state).map_err(|error| {
-        Failure::usage(format!("cannot create {}: {error}; set another --url", state.display()))
-    })?;
+    let unusable = |problem: String| {
+        let other = match rustix::process::geteuid().as_raw() {
+            0 => "/var/lib/locks".into(),
+            user => format!("/var/tmp/polylock-{user}"),
+        };
+        Failure::usage(format!("{problem}; name a directory for the locks, such as --url file://{other}"))
+    };
+    let state = state.ok_or_else(|| unusable("HOME is not set to an absolute path".into()))?;
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(&state);
+    created.map_err(|error| unusable(format!("cannot create {}: {error}", state.display())))?;
     let path = state.join("polylock");
     Ok(format!("file://{}", percent_encode(path.as_os_str().as_bytes(), RESERVED)))
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use polylock::backend::read_limited;
+use polylock::backend::{driver_for, read_limited};
 
 use super::URL;
 use crate::exit::Failure;
@@ -11,7 +11,8 @@ const MAX_BYTES: u64 = 64 * 1024;
 
 /// Returns the URL and the number of its line.
 ///
-/// A line is empty, a comment, a URL or an assignment as in a shell. Variables other than `POLYLOCK_URL` are ignored.
+/// A line is empty, a comment, a URL or an assignment as in a shell. A variable other than `POLYLOCK_URL` counts only if
+/// the file has nothing else.
 pub(super) fn read(path: &Path) -> Result<(String, usize), Failure> {
     let shown = path.display();
     let bytes = read_limited(path, MAX_BYTES)
@@ -20,22 +21,43 @@ pub(super) fn read(path: &Path) -> Result<(String, usize), Failure> {
         return Err(Failure::usage(format!("the URL file {shown} is in UTF-16; save it as UTF-8")));
     }
     let at = |number, problem: &str| Failure::usage(format!("{shown}, line {number}: {problem}"));
-    let (mut found, mut other_variable) = (None, None);
+    let (mut found, mut others) = (None, Vec::new());
     let lines = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).split(|byte| *byte == b'\n');
-    for (number, line) in (1..).zip(lines) {
+    let lines = (1..)
+        .zip(lines)
+        .flat_map(|(number, line)| line.split(|byte| *byte == b'\r').map(move |line| (number, line)));
+    for (number, line) in lines {
         match (Line::parse(line).map_err(|problem| at(number, problem))?, &found) {
             (Line::Empty, _) => {}
-            (Line::OtherVariable, _) => other_variable = other_variable.or(Some(number)),
+            (Line::OtherVariable(name, value), _) => others.push((name, value, number)),
             (Line::Url(url), None) => found = Some((url.to_owned(), number)),
             (Line::Url(_), Some((_, first))) => {
                 return Err(at(number, &format!("the file must contain one URL, and line {first} has one")));
             }
         }
     }
-    found.ok_or_else(|| match other_variable {
-        Some(number) => at(number, &format!("this sets another variable; write {URL}=… or only the URL")),
-        None => Failure::usage(format!("the URL file {shown} contains no URL")),
-    })
+    match (found, &others[..]) {
+        (Some(found), _) => Ok(found),
+        (None, []) => Err(Failure::usage(format!("the URL file {shown} contains no URL"))),
+        (None, &[(_, value, number)]) => {
+            match url_in_variable(value).map_err(|problem| at(number, problem))? {
+                url if url.contains("://") || driver_for(url).is_ok() => Ok((url.into(), number)),
+                // The parser's error would repeat the beginning of a password as a scheme.
+                _ => Err(at(number, "this variable has no URL, such as redis://127.0.0.1")),
+            }
+        }
+        (None, _) => {
+            // A line of Base64 looks like a variable without a value, and may be a secret.
+            let names = others.iter().map(|(name, value, number)| match value.trim_matches('=') {
+                "" => format!("line {number}"),
+                _ => format!("{name} (line {number})"),
+            });
+            Err(Failure::usage(format!(
+                "the URL file {shown} sets several variables: {}; add {URL}=… with the URL of the locks",
+                names.collect::<Vec<_>>().join(", ")
+            )))
+        }
+    }
 }
 
 /// The text without the spaces and quotes around it.
@@ -48,7 +70,8 @@ const QUOTES: [char; 2] = ['"', '\''];
 
 enum Line<'a> {
     Empty,
-    OtherVariable,
+    /// Its name and its value.
+    OtherVariable(&'a str, &'a str),
     Url(&'a str),
 }
 
@@ -62,19 +85,19 @@ impl<'a> Line<'a> {
         match assignment(line) {
             None if line.is_empty() => Ok(Self::Empty),
             None => url(line).map(Self::Url),
-            Some((URL, value)) => {
-                let url = url(value)?;
-                // A shell that reads the same file would lock somewhere else.
-                if url.contains('$') && !value.starts_with('\'') {
-                    return Err(
-                        "variables are not expanded here; for a $ itself, put the URL into single quotes",
-                    );
-                }
-                Ok(Self::Url(url))
-            }
-            Some(_) => Ok(Self::OtherVariable),
+            Some((URL, value)) => url_in_variable(value).map(Self::Url),
+            Some((name, value)) => Ok(Self::OtherVariable(name, value)),
         }
     }
+}
+
+fn url_in_variable(value: &str) -> Result<&str, &'static str> {
+    let url = url(value)?;
+    // A shell that reads the same file would lock somewhere else.
+    if url.contains('$') && !value.starts_with('\'') {
+        return Err("variables are not expanded here; for a $ itself, put the URL into single quotes");
+    }
+    Ok(url)
 }
 
 /// Splits `NAME=VALUE` and `export NAME=VALUE`.

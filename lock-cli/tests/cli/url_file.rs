@@ -16,8 +16,11 @@ fn a_file_is_read_as_editors_and_habits_leave_it() {
     for (contents, directory) in [
         (&b"\xef\xbb\xbffile:///a\r\n"[..], "/a/"),
         (b"# f\xfcr alle\n\n  \"file:///a\"  # ours\n", "/a/"),
+        (b"# ours\rfile:///a\r", "/a/"),
         (b"POLYLOCK_URL=file:///a?ttl=10s", "/a/"),
         (b"OTHER=\"x y\"\nexport POLYLOCK_URL = 'file:///$a'\n", "/$a/"),
+        (b"# ours\nexport DATABASE_URL=\"file:///a\"\r\n", "/a/"),
+        (b"REDIS_URL=file:///b\nPOLYLOCK_URL=file:///a\n", "/a/"),
         (b"file:///a=b#'$c'\n", "/a=b#'$c'/"),
     ] {
         let output = key_with(&place, contents);
@@ -30,7 +33,13 @@ fn an_error_names_the_file_and_the_line_but_no_password() {
     let place = Place::new();
     for (contents, expected) in [
         (&b"redis://:s3cr3t@a\nredis://b\n"[..], "url, line 2: the file must contain one URL, and line 1"),
-        (b"\nREDIS_URL=redis://:s3cr3t@a\n", "url, line 2: this sets another variable"),
+        (
+            b"\nREDIS_URL=redis://:s3cr3t@a\nKEY=s3cr3t",
+            "several variables: REDIS_URL (line 2), KEY (line 3);",
+        ),
+        (b"s3cr3t==\nA=b", "several variables: line 1, A (line 2);"),
+        (b"REDIS_URL=redis://:$s3cr3t@a", "url, line 1: variables are not expanded"),
+        (b"PASSWORD=s3cr3t:x", "url, line 1: this variable has no URL"),
         (b"redis://:my s3cr3t@a", "url, line 1: expected one URL without spaces"),
         (b"\"redis://:s3cr3t@a", "url, line 1: the quote"),
         (b"POLYLOCK_URL=\"redis://:$s3cr3t@a\"", "url, line 1: variables are not expanded"),
@@ -59,13 +68,18 @@ fn a_file_has_at_most_64_kib() {
 }
 
 #[test]
-fn a_variable_loses_its_quotes_and_line_end_unless_it_is_valid_with_them() {
+fn a_variable_loses_its_quotes_and_the_white_space_around_it() {
     let key = |url| polylock().args(["key", "n"]).env("POLYLOCK_URL", url).output().unwrap();
     for url in ["redis://host:6379\r", "\"redis://host:6379\"", " redis://host:6379"] {
         let output = key(url);
         assert_eq!((code(&output), &output.stdout), (0, &key("redis://host:6379").stdout), "{output:?}");
+        assert_eq!(text(&output.stderr), "");
     }
-    let output = key("file:///a\r");
-    assert!(text(&output.stdout).starts_with("/a\r/"), "{output:?}");
-    assert!(text(&output.stderr).contains("control character"), "{output:?}");
+    assert!(text(&key("\n").stderr).contains("POLYLOCK_URL is empty"));
+    // Earlier releases take the line end for a part of the directory's name.
+    let output = key("file:///a\r\n");
+    assert_eq!(text(&output.stdout), "/a/n.lock\n");
+    assert!(text(&output.stderr).contains("write %0D%0A in its place"), "{output:?}");
+    assert_eq!(text(&key("file:///a%0D%0A").stdout), "/a\r\n/n.lock\n");
+    assert!(text(&key("file:///a\rb").stderr).contains("control character"));
 }

@@ -21,7 +21,7 @@ pub struct Url {
 }
 
 impl Url {
-    /// Parses a URL.
+    /// Parses a URL. White space around it is ignored, such as the line end of a variable that was made with `echo`.
     ///
     /// # Errors
     ///
@@ -30,7 +30,7 @@ impl Url {
     /// password.
     pub fn parse(url: &str) -> Result<Self> {
         let invalid = |text: &str| Error::invalid_input(text);
-        let (scheme, rest) = url.split_once(':').ok_or_else(|| {
+        let (scheme, rest) = url.trim().split_once(':').ok_or_else(|| {
             invalid(
                 "the URL has no scheme; expected something like file:///var/lib/locks or redis://127.0.0.1",
             )
@@ -255,6 +255,16 @@ mod tests {
         }
         let url = Url::parse("redis://me:12/s3cr3t@host").unwrap();
         assert_eq!(url.authority_after_last_at().unwrap().password.as_deref(), Some("12/s3cr3t"));
+    }
+
+    #[test]
+    fn white_space_around_a_url_is_ignored() {
+        for url in ["file:///a b", "postgres://h/app", "redis://h?prefix=a%0A"] {
+            for (before, after) in [("", "\n"), ("", "\r\n"), (" \t", " "), ("\n", "\u{a0}")] {
+                assert_eq!(Url::parse(&format!("{before}{url}{after}")).unwrap(), Url::parse(url).unwrap());
+            }
+        }
+        assert_eq!(Url::parse("redis://h?prefix=a%0A\n").unwrap().option("prefix"), Some("a\n"));
     }
 
     #[test]
