@@ -4,7 +4,7 @@ use std::{error::Error, ffi::OsStr, fmt::Write, io};
 
 use polylock::ErrorKind;
 
-use crate::stderr;
+use crate::{screen, stderr};
 
 pub(crate) const USAGE: u8 = 64;
 pub(crate) const UNAVAILABLE: u8 = 69;
@@ -78,7 +78,7 @@ pub(crate) fn help() -> String {
     for (code, meaning) in TABLE {
         let meaning = meaning.strip_prefix("128+n: ").unwrap_or(meaning);
         let code = if *code == SIGNALLED { "128+n".into() } else { code.to_string() };
-        let _ = writeln!(text, "  {code:<6} {meaning}");
+        let _ = writeln!(text, "{}", screen::wrap(&format!("  {code:<6} {meaning}"), screen::COLUMNS, 9));
     }
     text
 }
@@ -165,12 +165,15 @@ pub(crate) fn complain(text: &str) {
     stderr::write(format!("polylock: {}\n", stderr::escape(text)));
 }
 
-/// An error and its causes.
+/// An error and its causes, except those that it quotes itself.
 pub(crate) fn chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {
-        let _ = write!(text, ": {cause}");
+        let told = format!(": {cause}");
+        if !text.contains(&told) {
+            text += &told;
+        }
         source = cause.source();
     }
     text
@@ -189,6 +192,15 @@ mod tests {
     }
 
     #[test]
+    fn a_cause_is_told_once() {
+        let told = |text| chain(&polylock::Error::invalid_input(text).with_source(io::Error::other("full")));
+        assert_eq!(
+            [told("no write"), told("no write: full; clean up")],
+            ["no write: full", "no write: full; clean up"]
+        );
+    }
+
+    #[test]
     fn the_readme_lists_every_code_as_the_help_does() {
         let readme = include_str!("../README.md");
         for (code, meaning) in TABLE {
@@ -196,7 +208,8 @@ mod tests {
             let code = if *code == SIGNALLED { "128+n".into() } else { code.to_string() };
             let row = format!("| {code} | {meaning} |");
             assert!(readme.contains(&row), "README.md lacks the row\n{row}");
-            assert!(help().contains(&format!("  {code:<6} {meaning}\n")), "{}", help());
+            let unwrapped = help().replace("\n         ", " ");
+            assert!(unwrapped.contains(&format!("  {code:<6} {meaning}\n")), "{}", help());
         }
     }
 }

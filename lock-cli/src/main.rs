@@ -16,6 +16,7 @@ mod check;
 mod command;
 mod connection;
 mod exit;
+mod guarantees;
 mod job;
 mod jobs;
 mod location;
@@ -23,6 +24,7 @@ mod once;
 mod repeat;
 mod reset;
 mod run;
+mod screen;
 mod server;
 mod show;
 mod spinner;
@@ -30,6 +32,7 @@ mod start;
 mod status;
 mod stderr;
 mod stdout;
+mod table;
 
 use std::{process::ExitCode, time::Duration};
 
@@ -71,7 +74,7 @@ fn act(args: Args) -> Result<Exit, Failure> {
         Action::Jobs(what) => jobs::jobs(&what),
         Action::Reset(what) => reset::reset(&what),
         Action::Release(what) => return status::release(&what),
-        Action::Guarantees(what) => show::guarantees(&what),
+        Action::Guarantees(what) => guarantees::guarantees(&what),
         Action::Check(what) => check::check(&what),
         Action::Key(what) => show::key(&what),
         Action::Schema(server) => show::schema(&server),

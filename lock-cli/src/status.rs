@@ -20,6 +20,7 @@ use crate::{
     exit::{self, Exit, Failure},
     jobs,
     once::unix_time,
+    screen,
     stdout::print,
 };
 
@@ -41,7 +42,7 @@ pub(crate) fn status(what: &args::Status) -> Result<u8, Failure> {
     }
     print(|out| match what.json {
         true => lines.iter().try_for_each(|line| writeln!(out, "{}", json(line))),
-        false => lines.iter().try_for_each(|line| describe(out, line)),
+        false => lines.iter().try_for_each(|line| describe_wrapped(out, line)),
     })?;
     let Some(within) = what.done_within else { return Ok(0) };
     let in_time = |line: &Line| {
@@ -78,6 +79,14 @@ async fn read(locks: &Locks, what: &args::Status) -> Result<Vec<Line>, Failure> 
         }
     }
     Ok(lines)
+}
+
+fn describe_wrapped(out: &mut dyn Write, line: &Line) -> io::Result<()> {
+    let (mut text, width) = (Vec::new(), screen::width());
+    describe(&mut text, line)?;
+    String::from_utf8_lossy(&text)
+        .lines()
+        .try_for_each(|line| writeln!(out, "{}", screen::wrap(line, width, 4)))
 }
 
 fn describe(out: &mut dyn Write, line: &Line) -> io::Result<()> {

@@ -17,11 +17,11 @@ use polylock::guarantees::{Fault, Promise};
 use self::run::{RUN_EXAMPLES, RUN_HELP};
 pub(crate) use self::run::{Run, Wait};
 pub(crate) use crate::location::Server;
-use crate::{bench::Bench, check::Check, exit};
+use crate::{bench::Bench, check::Check, exit, screen};
 
 /// Distributed locks for commands.
 #[derive(Debug, Parser)]
-#[command(name = "polylock", version, max_term_width = 100)]
+#[command(name = "polylock", version, max_term_width = screen::COLUMNS)]
 pub(crate) struct Args {
     /// Print what happens on stderr; -vv and -vvv print more
     #[arg(short, long, global = true, action = ArgAction::Count)]

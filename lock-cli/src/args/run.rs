@@ -30,6 +30,12 @@ every write, and let the database refuse a token that is smaller than the larges
 
 Processes that COMMAND leaves in the background continue without the lock.";
 
+// The headings of the help.
+const ONCE: &str = "Run once";
+const SEVERAL: &str = "Run several at a time";
+const HOLD: &str = "Hold the lock";
+const WAIT: &str = "Wait for the lock";
+
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("slot").args(["schedule", "once_per", "once"]))]
 #[command(group = clap::ArgGroup::new("times").args(["schedule", "once_per"]))]
@@ -40,7 +46,7 @@ pub(crate) struct Run {
     ///
     /// A run is for the latest of these times. Start it on every machine, with the same expression in the crontab or with
     /// --repeat. The machines work together as with --once-per. With six fields, the first is the second.
-    #[arg(long, value_name = "CRON")]
+    #[arg(long, value_name = "CRON", help_heading = ONCE)]
     pub(crate) schedule: Option<String>,
     /// Run COMMAND once per time, such as 15m, 1h, 1d or 7d, on all machines together
     ///
@@ -48,72 +54,77 @@ pub(crate) struct Run {
     /// wait. If COMMAND exits with 0, they exit with 0, too, without running it. Otherwise, or if its machine
     /// fails, the next one runs it. A day is that of the local time zone, and a week begins on Monday.
     #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "once")]
+    #[arg(help_heading = ONCE)]
     pub(crate) once_per: Option<Duration>,
     /// Run COMMAND once for this text, such as a version or a date
-    #[arg(long, value_name = "KEY")]
+    #[arg(long, value_name = "KEY", help_heading = ONCE)]
     pub(crate) once: Option<String>,
     /// Time zone of --schedule and --once-per, such as Europe/Berlin [default: that of this machine]
-    #[arg(long, value_name = "ZONE", requires = "times")]
+    #[arg(long, value_name = "ZONE", requires = "times", help_heading = ONCE)]
     pub(crate) time_zone: Option<String>,
     /// Keep running, and start COMMAND at each time of --schedule or --once-per
     ///
     /// If all replicas have missed times, the latest one is caught up. A new job waits for its next time. TERM is passed on
     /// to COMMAND if it runs, and then polylock exits with 0.
     #[arg(long, requires = "times", conflicts_with_all = ["once", "again", "wait", "wait_for", "no_wait"])]
+    #[arg(help_heading = ONCE)]
     pub(crate) repeat: bool,
     /// Run COMMAND although the job is done, or its attempts are used up
-    #[arg(long, requires = "slot")]
+    #[arg(long, requires = "slot", help_heading = ONCE)]
     pub(crate) again: bool,
-    /// Stop COMMAND after this time, and exit with 124; 0 means never
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
-    pub(crate) timeout: Option<Duration>,
     /// Start COMMAND at most this often per time or key [default: without limit]
     #[arg(long, value_name = "NUMBER", requires = "slot", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(help_heading = ONCE)]
     pub(crate) attempts: Option<u32>,
     /// Share the lock with other commands that run with --shared
     ///
     /// A command without --shared runs alone. It waits until these have ended, and commands that start later wait behind
     /// it.
-    #[arg(short, long, conflicts_with_all = ["at_most", "slot"])]
+    #[arg(short, long, conflicts_with_all = ["at_most", "slot"], help_heading = SEVERAL)]
     pub(super) shared: bool,
     /// Do not share the lock; this is the default
-    #[arg(short = 'x', long, conflicts_with_all = ["shared", "at_most"])]
+    #[arg(short = 'x', long, conflicts_with_all = ["shared", "at_most"], help_heading = SEVERAL)]
     exclusive: bool,
     /// Let up to this many commands run at the same time, on all machines together
     ///
     /// Use the same number everywhere. While you change it, there are never more than the larger number allows. Do not
     /// let a database check POLYLOCK_FENCING_TOKEN then: commands that run together have different tokens.
     #[arg(long, value_name = "NUMBER", conflicts_with = "slot", value_parser = clap::value_parser!(u32).range(1..=65_536))]
+    #[arg(help_heading = SEVERAL)]
     at_most: Option<u32>,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Server")]
     pub(crate) server: Server,
     /// How long the lock is held without a renewal; if this machine fails, it is free after ttl and grace, or later with ZooKeeper [default: 30s]
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = HOLD)]
     ttl: Option<Duration>,
     /// Time that COMMAND has to stop after the lock is lost [default: a tenth of the ttl]
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = HOLD)]
     grace: Option<Duration>,
+    /// Stop COMMAND after this time, and exit with 124; 0 means never
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = HOLD)]
+    pub(crate) timeout: Option<Duration>,
     /// Maximum time to hold the lock; COMMAND is stopped when it is over
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = HOLD)]
     max_hold: Option<Duration>,
     /// Tells people who look at the server who holds the lock [default: host:pid]
-    #[arg(long)]
+    #[arg(long, help_heading = HOLD)]
     label: Option<Arc<str>>,
     /// Wait at most this long for the server and the lock [default: as long as the server answers]
     #[arg(long, value_name = "DURATION", num_args = 0..=1, require_equals = true, value_parser = duration)]
-    #[arg(conflicts_with = "no_wait")]
+    #[arg(conflicts_with = "no_wait", help_heading = WAIT)]
     wait: Option<Option<Duration>>,
     /// The same as --wait DURATION
     #[arg(short = 'w', value_name = "DURATION", value_parser = duration, conflicts_with_all = ["wait", "no_wait"])]
+    #[arg(help_heading = WAIT)]
     wait_for: Option<Duration>,
     /// Do not wait if the lock is busy
-    #[arg(short, long, alias = "nonblock")]
+    #[arg(short, long, alias = "nonblock", help_heading = WAIT)]
     no_wait: bool,
     /// Exit code if the lock is busy, instead of 75 and 76
-    #[arg(short = 'E', long, value_name = "CODE")]
+    #[arg(short = 'E', long, value_name = "CODE", help_heading = WAIT)]
     pub(crate) conflict_exit_code: Option<u8>,
     /// The command to run, with its arguments; `--` may be left out
-    #[arg(last = true, required = true, value_name = "COMMAND")]
+    #[arg(last = true, required = true, value_name = "COMMAND", help_heading = None)]
     pub(crate) command: Vec<OsString>,
 }
 

@@ -6,12 +6,15 @@ use crate::exit::{self, Failure};
 
 const HELP: &str = "\
 What is measured:
-  uncontended  one client acquires and releases one name: p50 and p99, client and local server on one core
+  uncontended  one client acquires and releases one name: p50 and p99, client
+               and local server on one core
   throughput   64 tasks, a name each: pairs a second, client CPU for each pair
-  hand-over    16 waiters on one name, in one process and in four: how fast the lock goes to another
-               waiter, how fairly, and that it never has two holders
+  hand-over    16 waiters on one name, in one process and in four: how fast the
+               lock goes to another waiter, how fairly, and that it never has
+               two holders
   waiting      100 waiters on a name that is held: commands a second, CPU
-  holding      1,000 and 10,000 names, held and renewed: the same, memory, and whether any is lost
+  holding      1,000 and 10,000 names, held and renewed: the same, memory, and
+               whether any is lost
   crash        the holder is killed with SIGKILL: when the next one holds
 
 By default each contender has 5 turns of 3 s, and a server takes about seven minutes. handover-within, \
@@ -28,14 +31,15 @@ allowed to make them. On Kubernetes it needs the verbs update, list and delete o
 
 Exit codes:
   0      all was measured
-  1      some server or contender failed, and the rest was measured; a promise was not kept: two held
-         one lock, a held lock was lost, a take-over came late; or a file cannot be written
+  1      some server or contender failed, and the rest was measured; a promise
+         was not kept: two held one lock, a held lock was lost, a take-over came
+         late; or a file cannot be written
   2      usage: an argument or URL cannot be used, a file cannot be made
   128+n  stopped by signal n; what was measured until then was printed
 
 Examples:
   polylock bench redis://127.0.0.1 --quick
-  polylock bench redis://127.0.0.1 etcd://127.0.0.1 mysql://me@127.0.0.1/test --html report.html
+  polylock bench redis://127.0.0.1 etcd://127.0.0.1 --html report.html
   polylock bench --url-file secret-url --only uncontended,crash --json - | jq .";
 
 #[derive(Debug, clap::Args)]

@@ -36,8 +36,8 @@ pub(crate) fn check(what: &Check) -> Result<u8, Failure> {
         steps::run(location, &mut report).await;
         Ok(report)
     })?;
-    crate::stdout::print(
-        |out| if what.json { writeln!(out, "{}", report.json()) } else { report.write(out) },
-    )?;
+    crate::stdout::print(|out| {
+        if what.json { writeln!(out, "{}", report.json()) } else { report.write(out, crate::screen::width()) }
+    })?;
     Ok(if report.is_ok() { 0 } else { exit::NO })
 }

@@ -11,7 +11,7 @@ use polylock::{
 };
 use serde_json::{Map, Value, json};
 
-use crate::{exit, location::Location, stderr::escape};
+use crate::{exit, location::Location, screen::wrap, stderr::escape};
 
 #[derive(Debug)]
 pub(super) struct Report {
@@ -67,12 +67,12 @@ impl Report {
     }
 
     /// Parts of the text come from the server, so control characters are escaped.
-    pub(super) fn write(&self, out: &mut dyn Write) -> io::Result<()> {
+    pub(super) fn write(&self, out: &mut dyn Write, width: usize) -> io::Result<()> {
         for step in &self.steps {
             let time = step.milliseconds().map(|time| format!("{time:.1} ms")).unwrap_or_default();
             let reason = escape(step.reason.as_deref().unwrap_or_default());
             let line = format!("{:<14}{:<8}{time:>10}  {reason}", step.name, step.result());
-            writeln!(out, "{}", line.trim_end())?;
+            writeln!(out, "{}", wrap(line.trim_end(), width, 14))?;
         }
         writeln!(out)?;
         let default = "nowhere, so these are the locks of this machine and user";
@@ -83,7 +83,7 @@ impl Report {
             ("encryption", self.server.tls.map(|mode| describe(mode).1)),
         ] {
             if let Some(text) = text {
-                writeln!(out, "{title:<14}{}", escape(text))?;
+                writeln!(out, "{}", wrap(&format!("{title:<14}{}", escape(text)), width, 14))?;
             }
         }
         let found =
@@ -93,8 +93,11 @@ impl Report {
             .iter()
             .map(|(promise, remedy)| ("not guaranteed", promise.to_string(), *remedy));
         for (level, problem, remedy) in found.chain(missing) {
-            writeln!(out, "\n{level}: {}", escape(&problem))?;
-            remedy.lines().try_for_each(|line| writeln!(out, "    {}", escape(line)))?;
+            writeln!(out, "\n{}", wrap(&format!("{level}: {}", escape(&problem)), width, 2))?;
+            for line in remedy.lines() {
+                let width = if is_command(line) { usize::MAX } else { width };
+                writeln!(out, "{}", wrap(&format!("    {}", escape(line)), width, 4))?;
+            }
         }
         writeln!(out, "\n{}", if self.is_ok() { "Locks work here." } else { "The check has failed." })
     }
@@ -137,6 +140,12 @@ impl Step {
     fn milliseconds(&self) -> Option<f64> {
         self.time.map(|time| time.as_micros() as f64 / 1000.0)
     }
+}
+
+/// Returns `true` for a remedy that people copy whole, such as `GRANT …` or `etcdctl …`. A line break would end it.
+fn is_command(remedy: &str) -> bool {
+    let first = remedy.split(' ').next().unwrap_or_default();
+    first.ends_with("ctl") || first.starts_with("redis-") || first.chars().all(|c| c.is_ascii_uppercase())
 }
 
 fn level(finding: &Finding) -> &'static str {

@@ -172,7 +172,7 @@ mod tests {
     async fn risks_and_skipped_steps_are_shown_and_do_not_fail() {
         let report = check("flawed:").await;
         let mut text = Vec::new();
-        report.write(&mut text).unwrap();
+        report.write(&mut text, 80).unwrap();
         let text = String::from_utf8(text).unwrap();
         assert!(report.is_ok() && !text.contains('\x1b'), "{text}");
         let missing = format!("not guaranteed: {}\n    use a queue\n", Promise::Fifo);

@@ -9,7 +9,7 @@ use std::{
 use polylock::recipes::{Next, Outcome, Run};
 
 use super::Job;
-use crate::{once, stderr};
+use crate::{once, screen, table::Table};
 
 /// A line for each job.
 pub(super) fn jobs(out: &mut dyn Write, jobs: &[Job], now: SystemTime) -> io::Result<()> {
@@ -69,15 +69,10 @@ fn rough(time: Duration) -> String {
 }
 
 fn write(out: &mut dyn Write, titles: [&str; 6], rows: impl Iterator<Item = [String; 6]>) -> io::Result<()> {
-    let escaped = rows.map(|row| row.map(|cell| stderr::escape(&cell)));
-    let rows: Vec<_> = iter::once(titles.map(String::from)).chain(escaped).collect();
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-    let widths: [usize; 5] = std::array::from_fn(width);
-    for [cells @ .., last] in &rows {
-        for (cell, width) in cells.iter().zip(widths) {
-            write!(out, "{cell:width$}  ")?;
-        }
-        writeln!(out, "{last}")?;
+    let (mut table, width) = (Table::new(iter::once(titles.map(String::from)).chain(rows)), screen::width());
+    // The end of a label tells the pods of one deployment apart.
+    if let Some(labels) = titles.iter().position(|title| *title == "ON") {
+        table = table.shorten(labels, width);
     }
-    Ok(())
+    table.write(out, width)
 }

@@ -7,19 +7,18 @@ use crate::support::{Place, Redis, polylock, text};
 #[test]
 fn guarantees_are_listed_for_every_backend_of_this_build() {
     let shown = stdout(polylock().arg("guarantees"));
-    let heads: Vec<_> = shown.lines().next().unwrap().split_whitespace().collect();
     let built = backends_of_this_build();
-    assert_eq!(heads, built);
-    assert!(
-        shown.lines().any(|line| line.starts_with("after a crash the lock is free  immediately")),
-        "{shown}"
-    );
-
-    let failover = shown.lines().find(|line| line.starts_with("  failover")).unwrap();
-    assert!(
-        failover.starts_with("  failover                      cannot happen    cannot happen"),
-        "{failover}"
-    );
+    let rows = |name: &str| -> Vec<_> {
+        let rows = shown.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        rows.map(|row| row.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
+    };
+    assert!(built.iter().all(|name| rows(name).len() == 4), "{shown}");
+    let file = rows("file");
+    assert!(file[0].starts_with("one machine yes") && file[1].starts_with("immediately"), "{shown}");
+    assert_eq!(rows("redis")[2], "yes yes yes no no no no no", "{shown}");
+    let faults = shown.lines().find(|line| line.contains(" failover ")).unwrap();
+    let row = shown.lines().filter(|line| line.starts_with("file ")).nth(2).unwrap();
+    assert!(row[faults.find("failover").unwrap()..].starts_with("- "), "{shown}");
 
     let json = stdout(polylock().args(["guarantees", "--json"]));
     assert_eq!(json.lines().count(), built.len());

@@ -1,0 +1,53 @@
+//! Fits text into a terminal. A pipe or a file gets whole lines, so that grep and awk find all of a record in one.
+
+use std::io;
+
+/// The width of the help, and of a terminal that does not tell its own.
+pub(crate) const COLUMNS: usize = 80;
+
+/// How many columns standard output has. There is no limit unless it is a terminal.
+pub(crate) fn width() -> usize {
+    match rustix::termios::tcgetwinsize(io::stdout()) {
+        Ok(size) if size.ws_col == 0 => COLUMNS,
+        Ok(size) => size.ws_col.into(),
+        Err(_) => usize::MAX,
+    }
+}
+
+/// Breaks a line at spaces, and indents the following lines by `indent`.
+///
+/// A word that is too long stays whole, and so does a command in backticks, because people copy it.
+pub(crate) fn wrap(line: &str, width: usize, indent: usize) -> String {
+    let mut is_in_command = false;
+    let words = line.split(|c| {
+        is_in_command ^= c == '`';
+        c == ' ' && !is_in_command
+    });
+    let (mut wrapped, mut column) = (String::new(), 0);
+    for (index, word) in words.enumerate() {
+        let length = word.chars().count();
+        if column > indent && length > 0 && column + 1 + length > width {
+            wrapped = format!("{}\n{:indent$}", wrapped.trim_end(), "");
+            column = indent;
+        } else if index > 0 {
+            wrapped.push(' ');
+            column += 1;
+        }
+        wrapped += word;
+        column += length;
+    }
+    wrapped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_is_broken_between_words_and_outside_of_commands() {
+        assert_eq!(wrap("  64   äöü two  three", 14, 7), "  64   äöü two\n       three");
+        assert_eq!(wrap("so run `chmod 700 /a`, then go", 18, 2), "so run\n  `chmod 700 /a`,\n  then go");
+        assert_eq!(wrap("  unbreakable", 5, 4), "  unbreakable");
+        assert_eq!(wrap(" a  b ", usize::MAX, 2), " a  b ");
+    }
+}

@@ -1,0 +1,63 @@
+//! The first run, in homes as other tools leave them.
+
+use std::{
+    fs::{self, File, Permissions},
+    os::unix::fs::PermissionsExt,
+    process::Output,
+};
+
+use crate::support::{Place, code, polylock, text};
+
+/// Runs a job in a home of this mode, whose `.local` has the other one.
+fn run_in_home(place: &Place, modes: [u32; 2]) -> Output {
+    fs::create_dir_all(place.path("home/.local")).unwrap();
+    for (directory, mode) in [("", 0o755), ("home", modes[0]), ("home/.local", modes[1])] {
+        fs::set_permissions(place.path(directory), Permissions::from_mode(mode)).unwrap();
+    }
+    polylock().args(["run", "n", "--local", "echo", "hi"]).env("HOME", place.path("home")).output().unwrap()
+}
+
+#[test]
+fn any_mode_works_below_a_private_home() {
+    for mode in [0o2775, 0o775, 0o777] {
+        let place = Place::new();
+        let output = run_in_home(&place, [0o700, mode]);
+        assert_eq!((text(&output.stdout), text(&output.stderr)), ("hi\n", ""), "{mode:o}");
+        assert!(place.path("home/.local/state/polylock/n.lock").exists());
+    }
+}
+
+#[test]
+fn without_a_usable_home_one_line_says_what_to_write() {
+    let place = Place::new();
+    fs::write(place.path("file"), "").unwrap();
+    let run = || {
+        let mut command = polylock();
+        command.args(["run", "n", "--local", "true"]);
+        command
+    };
+    for output in [run().env_remove("HOME").output(), run().env("HOME", place.path("file")).output()] {
+        let output = output.unwrap();
+        let said = text(&output.stderr);
+        assert!(code(&output) == 64 && said.lines().count() == 1, "{output:?}");
+        assert!(said.contains("such as --url file:///var/"), "{said}");
+    }
+}
+
+#[test]
+fn the_file_of_a_time_zone_has_a_size_limit() {
+    let place = Place::new();
+    fs::create_dir(place.path("zones")).unwrap();
+    File::create(place.path("zones/Large")).unwrap().set_len(1024 * 1024).unwrap();
+    let path = format!(":{}", place.path("zones/Large").display());
+    for (zone, flags, problem) in [
+        (&*path, &[][..], "larger than 256 KiB"),
+        ("Large", &[], "larger than 256 KiB"),
+        ("UTC", &["--time-zone=Large"], "larger than 256 KiB"),
+        ("/dev/null", &[], "not a regular file"),
+    ] {
+        let mut run = place.run(&[&["n", "--schedule=@daily"], flags, &["true"]].concat());
+        let output = run.env("TZ", zone).env("TZDIR", place.path("zones")).output().unwrap();
+        assert!(code(&output) == 64 && text(&output.stderr).contains(problem), "{zone}: {output:?}");
+    }
+}
