@@ -20,7 +20,7 @@ impl Certificates {
         Ok(certificates)
     }
 
-    /// Makes an authority `ca`, and with it `server` and `client`, for `localhost` and 127.0.0.1.
+    /// Makes an authority `ca`, and with it `server` and `client`, for `localhost`, 127.0.0.1 and 127.0.0.2.
     ///
     /// # Errors
     ///
@@ -28,7 +28,7 @@ impl Certificates {
     pub fn with_authority() -> io::Result<Self> {
         let certificates = Self(scratch()?);
         certificates.make("ca", "")?;
-        let signed = format!("-CA ca.pem -CAkey ca.key {}", leaf("DNS:localhost,IP:127.0.0.1"));
+        let signed = format!("-CA ca.pem -CAkey ca.key {}", leaf("DNS:localhost,IP:127.0.0.1,IP:127.0.0.2"));
         certificates.make("server", &signed)?;
         certificates.make("client", &signed)?;
         Ok(certificates)
@@ -41,7 +41,7 @@ impl Certificates {
     ///
     /// `openssl` fails, or there is no `ca`.
     pub fn add_unusual(&self) -> io::Result<()> {
-        self.make("self-signed", "-addext subjectAltName=DNS:localhost,IP:127.0.0.1")?;
+        self.make("self-signed", "-addext subjectAltName=DNS:localhost,IP:127.0.0.1,IP:127.0.0.2")?;
         self.openssl(
             "req -newkey rsa:2048 -nodes -subj /CN=localhost -keyout version-1.key -out version-1.csr",
         )?;

@@ -190,7 +190,9 @@ impl Postgres {
         command.arg("-D").arg(self.process.data());
         command.arg(format!("--port={}", self.address.port()));
         command.arg(format!("--unix_socket_directories={}", root.display()));
-        command.args(["--listen_addresses=127.0.0.1", "--max_connections=500", "--shared_buffers=16MB"]);
+        // polylock takes the second address for that of another host.
+        command.arg("--listen_addresses=127.0.0.1,127.0.0.2");
+        command.args(["--max_connections=500", "--shared_buffers=16MB"]);
         // Other kinds of memory would outlive a server that is killed.
         command.arg("--dynamic_shared_memory_type=mmap");
         // The machine does not crash, so everything that the server has written stays.
