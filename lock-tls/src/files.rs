@@ -1,14 +1,15 @@
 //! Reads certificates and keys without blocking the thread.
 
-use std::path::Path;
+use std::{env, io, path::Path};
 
 use lock_core::{
     Error, ErrorKind, Result,
     backend::{read_file, runtime_shut_down},
 };
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
+use x509_cert::{Certificate, der::Decode};
 
-/// The certificates in a PEM file.
+/// The certificates in a PEM file, which may be indented, or the one in a DER file.
 ///
 /// # Errors
 ///
@@ -18,17 +19,26 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 ///
 /// Dropping the future has no effect.
 pub async fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
-    let error = || Error::invalid_input(format!("cannot read the certificates in {path:?}"));
-    let pem = read(path).await.map_err(|e| error().with_source(e))?;
-    let found: Vec<_> =
-        CertificateDer::pem_slice_iter(&pem).collect::<Result<_, _>>().map_err(|e| error().with_source(e))?;
+    let error = |e| Error::invalid_input(format!("cannot read the certificates in {path:?}")).with_source(e);
+    let contents = read_file(path).await.map_err(error)?;
+    // The parser's error may quote the file, which may also have a key.
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&plain_pem(&contents)).collect();
+    let mut found = found.map_err(|_| {
+        Error::invalid_input(format!(
+            "{path:?} is not valid PEM; it may be cut short or lack its line breaks"
+        ))
+    })?;
     if found.is_empty() {
-        return Err(Error::invalid_input(format!("{path:?} contains no certificate in PEM format")));
+        found.push(contents.into());
+    }
+    // A bundle may have entries that cannot be parsed. If it has no others, every server would be refused.
+    if !found.iter().any(is_certificate) {
+        return Err(Error::invalid_input(format!("{path:?} contains no certificate in PEM or DER format")));
     }
     Ok(found)
 }
 
-/// The private key in a PEM file.
+/// The private key in a PEM file, which may be indented, or in a DER file.
 ///
 /// # Errors
 ///
@@ -38,13 +48,13 @@ pub async fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
 ///
 /// Dropping the future has no effect.
 pub async fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>> {
-    let pem = read(path).await;
-    let pem =
-        pem.map_err(|e| Error::invalid_input(format!("cannot read the key in {path:?}")).with_source(e))?;
+    let error = |e| Error::invalid_input(format!("cannot read the key in {path:?}")).with_source(e);
+    let contents = read_file(path).await.map_err(error)?;
     // The parser's error may quote the file.
-    PrivateKeyDer::from_pem_slice(&pem).map_err(|_| {
+    PrivateKeyDer::from_pem_slice(&plain_pem(&contents)).or_else(|_| contents.try_into()).map_err(|_| {
         Error::invalid_input(format!(
-            "{path:?} contains no private key in PEM format without a passphrase; `openssl pkey` removes a passphrase"
+            "{path:?} contains no private key in PEM or DER format without a passphrase; `openssl pkey` removes a \
+             passphrase"
         ))
     })
 }
@@ -53,12 +63,13 @@ pub async fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>> {
 ///
 /// # Errors
 ///
-/// It has none.
+/// It has none, or those of [`check_system_file`].
 ///
 /// # Cancel safety
 ///
 /// Dropping the future has no effect.
 pub async fn system_certificates() -> Result<Vec<CertificateDer<'static>>> {
+    check_system_file().await?;
     // This may be the thread that renews all locks, which a slow disk must not delay.
     let found = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await;
     let found = found.map_err(|_| runtime_shut_down())?.certs;
@@ -69,8 +80,77 @@ pub async fn system_certificates() -> Result<Vec<CertificateDer<'static>>> {
     Ok(found)
 }
 
-/// Reads a file without the byte order mark that editors on Windows put first.
-async fn read(path: &Path) -> std::io::Result<Vec<u8>> {
-    let contents = read_file(path).await?;
-    Ok(contents.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&contents).into())
+/// Checks the size of the file that replaces the root certificates of the system. Their reader has no limit.
+///
+/// # Errors
+///
+/// The file that `SSL_CERT_FILE` names is too large.
+///
+/// # Cancel safety
+///
+/// Dropping the future has no effect.
+pub async fn check_system_file() -> Result<()> {
+    let Some(path) = env::var_os("SSL_CERT_FILE") else { return Ok(()) };
+    match read_file(path.as_ref()).await {
+        Err(e) if e.kind() == io::ErrorKind::FileTooLarge => {
+            let text = format!("cannot read the certificates in {path:?}, which `SSL_CERT_FILE` names");
+            Err(Error::invalid_input(text).with_source(e))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Removes the byte order mark that editors on Windows put first, and the indentation of a copy from YAML.
+fn plain_pem(contents: &[u8]) -> Vec<u8> {
+    let text = contents.strip_prefix("\u{feff}".as_bytes()).unwrap_or(contents);
+    text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).collect::<Vec<_>>().join(&b'\n')
+}
+
+/// Each of the two parsers takes some certificates that the other one refuses.
+fn is_certificate(der: &CertificateDer<'_>) -> bool {
+    webpki::anchor_from_trusted_cert(der).is_ok() || Certificate::from_der(der).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use lock_conformance::servers::Certificates;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn files_are_read_as_der_and_with_indentation() {
+        let files = Certificates::self_signed().unwrap();
+        let path = |name: &str| files.folder().join(name);
+        files.openssl("x509 -in server.pem -outform der -out der.pem").unwrap();
+        files.openssl("pkcs8 -topk8 -nocrypt -in server.key -outform der -out der.key").unwrap();
+        for ending in ["pem", "key"] {
+            let text = fs::read_to_string(path(&format!("server.{ending}"))).unwrap();
+            let indented = format!("\u{feff}  {}", text.replace('\n', " \r\n\t  "));
+            fs::write(path(&format!("indented.{ending}")), indented).unwrap();
+        }
+        let read = async |name: &str| {
+            let chain = certificates(&path(&format!("{name}.pem"))).await.unwrap();
+            (chain, private_key(&path(&format!("{name}.key"))).await.unwrap())
+        };
+        for name in ["der", "indented"] {
+            assert_eq!(read(name).await, read("server").await, "{name}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_file_without_a_certificate_or_a_key_is_named() {
+        let files = Certificates::self_signed().unwrap();
+        let (path, pem) = (files.folder().join("bad"), fs::read_to_string(files.file("server.pem")).unwrap());
+        let lines: Vec<_> = pem.lines().collect();
+        let without_a_line = [&lines[..2], &lines[3..]].concat().join("\n");
+        for contents in ["", "0 words", &pem[..200], &lines.join(" "), &without_a_line] {
+            fs::write(&path, contents).unwrap();
+            for error in [certificates(&path).await.unwrap_err(), private_key(&path).await.unwrap_err()] {
+                assert_eq!(error.kind(), ErrorKind::InvalidInput, "{contents}");
+                assert!(error.to_string().contains(&format!("{path:?}")), "{error}");
+            }
+        }
+    }
 }

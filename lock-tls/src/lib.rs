@@ -5,6 +5,7 @@ mod diagnosis;
 pub mod files;
 #[cfg(feature = "p521")]
 mod p521;
+pub mod pem;
 mod problem;
 mod verifier;
 

@@ -1,15 +1,14 @@
 use std::{io, sync::Arc};
 
-use base64::{Engine, prelude::BASE64_STANDARD};
 use lock_core::{
     Error, ErrorKind, Result,
     backend::{Address, ClientCertificate, Login, TlsMode},
 };
-use lock_tls::{Problem, TlsStream, files};
+use lock_tls::{Problem, TlsStream, files, pem};
 use rustls::{
     ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier,
     crypto::{CryptoProvider, aws_lc_rs},
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName},
+    pki_types::ServerName,
     server::ParsedCertificate,
 };
 use tokio::net::TcpStream;
@@ -42,7 +41,7 @@ impl TlsSettings {
             None => files::system_certificates().await?,
         };
         let unusable = |e| Error::invalid_input("the TLS certificates cannot be used").with_source(e);
-        let mut driver = TlsOptions::new().with_pem_ca(&certificates_pem(&trusted)).map_err(unusable)?;
+        let mut driver = TlsOptions::new().with_pem_ca(&pem::certificates(&trusted)).map_err(unusable)?;
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted);
         let config = config_builder()?.with_root_certificates(roots);
@@ -57,7 +56,9 @@ impl TlsSettings {
             );
             return Err(Error::new(ErrorKind::Unsupported, text).with_source(e));
         }
-        driver = driver.with_pem_identity(&certificates_pem(&chain), &key_pem(&key)).map_err(unusable)?;
+        driver = driver
+            .with_pem_identity(&pem::certificates(&chain), &pem::private_key(&key))
+            .map_err(unusable)?;
         let config = config.with_client_auth_cert(chain, key).map_err(|e| {
             Error::invalid_input(format!("the key in {key_file:?} cannot be used with {certificate:?}"))
                 .with_source(e)
@@ -126,22 +127,4 @@ fn config_builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>> {
         Error::new(ErrorKind::Unsupported, "the default crypto provider of this process cannot do TLS")
             .with_source(e)
     })
-}
-
-/// The driver takes only PEM.
-fn certificates_pem(certificates: &[CertificateDer<'_>]) -> String {
-    certificates.iter().map(|certificate| pem("CERTIFICATE", certificate)).collect()
-}
-
-fn key_pem(key: &PrivateKeyDer<'_>) -> String {
-    let label = match key {
-        PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
-        PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
-        _ => "PRIVATE KEY",
-    };
-    pem(label, key.secret_der())
-}
-
-fn pem(label: &str, der: &[u8]) -> String {
-    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", BASE64_STANDARD.encode(der))
 }

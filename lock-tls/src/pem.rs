@@ -1,0 +1,25 @@
+//! Writes certificates and keys for the drivers that take only PEM.
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+/// These certificates in PEM format.
+#[must_use]
+pub fn certificates(certificates: &[CertificateDer<'_>]) -> String {
+    certificates.iter().map(|certificate| section("CERTIFICATE", certificate)).collect()
+}
+
+/// This key in PEM format.
+#[must_use]
+pub fn private_key(key: &PrivateKeyDer<'_>) -> String {
+    let label = match key {
+        PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
+        PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
+        _ => "PRIVATE KEY",
+    };
+    section(label, key.secret_der())
+}
+
+fn section(label: &str, der: &[u8]) -> String {
+    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", BASE64_STANDARD.encode(der))
+}
