@@ -43,6 +43,8 @@ pub const DRIVER: Driver = Driver {
         "unix",
         "redis+unix",
         "valkey+unix",
+        "redis+socket",
+        "rediscache",
     ],
     example: "redis://127.0.0.1:6379",
     guarantees: guarantees::minimum,

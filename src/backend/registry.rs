@@ -70,6 +70,8 @@ const FEATURES: &[(&str, &str)] = &[
     ("unix", "redis"),
     ("redis+unix", "redis"),
     ("valkey+unix", "redis"),
+    ("redis+socket", "redis"),
+    ("rediscache", "redis"),
     ("redis+sentinel", "redis"),
     ("rediss+sentinel", "redis"),
     ("etcd", "etcd"),
@@ -83,6 +85,8 @@ const FEATURES: &[(&str, &str)] = &[
     ("mariadb", "mysql"),
     ("mysql2", "mysql"),
     ("trilogy", "mysql"),
+    ("mysqlgis", "mysql"),
+    ("mysql-connector", "mysql"),
     ("mariadb+mariadbconnector", "mysql"),
     ("mariadb+pymysql", "mysql"),
     ("mysql+aiomysql", "mysql"),
@@ -93,6 +97,8 @@ const FEATURES: &[(&str, &str)] = &[
     ("postgres", "postgres"),
     ("postgresql", "postgres"),
     ("postgis", "postgres"),
+    ("psql", "postgres"),
+    ("pgsql", "postgres"),
     ("postgresql+asyncpg", "postgres"),
     ("postgresql+pg8000", "postgres"),
     ("postgresql+psycopg", "postgres"),
@@ -203,6 +209,15 @@ mod tests {
             ("a:26379,b:26379", "redis-sentinel://a:26379,b:26379/mymaster"),
             ("jdbc:postgresql://me:s3cr3t@db/app", "postgresql://me:***@db/app"),
             ("mysql+otherdriver://me:s3cr3t@db/app", "mysql://me:***@db/app"),
+            ("db+postgresql+psycopg://me:s3cr3t@db/app", "postgresql://me:***@db/app"),
+            ("socket:///run/redis.sock?virtual_host=1", "unix:///run/redis.sock?virtual_host=1"),
+            ("pymemcache://cache:11211", "memcached://cache:11211"),
+            ("cache+memcached://cache:11211/", "memcached://cache:11211/"),
+            ("sentinel://a:26379;sentinel://b:26380", "redis-sentinel://a:26379,b:26380/mymaster"),
+            (
+                "sentinel://:s3;cr/3t@a/2;sentinel://:s3;cr/3t@b/2?ssl=true;",
+                "redis-sentinel://:***@a,b/mymaster/2?ssl=true",
+            ),
         ] {
             assert!(text(address).ends_with(&format!(" {url}")), "{address}: {}", text(address));
         }

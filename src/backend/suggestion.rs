@@ -1,12 +1,18 @@
 //! Turns the addresses that other tools take into the URLs of polylock.
 
-use super::{Address, Url};
+use super::{Address, MaskedUrl, Url};
 
 /// Says which URL to write instead of this text, if its form is known.
 pub(super) fn suggestion(text: &str) -> Option<String> {
     let masked = |url: String| Some(Url::parse(&url).ok()?.masked());
     if let Some(url) = with_scheme(text) {
         return Some(format!("the URL has no scheme; write for example {}", masked(url)?));
+    }
+    if let Some(url) = of_sentinels(text) {
+        return Some(format!(
+            "the URL lacks the name of the primary, which is `master_name` in Celery's transport options; with that \
+             name for `mymaster`, write {url}"
+        ));
     }
     let url = masked(without_driver(text)?)?;
     Some(format!("the scheme of the URL names the driver of another program; write {url}"))
@@ -35,14 +41,34 @@ fn with_scheme(text: &str) -> Option<String> {
     Some(format!("{scheme}://{}{path}{rest}", servers.replace(' ', "")))
 }
 
-/// For `jdbc:postgresql://…` of Java and `mysql+pymysql://…` of SQLAlchemy.
+/// For Celery's `sentinel://:password@a/0;sentinel://:password@b/0`.
+fn of_sentinels(text: &str) -> Option<MaskedUrl> {
+    let parts = text.strip_prefix("sentinel://")?.trim_end_matches(';').split(";sentinel://");
+    let urls: Vec<_> =
+        parts.map(|part| Url::parse(&format!("sentinel://{part}")).ok()).collect::<Option<_>>()?;
+    let sentinels: Vec<_> =
+        urls.iter().map(|url| url.authority_after_last_at().ok()).collect::<Option<_>>()?;
+    let servers: Vec<_> = sentinels.iter().map(|sentinel| &*sentinel.servers).collect();
+    let login =
+        urls.first()?.rest().rsplit_once('@').map_or_else(|| "//".into(), |(login, _)| format!("{login}@"));
+    let rest = format!("{login}{}/mymaster/{}", servers.join(","), sentinels.first()?.path);
+    // Options may ask for protection, and may stand behind any of the sentinels.
+    let url = urls.iter().find(|url| url.masked().to_string().contains('?')).or_else(|| urls.first())?;
+    Some(url.clone().respelled("redis-sentinel", rest.trim_end_matches('/')).masked())
+}
+
+/// For `jdbc:postgresql://…` of Java, `mysql+pymysql://…` of SQLAlchemy, `db+mysql://…` of Celery and `pymemcache://…`
+/// of django-environ.
 fn without_driver(text: &str) -> Option<String> {
-    let (scheme, rest) = text.strip_prefix("jdbc:").unwrap_or(text).split_once("://")?;
+    let inner = ["jdbc:", "db+", "sqla+", "cache+"].iter().find_map(|prefix| text.strip_prefix(prefix));
+    let (scheme, rest) = inner.unwrap_or(text).split_once("://")?;
     let url = format!(
         "{}://{rest}",
         match scheme.split('+').next()? {
             "mysql2" => "mysql",
-            known @ ("mariadb" | "mysql" | "postgres" | "postgresql") => known,
+            "memcache" | "pylibmc" | "pymemcache" => "memcached",
+            "socket" => "unix",
+            known @ ("mariadb" | "memcached" | "mysql" | "postgres" | "postgresql") => known,
             _ => return None,
         }
     );

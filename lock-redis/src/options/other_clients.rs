@@ -1,4 +1,4 @@
-//! What the URLs of other Redis clients have: redis-py and Celery, ioredis, go-redis, and redis-rs.
+//! What the URLs of other Redis clients have: redis-py, Celery and Django, ioredis, go-redis, and redis-rs.
 
 use lock_core::{
     Result,
@@ -10,6 +10,7 @@ use super::scheme::{Scheme, Topology};
 /// Options for pools, retries and texts. They protect nothing, and polylock has its own rules for what they set.
 const IGNORED: &[&str] = &[
     "abortConnect",
+    "client_class",
     "client_name",
     "conn_max_idle_time",
     "conn_max_lifetime",

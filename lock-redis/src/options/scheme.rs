@@ -23,7 +23,9 @@ impl Scheme {
         let scheme = url.scheme();
         let suffix = scheme.find(['-', '+']).map_or("", |start| &scheme[start..]);
         let topology = match scheme.rsplit(['-', '+']).next() {
-            Some("unix") => Topology::Unix,
+            Some("unix" | "socket") => Topology::Unix,
+            // django-environ has one scheme for hosts and sockets.
+            Some("rediscache") if url.rest().starts_with("///") => Topology::Unix,
             Some("sentinel") => Topology::Sentinel,
             Some("cluster") => Topology::Cluster,
             Some("quorum") => Topology::Quorum,

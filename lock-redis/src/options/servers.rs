@@ -73,7 +73,10 @@ impl Servers {
                 Err(url.invalid(&format!("it must be written {}:///path/to/redis.sock", url.scheme())))
             }
             Topology::Unix => {
-                Ok((Self::One(Endpoint::Unix(format!("/{path}").into())), take_database(url, "", "")?))
+                // django-environ writes the database behind the socket.
+                let parts = path.rsplit_once(':').filter(|_| url.scheme() == "rediscache");
+                let (path, database) = parts.unwrap_or((path, ""));
+                Ok((Self::One(Endpoint::Unix(format!("/{path}").into())), take_database(url, database, "")?))
             }
             Topology::One | Topology::Quorum => {
                 let server = Address::parse(servers, PORT).ok_or_else(|| {
@@ -88,10 +91,11 @@ impl Servers {
     }
 }
 
-/// Returns the number of the database, from the path or from the option `db`.
+/// Returns the number of the database, from the path, the option `db`, or Celery's `virtual_host`.
 fn take_database(url: &mut Url, path: &str, hint: &str) -> Result<u16> {
     let path = Some(path.trim_end_matches('/').to_owned()).filter(|path| !path.is_empty());
-    let number = take_once(url, "database", path, &["db"])?.map_or(Ok(0), |number| number.parse());
+    let number =
+        take_once(url, "database", path, &["db", "virtual_host"])?.map_or(Ok(0), |number| number.parse());
     number.map_err(|_| url.invalid(&format!("the database must be a number{hint}")))
 }
 

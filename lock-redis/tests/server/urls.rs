@@ -88,6 +88,11 @@ async fn the_urls_of_hosting_services_work() {
         ("Redis Cloud", format!("redis://default:{KEY}@{tcp}"), TlsMode::Off),
         ("Aiven", format!("valkeys://default:{KEY}@{tls}?ca={ca}"), TlsMode::Verify),
         ("Railway", format!("redis://default:{KEY}@{tcp}?family=0"), TlsMode::Off),
+        (
+            "django-environ",
+            format!("rediscache://{tcp}/1?client_class=django_redis.client.DefaultClient&password={KEY}"),
+            TlsMode::Off,
+        ),
         ("redis-cli", format!("valkey://{KEY}@{tcp}/1"), TlsMode::Off),
         (
             "redis-py",
@@ -133,6 +138,8 @@ async fn a_unix_socket_works() {
     for url in [
         format!("unix://:ab/cd@{}?db=1", path.replace('@', "%40")),
         format!("redis+unix://{path}?db=1&user=default&pass=ab/cd"),
+        format!("redis+socket://{path}?virtual_host=1&password=ab/cd"),
+        format!("rediscache://{path}:1?password=ab/cd"),
     ] {
         assert_eq!(works(&url).await, TlsMode::Off);
     }
