@@ -7,11 +7,19 @@ use lock_sql::{Class, Connector as _};
 use sqlx::{AssertSqlSafe, MySqlConnection, Row};
 
 use crate::{
-    catalog::is_read_only, connector::Connector, error::Failure, guarantees::variable, table::Table,
+    catalog::{existing_tables, is_read_only},
+    connector::Connector,
+    error::Failure,
+    guarantees::variable,
+    table::Table,
 };
 
+/// What follows a `SET GLOBAL`, which a restart undoes.
+const KEEP: &str = "-- Set it in the server's configuration, too.";
+
 /// Each right, and a statement that needs only that one. They are prepared, and never run.
-const RIGHTS: [(&str, &str); 4] = [
+const RIGHTS: [(&str, &str); 5] = [
+    ("CREATE", "CREATE TABLE ? (name INT)"),
     ("SELECT", "SELECT name FROM ?"),
     ("INSERT", "INSERT INTO ? (name) VALUES (0)"),
     ("UPDATE", "UPDATE ? SET name = 0"),
@@ -53,14 +61,13 @@ async fn describe(connection: &mut MySqlConnection, table: &Table) -> Result<Ser
         (&table.records(), records),
         (&shares, "readers and semaphores"),
     ] {
-        // Most users need no shared locks. Their table may not exist yet, which a grant takes only with `CREATE`.
+        // Most users need no shared locks.
         let finding = if table == shares { Finding::risk } else { Finding::error };
-        let create = if table == shares { "CREATE, " } else { "" };
         let rights = missing_rights(connection, table).await?.join(", ");
         if !rights.is_empty() {
             info.findings.push(finding(
                 format!("the user lacks {rights} on `{table}`, which {purpose} need"),
-                format!("GRANT {create}{rights} ON `{database}`.`{table}` TO '{user}'@'{host}';"),
+                format!("GRANT {rights} ON `{database}`.`{table}` TO '{user}'@'{host}';"),
             ));
         }
     }
@@ -71,7 +78,9 @@ async fn describe(connection: &mut MySqlConnection, table: &Table) -> Result<Ser
 /// Asks the server itself, because rights may come from roles and patterns.
 async fn missing_rights(connection: &mut MySqlConnection, table: &str) -> Result<Vec<&'static str>, Failure> {
     let mut missing = Vec::new();
-    for (right, statement) in RIGHTS {
+    // The first request that needs a table creates it. The user sees a table only with some right on it.
+    let exists = !existing_tables(connection, [table]).await?.is_empty();
+    for (right, statement) in RIGHTS.into_iter().filter(|(right, _)| !exists || *right != "CREATE") {
         let text = format!("PREPARE polylock_check FROM '{}'", statement.replace('?', &format!("`{table}`")));
         match sqlx::raw_sql(AssertSqlSafe(text)).execute(&mut *connection).await.map_err(Failure::from) {
             Err(failure) if failure.class() == Class::MissingRight => missing.push(right),
@@ -89,12 +98,12 @@ async fn settings(connection: &mut MySqlConnection) -> Result<Vec<Finding>, Fail
     }
     if is(connection, "log_bin", "ON").await? && is(connection, "binlog_format", "STATEMENT").await? {
         let problem = "binlog_format is STATEMENT, with which InnoDB refuses the writes of locks";
-        findings.push(Finding::error(problem, "SET GLOBAL binlog_format = 'ROW';"));
+        findings.push(Finding::error(problem, format!("SET GLOBAL binlog_format = 'ROW';\n{KEEP}")));
     }
     if is(connection, "innodb_flush_log_at_trx_commit", "0").await? {
         findings.push(Finding::risk(
             "innodb_flush_log_at_trx_commit is 0, so two clients can hold a lock after the server has crashed",
-            "SET GLOBAL innodb_flush_log_at_trx_commit = 1;",
+            format!("SET GLOBAL innodb_flush_log_at_trx_commit = 1;\n{KEEP}"),
         ));
     }
     if is(connection, "wsrep_on", "ON").await? {

@@ -63,7 +63,7 @@ async fn prepare(
     Ok((guarantees, statements))
 }
 
-/// Creates the tables of locks, queues and fences. `more` creates the others that a request needs.
+/// Creates the tables of locks, queues and fences if they are missing. `more` creates the others that a request needs.
 ///
 /// # Errors
 ///
@@ -75,7 +75,10 @@ pub(crate) async fn create_tables(
     more: String,
 ) -> Result<(), Failure> {
     require_writable(connection, connector).await?;
-    let created = match create(connection, connector, table.create_locks() + &more).await {
+    // `IF NOT EXISTS` needs the right to create a table even if it exists.
+    let existing = connector.step(existing_tables(connection, [table.locks(), &table.queues()])).await?;
+    let text = if existing.len() < 2 { table.create_locks() + &more } else { more };
+    let created = match create(connection, connector, text).await {
         // Locks need no right on the table of fences.
         Ok(()) => create(connection, connector, table.create_fences())
             .await
@@ -86,7 +89,7 @@ pub(crate) async fn create_tables(
         let error = failure.into_error(connector.server());
         let text = format!(
             "{error}; to create the tables as another user, run the SQL from `polylock schema` or \
-             `MysqlOptions::migration`"
+             `MysqlOptions::migration`, and grant SELECT, INSERT, UPDATE and DELETE on them to this user"
         );
         Error::new(error.kind(), text).into()
     })
@@ -97,6 +100,9 @@ async fn create(
     connector: &Connector,
     text: String,
 ) -> Result<(), Failure> {
+    if text.is_empty() {
+        return Ok(());
+    }
     let mut retries_left = RETRIES;
     loop {
         match connector.step(sqlx::raw_sql(AssertSqlSafe(text.clone())).execute(&mut **connection)).await {

@@ -72,6 +72,11 @@ impl Catalog {
         self.own.iter().any(|own| own == name)
     }
 
+    /// Returns `true` if polylock has created nothing.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.own.is_empty()
+    }
+
     /// Returns `true` if nothing is missing, except perhaps for shared locks.
     pub(crate) fn is_complete(&self) -> bool {
         OBJECTS.iter().all(|(_, name, _)| self.owns(name))

@@ -8,7 +8,11 @@ use crate::connector::Connector;
 
 pub(crate) const REMEDIES: &[(Promise, &str)] = &[
     (Promise::Exclusion(Fault::ServerRestart), "set `synchronous_commit = on`"),
-    (Promise::Exclusion(Fault::Failover), "set `synchronous_standby_names`, and no `statement_timeout`"),
+    (
+        Promise::Exclusion(Fault::Failover),
+        "run a standby, name it in `synchronous_standby_names`, and set `synchronous_commit = on` and no \
+         `statement_timeout`",
+    ),
     (
         Promise::Push,
         "add `listen=HOST:PORT` of the server itself to the URL, because a pooler loses notifications",

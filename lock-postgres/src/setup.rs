@@ -2,7 +2,7 @@ use lock_core::{
     Error, ErrorKind, Result,
     guarantees::{Guarantees, Wakeup},
 };
-use sqlx::{AssertSqlSafe, PgConnection};
+use sqlx::{AssertSqlSafe, PgConnection, Row};
 use tokio::time::timeout;
 
 use crate::{
@@ -91,17 +91,17 @@ pub(crate) async fn create(
         "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL client_min_messages = warning; \
          SELECT pg_advisory_xact_lock({CREATION})"
     );
-    connector
-        .step(sqlx::raw_sql(AssertSqlSafe(begin)).execute(&mut *connection))
-        .await
-        .map_err(with_remedy)?;
+    connector.step(sqlx::raw_sql(AssertSqlSafe(begin)).execute(&mut *connection)).await?;
     let catalog = connector.step(Catalog::read(connection, schema)).await?;
     let statements = missing(connector, schema, &catalog, shares)? + "COMMIT";
-    connector
-        .step(sqlx::raw_sql(AssertSqlSafe(statements)).execute(connection))
-        .await
-        .map_err(with_remedy)?;
-    Ok(())
+    // After an error, the transaction answers no more questions.
+    let remedy = connector.step(remedy(connection, schema, &catalog)).await?;
+    match connector.step(sqlx::raw_sql(AssertSqlSafe(statements)).execute(connection)).await {
+        Err(error) if error.kind() == ErrorKind::Denied => {
+            Err(Error::new(error.kind(), format!("{error}; {remedy}")))
+        }
+        outcome => outcome.map(drop),
+    }
 }
 
 /// Returns the statements that create what is missing.
@@ -132,12 +132,25 @@ fn foreign(connector: &Connector, schema: &Schema, name: &str) -> Error {
     Error::new(ErrorKind::ForeignData, text)
 }
 
-fn with_remedy(error: Error) -> Error {
-    let text = format!(
-        "{error}; to create the schema, the user needs `GRANT CREATE ON DATABASE`. Or let its owner run the SQL from \
-         `polylock schema` (in a program: `PostgresOptions::migration`)"
-    );
-    Error::new(error.kind(), text)
+/// What to do if this user may not create what is missing.
+async fn remedy(connection: &mut PgConnection, schema: &Schema, catalog: &Catalog) -> sqlx::Result<String> {
+    let migrate = "run the SQL from `polylock schema` (in a program: `PostgresOptions::migration`), and then grant the \
+                   rights that `polylock check` prints";
+    if !catalog.is_empty() {
+        // No right lets a user replace the procedures of another one.
+        return Ok(format!("to add what the schema lacks, let its owner {migrate}"));
+    }
+    let names = sqlx::raw_sql("SELECT quote_ident(current_database()), quote_ident(current_user)");
+    let names = names.fetch_one(connection).await?;
+    let (database, user): (&str, &str) = (names.try_get_unchecked(0)?, names.try_get_unchecked(1)?);
+    let right = if catalog.has_schema {
+        format!("USAGE, CREATE ON SCHEMA {}", schema.quoted())
+    } else {
+        format!("CREATE ON DATABASE {database}")
+    };
+    Ok(format!(
+        "to create the tables, the user needs `GRANT {right} TO {user}`. Or let the database's owner {migrate}"
+    ))
 }
 
 fn check_version(number: Option<u32>) -> Result<()> {

@@ -21,7 +21,10 @@ use tracing::{
     span::{Attributes, Id, Record},
 };
 
-use crate::support::{Kind, Server, busy, claim, connect, held};
+use crate::{
+    shared_locks::reader,
+    support::{Kind, Server, busy, claim, connect, held},
+};
 
 /// The rights that the README recommends.
 const LEAST: &str = "GRANT SELECT, INSERT, UPDATE, DELETE ON app.polylock TO 'locks'@'%'; \
@@ -92,10 +95,15 @@ async fn each_finding_has_the_statement_that_mends_it(kind: Kind) {
     let info = backend.server_info().await.unwrap();
     let product = if kind == Kind::Oracle { "MySQL " } else { "MariaDB " };
     assert!(server.sql("SELECT VERSION()").starts_with(info.version.unwrap().strip_prefix(product).unwrap()));
-    let found: Vec<_> = info.findings.iter().map(|finding| (finding.is_error, &*finding.remedy)).collect();
+    let found: Vec<_> =
+        info.findings.iter().map(|it| (it.is_error, it.remedy.lines().next().unwrap())).collect();
+    // A user without any right on a table cannot tell whether it exists.
     let expected = [
         (true, "GRANT INSERT, UPDATE ON `app`.`polylock` TO 'locks'@'127.0.0.1';"),
-        (true, "GRANT SELECT, INSERT, UPDATE, DELETE ON `app`.`polylock_record` TO 'locks'@'127.0.0.1';"),
+        (
+            true,
+            "GRANT CREATE, SELECT, INSERT, UPDATE, DELETE ON `app`.`polylock_record` TO 'locks'@'127.0.0.1';",
+        ),
         (
             false,
             "GRANT CREATE, SELECT, INSERT, UPDATE, DELETE ON `app`.`polylock_share` TO 'locks'@'127.0.0.1';",
@@ -103,8 +111,36 @@ async fn each_finding_has_the_statement_that_mends_it(kind: Kind) {
         (false, "SET GLOBAL innodb_flush_log_at_trx_commit = 1;"),
     ];
     assert_eq!(found, expected);
-    server.sql(&expected.map(|(_, remedy)| remedy).concat());
+    follow_advice(&server).await;
+}
+
+/// Runs the remedies of all findings. Then none is left, and locks, records and shared locks work.
+async fn follow_advice(server: &Server) {
+    let findings = server.backend().await.server_info().await.unwrap().findings;
+    assert_ne!(findings, []);
+    for finding in findings {
+        server.sql(&finding.remedy);
+    }
+    let (backend, ours) = (server.backend().await, claim("a"));
     assert_eq!(backend.server_info().await.unwrap().findings, []);
+    held(&backend, &reader("b")).await;
+    let version = RecordVersion::new(held(&backend, &ours).await.token, 1);
+    let write = RecordWrite::new("", b"done".as_slice(), version);
+    assert_eq!(backend.write_record(&ours, &write).await.unwrap(), Written::Written);
+}
+
+on_both!(the_advice_after_an_upgrade_gives_records_and_shared_locks);
+async fn the_advice_after_an_upgrade_gives_records_and_shared_locks(kind: Kind) {
+    for grants in [LEAST, "GRANT SELECT, INSERT, UPDATE, DELETE ON app.* TO 'locks'@'%'"] {
+        let server = restricted(kind, grants);
+        server.sql("DROP TABLE polylock_record, polylock_share");
+        follow_advice(&server).await;
+    }
+}
+
+on_both!(the_advice_for_a_log_of_statements_gives_locks);
+async fn the_advice_for_a_log_of_statements_gives_locks(kind: Kind) {
+    follow_advice(&Server::start(kind, &["--log-bin=log", "--binlog-format=STATEMENT"])).await;
 }
 
 on_both!(a_user_who_may_not_create_the_tables_gets_the_statements);
@@ -115,6 +151,7 @@ async fn a_user_who_may_not_create_the_tables_gets_the_statements(kind: Kind) {
     let error = MysqlBackend::connect(server.options()).await.unwrap_err();
     assert_eq!((error.kind(), error.is_transient()), (ErrorKind::Denied, false), "{error}");
     assert!(error.to_string().contains("`polylock schema`"), "{error}");
+    assert!(error.to_string().contains("grant SELECT, INSERT, UPDATE and DELETE"), "{error}");
     // These statements are enough.
     server.sql(&server.options().migration());
     server.sql(&LEAST.replace('%', "127.0.0.1"));
@@ -190,7 +227,7 @@ async fn a_foreign_table_is_refused_and_not_changed(kind: Kind) {
 /// Pretends to be a MySQL server without TLS that logs users in with `plugin`. Returns what the client sends,
 /// and its error.
 async fn what_a_fake_server_receives(plugin: &str, options: MysqlOptions) -> (Vec<u8>, String) {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let listener = tokio::net::TcpListener::bind("127.0.0.2:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let greeting = [
         b"\x0a8.0.40\0\x07\0\0\0abcdefgh\0".as_slice(),
@@ -220,8 +257,8 @@ async fn what_a_fake_server_receives(plugin: &str, options: MysqlOptions) -> (Ve
 }
 
 #[tokio::test]
-async fn a_fake_server_gets_no_password_unless_the_options_allow_it() {
-    let options = MysqlOptions::new("127.0.0.1", "app", "locks").password("s3cr3t");
+async fn a_fake_server_on_another_host_gets_no_password_unless_the_options_allow_it() {
+    let options = MysqlOptions::new("127.0.0.2", "app", "locks").password("s3cr3t");
     for plugin in ["mysql_clear_password", "sha256_password", "caching_sha2_password"] {
         let (received, error) = what_a_fake_server_receives(plugin, options.clone()).await;
         assert_eq!(received, b"", "{plugin}");
@@ -284,7 +321,6 @@ async fn tls_is_verified_against_the_given_roots(kind: Kind) {
     for untrusted in [
         at("localhost", "tls=verify"),
         at("127.0.0.1", &format!("ca={certificate}")),
-        at("localhost", ""),
         // The server requires TLS.
         at("localhost", "tls=off"),
     ] {

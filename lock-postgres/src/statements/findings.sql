@@ -15,34 +15,69 @@ FROM ours JOIN pg_class ON relnamespace = ours.oid, LATERAL (
 ) missing (rights)
 WHERE relname IN ('locks', 'queue', 'records', 'shared_claims') AND rights IS NOT NULL
 UNION ALL
-SELECT true, format('the user may not call %I.%I', nspname, proname),
+SELECT NOT is_for_shares,
+    format('the user may not call %I.%I, which %s need', nspname, proname,
+        CASE WHEN is_for_shares THEN 'readers and semaphores' ELSE 'locks' END),
     format('GRANT EXECUTE ON ROUTINE %I.%I TO %I;', nspname, proname, current_user)
-FROM ours JOIN pg_proc ON pronamespace = ours.oid
-WHERE proname IN ('acquire', 'release', 'write_record', 'hand_over', 'next_token', 'microseconds_until')
+FROM ours JOIN pg_proc ON pronamespace = ours.oid,
+    LATERAL (SELECT proname IN ('acquire_shares', 'release_shares', 'admit', 'prune_shares')) kind (is_for_shares)
+WHERE (is_for_shares
+        OR proname IN ('acquire', 'release', 'write_record', 'hand_over', 'next_token', 'microseconds_until'))
     AND NOT has_function_privilege(pg_proc.oid, 'EXECUTE')
 UNION ALL
-SELECT is_error, problem, remedy FROM (VALUES
-    (pg_is_in_recovery(), true,
-        'the server is a standby', 'connect to the primary, or name all servers in the URL'),
+-- The first shared claim adds what an earlier release has not created. For that, its user must own `release`.
+SELECT false,
+    format('the schema %I lacks what readers and semaphores need, and the user may not add it', nspname),
+    concat_ws(chr(10),
+        format('as %I, run the SQL that `polylock schema` prints for this URL, and then:', pg_get_userbyid(proowner)),
+        format('GRANT SELECT, INSERT, UPDATE, DELETE ON %I.shared_claims TO %I;', nspname, current_user),
+        (SELECT format('GRANT EXECUTE ON ROUTINE %1$I.acquire_shares, %1$I.release_shares, %1$I.admit, %1$I.prune_shares
+            TO %2$I;', nspname, current_user) FROM pg_default_acl WHERE defaclobjtype = 'f' LIMIT 1))
+FROM ours JOIN pg_proc ON pronamespace = ours.oid AND proname = 'release'
+WHERE NOT EXISTS (SELECT FROM pg_class WHERE relnamespace = ours.oid AND relname = 'shared_claims')
+    AND NOT (pg_has_role(proowner, 'USAGE') AND has_schema_privilege(ours.oid, 'CREATE'))
+UNION ALL
+SELECT true, 'the server is a standby', 'connect to the primary, or name all servers in the URL'
+WHERE pg_is_in_recovery()
+UNION ALL
+SELECT false, 'the encoding of the database lacks characters that a name may have',
+    concat_ws(chr(10),
+        format('CREATE DATABASE %I OWNER %I ENCODING UTF8 LOCALE ''C'' TEMPLATE template0;',
+            current_database() || '_locks', current_user),
+        -- Two hyphens would begin a comment of this file.
+        '-' || '- Then stop all clients, and name this database in their URL.')
+WHERE current_setting('server_encoding') NOT IN ('UTF8', 'SQL_ASCII')
+UNION ALL
+-- A setting must be changed where it comes from, or in a place that overrides that.
+SELECT is_error, problem, CASE
+    WHEN source = 'session' THEN format('let the application set %s = %s in the connections of its pool', name, wanted)
+    WHEN source = 'client' THEN format('set `-c %s=%s` in the `options` of the URL, or in PGOPTIONS', name, wanted)
+    WHEN source = 'database user' THEN
+        format('ALTER ROLE %I IN DATABASE %I SET %s = %s;', session_user, current_database(), name, wanted)
+    WHEN context = 'user' THEN format('ALTER ROLE %I SET %s = %s;', session_user, name, wanted)
+    WHEN source = 'command line' THEN format('start the server with `-c %s=%s`', name, wanted)
+    ELSE format('ALTER SYSTEM SET %s = %s;%sSELECT pg_reload_conf();', name, wanted, chr(10))
+END
+FROM (
+    SELECT current_setting('synchronous_standby_names') <> '', EXISTS (
+        -- A subscriber of logical replication is no standby.
+        SELECT FROM pg_stat_replication
+        WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE active_pid = pid AND slot_type = 'logical')
+    )
+) standbys (are_named, are_connected), LATERAL (VALUES
     (NOT pg_is_in_recovery() AND current_setting('transaction_read_only') = 'on', true,
-        'transactions are read-only', format('ALTER ROLE %I SET default_transaction_read_only = off;', session_user)),
-    (current_setting('synchronous_commit') = 'off', false,
-        'synchronous_commit is off, so two clients can hold a lock after the server has crashed',
-        format('ALTER ROLE %I SET synchronous_commit = on;', session_user)),
-    (current_setting('fsync') = 'off', false,
-        'fsync is off, so two clients can hold a lock after the machine has crashed',
-        'ALTER SYSTEM SET fsync = on; SELECT pg_reload_conf();'),
-    (current_setting('autovacuum') = 'off', false,
-        'autovacuum is off, so locks get slower',
-        'ALTER SYSTEM SET autovacuum = on; SELECT pg_reload_conf();'),
-    (current_setting('synchronous_standby_names') = '' AND EXISTS (SELECT FROM pg_stat_replication), false,
-        'no standby is synchronous, so two clients can hold a lock after a failover',
-        'ALTER SYSTEM SET synchronous_standby_names = ''*''; SELECT pg_reload_conf();'),
-    (current_setting('synchronous_standby_names') <> '' AND current_setting('statement_timeout') <> '0', false,
-        'statement_timeout ends the wait for a standby, so two clients can hold a lock after a failover',
-        format('ALTER ROLE %I SET statement_timeout = 0;', session_user)),
-    (current_setting('server_encoding') NOT IN ('UTF8', 'SQL_ASCII'), false,
-        'the encoding of the database lacks characters that a name may have',
-        'CREATE DATABASE locks ENCODING UTF8 TEMPLATE template0;')
-) settings (applies, is_error, problem, remedy)
+        'default_transaction_read_only', 'off', 'transactions are read-only'),
+    (current_setting('synchronous_commit') = 'off', false, 'synchronous_commit', 'on',
+        'synchronous_commit is off, so two clients can hold a lock after the server has crashed'),
+    (current_setting('fsync') = 'off', false, 'fsync', 'on',
+        'fsync is off, so two clients can hold a lock after the machine has crashed'),
+    (current_setting('autovacuum') = 'off', false, 'autovacuum', 'on',
+        'autovacuum is off, so locks get slower'),
+    (are_connected AND NOT are_named, false, 'synchronous_standby_names', '''*''',
+        'no standby is synchronous, so two clients can hold a lock after a failover'),
+    ((are_connected OR are_named) AND current_setting('synchronous_commit') = 'local', false, 'synchronous_commit', 'on',
+        'synchronous_commit is local, so two clients can hold a lock after a failover'),
+    ((are_connected OR are_named) AND current_setting('statement_timeout') <> '0', false, 'statement_timeout', '0',
+        'statement_timeout ends the wait for a standby, so two clients can hold a lock after a failover')
+) flaws (applies, is_error, name, wanted, problem) JOIN pg_settings USING (name)
 WHERE applies

@@ -17,7 +17,7 @@ use crate::{backend, claim};
 const FAILOVER: Promise = Promise::Exclusion(Fault::Failover);
 
 /// A server with a standby that has everything.
-async fn pair() -> [Postgres; 2] {
+pub(crate) async fn pair() -> [Postgres; 2] {
     let primary = Postgres::start(&[]).unwrap();
     let standby = primary.standby().unwrap();
     let streaming = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'";

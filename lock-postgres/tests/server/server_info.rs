@@ -1,35 +1,171 @@
 //! What `polylock check` learns about a server.
 
-use lock_conformance::{servers::Postgres, support::TIMEOUT};
-use lock_core::backend::Backend;
-use lock_postgres::PostgresBackend;
+use lock_conformance::{
+    servers::{PgBouncer, Postgres},
+    support::{TIMEOUT, held, until},
+};
+use lock_core::{
+    backend::{Backend, Finding, Url},
+    guarantees::{Fault, Promise},
+};
+use lock_postgres::{DRIVER, PostgresBackend, PostgresOptions};
 
-use crate::{connect, options};
+use crate::{claim, connect, options, shared_locks::reader, shares::WITHOUT_SHARES};
+
+const GUEST: &str = "CREATE ROLE guest LOGIN PASSWORD 'secret';";
+
+fn guest(server: &Postgres) -> PostgresOptions {
+    options(server, "guest", "polylock").connect_timeout(TIMEOUT)
+}
+
+/// The findings, except that of `fsync`, which is off on all test servers.
+async fn findings(backend: &(impl Backend + ?Sized)) -> Vec<Finding> {
+    let mut findings = backend.server_info().await.unwrap().findings;
+    findings.retain(|finding| !finding.problem.starts_with("fsync"));
+    findings
+}
+
+/// Does what the remedies say, line by line.
+fn follow(server: &Postgres, findings: &[Finding]) {
+    for line in findings.iter().flat_map(|finding| finding.remedy.lines()) {
+        let role = line.strip_prefix("as ").filter(|_| line.contains("`polylock schema`"));
+        let as_role = |(role, _)| format!("SET ROLE {role}; {}", guest(server).migration());
+        server.sql(&role.and_then(|rest| rest.split_once(',')).map_or_else(|| line.into(), as_role)).unwrap();
+    }
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_finding_has_the_statement_that_mends_it() {
     let server = &Postgres::start(&[]).unwrap();
-    let options = options(server, "guest", "polylock").connect_timeout(TIMEOUT);
-    let guest = "CREATE ROLE guest LOGIN PASSWORD 'secret'; ALTER ROLE guest SET synchronous_commit = off;
+    let flaws = "ALTER ROLE guest SET synchronous_commit = off;
         GRANT SELECT, INSERT, UPDATE, DELETE ON polylock.queue TO guest; GRANT SELECT ON polylock.locks TO guest;
-        REVOKE EXECUTE ON PROCEDURE polylock.acquire FROM PUBLIC";
-    server.sql(&(options.migration() + guest)).unwrap();
-    let backend = PostgresBackend::connect(options).await.unwrap();
-    let info = backend.server_info().await.unwrap();
+        REVOKE EXECUTE ON ROUTINE polylock.acquire, polylock.admit FROM PUBLIC";
+    server.sql(&(guest(server).migration() + GUEST + flaws)).unwrap();
+    let backend = PostgresBackend::connect(guest(server)).await.unwrap();
     let version = lock_conformance::Server::version(server).unwrap();
-    assert_eq!(info.version, Some(format!("PostgreSQL {version}")));
-    // The schema, two tables and the procedure; the table of shares, `synchronous_commit`, and `fsync` as on all test servers.
-    let errors = info.findings.iter().filter(|finding| finding.is_error).count();
-    assert_eq!((errors, info.findings.len()), (4, 7), "{info:#?}");
+    assert_eq!(backend.server_info().await.unwrap().version, Some(format!("PostgreSQL {version}")));
+    // The schema, two tables and `acquire`; the table of shares, `admit` and `synchronous_commit`.
+    let found = findings(&backend).await;
+    let errors = found.iter().filter(|finding| finding.is_error).count();
+    assert_eq!((errors, found.len()), (4, 7), "{found:#?}");
+    assert!(found.iter().any(|it| it.remedy == "GRANT INSERT, UPDATE, DELETE ON polylock.locks TO guest;"));
+    follow(server, &found);
+    assert_eq!(findings(&backend).await, []);
+    held(&backend, &reader("a")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_advice_after_an_upgrade_gives_shared_locks() {
+    let server = &Postgres::start(&[]).unwrap();
+    let rights =
+        "GRANT USAGE ON SCHEMA polylock TO guest; GRANT ALL ON ALL TABLES IN SCHEMA polylock TO guest;
+        ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON ROUTINES FROM PUBLIC";
+    let migration = guest(server).migration();
+    server.sql(&format!("{GUEST} SET ROLE locks; {migration} {WITHOUT_SHARES}; {rights}")).unwrap();
+    // Its first shared claim would add what is missing.
+    assert_eq!(findings(&crate::backend(server, "polylock").await).await, []);
+
+    let backend = PostgresBackend::connect(guest(server)).await.unwrap();
+    let error = backend.acquire(&reader("a")).await.unwrap_err().to_string();
+    assert!(error.contains("`polylock schema`") && !error.contains("GRANT CREATE"), "{error}");
+    let found = findings(&backend).await;
     assert!(
-        info.findings
-            .iter()
-            .any(|it| it.remedy == "GRANT INSERT, UPDATE, DELETE ON polylock.locks TO guest;")
+        matches!(&found[..], [only] if !only.is_error && only.problem.contains("semaphores")),
+        "{found:#?}"
     );
-    let (fsync, others): (Vec<_>, _) =
-        info.findings.into_iter().partition(|it| it.problem.starts_with("fsync"));
-    server.sql(&others.iter().map(|finding| &*finding.remedy).collect::<String>()).unwrap();
-    assert_eq!(backend.server_info().await.unwrap().findings, fsync);
+    follow(server, &found);
+    assert_eq!(findings(&backend).await, []);
+    held(&backend, &reader("a")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_advised_right_is_enough_to_create_the_schema() {
+    let server = &Postgres::start(&[]).unwrap();
+    server.sql(&format!("{GUEST} CREATE SCHEMA empty")).unwrap();
+    for schema in ["empty", "absent"] {
+        let options = guest(server).schema(schema).unwrap();
+        let error = PostgresBackend::connect(options.clone()).await.unwrap_err().to_string();
+        server.sql(error.split('`').find(|part| part.starts_with("GRANT ")).unwrap()).unwrap();
+        held(&PostgresBackend::connect(options).await.unwrap(), &reader("a")).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_setting_is_mended_where_it_was_set() {
+    let server = &Postgres::start(&[]).unwrap();
+    let backend = crate::backend(server, "polylock").await;
+    let role = "ALTER ROLE locks IN DATABASE locks SET";
+    server
+        .sql(&format!("{role} synchronous_commit = off; {role} default_transaction_read_only = on"))
+        .unwrap();
+    server.sql("ALTER SYSTEM SET autovacuum = off").unwrap();
+    server.sql("SELECT pg_reload_conf()").unwrap();
+    let autovacuum = |value| move || server.sql("SHOW autovacuum").unwrap() == value;
+    until("the server has read its settings", autovacuum("off\n")).await;
+    let found = findings(&backend).await;
+    assert_eq!(found.len(), 3, "{found:#?}");
+    follow(server, &found);
+    until("the server has read its settings", autovacuum("on\n")).await;
+    assert_eq!(findings(&backend).await, []);
+
+    // No statement overrides the options of a client or of the server.
+    let address = server.address().to_string();
+    let backend = connect(&address, "options=-c%20synchronous_commit%3Doff").await.unwrap();
+    let mut remedies: Vec<_> =
+        backend.server_info().await.unwrap().findings.into_iter().map(|it| it.remedy).collect();
+    remedies.sort();
+    let expected = [
+        "set `-c synchronous_commit=on` in the `options` of the URL, or in PGOPTIONS",
+        "start the server with `-c fsync=on`",
+    ];
+    assert_eq!(remedies, expected);
+    let server = Postgres::start(&["fsync=on", "synchronous_commit=off"]).unwrap();
+    let backend =
+        connect(&server.address().to_string(), "options=-c%20synchronous_commit%3Don").await.unwrap();
+    assert_eq!(backend.server_info().await.unwrap().findings, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_advice_for_a_standby_gives_the_guarantee() {
+    let [primary, _standby] = &crate::failover::pair().await;
+    let backend = crate::backend(primary, "polylock").await;
+    primary
+        .sql("ALTER ROLE locks SET statement_timeout = '1h'; ALTER ROLE locks SET synchronous_commit = local")
+        .unwrap();
+    follow(primary, &findings(&backend).await);
+    let names = "SHOW synchronous_standby_names";
+    until("the server has read its settings", || primary.sql(names).unwrap() == "*\n").await;
+    assert_eq!(findings(&backend).await, []);
+    assert!(
+        crate::backend(primary, "polylock").await.guarantees().meets(Promise::Exclusion(Fault::Failover))
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_advised_database_takes_every_name() {
+    let server = &Postgres::start(&[]).unwrap();
+    server.sql("CREATE DATABASE old OWNER locks ENCODING LATIN1 LOCALE 'C' TEMPLATE template0").unwrap();
+    let connect = async |database: &str| {
+        let url =
+            format!("postgres://locks:secret@{}/{database}?tls=off&connect_timeout=30", server.address());
+        (DRIVER.connect)(Url::parse(&url).unwrap()).await.unwrap()
+    };
+    follow(server, &findings(&*connect("old").await).await);
+    let backend = connect("old_locks").await;
+    assert_eq!(findings(&*backend).await, []);
+    held(&backend, &claim("鍵")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_advice_for_a_pooler_gives_notifications() {
+    let pooler = PgBouncer::start().unwrap();
+    let address = pooler.address().to_string();
+    let found = findings(&*connect(&address, "").await.unwrap()).await;
+    let option = found[0].remedy.split('`').nth(1).unwrap();
+    let backend =
+        connect(&address, &option.replace("HOST:PORT", &pooler.server.address().to_string())).await.unwrap();
+    assert!(backend.guarantees().meets(Promise::Push));
+    assert_eq!(findings(&*backend).await, []);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,8 +13,8 @@ use crate::{
     shared_locks::{self, reader, writer},
 };
 
-/// Leaves what c24c0ef has created.
-const WITHOUT_SHARES: &str = "DROP TABLE polylock.shared_claims;
+/// Leaves what 0.1.1 has created.
+pub(crate) const WITHOUT_SHARES: &str = "DROP TABLE polylock.shared_claims;
     DROP ROUTINE polylock.prune_shares, polylock.admit, polylock.acquire_shares, polylock.release_shares";
 
 async fn connect(server: &Postgres, user: &str) -> PostgresBackend {
