@@ -33,8 +33,9 @@ pub(crate) async fn start_tls(handshake: Handshake<'_>) -> io::Result<Option<Tls
     write(&mut server, 2, &login).await?;
     loop {
         let (number, packet) = read(&mut server).await?;
-        // `caching_sha2_password` asks for the password itself. The driver would ask for a key to encrypt it with.
-        if packet == [1, 4] {
+        // `caching_sha2_password` or `sha256_password` asks for the password itself. The driver would ask for a key to
+        // encrypt it with.
+        if packet == [1, 4] || packet.starts_with(b"\xfesha256_password\0") {
             write(&mut server, number.wrapping_add(1), &[password.as_bytes(), &[0]].concat()).await?;
             continue;
         }

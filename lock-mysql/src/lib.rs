@@ -37,7 +37,7 @@ pub use backend::MysqlBackend;
 pub use fence::Fence;
 pub use options::MysqlOptions;
 
-/// Connects to `mysql://` and `mariadb://` URLs, and to those with the schemes of Rails and SQLAlchemy.
+/// Connects to `mysql://` and `mariadb://` URLs, and to those with the schemes of Django, Rails and SQLAlchemy.
 pub const DRIVER: Driver = Driver {
     name: "mysql",
     schemes: url::SCHEMES,

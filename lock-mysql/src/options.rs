@@ -127,14 +127,15 @@ impl MysqlOptions {
     }
 
     /// Uses TLS, and verifies the server's certificate and name against the system's root certificates. This
-    /// is the default with a password.
+    /// is the default with a password, unless the server is `localhost`, 127.0.0.1, `::1` or a Unix socket.
     #[must_use]
     pub fn tls(mut self) -> Self {
         self.sql.set_tls(TlsMode::Verify, None);
         self
     }
 
-    /// Uses TLS, and also accepts certificates that are signed by one in this PEM file.
+    /// Uses TLS, and verifies the server's certificate and name against the certificates in this file, and no others.
+    /// With [a pool](Self::from_pool) and on Windows, the driver also trusts those of the system.
     #[must_use]
     pub fn root_certificates(mut self, pem_file: impl AsRef<Path>) -> Self {
         self.sql.set_tls(TlsMode::Verify, Some(pem_file.as_ref()));

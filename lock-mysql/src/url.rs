@@ -16,6 +16,8 @@ pub(crate) const SCHEMES: &[&str] = &[
     "mariadb",
     "mysql2",
     "trilogy",
+    "mysqlgis",
+    "mysql-connector",
     "mariadb+mariadbconnector",
     "mariadb+pymysql",
     "mysql+aiomysql",

@@ -39,6 +39,10 @@ impl Dialect for Postgres {
     fn configure(mut options: PgConnectOptions, settings: Settings<'_>) -> PgConnectOptions {
         if let Some(server) = settings.server {
             options = options.host(&server.host).port(server.port);
+            // The driver takes a host for a socket only if it begins with a slash.
+            if server.host.starts_with('\0') {
+                options = options.socket(&server.host);
+            }
         }
         if let Some(password) = settings.password {
             options = options.password(password);

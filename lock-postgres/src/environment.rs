@@ -13,6 +13,9 @@ use lock_sql::{is_socket, on_blocking_thread};
 use sqlx::postgres::PgConnectOptions;
 use tracing::warn;
 
+/// How many bytes `/etc/passwd` may have.
+const MAX_USERS: u64 = 16 * 1024 * 1024;
+
 /// How many bytes a file of passwords may have.
 const MAX_PASSWORDS: u64 = 1024 * 1024;
 
@@ -38,21 +41,33 @@ pub(crate) fn user() -> Option<String> {
 fn user_of_process() -> Option<String> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let id = status.lines().find_map(|line| line.strip_prefix("Uid:"))?.split_whitespace().nth(1)?;
-    let users = fs::read_to_string("/etc/passwd").ok()?;
+    let users = read_limited("/etc/passwd".as_ref(), MAX_USERS).ok()?;
+    let users = String::from_utf8_lossy(&users);
     let line = users.lines().find(|line| line.split(':').nth(2) == Some(id))?;
     line.split(':').next().map(String::from)
 }
 
-/// The protection that `PGSSLMODE` asks for. It applies only without a password, so it never weakens the default.
-pub(crate) fn mode() -> Result<TlsMode> {
-    match &*variable("PGSSLMODE").unwrap_or_default().to_ascii_lowercase() {
-        "" | "disable" | "allow" | "prefer" => Ok(TlsMode::Off),
-        "require" | "no-verify" => Ok(TlsMode::Encrypt),
-        "verify-ca" | "verify-full" => Ok(TlsMode::Verify),
-        _ => Err(Error::invalid_input(
-            "invalid `PGSSLMODE`: expected disable, allow, prefer, require, verify-ca or verify-full",
-        )),
-    }
+/// The protection that `PGSSLMODE` or the older `PGREQUIRESSL` asks for.
+pub(crate) fn mode(tls: &Tls) -> Result<Option<TlsMode>> {
+    let older = || variable("PGREQUIRESSL").filter(|value| value.starts_with('1')).map(|_| "require".into());
+    let Some(mode) = variable("PGSSLMODE").or_else(older) else { return Ok(None) };
+    Ok(Some(match &*mode.to_ascii_lowercase() {
+        "disable" => TlsMode::Off,
+        "allow" | "prefer" => TlsMode::Prefer,
+        "require" | "no-verify" => required_mode(tls),
+        "verify-ca" | "verify-full" => TlsMode::Verify,
+        _ => {
+            return Err(Error::invalid_input(
+                "invalid `PGSSLMODE`: expected disable, allow, prefer, require, verify-ca or verify-full",
+            ));
+        }
+    }))
+}
+
+/// The protection of a password on its way to this machine. Whoever names an authority wants the server verified.
+pub(crate) fn local_mode(tls: &Tls) -> Result<TlsMode> {
+    let default = if variable("PGSSLROOTCERT").is_some() { TlsMode::Verify } else { TlsMode::Prefer };
+    Ok(mode(tls)?.unwrap_or(default))
 }
 
 /// Refuses the variables that ask for a protection which the driver lacks, as their options in a URL are.
@@ -94,7 +109,7 @@ pub(crate) fn add_client(tls: &mut Tls) {
 }
 
 /// The file that a variable names. The driver also takes the contents of one, and reads those itself.
-fn file(name: &str) -> Option<PathBuf> {
+pub(crate) fn file(name: &str) -> Option<PathBuf> {
     variable(name).filter(|value| value != "system" && !value.contains("-----BEGIN")).map(PathBuf::from)
 }
 

@@ -11,6 +11,7 @@ pub(crate) fn class(code: &str, text: &str) -> Class {
             Class::NeedsTls
         }
         "28000" if has(&["requires a valid client certificate"]) => Class::NeedsCertificate,
+        "28000" if has(&["SSL encryption"]) => Class::RefusesTls,
         "25P03" | "25P04" | "57P01" | "57P02" | "57P03" | "57P05" => Class::Disconnect,
         "40001" | "40P01" => Class::Conflict,
         "57014" => Class::Interruption,

@@ -32,7 +32,7 @@ pub use backend::PostgresBackend;
 pub use fence::Fence;
 pub use options::PostgresOptions;
 
-/// Connects to `postgres://` and `postgresql://` URLs, and to those with the schemes of Rails and SQLAlchemy.
+/// Connects to `postgres://` and `postgresql://` URLs, and to those with the schemes of Django, Rails and SQLAlchemy.
 pub const DRIVER: Driver = Driver {
     name: "postgres",
     schemes: url::SCHEMES,

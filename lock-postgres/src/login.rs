@@ -7,7 +7,7 @@ use lock_core::{
     Error, ErrorKind, Result,
     backend::{Address, TlsMode},
 };
-use lock_sql::{Access, Source, Target, is_socket, server_name};
+use lock_sql::{Access, Source, Target, is_local, is_socket, server_name};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use sqlx::{Connection, PgConnection, Row, postgres::PgConnectOptions};
 
@@ -36,6 +36,12 @@ impl Login {
     ///
     /// `InvalidInput` if the driver refuses the options.
     pub(crate) fn new(options: &PostgresOptions) -> Result<Self> {
+        let mut login = options.sql.login.clone();
+        if options.pool.is_none() && login.url().is_none() {
+            // A URL has taken these files already. The driver would read them without a limit.
+            login.tls.ca = login.tls.ca.or_else(|| environment::file("PGSSLROOTCERT"));
+            environment::add_client(&mut login.tls);
+        }
         let (source, defaults) = match options.pool.clone() {
             Some(pool) => {
                 (Source::Pool(Box::new(move || PgConnectOptions::clone(&pool.connect_options()))), None)
@@ -45,7 +51,7 @@ impl Login {
                 (Source::Own(own_options(options)?), Some(Defaults { database, passfile }))
             }
         };
-        let access = Access::new(options.sql.login.clone(), source);
+        let access = Access::new(login, source);
         Ok(Self { access, servers: options.servers.clone(), primary: AtomicUsize::new(0), defaults })
     }
 
@@ -115,14 +121,15 @@ impl Login {
             // The server has no TLS there.
             target.mode = Some(TlsMode::Off);
         }
+        let for_password =
+            || if is_local(server) { environment::local_mode(&login.tls) } else { Ok(TlsMode::Verify) };
         if target.password.is_some() {
-            return open(target).await;
+            let mode = if is_chosen { target.mode } else { Some(for_password()?) };
+            return open(Target { mode, ..target }).await;
         }
         if !is_chosen {
-            target.mode = Some(match environment::mode()? {
-                TlsMode::Encrypt => environment::required_mode(&login.tls),
-                mode => mode,
-            });
+            target.mode =
+                environment::mode(&login.tls)?.filter(|mode| *mode > TlsMode::Prefer).or(target.mode);
         }
         let user = login.user.as_deref().unwrap_or_default();
         let password = environment::password(passfile.as_deref(), server, database, user);
@@ -130,7 +137,8 @@ impl Login {
         if password.is_none() || is_chosen {
             return open(Target { password, ..target }).await;
         }
-        match open(Target { password, mode: Some(TlsMode::Verify), ..target.clone() }).await {
+        let mode = Some(for_password()?);
+        match open(Target { password, mode, ..target.clone() }).await {
             Err(refusal) if !refusal.is_transient() => open(target)
                 .await
                 .map_err(|error| if error.kind() == ErrorKind::Denied { refusal } else { error }),
@@ -166,7 +174,7 @@ fn own_options(options: &PostgresOptions) -> Result<PgConnectOptions> {
         url.parse().map_err(|e| Error::invalid_input("invalid `options`").with_source(e))?;
     // PgBouncer refuses parameters that it does not know.
     let own = own.username(options.sql.user()).database(&options.sql.database).extra_float_digits(None);
-    // The driver would take these values for files.
-    let names_no_file = std::env::var("PGSSLROOTCERT").is_ok_and(|value| matches!(&*value, "" | "system"));
-    Ok(if names_no_file { own.ssl_root_cert_from_pem(Vec::new()) } else { own })
+    // The driver would read a file even if the URL names none, and take `system` for one.
+    let is_inline = environment::variable("PGSSLROOTCERT").is_some_and(|value| value.contains("-----BEGIN"));
+    Ok(if is_inline { own } else { own.ssl_root_cert_from_pem(Vec::new()) })
 }

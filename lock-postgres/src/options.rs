@@ -14,7 +14,7 @@ use crate::{
     environment,
     login::Login,
     schema::Schema,
-    url::{PORT, SYNTAX, take_servers},
+    url::{PORT, syntax, take_servers},
 };
 
 /// The address of a server, and how to connect to it.
@@ -126,7 +126,7 @@ impl PostgresOptions {
         let needs_binding = environment::variable("PGCHANNELBINDING").is_some_and(|value| value == "require")
             && ["tls", "channel_binding"].iter().all(|key| url.option(key).is_none());
         let mut sql =
-            SYNTAX.read(&mut url, authority, needs_binding.then_some(Effect::Mode(TlsMode::Verify)))?;
+            syntax().read(&mut url, authority, needs_binding.then_some(Effect::Mode(TlsMode::Verify)))?;
         let user = sql.login.user.take().or_else(environment::user);
         let user = user.ok_or_else(|| url.invalid("a user is required: postgres://user@host/database"))?;
         let user = sql.login.user.insert(user);
@@ -191,14 +191,15 @@ impl PostgresOptions {
     }
 
     /// Uses TLS, and verifies the server's certificate and name against the system's root certificates. This
-    /// is the default with a password.
+    /// is the default with a password, unless the server is `localhost`, 127.0.0.1, `::1` or a Unix socket.
     #[must_use]
     pub fn tls(mut self) -> Self {
         self.sql.set_tls(TlsMode::Verify, None);
         self
     }
 
-    /// Uses TLS, and also accepts certificates that are signed by one in this PEM file.
+    /// Uses TLS, and verifies the server's certificate and name against the certificates in this file, and no others.
+    /// With [a pool](Self::from_pool) and on Windows, the driver also trusts those of the system.
     #[must_use]
     pub fn root_certificates(mut self, pem_file: impl AsRef<Path>) -> Self {
         self.sql.set_tls(TlsMode::Verify, Some(pem_file.as_ref()));

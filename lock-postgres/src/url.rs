@@ -20,28 +20,32 @@ pub(crate) const SCHEMES: &[&str] = &[
     "postgres",
     "postgresql",
     "postgis",
+    "psql",
+    "pgsql",
     "postgresql+asyncpg",
     "postgresql+pg8000",
     "postgresql+psycopg",
     "postgresql+psycopg2",
 ];
 
-pub(crate) const SYNTAX: Syntax = Syntax {
-    spellings: &[TlsSpelling {
-        mode: "sslmode",
-        modes: &[
-            ("disable", TlsMode::Off),
-            ("prefer", TlsMode::Prefer),
-            ("require", TlsMode::Encrypt),
-            ("verify-ca", TlsMode::VerifyCa),
-            ("verify-full", TlsMode::Verify),
-            ("allow", TlsMode::Prefer),
-            ("no-verify", TlsMode::Encrypt),
-        ],
-        ca: "sslrootcert",
-        cert: "sslcert",
-        key: "sslkey",
-    }],
+const LIBPQ: TlsSpelling = TlsSpelling {
+    mode: "sslmode",
+    modes: &[
+        ("disable", TlsMode::Off),
+        ("prefer", TlsMode::Prefer),
+        ("require", TlsMode::Encrypt),
+        ("verify-ca", TlsMode::VerifyCa),
+        ("verify-full", TlsMode::Verify),
+        ("allow", TlsMode::Prefer),
+        ("no-verify", TlsMode::Encrypt),
+    ],
+    ca: "sslrootcert",
+    cert: "sslcert",
+    key: "sslkey",
+};
+
+const SYNTAX: Syntax = Syntax {
+    spellings: &[LIBPQ],
     switches: &[
         // The driver has no channel binding. A verified certificate keeps out a server in the middle, too.
         ("channel_binding", &[("require", Mode(TlsMode::Verify)), ("prefer", Nothing), ("disable", Nothing)]),
@@ -73,6 +77,12 @@ pub(crate) const SYNTAX: Syntax = Syntax {
               tcpKeepAlive tcp_user_timeout timezone TimeZone uselibpqcompat",
     refused: "hostaddr require_auth requirepeer service sslcrl sslcrldir sslfactory sslidentity sslpassword",
 };
+
+/// If the environment names an authority, `sslmode=require` verifies the server. Advice then says `tls=encrypt`.
+pub(crate) fn syntax() -> Syntax {
+    let has_authority = environment::ca().is_some() || environment::variable("PGSSLROOTCERT").is_some();
+    if has_authority { Syntax { spellings: &[TlsSpelling::OWN, LIBPQ], ..SYNTAX } } else { SYNTAX }
+}
 
 /// Returns the servers of a URL. `servers` is the part before its path, which the options `host` and `port` override.
 pub(crate) fn take_servers(url: &mut Url, servers: &str) -> Result<Vec<Address>> {

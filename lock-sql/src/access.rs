@@ -6,22 +6,22 @@ use std::{
 
 use lock_core::{
     Error, ErrorKind, Result,
-    backend::{Address, Login, Tls, TlsMode, read_file},
+    backend::{Address, Login, Tls, TlsMode},
 };
-use lock_tls::Problem;
+use lock_tls::{Problem, files, pem};
 use sqlx::{ConnectOptions, Connection};
-use tokio::{sync::OnceCell, time::timeout};
+use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
 use crate::{
-    Class, Dialect, Failure, Settings, Target, is_socket, on_blocking_thread, relay::Relay, server_name,
+    Class, Dialect, Failure, Settings, Target, is_local, is_socket, on_blocking_thread, relay::Relay,
+    server_name,
 };
 
 /// Logs in to servers.
 pub struct Access<D: Dialect> {
     login: Login,
     source: Source<D::Options>,
-    ca: OnceCell<Vec<u8>>,
     /// Whether the last login has needed a [`Relay`].
     needs_relay: AtomicBool,
     relays: TaskTracker,
@@ -38,13 +38,7 @@ pub enum Source<O> {
 impl<D: Dialect> Access<D> {
     /// Reads no file yet.
     pub fn new(login: Login, source: Source<D::Options>) -> Self {
-        Self {
-            login,
-            source,
-            ca: OnceCell::new(),
-            needs_relay: AtomicBool::new(false),
-            relays: TaskTracker::new(),
-        }
+        Self { login, source, needs_relay: AtomicBool::new(false), relays: TaskTracker::new() }
     }
 
     /// Waits until the relays have passed on the goodbyes of all connections. Call it after these were closed.
@@ -59,7 +53,7 @@ impl<D: Dialect> Access<D> {
     }
 
     /// How to log in to this server. The password is read each time, so that it can be changed while the program
-    /// runs. By default, it crosses a network only to a server whose certificate is verified.
+    /// runs. By default, it leaves this machine only for a server whose certificate is verified.
     ///
     /// # Errors
     ///
@@ -69,7 +63,11 @@ impl<D: Dialect> Access<D> {
             Some(password) => Some(self.in_time(server, password.load()).await??),
             None => None,
         };
-        let default = if password.is_some() && !is_socket(server) { TlsMode::Verify } else { TlsMode::Off };
+        let default = match password {
+            Some(_) if !is_local(server) => TlsMode::Verify,
+            Some(_) if !is_socket(server) => TlsMode::Prefer,
+            _ => TlsMode::Off,
+        };
         let mode = self.login.tls.mode.or_else(|| self.is_own().then_some(default));
         Ok(Target { server: server.clone(), password, mode })
     }
@@ -112,6 +110,11 @@ impl<D: Dialect> Access<D> {
             outcome = self.attempt(&encrypted, false, &open).await.or(outcome);
         } else if outcome.is_err() {
             self.needs_relay.store(false, Relaxed);
+        }
+        let refuses_tls = outcome.as_ref().is_err_and(|failure| failure.class() == Class::RefusesTls);
+        if refuses_tls && target.mode == Some(TlsMode::Prefer) {
+            outcome =
+                self.attempt(&Target { mode: Some(TlsMode::Off), ..target.clone() }, false, &open).await;
         }
         outcome.map_err(|failure| failure.into_login_error(target, &self.login))
     }
@@ -176,23 +179,22 @@ impl<D: Dialect> Access<D> {
         answer.map_err(Into::into)
     }
 
-    /// The driver also trusts the authorities of the system. Without the host name, it would accept anybody who has a
-    /// certificate of one of them.
+    /// The driver also trusts the authorities of the system, so it cannot trust a file alone.
     fn is_relayed(&self, target: &Target) -> bool {
-        let mode = target.mode.filter(|_| !is_socket(&target.server));
-        mode == Some(TlsMode::VerifyCa) || mode > Some(TlsMode::Off) && self.needs_relay.load(Relaxed)
+        match target.mode.filter(|_| !is_socket(&target.server)) {
+            None | Some(TlsMode::Off) => false,
+            Some(TlsMode::VerifyCa) => true,
+            // A relay would need a Unix socket, and the password and the client certificate of a pool.
+            Some(TlsMode::Verify) if self.login.tls.ca.is_some() && cfg!(unix) && self.is_own() => true,
+            Some(_) => self.needs_relay.load(Relaxed),
+        }
     }
 
     /// Whether the driver has refused a certificate for its form, which OpenSSL accepts.
     fn relay_may_help(&self, server: &Address, failure: &Failure<D>) -> bool {
         self.is_own()
             && !is_socket(server)
-            && match failure.tls_problem() {
-                Some(Problem::IsAuthority | Problem::OldVersion) => true,
-                // It may have the host in its common name.
-                Some(Problem::WrongName) => self.login.tls.ca.is_some(),
-                _ => false,
-            }
+            && matches!(failure.tls_problem(), Some(Problem::IsAuthority | Problem::OldVersion))
     }
 
     /// At a user's first login on a socket, MySQL expects the password itself. The driver sends that only with TLS.
@@ -215,7 +217,7 @@ impl<D: Dialect> Access<D> {
             tls.mode = target.mode;
             if !is_relayed {
                 let server = Some(&target.server);
-                let settings = Settings { server, password, ..self.read_certificates(tls).await? };
+                let settings = Settings { server, password, ..read_certificates(tls).await? };
                 return open(D::configure(self.base(), settings)).await;
             }
             let (server, limit) = (target.server.clone(), self.login.connect_timeout);
@@ -231,21 +233,6 @@ impl<D: Dialect> Access<D> {
             }
         };
         self.in_time(&target.server, Box::pin(attempt)).await?
-    }
-
-    /// The client's files are read each time, because they are renewed more often than an authority.
-    async fn read_certificates(&self, mut tls: Tls) -> Result<Settings<'static>> {
-        let mut settings = Settings { mode: tls.mode, ..Settings::default() };
-        if let Some(file) = tls.ca.as_ref().filter(|_| tls.mode >= Some(TlsMode::VerifyCa)) {
-            settings.ca = Some(self.ca.get_or_try_init(|| read_pem(file)).await?.clone());
-        }
-        if let Some(client) = tls.client.clone().filter(|_| tls.mode > Some(TlsMode::Off)) {
-            // Its errors name the file and what is wrong with it.
-            tls.mode = Some(TlsMode::Encrypt);
-            lock_tls::Connector::new(&tls, &[]).await?;
-            settings.client = Some((read_pem(&client.certificate).await?, read_pem(&client.key).await?));
-        }
-        Ok(settings)
     }
 
     fn is_own(&self) -> bool {
@@ -269,11 +256,27 @@ async fn connect<D: Dialect>(
     Ok(if verifies { on_blocking_thread(connecting).await? } else { connecting.await }?)
 }
 
+/// The files are read for each connection, so that they can be renewed while the program runs.
+async fn read_certificates(mut tls: Tls) -> Result<Settings<'static>> {
+    let mut settings = Settings { mode: tls.mode, ..Settings::default() };
+    if tls.mode >= Some(TlsMode::VerifyCa) {
+        files::check_system_file().await?;
+        if let Some(file) = &tls.ca {
+            settings.ca = Some(read_pem(file).await?);
+        }
+    }
+    if let Some(client) = tls.client.clone().filter(|_| tls.mode > Some(TlsMode::Off)) {
+        // Its errors name the file and what is wrong with it.
+        tls.mode = Some(TlsMode::Encrypt);
+        lock_tls::Connector::new(&tls, &[]).await?;
+        let key = pem::private_key(&files::private_key(&client.key).await?);
+        settings.client = Some((read_pem(&client.certificate).await?, key.into()));
+    }
+    Ok(settings)
+}
+
 async fn read_pem(file: &Path) -> Result<Vec<u8>> {
-    let error = |e| Error::invalid_input(format!("cannot read the certificates in {file:?}")).with_source(e);
-    let pem = read_file(file).await.map_err(error)?;
-    // Editors on Windows begin a file with a byte order mark.
-    Ok(pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&pem).into())
+    Ok(pem::certificates(&files::certificates(file).await?).into())
 }
 
 impl<D: Dialect> fmt::Debug for Access<D> {

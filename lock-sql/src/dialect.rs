@@ -1,4 +1,7 @@
-use std::{fmt, io};
+use std::{
+    fmt, io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+};
 
 use async_trait::async_trait;
 use lock_core::{
@@ -30,7 +33,8 @@ pub trait Dialect: fmt::Debug + Send + Sync + 'static {
     /// The protection that these options ask for.
     fn mode(options: &Self::Options) -> TlsMode;
 
-    /// Returns the address by which the driver finds a Unix socket in this folder, and the path of that socket.
+    /// Returns the address by which the driver finds a Unix socket in this folder, and the path of that socket. A
+    /// folder that begins with a zero byte is in Linux's abstract namespace.
     fn socket_in(folder: &str) -> (Address, String);
 
     /// Asks the server for TLS on behalf of a driver that uses none. Returns `None` if the server has no TLS.
@@ -57,6 +61,8 @@ pub enum Class {
     UnknownSession,
     /// The server refuses a login without TLS.
     NeedsTls,
+    /// The server refuses a login with TLS, and may accept it without.
+    RefusesTls,
     /// The server refuses a login, and does not say whether it would accept it with TLS.
     MayNeedTls,
     /// The server refuses a login without a client certificate.
@@ -86,10 +92,20 @@ impl fmt::Debug for Settings<'_> {
     }
 }
 
-/// Returns `true` if the host of this address is a path.
+/// Returns `true` if the host of this address is a path, or a name in Linux's abstract namespace.
 #[must_use]
 pub fn is_socket(server: &Address) -> bool {
-    server.host.starts_with('/')
+    server.host.starts_with(['/', '\0'])
+}
+
+/// Returns `true` for `localhost`, 127.0.0.1, `::1` and Unix sockets. No name is resolved, because whoever answers for
+/// a name could then choose the protection.
+#[must_use]
+pub fn is_local(server: &Address) -> bool {
+    let is_loopback = |ip: IpAddr| ip == Ipv4Addr::LOCALHOST || ip == Ipv6Addr::LOCALHOST;
+    is_socket(server)
+        || server.host.eq_ignore_ascii_case("localhost")
+        || server.host.parse().is_ok_and(is_loopback)
 }
 
 /// What errors call this server.
@@ -97,4 +113,20 @@ pub fn is_socket(server: &Address) -> bool {
 pub fn server_name<D: Dialect>(server: &Address) -> String {
     let place: &dyn fmt::Display = if is_socket(server) { &server.host } else { server };
     format!("{} at {place}", D::NAME)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_usual_names_of_this_machine_are_local() {
+        for host in ["localhost", "LocalHost", "127.0.0.1", "::1", "0:0:0:0:0:0:0:1", "/run/postgresql"] {
+            assert!(is_local(&Address::new(host, 1)), "{host}");
+        }
+        for host in ["127.0.0.2", "localhost.example", "127.0.0.1.example", "db.localhost", "::2", "0.0.0.0"]
+        {
+            assert!(!is_local(&Address::new(host, 1)), "{host}");
+        }
+    }
 }

@@ -6,7 +6,7 @@ use lock_core::{
 };
 use lock_tls::Problem;
 
-use crate::{Class, Dialect, Target, is_socket, server_name};
+use crate::{Class, Dialect, Target, is_local, is_socket, server_name};
 
 /// The text of the driver's error if the server offers no TLS.
 pub(crate) const NO_TLS: &str = "server does not support TLS";
@@ -61,7 +61,7 @@ impl<D: Dialect> Failure<D> {
     pub(crate) fn into_login_error(self, target: &Target, login: &Login) -> Error {
         let (server, password) = (&target.server, target.password.as_deref());
         if let Some(problem) = self.tls_problem() {
-            let by_default = login.tls.mode.is_none() && password.is_some();
+            let by_default = login.tls.mode.is_none() && password.is_some() && !is_local(server);
             let rule = ", and a password is sent only to a verified server unless the URL says otherwise";
             let (name, rule) = (server_name::<D>(server), if by_default { rule } else { "" });
             let text = format!("TLS with {name} failed{rule}: {}", problem.explain(login));

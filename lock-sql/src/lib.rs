@@ -12,6 +12,7 @@ mod options;
 mod pool;
 mod pools;
 mod relay;
+mod relay_socket;
 mod renewal_batches;
 mod request;
 mod retry;
@@ -24,7 +25,7 @@ mod unused_rows;
 
 pub use access::{Access, Source};
 pub use blocking_thread::on_blocking_thread;
-pub use dialect::{Class, Dialect, Settings, is_socket, server_name};
+pub use dialect::{Class, Dialect, Settings, is_local, is_socket, server_name};
 pub use failure::Failure;
 pub use handshake::{Handshake, TlsStream};
 pub use lease::{lease, lease_in_microseconds};

@@ -38,7 +38,7 @@ impl SqlOptions {
         self.login.tls.mode.get_or_insert(TlsMode::Verify);
     }
 
-    /// Sets the protection, and the certificates to trust besides those of the system.
+    /// Sets the protection, and the certificates to trust instead of those of the system.
     pub fn set_tls(&mut self, mode: TlsMode, ca: Option<&Path>) {
         (self.login.tls.mode, self.login.tls.ca) = (Some(mode), ca.map(Path::to_owned));
     }

@@ -10,7 +10,7 @@ use crate::SqlOptions;
 /// An option that asks for protection is obeyed or refused. One that weakens nothing and is of no use is ignored.
 #[derive(Clone, Copy, Debug)]
 pub struct Syntax {
-    /// The names of the TLS options. Advice uses the first, which has all modes.
+    /// The names of the TLS options. Advice uses the first that has the mode.
     pub spellings: &'static [TlsSpelling],
     /// Further options about protection, with each value that is obeyed.
     pub switches: &'static [(&'static str, &'static [(&'static str, Effect)])],
@@ -37,10 +37,10 @@ const SSL_ACCEPT: (&str, &[(&str, Effect)]) = (
     &[("strict", Effect::Mode(TlsMode::Verify)), ("accept_invalid_certs", Effect::Mode(TlsMode::Encrypt))],
 );
 
-/// The settings of the pools and caches of Prisma, Rails and sqlx.
-const IGNORED: &str = "checkout_timeout connection_limit max_connection_lifetime max_idle_connection_lifetime pool \
-                       pool_timeout prepared_statements reconnect socket_timeout statement-cache-capacity \
-                       statement_cache_size timeout";
+/// The settings of the pools and caches of Django, Prisma, Rails and sqlx.
+const IGNORED: &str = "atomic_requests checkout_timeout conn_health_checks conn_max_age connection_limit \
+                       max_connection_lifetime max_idle_connection_lifetime pool pool_timeout prepared_statements \
+                       reconnect socket_timeout statement-cache-capacity statement_cache_size timeout";
 
 impl Syntax {
     /// Removes the options that all SQL backends have from a URL, and those of other clients. `demand` is a protection
@@ -93,12 +93,15 @@ impl Syntax {
         effects.extend(demand);
         let mut login = new.clone().read(url, authority, self.spellings)?;
 
-        if let (Some(usual), false) = (self.spellings.first(), effects.is_empty()) {
+        if !effects.is_empty() {
             let mode = strongest(login.tls.mode, &effects)
                 .ok_or_else(|| url.invalid("one of its settings asks for TLS, and another one for none"))?;
             // Advice changes the mode. So it starts from a URL with the same meaning in which one option sets that.
             keys.extend(self.spellings.iter().map(|spelling| spelling.mode).chain(["tls"]));
-            let value = usual.modes.iter().find(|(_, its)| *its == mode).map_or("", |(value, _)| value);
+            let value = |spelling: &TlsSpelling| spelling.modes.iter().find(|(_, its)| *its == mode);
+            let usual =
+                self.spellings.iter().find(|spelling| value(spelling).is_some()).unwrap_or(&TlsSpelling::OWN);
+            let value = value(usual).map_or("", |(value, _)| value);
             let mut same = url.masked().without(&keys).with(usual.mode, value);
             if let Some(file) = prisma_ca {
                 same = same.without(&["sslcert"]).with(usual.ca, &file);

@@ -10,6 +10,9 @@ use crate::{
     url_table::{UrlTable, try_url},
 };
 
+/// To polylock, the second address is that of another host.
+const BIND: &str = "--bind-address=127.0.0.1,127.0.0.2";
+
 /// A server and its certificates.
 struct Hosted(Server, Certificates);
 
@@ -20,14 +23,15 @@ impl Hosted {
         certificates.add_unusual().unwrap();
         let file = |option: &str, file: &str| format!("--ssl-{option}={}", certificates.file(file));
         let (certificate, key) = (file("cert", &format!("{name}.pem")), file("key", &format!("{name}.key")));
-        let options = [&*certificate, &key, &file("ca", "ca.pem"), "--require-secure-transport=ON"];
+        let options = [&*certificate, &key, &file("ca", "ca.pem"), "--require-secure-transport=ON", BIND];
         Self(Server::start(kind, &options), certificates)
     }
 
     fn check(&self, rows: &[(&str, &str)]) {
         let Self(server, certificates) = self;
         let words = [
-            ("{login}", "locks:s3cr3t@127.0.0.1:{port}/app".into()),
+            ("{login}", "locks:s3cr3t@127.0.0.2:{port}/app".into()),
+            ("{local}", "locks:s3cr3t@localhost:{port}/app".into()),
             ("{port}", server.port.to_string()),
             ("{socket}", server.sql("SELECT @@socket").trim().into()),
         ];
@@ -84,7 +88,15 @@ async fn protection_is_obeyed_or_refused(kind: Kind) {
         ("mysql://locks:wrong@127.0.0.1:{port}/app?ssl-ca={files}/ca.pem", "error: 1045"),
         // Anybody can get a certificate from a public authority.
         ("PUBLIC mysql://{login}?ssl-mode=VERIFY_CA&ssl-ca={files}/self-signed.pem", "error: not signed"),
+        (
+            "PUBLIC mysql://{login}?ssl-mode=VERIFY_IDENTITY&ssl-ca={files}/self-signed.pem",
+            "error: not signed",
+        ),
         ("mysql://{login}?sslaccept=strict", "error: not signed"),
+        ("TMPDIR=/nowhere mysql://{login}?ssl-ca={files}/ca.pem", "VerifyCa"),
+        ("mysql://{login}?ca=/dev/null", "error: \"/dev/null\" contains no certificate"),
+        ("mysql-connector://{local}", "Encrypt"),
+        ("mysql://{local}?ssl-mode=VERIFY_IDENTITY", "error: not signed"),
         ("mysql://{login}?ssl-mode=PREFERRED", "Encrypt"),
         ("mysql://{login}?useSSL=false", "error: the server requires TLS"),
         (&format!("{client}&ssl-mode=REQUIRED"), "Encrypt"),
@@ -109,12 +121,33 @@ async fn a_server_without_tls_says_so(kind: Kind) {
     if try_url(&DRIVER).await {
         return;
     }
-    let server = Server::start(kind, &[if kind == Kind::Oracle { "--tls-version=" } else { "--skip-ssl" }]);
+    let server =
+        Server::start(kind, &[if kind == Kind::Oracle { "--tls-version=" } else { "--skip-ssl" }, BIND]);
     let certificates = Certificates::self_signed().unwrap();
     fs::copy(certificates.file("server.pem"), certificates.file("self-signed.pem")).unwrap();
     Hosted(server, certificates).check(&[
         ("mysql://{login}?charset=utf8mb4", "error: does not use TLS"),
         ("mysql://{login}?ssl-ca={files}/server.pem", "error: does not use TLS"),
         ("mysql://{login}?tls=preferred", "Off"),
+        ("mysql://{local}", "Off"),
+        ("mysqlgis://locks:s3cr3t@127.0.0.1:{port}/app", "Off"),
+        ("mysql://{local}?ssl-mode=REQUIRED", "error: does not use TLS"),
     ]);
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_user_with_sha256_password_logs_in_to_a_verified_server() {
+        if try_url(&DRIVER).await {
+            return;
+        }
+        let hosted = Hosted::with_tls(Kind::Oracle, "server");
+        hosted.0.sql("ALTER USER 'locks'@'127.0.0.1' IDENTIFIED WITH sha256_password BY 's3cr3t'");
+        hosted.check(&[
+            ("mysql://{login}?ca={files}/ca.pem", "Verify"),
+            ("mysql://{login}?ssl-ca={files}/ca.pem", "VerifyCa"),
+        ]);
+    }
 }

@@ -31,7 +31,9 @@ fn check(server: &Postgres, certificates: &Certificates, ca: &str, rows: &[(&str
     let (port, folder) = (server.address().port(), server.socket_folder().display().to_string());
     let words = [
         ("{login}", "locks:secret@{at}/locks".into()),
-        ("{at}", server.address().to_string()),
+        ("{local}", "locks:secret@localhost:{port}/locks".into()),
+        // To polylock, this is another host.
+        ("{at}", "127.0.0.2:{port}".into()),
         ("{port}", port.to_string()),
         ("{encoded}", folder.replace('/', "%2F")),
         ("{folder}", folder),
@@ -97,9 +99,77 @@ async fn protection_is_obeyed_or_refused() {
             "PUBLIC postgres://{login}?sslmode=verify-ca&sslrootcert={files}/self-signed.pem",
             "error: not signed",
         ),
+        (
+            "PUBLIC postgres://{login}?sslmode=verify-full&sslrootcert={files}/self-signed.pem",
+            "error: not signed",
+        ),
+        ("PUBLIC PGSSLROOTCERT={files}/self-signed.pem postgres://{login}", "error: not signed"),
         ("postgres://client@{at}/locks?sslmode=require", "error: requires a TLS client certificate"),
         ("postgres://{login}?sslmode=require&gssencmode=require", "error: cannot obey `gssencmode`"),
     ];
+    check(&with_tls(&certificates, "server"), &certificates, "ca.pem", &rows);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn this_machine_gets_a_password_as_from_psql() {
+    if try_url(&DRIVER).await {
+        return;
+    }
+    let certificates = certificates();
+    let rows = [
+        ("psql://{local}", "Encrypt"),
+        ("pgsql://locks:secret@127.0.0.1:{port}/locks?conn_max_age=60", "Encrypt"),
+        ("PGPASSWORD=secret postgres://locks@localhost:{port}/locks", "Encrypt"),
+        ("postgres://{local}?sslmode=verify-full", "error: not signed"),
+        ("PGSSLMODE=verify-full postgres://{local}", "error: not signed"),
+        ("PGSSLROOTCERT=system postgres://{local}", "error: not signed"),
+        ("PGSSLROOTCERT={files}/ca.pem postgres://{local}", "Verify"),
+    ];
+    check(&with_tls(&certificates, "server"), &certificates, "ca.pem", &rows);
+    let rows = [("postgres://{local}", "Encrypt")];
+    check(&with_tls(&certificates, "version-1"), &certificates, "ca.pem", &rows);
+
+    let rows = [
+        ("postgres://{local}", "Off"),
+        ("postgres://locks:wrong@localhost:{port}/locks", "error: 28P01"),
+        ("postgres://{local}?sslmode=require", "error: does not use TLS"),
+        ("PGSSLMODE=require postgres://{local}", "error: does not use TLS"),
+        ("PGREQUIRESSL=1 postgres://{local}", "error: does not use TLS"),
+        ("PGSSLMODE=require PGPASSWORD=secret postgres://locks@localhost:{port}", "error: does not use TLS"),
+    ];
+    check(&Postgres::start(&[]).unwrap(), &certificates, "ca.pem", &rows);
+    let refuses_tls =
+        Postgres::with_tls(&certificates, "server", "hostnossl all all 127.0.0.1/32 md5").unwrap();
+    let rows = [("postgres://{local}", "Off"), ("PGSSLMODE=require postgres://{local}", "error: 28000")];
+    check(&refuses_tls, &certificates, "ca.pem", &rows);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_is_read_or_named_and_no_temporary_folder_is_needed() {
+    if try_url(&DRIVER).await {
+        return;
+    }
+    let certificates = certificates();
+    fs::write(certificates.file("empty.crt"), "").unwrap();
+    certificates.openssl("x509 -in ca.pem -outform der -out ca.der").unwrap();
+    certificates.openssl("x509 -in client.pem -outform der -out client.der").unwrap();
+    certificates.openssl("pkcs8 -topk8 -nocrypt -in client.key -outform der -out client.pk8").unwrap();
+    let long = "x".repeat(120);
+    fs::create_dir(certificates.file(&long)).unwrap();
+    let verify_ca = "postgres://{login}?sslmode=verify-ca&sslrootcert={files}/ca.pem";
+    let rows = [
+        ("postgres://{login}?ca={files}/ca.der", "Verify"),
+        ("postgres://{login}?ca={files}/empty.crt", "error: empty.crt\" contains no certificate"),
+        ("postgres://{login}?ca=/dev/zero", "error: \"/dev/zero\""),
+        ("SSL_CERT_FILE={files}/large.pem postgres://{login}", "error: `SSL_CERT_FILE`"),
+        (
+            "postgres://client@{at}/locks?tls=encrypt&cert={files}/client.der&key={files}/client.pk8",
+            "Encrypt",
+        ),
+        (&format!("TMPDIR=/nowhere {verify_ca}"), "VerifyCa"),
+        (&format!("TMPDIR={{files}}/{long} {verify_ca}"), "VerifyCa"),
+    ];
+    fs::File::create(certificates.file("large.pem")).unwrap().set_len(5 << 20).unwrap();
     check(&with_tls(&certificates, "server"), &certificates, "ca.pem", &rows);
 }
 
@@ -124,7 +194,7 @@ async fn the_certificates_of_the_manual_work() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_without_tls_gets_a_password_only_if_the_url_says_so() {
+async fn another_host_without_tls_gets_a_password_only_if_the_url_says_so() {
     if try_url(&DRIVER).await {
         return;
     }

@@ -95,7 +95,7 @@ pub(crate) async fn try_url(driver: &Driver) -> bool {
     busy(&backend, &claim()).await.notification.map(drop).expect("a listener");
     let tls = backend.server_info().await.unwrap().tls;
     backend.close().await;
-    if env::temp_dir().is_absolute() {
+    if env::temp_dir().is_absolute() && env::temp_dir().exists() {
         until("no socket is left", || fs::read_dir(env::temp_dir()).unwrap().count() == 0).await;
     }
     eprintln!("{MARK}{}", tls.map_or_else(|| "Socket".into(), |mode| format!("{mode:?}")));
