@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use lock_core::{
     Name, Result,
     backend::{
-        Attempt, Backend, Claim, Connections, Moment, Owner, RecordNotification, RecordWrite, Release,
+        Attempt, Backend, Claim, Clock, Connections, Owner, RecordNotification, RecordWrite, Release,
         Renewal, ServerInfo, Written,
     },
     guarantees::Guarantees,
@@ -14,6 +14,7 @@ use tracing::warn;
 
 use crate::{
     Document, Store, StoreOptions,
+    clock::CallersClock,
     protocol::{Protocol, Stores, TRIES, parse, too_many_conflicts},
 };
 
@@ -27,7 +28,13 @@ impl DocumentBackend {
     /// If the store's connections run on the application's runtime, a task that blocks it delays renewals.
     #[must_use]
     pub fn new(store: impl Store, options: StoreOptions) -> Self {
-        Self(Arc::new(Protocol::new(Stores::One(Arc::new(store)), options)))
+        Self::with_clock(store, options, Arc::new(CallersClock))
+    }
+
+    /// As [`new`](Self::new), with the clock of [`Locks::with_clock`](lock_core::Locks::with_clock).
+    #[must_use]
+    pub fn with_clock(store: impl Store, options: StoreOptions, clock: Arc<dyn Clock>) -> Self {
+        Self(Arc::new(Protocol::new(Stores::One(Arc::new(store)), options, clock)))
     }
 
     /// A backend with a store of its own for renewals, which go on while the application's runtime is blocked.
@@ -40,7 +47,7 @@ impl DocumentBackend {
     /// What `open` returns, or that there is no background thread.
     pub fn open<S: Store>(mut open: impl FnMut() -> Result<S>, options: StoreOptions) -> Result<Self> {
         let stores = Connections::open(|| Ok(Arc::new(open()?) as Arc<dyn Store>))?;
-        Ok(Self(Arc::new(Protocol::new(Stores::PerRuntime(stores), options))))
+        Ok(Self(Arc::new(Protocol::new(Stores::PerRuntime(stores), options, Arc::new(CallersClock)))))
     }
 }
 
@@ -84,7 +91,7 @@ impl Backend for DocumentBackend {
     }
 
     async fn names(&self, prefix: &str) -> Result<Vec<Name>> {
-        let (asked, mut names) = (Moment::now(), Vec::new());
+        let (asked, mut names) = (self.0.clock.now(), Vec::new());
         for snapshot in self.0.store().list(prefix).await? {
             let document = match parse(&snapshot) {
                 Ok(document) => document.or_else(|| snapshot.name.clone().map(Document::free)),

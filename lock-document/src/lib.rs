@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod backend;
+mod clock;
 mod document;
 mod expiring_map;
 mod format;

@@ -1,10 +1,10 @@
 //! Acquire, renew and release.
 
-use std::{sync::Arc, time::SystemTime};
+use std::sync::Arc;
 
 use lock_core::{
     Error, ErrorKind, FencingToken, Name, Result,
-    backend::{Attempt, Claim, Grant, Lease, Moment, Owner, Release, Renewal},
+    backend::{Attempt, Claim, Grant, Lease, Owner, Release, Renewal},
 };
 
 use crate::{
@@ -95,7 +95,7 @@ impl Protocol {
         };
         // If the holder is in this process, its next renewal need not meet a conflict.
         if let Some(key) = document.holder().map(|holder| (document.name.clone(), holder.owner))
-            && let Some(LastWrite::Held(held)) = self.last_writes.lock().get(&key, Moment::now())
+            && let Some(LastWrite::Held(held)) = self.last_writes.lock().get(&key, self.clock.now())
             && held.version == version
         {
             (held.version, held.document) = (written, document);
@@ -138,7 +138,7 @@ impl Protocol {
             label: claim.label.to_string(),
             token,
             lease: self.options.lease(claim.lease),
-            since: SystemTime::now(),
+            since: self.clock.wall_time(),
             evicted: false,
         });
         let is_repeated = self.may_be_granted(claim, &version);
@@ -171,7 +171,7 @@ impl Protocol {
         mut document: Document,
         change: Change,
     ) -> Result<Option<Lease>> {
-        let lease = Lease::new(Moment::now(), self.options.lease(claim.lease));
+        let lease = Lease::new(self.clock.now(), self.options.lease(claim.lease));
         let Some(version) = self.replace(version, &mut document, change).await? else { return Ok(None) };
         self.remember(claim, LastWrite::Held(Box::new(Held { version, document, lease })));
         Ok(Some(lease))
@@ -180,12 +180,12 @@ impl Protocol {
     /// Returns `true` if an unanswered grant of the claim expects this version.
     fn may_be_granted(&self, claim: &Claim, version: &Version) -> bool {
         let mut last_writes = self.last_writes.lock();
-        matches!(last_writes.get(&key(claim), Moment::now()), Some(LastWrite::Unanswered(noted)) if noted == version)
+        matches!(last_writes.get(&key(claim), self.clock.now()), Some(LastWrite::Unanswered(noted)) if noted == version)
     }
 
     /// The claim's document as it was written, while its lease lasts. It serves for one write, whatever the outcome.
     fn take_held(&self, claim: &Claim) -> Option<Box<Held>> {
-        let (mut last_writes, key, now) = (self.last_writes.lock(), key(claim), Moment::now());
+        let (mut last_writes, key, now) = (self.last_writes.lock(), key(claim), self.clock.now());
         if let LastWrite::Held(_) = last_writes.get(&key, now)?
             && let LastWrite::Held(held) = last_writes.remove(&key)?
         {
@@ -195,7 +195,7 @@ impl Protocol {
     }
 
     fn remember(&self, claim: &Claim, write: LastWrite) {
-        self.last_writes.lock().insert(key(claim), write, claim.lease, Moment::now());
+        self.last_writes.lock().insert(key(claim), write, claim.lease, self.clock.now());
     }
 
     fn forget(&self, claim: &Claim) {

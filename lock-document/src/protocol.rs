@@ -7,7 +7,7 @@ use std::{
 
 use lock_core::{
     Error, ErrorKind, Name, Result,
-    backend::{Connections, Moment, Mutex, Owner},
+    backend::{Clock, Connections, Moment, Mutex, Owner},
     state::ClaimStatus,
 };
 use tracing::warn;
@@ -24,6 +24,7 @@ pub(crate) const TRIES: usize = 16;
 pub(crate) struct Protocol {
     pub(crate) stores: Stores,
     pub(crate) options: StoreOptions,
+    pub(crate) clock: Arc<dyn Clock>,
     pub(crate) last_writes: Mutex<ExpiringMap<(Name, Owner), LastWrite>>,
     /// For documents without a stamp: the last version that was read, and when it was first read.
     first_seen: Mutex<ExpiringMap<Name, (Version, Moment)>>,
@@ -60,10 +61,11 @@ impl State {
 }
 
 impl Protocol {
-    pub(crate) fn new(stores: Stores, options: StoreOptions) -> Self {
+    pub(crate) fn new(stores: Stores, options: StoreOptions, clock: Arc<dyn Clock>) -> Self {
         Self {
             stores,
             options,
+            clock,
             last_writes: Mutex::new(ExpiringMap::new()),
             first_seen: Mutex::new(ExpiringMap::new()),
             warning: Once::new(),
@@ -79,7 +81,7 @@ impl Protocol {
     }
 
     pub(crate) async fn read(&self, name: &Name) -> Result<Option<State>> {
-        let asked = Moment::now();
+        let asked = self.clock.now();
         let Some(snapshot) = self.store().read(name).await? else { return Ok(None) };
         Ok(Some(self.judge(document_of(name, &snapshot)?, snapshot, asked)))
     }
@@ -152,7 +154,7 @@ impl Protocol {
                  before it can take over from a dead holder"
             );
         });
-        let (mut first_seen, now) = (self.first_seen.lock(), Moment::now());
+        let (mut first_seen, now) = (self.first_seen.lock(), self.clock.now());
         match first_seen.get(name, now) {
             Some((seen, since)) if seen == version => asked.saturating_since(*since),
             _ => {

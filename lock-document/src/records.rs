@@ -40,7 +40,7 @@ impl Protocol {
                 WriteDecision::Refuse => return Ok(Written::Changed),
                 WriteDecision::Write => {}
             }
-            insert(&mut state.document, write, state.now.unwrap_or_else(SystemTime::now))?;
+            insert(&mut state.document, write, state.now.unwrap_or_else(|| self.clock.wall_time()))?;
             if self.annotate(state).await? {
                 return Ok(Written::Written);
             }

@@ -11,7 +11,6 @@ use lock_core::{
     guarantees::Wakeup,
     state::ClaimStatus,
 };
-use tokio::time::sleep;
 use tracing::debug;
 
 use crate::{
@@ -61,7 +60,7 @@ impl Protocol {
 
     /// Waits until the document meets the condition, or for one poll interval if it cannot be watched.
     async fn wait_until(&self, name: &Name, condition: impl Fn(&Document, &Snapshot) -> bool + Send) {
-        let next_poll = sleep(self.options.poll_interval);
+        let next_poll = self.clock.sleep_until(self.clock.now() + self.options.poll_interval);
         if self.can_watch() {
             match self.watch_until(name, condition).await {
                 Ok(true) => return,

@@ -9,7 +9,8 @@ use tokio::{
     sync::oneshot,
 };
 
-use crate::{Error, ErrorKind, Result, backend::Mutex};
+use super::{Clock, Moment, Mutex, Sleep};
+use crate::{Error, ErrorKind, Result};
 
 /// The thread on which polylock renews locks and releases dropped guards.
 ///
@@ -93,6 +94,18 @@ impl BackgroundThread {
     #[must_use]
     pub fn is_current(&self) -> bool {
         thread::current().id() == self.id
+    }
+}
+
+/// Timers that work on any runtime, also on one that has none.
+impl Clock for BackgroundThread {
+    fn now(&self) -> Moment {
+        Moment::now()
+    }
+
+    fn sleep_until(&self, deadline: Moment) -> Sleep {
+        let _inside = self.runtime.enter();
+        Box::pin(tokio::time::sleep(deadline.saturating_since(Moment::now())))
     }
 }
 

@@ -1,5 +1,7 @@
 use std::time::Duration;
 
+use super::random_part;
+
 /// A pause that doubles with every use up to a cap, shortened by up to half at random.
 ///
 /// The jitter keeps processes that were woken by one event from asking in step for ever after.
@@ -35,12 +37,6 @@ pub fn reconnect_pause(failures: u32) -> Duration {
     let mut backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(250));
     // It has reached its cap long before the last of these.
     (0..failures.min(16)).fold(Duration::ZERO, |_, _| backoff.pause())
-}
-
-/// A number from 0 up to 1.
-pub(crate) fn random_part() -> f64 {
-    // Without randomness there is no jitter, and nothing else is lost.
-    f64::from(getrandom::u32().unwrap_or(0)) / (f64::from(u32::MAX) + 1.0)
 }
 
 #[cfg(test)]

@@ -5,13 +5,15 @@ use std::{
     mem,
     sync::{Arc, MutexGuard, Weak},
     task::Poll,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
-use tokio::{runtime::Handle, sync::oneshot, task::yield_now, time::sleep};
+use tokio::{runtime::Handle, sync::oneshot, task::yield_now};
 use tokio_util::sync::CancellationToken;
 
-use super::{BackgroundThread, Claim, Mutex, Owner, current_runtime, runtime_shut_down};
+use super::{
+    BackgroundThread, Claim, Clock, Moment, Mutex, Owner, Sleep, current_runtime, runtime_shut_down,
+};
 use crate::{Error, ErrorKind, Result};
 
 /// How long a request waits for those that are under way. They may hang on a locked row, or in a future that nobody
@@ -84,8 +86,9 @@ struct Shared<B: Batch> {
     batch: B,
     /// Where batches run.
     runtime: Handle,
-    /// Has the timers, because the application's runtime may have none.
-    thread: Arc<BackgroundThread>,
+    /// Where long waits are ended. The application's runtime may be blocked.
+    background: Handle,
+    clock: Arc<dyn Clock>,
     state: Mutex<State<B>>,
 }
 
@@ -94,7 +97,7 @@ struct State<B: Batch> {
     round: Round,
     waiting: Vec<(B::Request, Caller<B>)>,
     /// When the first of `waiting` came.
-    waiting_since: Instant,
+    waiting_since: Moment,
     has_timer: bool,
     /// The claims in batches that have not ended, each with the end of its batch.
     sent: HashMap<Owner, CancellationToken>,
@@ -121,20 +124,29 @@ impl<B: Batch> Batches<B> {
     ///
     /// There is no runtime, or no background thread.
     pub fn new(batch: B) -> Result<Self> {
+        let thread = BackgroundThread::shared()?;
+        Self::open(batch, thread.runtime().clone(), thread)
+    }
+
+    /// Uses another clock and no background thread, for tests with paused time.
+    ///
+    /// # Errors
+    ///
+    /// There is no runtime.
+    pub fn with_clock(batch: B, clock: Arc<dyn Clock>) -> Result<Self> {
+        Self::open(batch, current_runtime()?, clock)
+    }
+
+    fn open(batch: B, background: Handle, clock: Arc<dyn Clock>) -> Result<Self> {
         let state = Mutex::new(State {
             under_way: 0,
             round: 0,
             waiting: Vec::new(),
-            waiting_since: Instant::now(),
+            waiting_since: clock.now(),
             has_timer: false,
             sent: HashMap::new(),
         });
-        Ok(Self(Arc::new(Shared {
-            batch,
-            runtime: current_runtime()?,
-            thread: BackgroundThread::shared()?,
-            state,
-        })))
+        Ok(Self(Arc::new(Shared { batch, runtime: current_runtime()?, background, clock, state })))
     }
 
     /// Sends a request with the next batch, or tells the caller to send it alone. `request` is called only if it has to
@@ -159,14 +171,14 @@ impl<B: Batch> Batches<B> {
                 return Ok(Batched::Alone(self.0.turn(&mut state)));
             }
             if state.waiting.is_empty() {
-                state.waiting_since = Instant::now();
+                state.waiting_since = self.0.clock.now();
             }
             let (answer, answered) = oneshot::channel();
             state.waiting.push((request(), Caller { owner: claim.owner, lease: claim.lease, answer }));
             (mem::replace(&mut state.has_timer, true), answered)
         };
         if !has_timer {
-            self.0.thread.runtime().spawn(end_long_waits(Arc::downgrade(&self.0)));
+            self.0.background.spawn(end_long_waits(Arc::downgrade(&self.0)));
         }
         answered.await.unwrap_or_else(|_| Err(runtime_shut_down()))
     }
@@ -186,6 +198,10 @@ impl<B: Batch> Batches<B> {
 }
 
 impl<B: Batch> Shared<B> {
+    fn sleep(&self, length: Duration) -> Sleep {
+        self.clock.sleep_until(self.clock.now() + length)
+    }
+
     fn turn(self: &Arc<Self>, state: &mut State<B>) -> Turn<B> {
         state.under_way += 1;
         Turn(Some((self.clone(), state.round)))
@@ -238,15 +254,15 @@ impl<B: Batch> Shared<B> {
 /// Sends requests that have waited for [`PATIENCE`]. Ends when none waits.
 async fn end_long_waits<B: Batch>(shared: Weak<Shared<B>>) {
     let mut left = PATIENCE;
-    loop {
-        sleep(left).await;
+    while let Some(timer) = shared.upgrade().map(|shared| shared.sleep(left)) {
+        timer.await;
         let Some(shared) = shared.upgrade() else { return };
         let mut state = shared.state.lock();
         if state.waiting.is_empty() {
             state.has_timer = false;
             return;
         }
-        left = PATIENCE.saturating_sub(state.waiting_since.elapsed());
+        left = (state.waiting_since + PATIENCE).saturating_since(shared.clock.now());
         if left.is_zero() {
             (state.under_way, state.round, left) = (0, state.round + 1, PATIENCE);
             shared.send_waiting(state);
@@ -257,10 +273,7 @@ async fn end_long_waits<B: Batch>(shared: Weak<Shared<B>>) {
 impl<B: Batch> Sending<B> {
     async fn send(mut self) {
         let lease = self.callers.iter().map(|caller| caller.lease).max().unwrap_or_default();
-        let overdue = {
-            let _inside = self.shared.thread.runtime().enter();
-            sleep((lease / 6).max(SHORTEST_TIMEOUT))
-        };
+        let overdue = self.shared.sleep((lease / 6).max(SHORTEST_TIMEOUT));
         let given_up = async {
             tokio::select! {
                 biased;

@@ -23,6 +23,7 @@ mod mutex;
 mod owner;
 mod password;
 mod pending_releases;
+mod random;
 mod record_write;
 mod renew_signal;
 mod runtime;
@@ -36,7 +37,7 @@ use std::{any::Any, fmt, sync::Arc};
 
 use async_trait::async_trait;
 
-pub(crate) use self::backoff::{Backoff, random_part};
+pub(crate) use self::backoff::Backoff;
 pub use self::{
     address::Address,
     answers::{Attempt, Busy, Grant, Notification, RecordNotification, Release, Renewal},
@@ -57,6 +58,7 @@ pub use self::{
     owner::Owner,
     password::{Password, hide_password},
     pending_releases::{PendingRelease, PendingReleases},
+    random::random_part,
     record_write::{RecordWrite, WriteDecision, Written},
     renew_signal::{RenewNotifier, RenewSignal},
     runtime::{current_runtime, runtime_shut_down},

@@ -1,6 +1,5 @@
 use std::{ops::Deref, sync::Arc, time::Duration};
 
-use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::kept_record::KeptRecord;
@@ -143,10 +142,13 @@ impl Observer {
     }
 
     async fn wait_for_change(&self, notification: Option<RecordNotification>) {
-        let ttl = self.election.lock.settings.options.ttl;
+        let (ttl, requests) = (self.election.lock.settings.options.ttl, &self.election.lock.engine.requests);
         match notification {
-            Some(notification) => drop(timeout(ttl / 3, notification).await),
-            None => sleep((ttl / 10).min(Duration::from_secs(1))).await,
+            Some(notification) => tokio::select! {
+                () = notification => {}
+                () = requests.sleep(ttl / 3) => {}
+            },
+            None => requests.sleep((ttl / 10).min(Duration::from_secs(1))).await,
         }
     }
 }

@@ -81,7 +81,7 @@ impl Lock {
                 run.outcome = Outcome::Abandoned;
             }
         }
-        let next = next(&journal, SystemTime::now());
+        let next = next(&journal, self.engine.requests.clock.wall_time());
         Ok(History { runs: journal.runs, last_done: journal.last_done, schedule: journal.rule, next })
     }
 }

@@ -77,7 +77,7 @@ impl Lock {
             Err(error) if error.is_transient() => debug!(%error, "could not read whether the job is done"),
             Err(error) => return Err(error),
         }
-        let guard = match slot.time_left_to_start() {
+        let guard = match slot.time_left_at(now(&self.engine.requests)) {
             Some(time_left) => self.acquire_within(time_left).await?,
             None => Some(self.acquire().await?),
         };
@@ -116,7 +116,7 @@ impl Lock {
     pub async fn completion(&self, slot: &Slot) -> Result<Option<Completion>> {
         let in_context = |error: Error| error.during("reading the record of", self.name());
         let progress = Progress::of(self.read_record_of(&slot.record).await?).map_err(in_context)?;
-        progress.check_clock(slot, self.name(), now()).map_err(in_context)?;
+        progress.check_clock(slot, self.name(), now(&self.engine.requests)).map_err(in_context)?;
         if progress.start_with_other_limits(slot).is_some() {
             let journal = Journal::of(self.read_record_of(Journal::KEY).await?).unwrap_or_default();
             progress.check_time_zone(slot, self.name(), journal.rule_of(&progress)).map_err(in_context)?;
@@ -157,6 +157,7 @@ impl Guard {
 
 async fn begin(guard: Guard, slot: &Slot, lock: Option<&Lock>) -> Result<Once> {
     let in_context = |error: Error| error.during("beginning the job", guard.name());
+    let now = || now(&guard.lock.requests);
     let mut progress = Progress::of(guard.lock.read_record(&slot.record).await?).map_err(in_context)?;
     let mut journal = Journal::read(&guard).await;
     let their_rule = journal.as_ref().and_then(|journal| journal.rule_of(&progress));
@@ -165,7 +166,7 @@ async fn begin(guard: Guard, slot: &Slot, lock: Option<&Lock>) -> Result<Once> {
     let attempts = progress.attempts(slot);
     let answer = if let Some(completion) = progress.completion(slot) {
         Once::Done(completion)
-    } else if slot.time_left_to_start() == Some(Duration::ZERO) {
+    } else if slot.time_left_at(now()) == Some(Duration::ZERO) {
         Once::TooLate
     } else if !slot.again && slot.max_attempts.is_some_and(|most| attempts >= most) {
         Once::TooManyAttempts(attempts)
@@ -217,7 +218,7 @@ impl Job {
     /// If the future is dropped, the job may be marked or not. The lock is released in the background.
     pub async fn complete(mut self) -> Result<()> {
         let State { slot, progress, journal, .. } = &mut *self.state;
-        let marked_at = progress.complete(slot, self.guard.label(), now());
+        let marked_at = progress.complete(slot, self.guard.label(), now(&self.guard.lock.requests));
         if let Err(error) = self.guard.write_record_of(&slot.record, &progress.to_string()).await {
             if !self.guard.is_held() {
                 let _ = self.fail(Outcome::Lost).await;
@@ -225,7 +226,7 @@ impl Job {
             return Err(error);
         }
         if let Some(journal) = journal {
-            journal.end(self.guard.fencing_token(), Outcome::Done, now());
+            journal.end(self.guard.fencing_token(), Outcome::Done, now(&self.guard.lock.requests));
             journal.marked(slot, marked_at);
             journal.write(&self.guard).await;
         }
@@ -246,8 +247,8 @@ impl Job {
     ///
     /// If the future is dropped, the outcome may be recorded or not. The lock is released in the background.
     pub async fn fail(self, outcome: Outcome) -> Result<Ended> {
-        let (Self { guard, mut state }, ended_at) = (self, now());
-        let token = guard.fencing_token();
+        let Self { guard, mut state } = self;
+        let (token, ended_at) = (guard.fencing_token(), now(&guard.lock.requests));
         // Only `complete` marks a job as done.
         let outcome = if outcome == Outcome::Done { Outcome::Failed(None) } else { outcome };
         let Some(journal) = &mut state.journal else { return guard.release().await };

@@ -166,7 +166,7 @@ impl Ticker {
             requests.sleep(RETRY).await;
         }
         loop {
-            let now = now();
+            let now = now(&requests);
             let slot = self.schedule.containing(now)?;
             let pause = match self.state {
                 State::New => match self.known_since(&slot, now).await {

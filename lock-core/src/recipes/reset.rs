@@ -45,7 +45,7 @@ impl Guard {
         }
         self.write_record_of(&slot.record, Progress::default().to_string()).await?;
         if let Some(mut journal) = Journal::read(self).await {
-            journal.reset(slot, now());
+            journal.reset(slot, now(&self.lock.requests));
             journal.write(self).await;
         }
         let completed = progress.completed.as_ref().map(|completed| completed.slot);

@@ -3,7 +3,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use crate::{Error, Name, Result};
+use crate::{Error, Name, Result, engine::Requests};
 
 /// What a job must run once for: an hour, a day, or a key such as a version or the name of a file.
 ///
@@ -71,7 +71,7 @@ impl Slot {
     /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the period is shorter than a second or
     /// longer than 31 days.
     pub fn every(period: Duration) -> Result<Self> {
-        Self::period_at(period, now(), Self::tolerance(period))
+        Self::period_at(period, milliseconds(SystemTime::now()), Self::tolerance(period))
     }
 
     /// The period that contains `now`, or begins at most `early` after it.
@@ -161,9 +161,13 @@ impl Slot {
     /// Whoever still waits for the lock then gives up, so that slow jobs do not pile up.
     #[must_use]
     pub fn time_left_to_start(&self) -> Option<Duration> {
+        self.time_left_at(milliseconds(SystemTime::now()))
+    }
+
+    pub(super) fn time_left_at(&self, now: u64) -> Option<Duration> {
         let end = self.end?;
         let last_start = end.saturating_add(end - self.start);
-        Some(Duration::from_millis(last_start.saturating_sub(now())))
+        Some(Duration::from_millis(last_start.saturating_sub(now)))
     }
 
     pub(super) fn part_start(&self) -> u64 {
@@ -193,8 +197,9 @@ impl Slot {
     }
 }
 
-pub(super) fn now() -> u64 {
-    milliseconds(SystemTime::now())
+/// The wall time of a client, in [`milliseconds`].
+pub(super) fn now(requests: &Requests) -> u64 {
+    milliseconds(requests.clock.wall_time())
 }
 
 /// Milliseconds since 1970.

@@ -2,7 +2,7 @@ mod moment;
 mod paused;
 mod system;
 
-use std::{fmt, future::Future, pin::Pin};
+use std::{fmt, future::Future, pin::Pin, time::SystemTime};
 
 pub use moment::Moment;
 pub use paused::PausedClock;
@@ -19,6 +19,11 @@ pub trait Clock: fmt::Debug + Send + Sync + 'static {
     ///
     /// Dropping the future cancels the timer.
     fn sleep_until(&self, deadline: Moment) -> Sleep;
+
+    /// The date and the time of day, for schedules and for people. It may jump, so no lease depends on it.
+    fn wall_time(&self) -> SystemTime {
+        SystemTime::now()
+    }
 }
 
 /// The future of [`Clock::sleep_until`].

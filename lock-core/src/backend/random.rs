@@ -1,0 +1,23 @@
+//! The only source of chance, so that the simulation can replay a run from its seed.
+
+/// Fills `bytes` with random numbers of the operating system.
+#[cfg(not(polylock_simulation))]
+pub(super) fn fill(bytes: &mut [u8]) -> Result<(), getrandom::Error> {
+    getrandom::fill(bytes)
+}
+
+/// Fills `bytes` from the generator of this thread, which the simulation has seeded.
+#[cfg(polylock_simulation)]
+pub(super) fn fill(bytes: &mut [u8]) -> Result<(), getrandom::Error> {
+    fastrand::fill(bytes);
+    Ok(())
+}
+
+/// A random number from 0 up to 1, to keep clients from acting in step.
+#[must_use]
+pub fn random_part() -> f64 {
+    let mut bytes = [0; 4];
+    // Without randomness there is no jitter, and nothing else is lost.
+    let _ = fill(&mut bytes);
+    f64::from(u32::from_le_bytes(bytes)) / (f64::from(u32::MAX) + 1.0)
+}
