@@ -9,6 +9,7 @@ mod package;
 mod programs;
 mod report;
 mod servers;
+mod simulate;
 mod soak;
 mod step;
 mod test;
@@ -61,6 +62,13 @@ enum Task {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<String>,
     },
+    /// Run the engine and the recipes under random faults on simulated time. A seed replays a run.
+    #[command(disable_help_flag = true)]
+    Simulate {
+        /// The arguments of the simulation, which `cargo xtask simulate --help` lists
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
     /// Run random clients under random faults on real servers, and check every answer.
     ///
     /// Prints a summary for each backend.
@@ -104,6 +112,7 @@ fn main() -> ExitCode {
         Task::Mutants { filter, soak } => mutants::run(filter.as_deref().unwrap_or(""), soak),
         Task::Bench { arguments } => bench::run(&arguments),
         Task::Soak { backends, length, seed, jobs } => soak::Soak { backends, length, seed, jobs }.run(),
+        Task::Simulate { arguments } => simulate::simulate(&arguments),
         Task::Docs => docs::write(),
         Task::Package => package::package(),
         Task::Dist => dist::build(),

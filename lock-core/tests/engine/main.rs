@@ -12,6 +12,5 @@ mod notifications;
 mod overload;
 mod recipes;
 mod shutdown;
-mod simulation;
 mod support;
 mod waiting;

@@ -1,0 +1,130 @@
+use std::{collections::BTreeMap, pin::Pin};
+
+use lock_core::{
+    Ended, Guard, Name,
+    backend::{Mutex, Shares},
+};
+use tokio::time::Instant;
+
+use crate::{server::poll_once, world::World};
+
+/// Who holds each lock, and what its holders have written.
+#[derive(Default)]
+pub(crate) struct Holds(Mutex<BTreeMap<Name, Lock>>);
+
+#[derive(Default)]
+struct Lock {
+    holders: Vec<Holder>,
+    grants: u64,
+    largest_token: u64,
+    /// Those who share a lock may learn of their grants in any order, but after this one.
+    largest_exclusive_token: u64,
+    /// The token and the number of the grant whose write the register has accepted last.
+    register: (u64, u64),
+    /// The token of the last holder whose record the server has confirmed.
+    record: u64,
+}
+
+struct Holder {
+    grant: u64,
+    token: u64,
+    shares: Shares,
+    /// A poll asks the holder's own clock. `None` once the guard has ended.
+    ended: Option<Pin<Box<dyn Future<Output = Ended> + Send>>>,
+    /// Until when it uses its grace to stop.
+    stops_until: Option<Instant>,
+}
+
+/// Counts a guard as a holder until it is dropped.
+pub(crate) struct Hold<'a> {
+    world: &'a World,
+    name: Name,
+    /// Counts the grants of the lock in true order.
+    pub(crate) grant: u64,
+}
+
+impl Holds {
+    /// Checks that a new guard has room beside the others, and a larger token.
+    pub(crate) fn granted<'a>(&self, world: &'a World, guard: &Guard, shares: Shares) -> Hold<'a> {
+        let (name, token) = (guard.name(), guard.fencing_token().value());
+        world.log(name, || format!("{} holds {:?} with token {token}", guard.label(), guard.owner()));
+        world.count(|counts| counts.grants += 1);
+        let mut locks = self.0.lock();
+        let lock = locks.entry(name.clone()).or_default();
+        lock.grants += 1;
+        // A grant may reach its caller late, but it is not valid then.
+        if guard.is_held() {
+            let others: Vec<_> = lock.holders.iter_mut().filter_map(Holder::at_work).collect();
+            world.check(Shares::fit(others.iter().map(|(_, shares)| *shares).chain([shares])), name, || {
+                let others: Vec<_> = others.iter().map(|(token, _)| token).collect();
+                format!("too many holders: token {token} beside {others:?}")
+            });
+            let before =
+                if shares == Shares::ALL { lock.largest_token } else { lock.largest_exclusive_token };
+            world.check(token > before, name, || format!("token {token} follows {before}"));
+            lock.largest_token = lock.largest_token.max(token);
+            if shares == Shares::ALL {
+                lock.largest_exclusive_token = token;
+            }
+            let ended = Some(Box::pin(guard.ended()) as _);
+            lock.holders.push(Holder { grant: lock.grants, token, shares, ended, stops_until: None });
+        }
+        Hold { world, name: name.clone(), grant: lock.grants }
+    }
+
+    /// A write arrives at a register that refuses smaller tokens, as a database with fencing does.
+    pub(crate) fn write(&self, world: &World, name: &Name, token: u64, grant: u64) {
+        let mut locks = self.0.lock();
+        let register = &mut locks.entry(name.clone()).or_default().register;
+        if token < register.0 {
+            return world.count(|counts| counts.fenced_writes += 1);
+        }
+        world.check(grant >= register.1, name, || {
+            format!("the register takes an older write, with token {token}")
+        });
+        *register = (token, grant);
+    }
+
+    /// The token that the lock's record must have at least.
+    pub(crate) fn record(&self, name: &Name) -> u64 {
+        self.0.lock().get(name).map_or(0, |lock| lock.record)
+    }
+
+    pub(crate) fn record_written(&self, name: &Name, token: u64) {
+        let mut locks = self.0.lock();
+        let record = &mut locks.entry(name.clone()).or_default().record;
+        *record = token.max(*record);
+    }
+}
+
+impl Holder {
+    /// Its token and shares, if it may do what the lock protects.
+    fn at_work(&mut self) -> Option<(u64, Shares)> {
+        self.ended.take_if(|ended| poll_once(ended).is_ready());
+        let is_stopping = self.stops_until.is_some_and(|end| Instant::now() < end);
+        (self.ended.is_some() || is_stopping).then_some((self.token, self.shares))
+    }
+}
+
+impl Hold<'_> {
+    /// Goes on counting as a holder after a loss.
+    pub(crate) fn stop_until(&self, end: Instant) {
+        self.change(|holders| {
+            for holder in holders.iter_mut().filter(|holder| holder.grant == self.grant) {
+                holder.stops_until = Some(end);
+            }
+        });
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Vec<Holder>)) {
+        if let Some(lock) = self.world.holds.0.lock().get_mut(&self.name) {
+            change(&mut lock.holders);
+        }
+    }
+}
+
+impl Drop for Hold<'_> {
+    fn drop(&mut self) {
+        self.change(|holders| holders.retain(|holder| holder.grant != self.grant));
+    }
+}

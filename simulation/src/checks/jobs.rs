@@ -1,0 +1,87 @@
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use lock_core::{Name, backend::Mutex};
+
+use crate::{work::Rule, world::World};
+
+/// The runs of each job. The time of a slot is in seconds since 1970, and 0 for a key.
+#[derive(Default)]
+pub(crate) struct Jobs(Mutex<BTreeMap<Name, Job>>);
+
+#[derive(Default)]
+struct Job {
+    /// Each rule, and the earliest time at which a machine had it, by that machine's clock.
+    rules: BTreeMap<Rule, Duration>,
+    latest_token: u64,
+    /// The latest slot that the server has had a mark for.
+    marked: Option<u64>,
+    succeeded: BTreeSet<u64>,
+    must_be_listed: bool,
+}
+
+impl Jobs {
+    pub(crate) fn has_rule(&self, name: &Name, rule: Rule, now: Duration) {
+        self.change(name, |job| {
+            let since = job.rules.entry(rule).or_insert(now);
+            *since = now.min(*since);
+        });
+    }
+
+    /// A run begins, in a process that follows `rule`.
+    pub(crate) fn starts(&self, world: &World, name: &Name, slot: u64, rule: Option<Rule>, token: u64) {
+        world.count(|counts| counts.runs += 1);
+        self.change(name, |job| {
+            let Job { latest_token, marked, .. } = *job;
+            world.check(token > latest_token, name, || {
+                format!("a run with token {token} follows {latest_token}")
+            });
+            world.check(marked < Some(slot), name, || {
+                format!("slot {slot} starts after the mark of {marked:?}")
+            });
+            if let Some(rule) = rule {
+                let since = job.rules.get(&rule).map_or(u64::MAX, Duration::as_secs);
+                world.check(rule.has(slot) && slot >= since, name, || {
+                    format!("a run for {slot}, which the schedule did not have then: {rule} is from {since}")
+                });
+            }
+            job.latest_token = token;
+        });
+    }
+
+    /// A run does a part of its work.
+    pub(crate) fn works(&self, world: &World, name: &Name, token: u64) {
+        let latest = self.change(name, |job| job.latest_token);
+        world.check(token == latest, name, || format!("the run with token {token} goes on beside {latest}"));
+    }
+
+    pub(crate) fn succeeded(&self, name: &Name, slot: u64) {
+        self.change(name, |job| job.succeeded.insert(slot));
+    }
+
+    pub(crate) fn has_succeeded(&self, name: &Name, slot: u64) -> bool {
+        self.change(name, |job| job.succeeded.contains(&slot))
+    }
+
+    pub(crate) fn marked(&self, name: &Name, slot: u64) {
+        self.change(name, |job| job.marked = job.marked.max(Some(slot)));
+    }
+
+    pub(crate) fn must_be_listed(&self, name: &Name) {
+        self.change(name, |job| job.must_be_listed = true);
+    }
+
+    pub(crate) fn check_list(&self, world: &World, list: &[Name]) {
+        for (name, _) in self.0.lock().iter().filter(|(_, job)| job.must_be_listed) {
+            world.check(list.contains(name), name, || {
+                "the job has run, and is not in the list of jobs".into()
+            });
+        }
+    }
+
+    fn change<T>(&self, name: &Name, change: impl FnOnce(&mut Job) -> T) -> T {
+        change(self.0.lock().entry(name.clone()).or_default())
+    }
+}

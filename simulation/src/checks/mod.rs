@@ -1,0 +1,8 @@
+//! What must be true. The checks know true time and see all machines at once.
+
+mod claims;
+mod holds;
+mod jobs;
+mod leaders;
+
+pub(crate) use self::{claims::Claims, holds::Holds, jobs::Jobs, leaders::Leaders};

@@ -1,0 +1,136 @@
+use std::time::Duration;
+
+use lock_core::ErrorKind;
+use tokio::time::Instant;
+
+use crate::chance::{one_in, one_of, up_to};
+
+/// The network between a machine and the server: its faults, and whether its client has had a fair chance.
+#[derive(Debug)]
+pub(crate) struct Link {
+    lease: Duration,
+    /// The longest round trip.
+    pub(crate) latency: Duration,
+    /// What happens to the next request alone.
+    pub(crate) mishap: Option<Fate>,
+    /// What happens to all requests, and until when.
+    outage: Option<(Outage, Instant)>,
+    /// Until when the machine had, or will have, trouble that no client can be expected to survive.
+    troubled_until: Option<Instant>,
+    /// The times of the last two mishaps, the earlier one first.
+    mishaps: [Option<Instant>; 2],
+    /// When a request was last refused for good.
+    denied: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Outage {
+    All(Fate),
+    /// Half of the requests meet a random fate.
+    Lossy,
+}
+
+/// What happens to a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Answered,
+    /// It has no effect, and the client gets an error.
+    Refused(ErrorKind),
+    Lost,
+    /// It has its effect, and the client hears nothing.
+    AnswerLost,
+    /// It has its effect, and the client gets an error.
+    ConnectionBroken,
+    /// It arrives twice, and the client gets the second answer.
+    Repeated,
+    /// It arrives up to two leases late, usually after its caller has gone.
+    Late,
+}
+
+/// The way of one request.
+pub(crate) struct Trip {
+    pub(crate) fate: Fate,
+    pub(crate) there: Duration,
+    pub(crate) back: Duration,
+}
+
+/// The longest round trip of a link that is not slow.
+pub(crate) const QUICK: Duration = Duration::from_millis(4);
+
+impl Fate {
+    pub(crate) fn random_fault() -> Self {
+        one_of(&[
+            Self::Refused(ErrorKind::Unavailable),
+            Self::Refused(ErrorKind::Denied),
+            Self::Lost,
+            Self::AnswerLost,
+            Self::ConnectionBroken,
+            Self::Repeated,
+            Self::Late,
+        ])
+    }
+}
+
+impl Link {
+    pub(crate) fn new(lease: Duration) -> Self {
+        Self {
+            lease,
+            latency: QUICK,
+            mishap: None,
+            outage: None,
+            troubled_until: None,
+            mishaps: [None; 2],
+            denied: None,
+        }
+    }
+
+    pub(crate) fn fail_until(&mut self, outage: Outage, end: Instant) {
+        self.outage = Some((outage, end));
+        self.trouble_until(end);
+    }
+
+    pub(crate) fn trouble_until(&mut self, end: Instant) {
+        self.troubled_until = self.troubled_until.max(Some(end));
+    }
+
+    pub(crate) fn heal(&mut self) {
+        (self.latency, self.mishap, self.outage) = (QUICK, None, None);
+    }
+
+    /// Returns `true` if the client has had a fair chance from two leases before `time` until now: its answers were at
+    /// worst slow, and at most one request has met a mishap.
+    pub(crate) fn is_fair_since(&self, time: Instant) -> bool {
+        let is_past = |trouble: Option<Instant>| trouble.is_none_or(|end| end + 2 * self.lease < time);
+        is_past(self.troubled_until) && is_past(self.mishaps[0])
+    }
+
+    /// As [`is_fair_since`](Self::is_fair_since), for what a refusal ends: only its caller can try that again.
+    pub(crate) fn is_flawless_since(&self, time: Instant) -> bool {
+        self.is_fair_since(time) && self.denied.is_none_or(|denied| denied < time)
+    }
+
+    pub(crate) fn next_trip(&mut self) -> Trip {
+        let now = Instant::now();
+        let fate = match self.outage.filter(|(_, end)| now < *end) {
+            Some((Outage::All(fate), _)) => fate,
+            Some((Outage::Lossy, _)) if one_in(2) => Fate::random_fault(),
+            _ => self
+                .mishap
+                .take()
+                .inspect(|_| self.mishaps = [self.mishaps[1], Some(now)])
+                .unwrap_or(Fate::Answered),
+        };
+        let round_trip = self.latency - up_to(self.latency / 4);
+        let mut there = up_to(round_trip);
+        let back = round_trip - there;
+        if fate == Fate::Refused(ErrorKind::Denied) {
+            self.denied = Some(now);
+        }
+        if fate == Fate::Late {
+            there += up_to(2 * self.lease);
+            // On an ordered connection, the next requests of the claim wait behind it.
+            self.trouble_until(now + there);
+        }
+        Trip { fate, there, back }
+    }
+}

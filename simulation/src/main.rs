@@ -1,0 +1,124 @@
+//! Runs the real engine, the recipes, `Batches` and the protocol of documents under random faults.
+//!
+//! A run has one thread, paused time and one seed, from which all chance comes. So a seed replays exactly.
+//! `docs/faults.md` describes the method, and [`run`] is the place to start reading.
+#![allow(clippy::print_stdout, reason = "the report is this program's output")]
+
+mod chance;
+mod checks;
+mod clock;
+mod faults;
+mod link;
+mod machine;
+mod plan;
+mod process;
+mod run;
+mod search;
+mod server;
+mod wire;
+mod work;
+mod world;
+
+use std::{
+    ops::Range,
+    process::ExitCode,
+    time::{Duration, Instant},
+};
+
+use clap::Parser;
+
+use self::{plan::ALLOWED_DRIFT, run::Run, search::Search};
+
+/// The seeds of every change.
+const FIXED_SEEDS: Range<u64> = 0..250;
+
+/// How many of them the simulation uses to test itself.
+const SELF_TEST_SEEDS: Range<u64> = 0..20;
+
+/// Runs polylock under random faults. Without options: the fixed seeds, and the tests of the simulation itself.
+#[derive(Parser)]
+#[command(bin_name = "cargo xtask simulate")]
+struct Arguments {
+    /// Play new seeds for this long, such as 10m
+    #[arg(long = "for", value_name = "DURATION", value_parser = humantime::parse_duration)]
+    length: Option<Duration>,
+    /// Replay this seed and print all its events; with --for, begin with it
+    #[arg(long)]
+    seed: Option<u64>,
+    /// Go on after a violation, and list each
+    #[arg(long)]
+    keep_going: bool,
+}
+
+fn main() -> ExitCode {
+    let Arguments { length, seed, keep_going } = Arguments::parse();
+    let results = match (length, seed) {
+        (None, Some(seed)) => vec![replay(seed)],
+        (None, None) => match search(FIXED_SEEDS, None, keep_going) {
+            true => vec![true, seeds_replay(), the_checks_see_too_much_drift()],
+            false => vec![false],
+        },
+        (Some(length), seed) => {
+            let first = seed.unwrap_or_else(|| fastrand::u64(FIXED_SEEDS.end..1 << 40));
+            vec![search(first..u64::MAX, Some(Instant::now() + length), keep_going)]
+        }
+    };
+    let failed = results.iter().filter(|passed| !**passed).count();
+    let verdict = if failed == 0 { "ok" } else { "FAILED" };
+    println!("test result: {verdict}. {} passed; {failed} failed", results.len() - failed);
+    ExitCode::from(u8::from(failed > 0))
+}
+
+fn replay(seed: u64) -> bool {
+    let run = Run::play(seed, ALLOWED_DRIFT, true);
+    run.events.iter().for_each(|event| println!("{event}"));
+    println!("\n{run}");
+    run.violation.is_none()
+}
+
+fn search(seeds: Range<u64>, end: Option<Instant>, keep_going: bool) -> bool {
+    let (first, start) = (seeds.start, Instant::now());
+    let Search { played, counts, failed } = Search::run(seeds, end, if keep_going { usize::MAX } else { 1 });
+    if let Some((seed, _)) = failed.first() {
+        println!("{}\n", Run::play(*seed, ALLOWED_DRIFT, true));
+    }
+    for (seed, run) in &failed {
+        run.violation.iter().for_each(|violation| println!("seed {seed}: {violation}"));
+    }
+    let (seconds, counts) = (start.elapsed().as_secs_f64(), counts.by_name());
+    let list: Vec<_> = counts.iter().map(|(what, count)| format!("{count} {what}")).collect();
+    println!("{played} seeds from {first} in {seconds:.0} s: {}", list.join(", "));
+    // A simulation that idles would pass, too.
+    let is_idle = end.is_none() && failed.is_empty() && counts.iter().any(|(_, count)| *count < played);
+    if is_idle {
+        println!("too little has happened: each of these should come once in a seed, on average");
+    }
+    failed.is_empty() && !is_idle
+}
+
+fn seeds_replay() -> bool {
+    SELF_TEST_SEEDS.into_iter().all(|seed| {
+        let [first, second, untraced] =
+            [true, true, false].map(|traced| Run::play(seed, ALLOWED_DRIFT, traced));
+        if let Some((one, other)) = first.events.iter().zip(&second.events).find(|(one, other)| one != other)
+        {
+            println!("{one}\n{other}");
+        }
+        let replays = first == second && first.counts == untraced.counts;
+        if !replays {
+            println!("seed {seed} does not replay");
+        }
+        replays
+    })
+}
+
+/// Clocks that drift by more than `drift` and the grace allow must lead to two holders.
+fn the_checks_see_too_much_drift() -> bool {
+    let is_found = SELF_TEST_SEEDS
+        .filter_map(|seed| Run::play(seed, 0.2, false).violation)
+        .any(|violation| violation.text.starts_with("too many holders"));
+    if !is_found {
+        println!("the checks miss two holders whose clocks drift by 20 %");
+    }
+    is_found
+}

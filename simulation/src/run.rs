@@ -1,0 +1,144 @@
+use std::{
+    fmt,
+    panic::{self, AssertUnwindSafe},
+    sync::Arc,
+    time::Duration,
+};
+
+use lock_core::backend::Clock;
+use tokio::{
+    runtime::Runtime,
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+
+use crate::{
+    clock::since_1970,
+    faults::{Faults, LONGEST_STEP},
+    plan::Plan,
+    process::Process,
+    work::{JobRunner, Rule, ScheduledJob},
+    world::{ALL, Counts, Event, World},
+};
+
+/// What one seed has led to.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Run {
+    seed: u64,
+    plan: String,
+    pub(crate) counts: Counts,
+    /// Empty unless the run was traced.
+    pub(crate) events: Vec<Event>,
+    pub(crate) violation: Option<Event>,
+}
+
+/// How many events before a violation are shown.
+const TIMELINE: usize = 30;
+
+impl Run {
+    /// Plays a seed on this thread, with clocks that drift by up to `drift`.
+    pub(crate) fn play(seed: u64, drift: f64, is_traced: bool) -> Self {
+        fastrand::seed(seed);
+        let runtime = runtime(seed);
+        let world = runtime.block_on(async { World::new(Plan::random(drift), is_traced) });
+        let played = panic::catch_unwind(AssertUnwindSafe(|| {
+            runtime.block_on(world.violated.run_until_cancelled(play(&world)));
+        }));
+        let _inside = runtime.enter();
+        world.check(played.is_ok(), ALL, || "a task has panicked".into());
+        let (counts, events, violation) = world.result();
+        Self { seed, plan: format!("{:?}", world.plan), counts, events, violation }
+    }
+}
+
+#[cfg(polylock_simulation)]
+fn runtime(seed: u64) -> Runtime {
+    use tokio::runtime::{Builder, RngSeed, UnhandledPanic};
+    let mut builder = Builder::new_current_thread();
+    // `select!` and `watch` choose at random.
+    builder
+        .rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()))
+        .unhandled_panic(UnhandledPanic::ShutdownRuntime);
+    builder.enable_time().start_paused(true).build().expect("a runtime without I/O needs nothing")
+}
+
+#[cfg(not(polylock_simulation))]
+fn runtime(_seed: u64) -> Runtime {
+    panic!("seeds replay only in the build of `cargo xtask simulate`");
+}
+
+async fn play(world: &Arc<World>) {
+    let (plan, runner, mut timers) = (&world.plan, JobRunner::new(world), JoinSet::new());
+    if runner.jobs().iter().any(|job| !job.repeats) {
+        world.machines.iter().for_each(|machine| drop(timers.spawn(runner.clone().cron(machine.clone()))));
+    }
+    timers.spawn(runner.clone().start_keyed_jobs());
+    let mut faults = Faults::start(&runner);
+    faults.cause().await;
+    let replicas = faults.end().await;
+
+    // Late requests arrive, long work ends, and then the leases of the dead.
+    sleep(plan.lease() * 5 + faults.server_set_back).await;
+    if plan.scheduled_jobs > 0 {
+        every_due_job_runs(&runner).await;
+    }
+    if plan.election {
+        replicas.iter().for_each(|replica| world.leaders.is_known_to(world, replica.label()));
+    }
+    drop(timers);
+    let jobs = runner.processes.lock().clone();
+    every_waiter_is_served(world, &[&replicas[..], &jobs].concat()).await;
+    for replica in &replicas {
+        replica.close().await;
+    }
+    let inspector = &runner.inspector.locks;
+    world.jobs.check_list(world, &inspector.jobs().await.unwrap_or_default());
+    match inspector.names("").await {
+        Ok(left) => {
+            left.iter().for_each(|name| world.check(false, name, || "it is left on the server".into()))
+        }
+        Err(error) => world.check(false, ALL, || error.to_string()),
+    }
+}
+
+async fn every_due_job_runs(runner: &JobRunner) {
+    let world = &runner.world;
+    // A clock that was ahead has marked slots before their time.
+    sleep(LONGEST_STEP).await;
+    let first = since_1970(world.machines[0].clock.wall_time()).as_secs();
+    sleep(Rule::LONGEST_PERIOD + Duration::from_secs(20)).await;
+    for ScheduledJob { name, rule, .. } in runner.jobs() {
+        for time in (first..first + Rule::LONGEST_PERIOD.as_secs()).filter(|time| rule.has(*time)) {
+            world.check(world.jobs.has_succeeded(&name, time), &name, || format!("slot {time} is left out"));
+        }
+        world.jobs.must_be_listed(&name);
+    }
+}
+
+/// Lets no task begin anything new, so each that waits must get its turn.
+async fn every_waiter_is_served(world: &World, processes: &[Arc<Process>]) {
+    world.log(ALL, || "all processes stop".into());
+    processes.iter().for_each(|process| process.stop.cancel());
+    for process in processes {
+        process.tasks.close();
+        let ended = timeout(world.plan.lease() * 10, process.tasks.wait()).await;
+        world.check(ended.is_ok(), ALL, || format!("a task of {} waits for ever", process.label()));
+    }
+}
+
+impl fmt::Display for Run {
+    /// The seed, the plan, and what led to the violation.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { seed, plan, .. } = self;
+        let Some(violation) = &self.violation else { return write!(f, "seed {seed} has no violation") };
+        writeln!(f, "seed {seed}: {plan}\n")?;
+        let is_shown =
+            |event: &&Event| event.at <= violation.at && [ALL, &violation.subject].contains(&&*event.subject);
+        let shown: Vec<_> = self.events.iter().filter(is_shown).collect();
+        shown[shown.len().saturating_sub(TIMELINE)..].iter().try_for_each(|event| writeln!(f, "{event}"))?;
+        write!(
+            f,
+            "{violation}  <- VIOLATION\n\n`cargo xtask simulate --seed {seed}` replays it, with all events."
+        )
+    }
+}

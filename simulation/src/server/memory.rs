@@ -1,0 +1,153 @@
+use std::{future::pending, sync::Arc};
+
+use async_trait::async_trait;
+use lock_core::{
+    Name, Result,
+    backend::{
+        Attempt, Backend, Batched, Batches, Claim, Clock, Grant, Lease, Moment, Owner, RecordNotification,
+        RecordWrite, Release, Renewal, Written,
+    },
+    guarantees::Guarantees,
+    state::{LockStatus, Record},
+};
+
+use super::{
+    batched::{Answer, Request, Requests},
+    immediately,
+};
+use crate::{wire::Wire, world::World};
+
+/// A backend for a `Memory` on another machine, which stands for the servers that have a queue.
+#[derive(Debug)]
+pub(super) struct RemoteMemory {
+    pub(super) wire: Arc<Wire>,
+    pub(super) batches: Option<Batches<Requests>>,
+}
+
+impl RemoteMemory {
+    /// Sends a request about a lock.
+    async fn ask<T: Send + 'static>(
+        &self,
+        name: &Name,
+        request: impl Fn(&World, &Name) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let sent = name.clone();
+        self.wire.send(name, &[], move |world| request(world, &sent)).await?
+    }
+
+    /// Sends a request of a claim.
+    async fn send<T: Send + 'static>(
+        &self,
+        claim: &Claim,
+        request: impl Fn(&World, &Claim) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let sent = claim.clone();
+        self.wire.send(&claim.name, &[claim.owner], move |world| request(world, &sent)).await?
+    }
+
+    /// Returns `None` if there are no batches for this request.
+    async fn join(&self, request: Request) -> Result<Option<Batched<Requests>>> {
+        let (Some(batches), claim) = (&self.batches, request.claim().clone()) else { return Ok(None) };
+        if matches!(request, Request::Acquire(_)) && !claim.fresh {
+            batches.in_order(&claim).await;
+            return Ok(None);
+        }
+        batches.join(&claim, || request).await.map(Some)
+    }
+}
+
+pub(super) fn acquire(world: &World, claim: &Claim) -> Result<Attempt> {
+    world.claims.arrives(world, &claim.name, claim.owner);
+    immediately(world.server.memory.acquire(claim))
+}
+
+pub(super) fn release(world: &World, claim: &Claim) -> Result<Release> {
+    immediately(world.server.memory.release(claim))
+}
+
+/// `Memory` counts a lease by its own clock. A client knows only when it has sent the request.
+fn counted_from(sent: Moment, mut grant: Grant) -> Grant {
+    grant.lease.since = sent;
+    grant
+}
+
+#[async_trait]
+impl Backend for RemoteMemory {
+    fn guarantees(&self) -> Guarantees {
+        self.wire.world.server.memory.guarantees()
+    }
+
+    async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
+        let sent = self.wire.machine.clock.now();
+        let mut attempt = match self.join(Request::Acquire(claim.clone())).await? {
+            Some(Batched::Answered(Answer::Held(grant))) => Attempt::Held(grant),
+            _turn => self.send(claim, acquire).await?,
+        };
+        match attempt {
+            Attempt::Held(grant) => return Ok(Attempt::Held(counted_from(sent, grant))),
+            Attempt::Busy(ref mut busy) => {
+                if let Some(notification) = busy.notification.take() {
+                    let (wire, name) = (self.wire.clone(), claim.name.clone());
+                    busy.notification = Some(Box::pin(async move {
+                        let grant = notification.await.map(|grant| counted_from(sent, grant));
+                        if wire.notification(&name).await.is_ok() { grant } else { pending().await }
+                    }));
+                }
+            }
+            _ => {}
+        }
+        Ok(attempt)
+    }
+
+    async fn renew(&self, claim: &Claim) -> Result<Renewal> {
+        let sent = self.wire.machine.clock.now();
+        Ok(match self.send(claim, |world, claim| immediately(world.server.memory.renew(claim))).await? {
+            Renewal::Kept(lease) => Renewal::Kept(Lease::new(sent, lease.length)),
+            other => other,
+        })
+    }
+
+    async fn release(&self, claim: &Claim) -> Result<Release> {
+        match self.join(Request::Release(claim.clone())).await? {
+            Some(Batched::Answered(Answer::Released(answer))) => Ok(answer),
+            _turn => self.send(claim, release).await,
+        }
+    }
+
+    async fn read_record(&self, name: &Name, key: &str) -> Result<Option<Record>> {
+        let key = key.to_owned();
+        self.ask(name, move |world, name| immediately(world.server.memory.read_record(name, &key))).await
+    }
+
+    async fn watch_record(&self, name: &Name, key: &str) -> Result<Option<RecordNotification>> {
+        let key = key.to_owned();
+        let watch =
+            self.ask(name, move |world, name| immediately(world.server.memory.watch_record(name, &key)));
+        let (wire, name) = (self.wire.clone(), name.clone());
+        Ok(watch.await?.map(|notification| -> RecordNotification {
+            Box::pin(async move {
+                notification.await;
+                let _ = wire.notification(&name).await;
+            })
+        }))
+    }
+
+    async fn write_record(&self, claim: &Claim, write: &RecordWrite) -> Result<Written> {
+        let (sent, write) = (claim.clone(), write.clone());
+        self.ask(&claim.name, move |world, _| immediately(world.server.memory.write_record(&sent, &write)))
+            .await
+    }
+
+    async fn status(&self, name: &Name) -> Result<LockStatus> {
+        self.ask(name, |world, name| immediately(world.server.memory.status(name))).await
+    }
+
+    /// Only the checks ask for it, on the server's own machine.
+    async fn names(&self, prefix: &str) -> Result<Vec<Name>> {
+        self.wire.world.server.memory.names(prefix).await
+    }
+
+    async fn evict(&self, name: &Name, owner: Owner) -> Result<bool> {
+        self.ask(name, move |world, name| immediately(world.server.memory.evict(name, owner))).await
+    }
+}

@@ -1,0 +1,232 @@
+//! Jobs: under `repeat` in a replica, and under `once` in a process that cron starts for one run.
+
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use lock_core::{
+    ErrorKind, Name,
+    backend::{Clock, Mutex},
+    recipes::{Attempt, Once, Outcome, Slot},
+};
+use tokio::time::{Instant, sleep};
+
+use super::Rule;
+use crate::{
+    chance::{one_in, one_of, up_to},
+    clock::since_1970,
+    machine::Machine,
+    process::Process,
+    server::immediately,
+    world::World,
+};
+
+/// Starts the runs of all jobs, and knows their present schedules.
+#[derive(Debug)]
+pub(crate) struct JobRunner {
+    pub(crate) world: Arc<World>,
+    /// On the server's own machine, to see marks as they are.
+    pub(crate) inspector: Arc<Process>,
+    jobs: Mutex<Vec<ScheduledJob>>,
+    /// The processes that were started for one run, and may still live.
+    pub(crate) processes: Mutex<Vec<Arc<Process>>>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct ScheduledJob {
+    pub(crate) name: Name,
+    pub(crate) rule: Rule,
+    /// Whether the replicas repeat it. Otherwise cron starts it.
+    pub(crate) repeats: bool,
+}
+
+/// One start of a job.
+#[derive(Clone)]
+struct Run {
+    name: Name,
+    slot: Slot,
+    rule: Option<Rule>,
+}
+
+/// How long a process that ends after its job may be expected to wait for the list of jobs.
+const WAIT_FOR_LIST: Duration = Duration::from_secs(50);
+
+impl JobRunner {
+    pub(crate) fn new(world: &Arc<World>) -> Arc<Self> {
+        let inspector = Process::start(world, &world.server.machine);
+        let jobs = (0..world.plan.scheduled_jobs).map(|number| ScheduledJob {
+            name: inspector.lock(format!("job/{number}")).name().clone(),
+            rule: Rule::random(),
+            repeats: !one_in(3),
+        });
+        let jobs = Mutex::new(jobs.collect());
+        Arc::new(Self { world: world.clone(), inspector, jobs, processes: Mutex::default() })
+    }
+
+    pub(crate) fn jobs(&self) -> Vec<ScheduledJob> {
+        self.jobs.lock().clone()
+    }
+
+    /// Gives one job another schedule. A replica follows it from its next start.
+    pub(crate) fn edit(&self) -> Option<ScheduledJob> {
+        let mut jobs = self.jobs.lock();
+        let job = fastrand::choice(jobs.iter_mut())?;
+        job.rule = Rule::random();
+        Some(job.clone())
+    }
+
+    pub(super) async fn repeat(self: Arc<Self>, process: Arc<Process>, job: ScheduledJob) {
+        let (world, ScheduledJob { name, rule, .. }) = (&self.world, job);
+        let (lock, schedule) = (process.lock(&name), rule.schedule(world.plan.time_zone));
+        world.log(&name, || format!("{} repeats it at {rule}", process.label()));
+        loop {
+            world.jobs.has_rule(&name, rule, since_1970(process.machine.clock.wall_time()));
+            let work = async |attempt: Attempt| {
+                let slot = schedule.slot_at(attempt.scheduled).map_err(|error| error.to_string())?;
+                let run = Run { name: name.clone(), slot, rule: Some(rule) };
+                self.work(&process, &run, attempt.fencing_token.value()).await
+            };
+            // Like a supervisor, this starts it again after a refusal.
+            match lock.repeat(&schedule, process.stop.cancelled(), work).await {
+                Err(error) if error.kind() == ErrorKind::Denied => {
+                    process.sleep(Duration::from_secs(1)).await
+                }
+                Err(error) if error.kind() != ErrorKind::Closed => {
+                    return world.check(false, &name, || format!("repeat has ended: {error}"));
+                }
+                _ => return,
+            }
+        }
+    }
+
+    /// Starts a process at each time of the jobs that do not repeat themselves.
+    pub(crate) async fn cron(self: Arc<Self>, machine: Arc<Machine>) {
+        let mut last = since_1970(machine.clock.wall_time());
+        loop {
+            machine
+                .clock
+                .sleep(Duration::from_secs(1) - Duration::from_nanos(last.subsec_nanos().into()))
+                .await;
+            let time = machine.clock.wall_time();
+            let (now, before) = (since_1970(time), std::mem::replace(&mut last, since_1970(time)));
+            for ScheduledJob { name, rule, .. } in self.jobs().into_iter().filter(|job| !job.repeats) {
+                self.world.jobs.has_rule(&name, rule, now);
+                if now.as_secs() != before.as_secs()
+                    && rule.has(now.as_secs())
+                    && let Ok(slot) = rule.schedule(self.world.plan.time_zone).slot_at(time)
+                {
+                    self.start_process(&machine, Run { name, slot, rule: Some(rule) });
+                }
+            }
+        }
+    }
+
+    /// Starts all jobs that run once for a key at the same moment, each on two machines or twice on one.
+    pub(crate) async fn start_keyed_jobs(self: Arc<Self>) {
+        sleep(up_to(self.world.plan.length)).await;
+        for number in (0..self.world.plan.keyed_jobs).flat_map(|number| [number; 2]) {
+            let name = self.inspector.lock(format!("keyed/{number}")).name().clone();
+            let run = Run { name, slot: Slot::key("v1").expect("this key is valid"), rule: None };
+            self.start_process(&one_of(&self.world.machines), run);
+        }
+    }
+
+    fn start_process(self: &Arc<Self>, machine: &Arc<Machine>, run: Run) {
+        let (runner, process) = (self.clone(), Process::start(&self.world, machine));
+        let mut processes = self.processes.lock();
+        processes.retain(|process| !process.tasks.is_empty());
+        processes.push(process.clone());
+        process.clone().spawn(async move {
+            process.machine.clock.running().await;
+            runner.once(&process, &run).await;
+            process.close().await;
+        });
+    }
+
+    async fn once(self: &Arc<Self>, process: &Arc<Process>, run: &Run) {
+        let (world, name, began) = (&self.world, &run.name, Instant::now());
+        let Ok(Once::Due(job)) = process.lock(name).once(&run.slot).await else { return };
+        let worked = job.run(self.work(process, run, job.fencing_token().value())).await;
+        let work_ended = Instant::now();
+        match worked {
+            Ok(Ok(())) => {
+                if job.complete().await.is_ok() {
+                    world.jobs.marked(name, run.time());
+                }
+            }
+            Ok(Err(_)) => drop(job.fail(Outcome::Failed(None)).await),
+            Err(_) => drop(job.fail(Outcome::Lost).await),
+        }
+        // A later slot of a schedule lists the job, too.
+        if run.rule.is_none()
+            && process.machine.is_flawless_since(began)
+            && work_ended.elapsed() < WAIT_FOR_LIST
+        {
+            world.jobs.must_be_listed(name);
+        }
+    }
+
+    /// The job itself. Until the faults end, it sometimes fails or takes long.
+    async fn work(self: &Arc<Self>, process: &Arc<Process>, run: &Run, token: u64) -> Result<(), String> {
+        let (world, name) = (&self.world, &run.name);
+        world.log(name, || format!("{} starts slot {} with token {token}", process.label(), run.time()));
+        self.look_for_mark(run);
+        world.jobs.starts(world, name, run.time(), run.rule, token);
+        let is_unlucky = || !world.calm.is_cancelled() && one_in(5);
+        let mut unfinished = Unfinished { process: Some(process), name };
+        for _ in 0..2 {
+            process.sleep(up_to(if is_unlucky() { world.plan.ttl } else { Duration::from_secs(1) })).await;
+            world.jobs.works(world, name, token);
+        }
+        unfinished.process = None;
+        if is_unlucky() {
+            return Err("it has failed".into());
+        }
+        world.log(name, || format!("{} has done slot {}", process.label(), run.time()));
+        world.jobs.succeeded(name, run.time());
+        tokio::spawn(self.clone().expect_mark(process.clone(), run.clone()));
+        Ok(())
+    }
+
+    /// Checks that work which has just ended is marked, so that it does not run again.
+    async fn expect_mark(self: Arc<Self>, process: Arc<Process>, run: Run) {
+        let ended = Instant::now();
+        sleep(self.world.plan.lease() * 2).await;
+        let is_excused = !process.machine.is_flawless_since(ended) || process.was_interrupted();
+        let is_marked = self.look_for_mark(&run);
+        self.world.check(is_excused || is_marked != Some(false), &run.name, || {
+            format!("{} has done slot {}, and not marked it", process.label(), run.time())
+        });
+    }
+
+    /// Returns `None` if the job has a mark that is ahead of the server's clock.
+    fn look_for_mark(&self, run: &Run) -> Option<bool> {
+        let is_marked = immediately(self.inspector.lock(&run.name).completion(&run.slot)).ok()?.is_some();
+        if is_marked {
+            self.world.jobs.marked(&run.name, run.time());
+        }
+        Some(is_marked)
+    }
+}
+
+impl Run {
+    fn time(&self) -> u64 {
+        since_1970(self.slot.start().unwrap_or(SystemTime::UNIX_EPOCH)).as_secs()
+    }
+}
+
+/// Checks that work is dropped only if its lock is lost with a cause.
+struct Unfinished<'a> {
+    process: Option<&'a Process>,
+    name: &'a Name,
+}
+
+impl Drop for Unfinished<'_> {
+    fn drop(&mut self) {
+        let Some(process) = self.process else { return };
+        process.world.check(!process.had_a_fair_chance_since(Instant::now()), self.name, || {
+            format!("{}'s job is stopped although its renewals had a fair chance", process.label())
+        });
+    }
+}

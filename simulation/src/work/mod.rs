@@ -1,0 +1,44 @@
+//! What the processes do with polylock, through its public API.
+
+mod election;
+mod holding;
+mod jobs;
+mod locks;
+mod rule;
+
+use std::sync::Arc;
+
+pub(crate) use self::{
+    election::ELECTION,
+    jobs::{JobRunner, ScheduledJob},
+    rule::Rule,
+};
+use crate::{machine::Machine, process::Process};
+
+/// Starts a replica of the service, with the work that the plan has chosen and these schedules.
+pub(crate) fn start_replica(runner: &Arc<JobRunner>, machine: &Arc<Machine>) -> Arc<Process> {
+    let process = Process::start(&runner.world, machine);
+    let plan = &runner.world.plan;
+    tokio::spawn(process.clone().check_releases());
+    process.spawn(locks::keep(process.clone()));
+    for _ in 0..plan.tasks {
+        process.spawn(locks::compete(process.clone()));
+    }
+    if plan.sets {
+        process.spawn(locks::take_sets(process.clone()));
+    }
+    if plan.evictions {
+        process.spawn(locks::evict(process.clone()));
+    }
+    if plan.burst > 0 {
+        process.spawn(locks::take_bursts(process.clone()));
+    }
+    if plan.election {
+        process.spawn(election::campaign(process.clone()));
+        process.spawn(election::observe(process.clone()));
+    }
+    for job in runner.jobs().into_iter().filter(|job| job.repeats) {
+        process.spawn(runner.clone().repeat(process.clone(), job));
+    }
+    process
+}
