@@ -9,6 +9,7 @@ mod locking;
 mod options;
 mod protocol;
 mod records;
+mod renewals;
 mod snapshot;
 mod store;
 mod waiting;

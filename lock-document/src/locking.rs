@@ -56,6 +56,7 @@ impl Protocol {
     }
 
     pub(crate) async fn renew(&self, claim: &Claim) -> Result<Renewal> {
+        let _renewing = self.renewals.begin(claim.owner);
         // A conflict alone means nothing: the other write may be a record, an eviction, or one whose reply was lost.
         for _ in 0..TRIES {
             let (version, document) = match self.take_held(claim).filter(|held| !held.document.is_evicted()) {

@@ -7,14 +7,14 @@ use std::{
 
 use lock_core::{
     Error, ErrorKind, Name, Result,
-    backend::{Clock, Connections, Moment, Mutex, Owner},
+    backend::{Clock, Connections, Moment, Mutex, Owner, round_trip_done},
     state::ClaimStatus,
 };
 use tracing::warn;
 
 use crate::{
     Change, Document, Holder, Occupant, Outcome, Snapshot, Store, StoreOptions, Version,
-    expiring_map::ExpiringMap, format, locking::LastWrite,
+    expiring_map::ExpiringMap, format, locking::LastWrite, renewals::Renewals,
 };
 
 /// How often one request reads and writes before it leaves further tries to the engine, which pauses between them.
@@ -26,6 +26,7 @@ pub(crate) struct Protocol {
     pub(crate) options: StoreOptions,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) last_writes: Mutex<ExpiringMap<(Name, Owner), LastWrite>>,
+    pub(crate) renewals: Renewals,
     /// For documents without a stamp: the last version that was read, and when it was first read.
     first_seen: Mutex<ExpiringMap<Name, (Version, Moment)>>,
     warning: Once,
@@ -67,6 +68,7 @@ impl Protocol {
             options,
             clock,
             last_writes: Mutex::new(ExpiringMap::new()),
+            renewals: Renewals::default(),
             first_seen: Mutex::new(ExpiringMap::new()),
             warning: Once::new(),
         }
@@ -82,7 +84,7 @@ impl Protocol {
 
     pub(crate) async fn read(&self, name: &Name) -> Result<Option<State>> {
         let asked = self.clock.now();
-        let Some(snapshot) = self.store().read(name).await? else { return Ok(None) };
+        let Some(snapshot) = round_trip(self.store().read(name)).await? else { return Ok(None) };
         Ok(Some(self.judge(document_of(name, &snapshot)?, snapshot, asked)))
     }
 
@@ -94,7 +96,7 @@ impl Protocol {
             }
             let document = Document { nonce: nonce()?, ..Document::free(name.clone()) };
             if let Outcome::Written { version, token_floor: Some(token_floor) } =
-                self.store().create(name, &document).await?
+                round_trip(self.store().create(name, &document)).await?
             {
                 return Ok(State { version, document, token_floor, now: None, taken: None });
             }
@@ -113,7 +115,7 @@ impl Protocol {
         if change != Change::Annotation {
             document.renewed = None;
         }
-        Ok(match self.store().replace(&document.name, version, document, change).await? {
+        Ok(match round_trip(self.store().replace(&document.name, version, document, change)).await? {
             Outcome::Written { version, .. } => Some(version),
             Outcome::Conflict => None,
         })
@@ -204,6 +206,11 @@ pub(crate) fn occupant_of(document: &Document, snapshot: &Snapshot) -> Option<(C
     let mut claim = ClaimStatus::new(identity);
     claim.since = *since;
     Some((claim, *lease))
+}
+
+/// Sends a request to the store. Whatever follows it has a timeout of its own.
+async fn round_trip<T>(request: impl Future<Output = Result<T>> + Send) -> Result<T> {
+    request.await.inspect(|_| round_trip_done())
 }
 
 pub(crate) fn too_many_conflicts() -> Error {

@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use lock_core::{
     Error, ErrorKind, Name, Result,
-    backend::{Claim, RecordWrite, WriteDecision, Written},
+    backend::{Claim, RecordWrite, WriteDecision, Written, round_trip_done},
     state::{Record, RecordVersion},
 };
 
@@ -39,6 +39,10 @@ impl Protocol {
                 WriteDecision::AlreadyWritten => return Ok(Written::Written),
                 WriteDecision::Refuse => return Ok(Written::Changed),
                 WriteDecision::Write => {}
+            }
+            if self.renewals.wait_for(claim.owner).await {
+                round_trip_done();
+                continue;
             }
             insert(&mut state.document, write, state.now.unwrap_or_else(|| self.clock.wall_time()))?;
             if self.annotate(state).await? {

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use lock_core::{
     Error, ErrorKind, Name, Result,
-    backend::{Finding, ServerInfo, TlsMode},
+    backend::{Finding, ServerInfo, TlsMode, round_trip_done},
 };
 use lock_document::{Change, Document, Outcome, Snapshot, Store, Version};
 use object_store::{PutMode, UpdateVersion, path::Path};
@@ -134,8 +134,11 @@ impl Store for S3Store {
     ) -> Result<Outcome> {
         // MinIO ignores `If-Match` for a missing object, so a renewal would bring back a lock that was deleted.
         let must_look = change == Change::Renewal && self.server.is_minio.load(Relaxed);
-        if must_look && self.objects.get(self.keys.lock(name)).await?.is_none() {
-            return Ok(Outcome::Conflict);
+        if must_look {
+            if self.objects.get(self.keys.lock(name)).await?.is_none() {
+                return Ok(Outcome::Conflict);
+            }
+            round_trip_done();
         }
         self.write(name, document, if_match(version.as_str())).await
     }

@@ -26,6 +26,7 @@ mod pending_releases;
 mod random;
 mod record_write;
 mod renew_signal;
+mod round_trips;
 mod runtime;
 mod server_info;
 mod shared_attempt;
@@ -37,7 +38,6 @@ use std::{any::Any, fmt, sync::Arc};
 
 use async_trait::async_trait;
 
-pub(crate) use self::backoff::Backoff;
 pub use self::{
     address::Address,
     answers::{Attempt, Busy, Grant, Notification, RecordNotification, Release, Renewal},
@@ -61,12 +61,17 @@ pub use self::{
     random::random_part,
     record_write::{RecordWrite, WriteDecision, Written},
     renew_signal::{RenewNotifier, RenewSignal},
+    round_trips::round_trip_done,
     runtime::{current_runtime, runtime_shut_down},
     server_info::{Finding, ServerInfo},
     shared_attempt::SharedAttempt,
     shares::Shares,
     tls::{ClientCertificate, Tls, TlsMode, TlsSpelling},
     url::Url,
+};
+pub(crate) use self::{
+    backoff::Backoff,
+    round_trips::{MAX_ROUND_TRIPS, watch_round_trips},
 };
 use crate::{
     Error, ErrorKind, Name, Result,
@@ -104,7 +109,7 @@ use crate::{
 ///    [`claim.queue`](Claim::queue) off, a busy lock leaves nothing on the server.
 ///
 /// Every [`Lease`] says from when it counts. A backend leaves timeouts and retries to polylock, which drops a
-/// request that takes too long. The backend may repeat a request that had no effect, or an idempotent one whose
+/// request that takes too long. One that needs several round trips calls [`round_trip_done`] after each. The backend may repeat a request that had no effect, or an idempotent one whose
 /// connection broke. polylock sends one request of a claim at a time, except that a record may be written while
 /// the claim is renewed. With [`Batches`], a backend sends the requests of many claims in one.
 ///

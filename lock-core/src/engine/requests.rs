@@ -1,10 +1,11 @@
 use std::{
-    future::Future,
+    future::{Future, poll_fn},
     pin::pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
+    task::{Poll, ready},
     time::Duration,
 };
 
@@ -19,7 +20,10 @@ use super::{
 };
 use crate::{
     Error, ErrorKind, Name, Result,
-    backend::{Attempt, Backend, BackgroundThread, Backoff, Claim, Clock, Lease, Moment, Release, Renewal},
+    backend::{
+        Attempt, Backend, BackgroundThread, Backoff, Claim, Clock, Lease, MAX_ROUND_TRIPS, Moment, Release,
+        Renewal, watch_round_trips,
+    },
 };
 
 /// How long the backend may take to close its connections.
@@ -73,9 +77,8 @@ impl Requests {
     /// Asks for the lock. Records in `claim` whether the request was sent, even if this future is dropped.
     pub(crate) async fn acquire(&self, claim: &mut ReleaseOnDrop, permit: Permit<'_>) -> Result<Attempt> {
         let began = self.clock.now();
-        let timeout_at = began + self.timeout;
         let name = &claim.claim.name;
-        self.until(timeout_at, "acquiring", name, self.backend().ready(name)).await?;
+        self.within(self.timeout, "acquiring", name, self.backend().ready(name)).await?;
         claim.sending();
         let Claim { name, owner, queue, .. } = &claim.claim;
         let span = debug_span!("acquire", %name, ?owner, queue);
@@ -85,9 +88,9 @@ impl Requests {
             .time(&*self.clock, began, self.backend().acquire(&claim.claim))
             .instrument(span);
         // Connecting takes several round trips, and must not use up the time of the request.
-        let answer = self.until(self.clock.now() + self.timeout, "acquiring", name, request).await;
+        let answer = self.within(self.timeout, "acquiring", name, request).await;
         let now = self.clock.now();
-        permit.end(self.speed(began, now));
+        permit.end(self.speed(began, now, answer.is_ok()));
         if answer.is_ok() {
             claim.answered();
             self.admission.answered(now);
@@ -95,10 +98,10 @@ impl Requests {
         answer
     }
 
-    /// How fast a request was answered that began and ended at these times.
-    fn speed(&self, began: Moment, ended: Moment) -> Speed {
+    /// How fast a request was that began and ended at these times.
+    fn speed(&self, began: Moment, ended: Moment, is_answered: bool) -> Speed {
         match ended.saturating_since(began) {
-            took if took >= self.timeout => Speed::TimedOut,
+            took if took >= self.timeout && !is_answered => Speed::TimedOut,
             took if took >= self.slow => Speed::Slow,
             _ => Speed::Quick,
         }
@@ -110,7 +113,7 @@ impl Requests {
         let began = self.clock.now();
         let request =
             self.counters.renew.time(&*self.clock, began, self.backend().renew(claim)).instrument(span);
-        self.until(began + timeout, "renewing", name, request).await
+        self.within(timeout, "renewing", name, request).await
     }
 
     /// Releases a claim, held or queued. Gives up at `timeout_at`.
@@ -120,7 +123,7 @@ impl Requests {
         let span = debug_span!("release", %name, ?owner);
         let request =
             self.counters.release.time(&*self.clock, began, self.backend().release(claim)).instrument(span);
-        self.until(timeout_at, "releasing", name, request).await
+        self.within(timeout_at.saturating_since(began), "releasing", name, request).await
     }
 
     /// Lets the backend end its connections with a goodbye.
@@ -143,25 +146,31 @@ impl Requests {
         name: &Name,
         request: impl Future<Output = Result<T>> + Send,
     ) -> Result<T> {
-        self.until(self.clock.now() + self.timeout, doing, name, request).await
+        self.within(self.timeout, doing, name, request).await
     }
 
-    async fn until<T>(
+    /// Gives each round trip of a request this much time.
+    async fn within<T>(
         &self,
-        timeout_at: Moment,
+        timeout: Duration,
         doing: &str,
         name: &Name,
         request: impl Future<Output = Result<T>> + Send,
     ) -> Result<T> {
-        let answer = tokio::select! {
-            biased;
-            answer = request => answer,
-            // Inside `async`, the timer is created only if the request is not ready at once.
-            () = async { self.clock.sleep_until(timeout_at).await } => {
-                Err(Error::new(ErrorKind::Timeout, "the server did not answer in time"))
+        let (mut request, mut timer, mut round_trips) = (pin!(request), None, 1);
+        let answer = poll_fn(|context| {
+            let (answer, is_round_trip_done) = watch_round_trips(|| request.as_mut().poll(context));
+            if answer.is_ready() {
+                return answer;
             }
-        };
-        answer.map_err(|error| error.during(doing, name))
+            if is_round_trip_done && round_trips < MAX_ROUND_TRIPS {
+                (timer, round_trips) = (None, round_trips + 1);
+            }
+            let timer = timer.get_or_insert_with(|| self.clock.sleep_until(self.clock.now() + timeout));
+            ready!(timer.as_mut().poll(context));
+            Poll::Ready(Err(Error::new(ErrorKind::Timeout, "the server did not answer in time")))
+        });
+        answer.await.map_err(|error| error.during(doing, name))
     }
 
     /// Releases a claim, whatever became of it, and repeats the request until the server answers or the time
@@ -218,10 +227,7 @@ impl Requests {
             () = self.sleep(self.timeout) => None,
         };
         // Each acquire that times out needs a release. So the limit of releases must not fall as far as theirs.
-        permit.end(match self.speed(began, self.clock.now()) {
-            Speed::TimedOut => Speed::Slow,
-            speed => speed,
-        });
+        permit.end(self.speed(began, self.clock.now(), true));
         match answer {
             Some(answer) => answer,
             None => release.await,
