@@ -13,7 +13,7 @@ pub struct StoreOptions {
     pub skew: Duration,
     /// The unit to which the server rounds its times down. Leases are rounded up to it. Default: 1 s; at least 1 ms.
     pub resolution: Duration,
-    /// How often a waiter reads the document if it cannot watch it. Default: 1 s.
+    /// How often a waiter reads the document on average if it cannot watch it. Default: 1 s.
     ///
     /// polylock asks sooner if the holder's lease ends, and at least every third of the waiter's ttl or every 2 s,
     /// whichever is longer.

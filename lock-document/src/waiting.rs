@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use lock_core::{
     Name, Result,
-    backend::{Busy, RecordNotification},
+    backend::{Busy, RecordNotification, random_part},
     guarantees::Wakeup,
     state::ClaimStatus,
 };
@@ -58,9 +58,11 @@ impl Protocol {
         self.options.guarantees().wakeup == Wakeup::Push
     }
 
-    /// Waits until the document meets the condition, or for one poll interval if it cannot be watched.
+    /// Waits until the document meets the condition, or for about one poll interval if it cannot be watched.
     async fn wait_until(&self, name: &Name, condition: impl Fn(&Document, &Snapshot) -> bool + Send) {
-        let next_poll = self.clock.sleep_until(self.clock.now() + self.options.poll_interval);
+        // Waiters that poll in step would pass the lock on only once in each interval.
+        let pause = self.options.poll_interval.mul_f64(0.5 + random_part());
+        let next_poll = self.clock.sleep_until(self.clock.now() + pause);
         if self.can_watch() {
             match self.watch_until(name, condition).await {
                 Ok(true) => return,

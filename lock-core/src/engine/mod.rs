@@ -47,7 +47,7 @@ pub(crate) struct Engine {
     cleanup: Arc<Cleanup>,
     renewals: Renewals,
     /// The application's runtime, on which tasks wait for locks.
-    application: Handle,
+    pub(crate) application: Handle,
     /// The runtime that renews and releases.
     pub(crate) background: Handle,
     /// Renewals, waiting tasks and releases: what [`close`](Self::close) waits for.

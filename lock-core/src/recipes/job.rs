@@ -4,6 +4,7 @@ use tracing::debug;
 
 use super::{
     journal::Journal,
+    listing::Listing,
     progress::{Completion, Progress},
     run::Outcome,
     slot::{Slot, TIMED, now},
@@ -171,16 +172,18 @@ async fn begin(guard: Guard, slot: &Slot, lock: Option<&Lock>) -> Result<Once> {
     } else if !slot.again && slot.max_attempts.is_some_and(|most| attempts >= most) {
         Once::TooManyAttempts(attempts)
     } else {
+        let listing = match (lock, &mut journal) {
+            (Some(lock), Some(journal)) => journal.keep_listed(lock, now()).await,
+            (Some(lock), None) => Some(Listing::start(lock, now())),
+            (None, _) => None,
+        };
         if let Some(journal) = &mut journal {
-            if let Some(lock) = lock {
-                journal.keep_listed(lock, now()).await;
-            }
             journal.start(slot, &progress, &guard, now());
             journal.write(&guard).await;
         }
         progress.start(slot, guard.label());
         guard.write_record_of(&slot.record, &progress.to_string()).await?;
-        let state = State { slot: slot.clone(), progress, journal, lock: lock.cloned() };
+        let state = State { slot: slot.clone(), progress, journal, listing, lock: lock.cloned() };
         return Ok(Once::Due(Job { guard, state: Box::new(state) }));
     };
     release(guard).await;
@@ -202,11 +205,16 @@ struct State {
     progress: Progress,
     /// `None` if it could not be read. The job runs without a history then.
     journal: Option<Journal>,
+    /// `None` unless the job is still being added to the list of jobs.
+    listing: Option<Listing>,
     lock: Option<Lock>,
 }
 
 impl Job {
     /// Marks the job as done, and releases the lock.
+    ///
+    /// If many new jobs start together, this one may not be in the [list of jobs](crate::Locks::jobs) yet. Then this
+    /// waits for that, up to a minute and not beyond the end of the slot.
     ///
     /// # Errors
     ///
@@ -231,6 +239,7 @@ impl Job {
             journal.write(&self.guard).await;
         }
         release(self.guard).await;
+        self.state.wait_until_listed().await;
         Ok(())
     }
 
@@ -238,6 +247,7 @@ impl Job {
     /// the job.
     ///
     /// After a loss, this acquires the lock again for a moment. If it is busy, the run shows as [`Outcome::Abandoned`].
+    /// It waits for the list of jobs as [`complete`](Self::complete) does.
     ///
     /// # Errors
     ///
@@ -248,14 +258,33 @@ impl Job {
     /// If the future is dropped, the outcome may be recorded or not. The lock is released in the background.
     pub async fn fail(self, outcome: Outcome) -> Result<Ended> {
         let Self { guard, mut state } = self;
+        let ended = state.record_failure(guard, outcome).await;
+        state.wait_until_listed().await;
+        ended
+    }
+
+    /// Leaves the job to the next machine, and returns the guard of the lock.
+    pub fn into_guard(self) -> Guard {
+        self.guard
+    }
+
+    /// How often the job was started for this slot, including this attempt.
+    #[must_use]
+    pub fn attempts(&self) -> u32 {
+        self.state.progress.attempts(&self.state.slot)
+    }
+}
+
+impl State {
+    async fn record_failure(&mut self, guard: Guard, outcome: Outcome) -> Result<Ended> {
         let (token, ended_at) = (guard.fencing_token(), now(&guard.lock.requests));
         // Only `complete` marks a job as done.
         let outcome = if outcome == Outcome::Done { Outcome::Failed(None) } else { outcome };
-        let Some(journal) = &mut state.journal else { return guard.release().await };
+        let Some(journal) = &mut self.journal else { return guard.release().await };
         journal.end(token, outcome, ended_at);
         let is_recorded = journal.write(&guard).await;
         let ended = guard.release().await?;
-        if let Some(lock) = state.lock.filter(|_| !is_recorded && ended != Ended::Released) {
+        if let Some(lock) = self.lock.as_ref().filter(|_| !is_recorded && ended != Ended::Released) {
             let record = async {
                 let guard = lock.acquire_within(RECORDING_A_LOSS / 2).await.ok()??;
                 let mut journal = Journal::read(&guard).await?;
@@ -271,15 +300,10 @@ impl Job {
         Ok(ended)
     }
 
-    /// Leaves the job to the next machine, and returns the guard of the lock.
-    pub fn into_guard(self) -> Guard {
-        self.guard
-    }
-
-    /// How often the job was started for this slot, including this attempt.
-    #[must_use]
-    pub fn attempts(&self) -> u32 {
-        self.state.progress.attempts(&self.state.slot)
+    async fn wait_until_listed(&mut self) {
+        if let Some(listing) = self.listing.take() {
+            listing.wait_after_the_job(&self.slot).await;
+        }
     }
 }
 

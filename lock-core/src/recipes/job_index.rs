@@ -6,16 +6,13 @@
 use std::time::Duration;
 
 use super::{job::release, slot::length};
-use crate::{Error, ErrorKind, Lock, Locks, Name, Result, state::Record};
+use crate::{Error, ErrorKind, Lock, Locks, Name, Result, backend::Shares, state::Record};
 
 const LOCK: &str = "polylock.jobs";
 const FORMAT: &str = "polylock-jobs 1";
 
 /// How old the entry of a job grows before the job writes it again.
-pub(super) const REFRESH: Duration = Duration::from_hours(7 * 24);
-
-/// How long the index may delay the start of a job.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const REFRESH: Duration = Duration::from_hours(7 * 24);
 
 /// The longest ttl for the reserved lock. If its holder dies, new jobs are not listed for so long.
 const MAX_TTL: Duration = Duration::from_secs(30);
@@ -50,27 +47,24 @@ impl Locks {
 
 /// Adds the name of this lock, or renews its entry.
 pub(super) async fn add(job: &Lock, now: u64) -> Result<()> {
-    let mut index = Lock { name: Name::new(LOCK)?, ..job.clone() };
+    let mut index = Lock { name: Name::new(LOCK)?, ..job.with_shares(Shares::ALL) };
     if index.settings.options.ttl > MAX_TTL {
         index = index.with_ttl(MAX_TTL)?;
     }
-    let add = async {
-        let guard = index.acquire().await?;
-        let mut pages = read(&index).await?;
-        let changed = insert(&mut pages, job.name(), now)?;
-        // Readers stop at a page that is missing, so none may expire before a later one.
-        for (number, page) in pages.iter().enumerate().take(changed + 1) {
-            guard.write_record_of(&key(number), encode(page)).await?;
-        }
-        release(guard).await;
-        Ok(())
-    };
-    tokio::select! {
-        added = add => added,
-        () = job.engine.requests.sleep(TIMEOUT) => {
-            Err(Error::new(ErrorKind::Timeout, format!("timed out waiting for the lock {LOCK:?}")))
-        }
+    let guard = index.acquire().await?;
+    let mut pages = read(&index).await?;
+    let changed = insert(&mut pages, job.name(), now)?;
+    // Readers stop at a page that is missing, so none may expire before a later one.
+    for (number, page) in pages.iter().enumerate().take(changed + 1) {
+        guard.write_record_of(&key(number), encode(page)).await?;
     }
+    release(guard).await;
+    Ok(())
+}
+
+/// Returns `true` if an entry of this time need not be written again yet.
+pub(super) fn is_fresh(listed: u64, now: u64) -> bool {
+    now.abs_diff(listed) < length(REFRESH)
 }
 
 /// Returns the number of the page that has the name now.

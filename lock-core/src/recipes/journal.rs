@@ -5,6 +5,7 @@ use tracing::warn;
 use super::{
     history::History,
     job_index,
+    listing::Listing,
     progress::{CLOCK_SKEW, Completion, Progress},
     run::{Outcome, Run},
     slot::{Slot, length, milliseconds, time},
@@ -84,15 +85,18 @@ impl Journal {
         written.inspect_err(|error| warn!(%error, "could not write the job's history")).is_ok()
     }
 
-    /// Adds the job to the index if it is new, or if its entry has grown old.
-    pub(super) async fn keep_listed(&mut self, lock: &Lock, now: u64) {
-        if self.listed.is_some_and(|listed| now.abs_diff(listed) < length(job_index::REFRESH)) {
-            return;
+    /// Adds the job to the index if it is new, or if its entry has grown old. Returns the listing if that goes on.
+    pub(super) async fn keep_listed(&mut self, lock: &Lock, now: u64) -> Option<Listing> {
+        if self.listed.is_some_and(|listed| job_index::is_fresh(listed, now)) {
+            return None;
         }
-        match job_index::add(lock, now).await {
-            Ok(()) => self.listed = Some(now),
-            Err(error) => warn!(name = %lock.name(), %error, "could not add the job to the list of jobs"),
+        let mut listing = Listing::start(lock, now);
+        match listing.wait(Listing::BEFORE_THE_JOB).await {
+            Some(true) => self.listed = Some(now),
+            Some(false) => {}
+            None => return Some(listing),
         }
+        None
     }
 
     /// The rule of the latest start in `progress`, unless an earlier release has made that start.

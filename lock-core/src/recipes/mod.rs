@@ -13,6 +13,7 @@ mod job;
 mod job_index;
 mod journal;
 mod kept_record;
+mod listing;
 mod lock_set;
 mod progress;
 #[cfg(feature = "schedule")]

@@ -1,6 +1,6 @@
 //! How many requests locks cost, and when waiters ask.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use lock_core::{
     Locks,
@@ -73,7 +73,7 @@ async fn a_waiter_that_watches_ignores_renewals() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiter_that_cannot_watch_polls_at_the_pace_of_the_store() {
+async fn a_waiter_that_cannot_watch_polls_at_the_pace_of_the_store_and_out_of_step() {
     for wakeup in [Wakeup::Poll, Wakeup::Push] {
         let store = MemoryStore::used().await;
         store.server().refuses_watches = true;
@@ -81,9 +81,16 @@ async fn a_waiter_that_cannot_watch_polls_at_the_pace_of_the_store() {
         options.poll_interval = 7 * SECOND;
         let client = DocumentBackend::new(store.clone(), options);
         held(&client, &claim()).await;
-        let began = Instant::now();
-        busy(&client, &claim()).await.notification.unwrap().await;
-        assert_eq!(began.elapsed().as_secs(), 7);
+        let mut pauses = BTreeSet::new();
+        for _ in 0..20 {
+            let began = Instant::now();
+            busy(&client, &claim()).await.notification.unwrap().await;
+            pauses.insert(began.elapsed().as_millis());
+        }
+        assert!(
+            pauses.len() > 10 && pauses.iter().all(|pause| (3_499..=10_501).contains(pause)),
+            "{pauses:?}"
+        );
     }
 }
 

@@ -1,0 +1,85 @@
+use std::{sync::Arc, time::Duration};
+
+use tokio::task::JoinHandle;
+use tracing::{debug, warn};
+
+use super::{
+    job_index,
+    slot::{Slot, now},
+};
+use crate::{Error, ErrorKind, Lock, Name, Result, engine::Requests};
+
+/// Adds a job to the [index](job_index) in a task of its own, so that the job need not wait for all that start with it.
+#[derive(Debug)]
+pub(super) struct Listing {
+    name: Name,
+    requests: Arc<Requests>,
+    /// Returns `true` if the job is listed. It goes on if this is dropped.
+    task: JoinHandle<bool>,
+}
+
+/// How long a job that has ended waits for it, because its process may end next. A dead holder of the index blocks it
+/// for half as long.
+const AFTER_THE_JOB: Duration = Duration::from_mins(1);
+
+/// How long the task tries. Later runs of the job begin their own.
+const LONGEST: Duration = Duration::from_hours(1);
+
+const RETRY: Duration = Duration::from_secs(1);
+
+impl Listing {
+    /// How long the index may delay the start of a job.
+    pub(super) const BEFORE_THE_JOB: Duration = Duration::from_secs(5);
+
+    pub(super) fn start(job: &Lock, now: u64) -> Self {
+        let (name, requests, lock) = (job.name().clone(), job.engine.requests.clone(), job.clone());
+        let task = job.engine.application.spawn(async move {
+            let added = tokio::select! {
+                biased;
+                added = add_despite_outages(&lock, now) => added,
+                () = lock.engine.requests.sleep(LONGEST) => Err(Error::busy()),
+            };
+            match &added {
+                Err(error) if error.kind() != ErrorKind::Closed => {
+                    warn!(name = %lock.name(), %error, "could not add the job to the list of jobs");
+                }
+                _ => {}
+            }
+            added.is_ok()
+        });
+        Self { name, requests, task }
+    }
+
+    /// Returns whether the job is listed, or `None` if the task goes on after `timeout`.
+    pub(super) async fn wait(&mut self, timeout: Duration) -> Option<bool> {
+        tokio::select! {
+            biased;
+            is_listed = &mut self.task => Some(is_listed.unwrap_or(false)),
+            () = self.requests.sleep(timeout) => None,
+        }
+    }
+
+    /// Never delays the next slot of the job.
+    pub(super) async fn wait_after_the_job(mut self, slot: &Slot) {
+        let in_slot = Duration::from_millis(slot.end.unwrap_or(u64::MAX).saturating_sub(now(&self.requests)));
+        if self.wait(in_slot.min(AFTER_THE_JOB)).await.is_none() {
+            warn!(
+                target: "polylock::jobs",
+                name = %self.name,
+                "the job is not in the list of jobs yet, because that is busy; its next run tries again"
+            );
+        }
+    }
+}
+
+async fn add_despite_outages(job: &Lock, now: u64) -> Result<()> {
+    loop {
+        match job_index::add(job, now).await {
+            Err(error) if error.is_transient() || error.kind() == ErrorKind::Lost => {
+                debug!(name = %job.name(), %error, "could not add the job to the list of jobs; retrying");
+            }
+            added => return added,
+        }
+        job.engine.requests.sleep(RETRY).await;
+    }
+}
