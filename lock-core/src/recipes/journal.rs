@@ -30,6 +30,8 @@ pub(super) struct Journal {
     listed: Option<u64>,
     /// The time of the last completion in [`Progress`] that is among the runs.
     marked: Option<u64>,
+    /// The rule that a [`Ticker`](super::Ticker) has brought last, and when. The job has no earlier time of that rule.
+    pub(super) introduced: Option<(u64, String)>,
     pub(super) last_done: Option<Completion>,
     /// The latest first.
     pub(super) runs: Vec<Run>,
@@ -58,6 +60,7 @@ impl Journal {
                 "since" => journal.since = value.parse().ok(),
                 "listed" => journal.listed = value.parse().ok(),
                 "marked" => journal.marked = value.parse().ok(),
+                "introduced" => journal.introduced = parse_introduction(value),
                 "rule" => journal.rule = Some(value.into()),
                 "next" => journal.next_slot = value.parse().ok(),
                 "attempts" => journal.attempts = value.parse().unwrap_or(0),
@@ -103,6 +106,17 @@ impl Journal {
     pub(super) fn rule_of(&self, progress: &Progress) -> Option<&str> {
         let (run, started) = (self.runs.first()?, progress.started.as_ref()?);
         self.rule.as_deref().filter(|_| run.slot == Some(time(started.slot)))
+    }
+
+    /// Since when the job has the rule of this slot, as far as that is recorded.
+    #[cfg(feature = "schedule")]
+    pub(super) fn has_rule_since(&self, slot: &Slot, progress: &Progress) -> Option<u64> {
+        let rule = slot.rule.as_deref()?;
+        let introduced = self.introduced.as_ref().filter(|(_, introduced)| introduced == rule);
+        introduced.map(|(at, _)| *at).or_else(|| match &progress.started {
+            Some(started) => (self.rule_of(progress) == Some(rule)).then_some(started.slot),
+            None => self.since.filter(|_| self.rule.as_deref() == Some(rule) && self.introduced.is_none()),
+        })
     }
 
     /// Adds a completion that only the record of the slots of time knows. An earlier release has made it, or a process
@@ -197,6 +211,11 @@ impl Journal {
     }
 }
 
+fn parse_introduction(text: &str) -> Option<(u64, String)> {
+    let (at, rule) = text.split_once(' ')?;
+    Some((at.parse().ok()?, rule.into()))
+}
+
 fn parse_completion(text: &str) -> Option<Completion> {
     let (at, by) = text.split_once(' ')?;
     Some(Completion { by: by.into(), at: time(at.parse().ok()?) })
@@ -234,6 +253,9 @@ impl fmt::Display for Journal {
         if let Some(rule) = &self.rule {
             write!(f, "\nrule {rule}")?;
         }
+        if let Some((at, rule)) = &self.introduced {
+            write!(f, "\nintroduced {at} {rule}")?;
+        }
         if let Some(Completion { by, at }) = &self.last_done {
             write!(f, "\ndone {} {by}", milliseconds(*at))?;
         }
@@ -270,6 +292,7 @@ mod tests {
             since: at,
             listed: at,
             marked: at,
+            introduced: at.map(|at| (at, "1".repeat(Slot::MAX_KEY_LEN))),
             last_done: Some(Completion { by: by.clone(), at: time(9_999_999_999_999) }),
             runs: Vec::new(),
             rule: Some("1".repeat(Slot::MAX_KEY_LEN)),

@@ -24,6 +24,8 @@ mod run;
 mod schedule;
 mod scope;
 mod slot;
+#[cfg(feature = "schedule")]
+mod ticker;
 
 pub use self::{
     election::{Election, Leader, Leadership, Observer},
@@ -37,7 +39,4 @@ pub use self::{
     slot::Slot,
 };
 #[cfg(feature = "schedule")]
-pub use self::{
-    repeat::{Attempt, Ticker},
-    schedule::Schedule,
-};
+pub use self::{repeat::Attempt, schedule::Schedule, ticker::Ticker};
