@@ -186,7 +186,10 @@ impl Releaser {
             released = async {
                 // One at a time for each name, so that a name whose release hangs does not delay others. But many can
                 // share a lock, and a writer waits for all of their releases.
-                let _turn = if claim.shares == Shares::ALL { Some(pending.turn().await) } else { None };
+                let _turn = match claim.shares {
+                    Shares::ALL => self.requests.unless_overdue(lease_over, pending.turn()).await,
+                    _ => None,
+                };
                 debug!(name = %claim.name, owner = ?claim.owner, "releasing a claim in the background");
                 self.request(claim.clone(), renewing, in_doubt, lease_over).await
             } => released,

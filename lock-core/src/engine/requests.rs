@@ -22,7 +22,7 @@ use crate::{
     Error, ErrorKind, Name, Result,
     backend::{
         Attempt, Backend, BackgroundThread, Backoff, Claim, Clock, Lease, MAX_ROUND_TRIPS, Moment, Release,
-        Renewal, watch_round_trips,
+        Renewal, random_part, watch_round_trips,
     },
 };
 
@@ -191,7 +191,7 @@ impl Requests {
         loop {
             let permit = match at_once {
                 // A closed limit means that there is none any more.
-                Some(at_once) => at_once.acquire().await.ok(),
+                Some(at_once) => self.unless_overdue(until, at_once.acquire()).await.and_then(Result::ok),
                 None => None,
             };
             let timeout_at = until.min(self.clock.now() + timeout);
@@ -215,6 +215,26 @@ impl Requests {
                 return Err(error);
             }
             self.clock.sleep_until(again).await;
+        }
+    }
+
+    /// Waits for the turn of a release, but only for a random sixth to half of the time until its lease ends.
+    ///
+    /// The turns of a slow server would come too late for hundreds of releases. Without a turn they are spread like
+    /// the renewals that they replace, and so cost the server no more.
+    pub(crate) async fn unless_overdue<T>(
+        &self,
+        lease_over: Moment,
+        turn: impl Future<Output = T> + Send,
+    ) -> Option<T> {
+        let overdue = async {
+            let left = lease_over.saturating_since(self.clock.now());
+            self.sleep(left.mul_f64((1.0 + 2.0 * random_part()) / 6.0)).await;
+        };
+        tokio::select! {
+            biased;
+            turn = turn => Some(turn),
+            () = overdue => None,
         }
     }
 
