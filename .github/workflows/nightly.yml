@@ -6,6 +6,12 @@ on:
 permissions:
   contents: read
 jobs:
+  simulation:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: cargo xtask simulate --for 10m
   full:
     runs-on: ubuntu-latest
     # Some servers are unpacked from other suites of Debian, with its apt.

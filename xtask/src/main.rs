@@ -21,6 +21,8 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
+use self::mutants::Judge;
+
 /// The project's own tasks.
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask")]
@@ -51,6 +53,9 @@ enum Task {
         /// Check instead that a one-minute soak finds each fault that names a soak
         #[arg(long)]
         soak: bool,
+        /// Check instead which faults of lock-core and lock-document the simulation alone finds
+        #[arg(long, conflicts_with = "soak")]
+        simulation: bool,
     },
     /// Measure every backend on servers of its own, beside the bare drivers and other libraries, and write
     /// docs/benchmarks.md.
@@ -109,7 +114,14 @@ fn main() -> ExitCode {
         }
         Task::Test { backends, full: Some(parts) } => test::run_full(&parts, &backends),
         Task::Servers => servers::install_all().map(drop),
-        Task::Mutants { filter, soak } => mutants::run(filter.as_deref().unwrap_or(""), soak),
+        Task::Mutants { filter, soak, simulation } => {
+            let judge = match (soak, simulation) {
+                (true, _) => Judge::Soak,
+                (_, true) => Judge::Simulation,
+                _ => Judge::Case,
+            };
+            mutants::run(filter.as_deref().unwrap_or(""), judge)
+        }
         Task::Bench { arguments } => bench::run(&arguments),
         Task::Soak { backends, length, seed, jobs } => soak::Soak { backends, length, seed, jobs }.run(),
         Task::Simulate { arguments } => simulate::simulate(&arguments),

@@ -4,7 +4,8 @@
 //!   backend.
 //! - *Patches* are in the folder `mutants/` of a crate. They are applied to a copy of the tree.
 //!
-//! With `--soak`, each patch that names a soak is applied, and the soak must find it.
+//! With `--soak`, each patch that names a soak is applied, and the soak must find it. With `--simulation`, the
+//! simulation alone gets each patch of the code that it runs.
 
 mod law;
 mod patch;
@@ -15,9 +16,19 @@ use std::io::{self, Write};
 use crate::{servers, step::Result};
 use trial::{Mutant, Verdict};
 
-pub(crate) fn run(filter: &str, soak: bool) -> Result {
-    let (places, mut table) = (servers::install_all()?, Vec::new());
-    let mut judge = |mutants: Vec<Mutant>| -> Result {
+/// What has to catch the mutants.
+#[derive(Clone, Copy)]
+pub(crate) enum Judge {
+    /// The test that each of them names.
+    Case,
+    Soak,
+    Simulation,
+}
+
+pub(crate) fn run(filter: &str, judge: Judge) -> Result {
+    let places = if matches!(judge, Judge::Simulation) { Vec::new() } else { servers::install_all()? };
+    let mut table = Vec::new();
+    let mut try_all = |mutants: Vec<Mutant>| -> Result {
         for mutant in mutants.into_iter().filter(|mutant| mutant.line().contains(filter)) {
             eprint!("{} … ", mutant.line());
             let verdict = mutant.judge(&places)?;
@@ -26,11 +37,13 @@ pub(crate) fn run(filter: &str, soak: bool) -> Result {
         }
         Ok(())
     };
-    if soak {
-        judge(patch::soaks()?)?;
-    } else {
-        judge(law::mutants()?)?;
-        judge(patch::mutants()?)?;
+    match judge {
+        Judge::Case => {
+            try_all(law::mutants()?)?;
+            try_all(patch::mutants()?)?;
+        }
+        Judge::Soak => try_all(patch::soaks()?)?,
+        Judge::Simulation => try_all(patch::simulated()?)?,
     }
     report(&table)
 }

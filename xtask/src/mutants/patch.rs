@@ -2,6 +2,7 @@
 //!
 //! A patch starts with the line `# CASE`, the case of the crate's conformance suite that must fail. A case of
 //! another test program is written `# PROGRAM CASE`. With a line `# soak BACKEND SEED`, a soak must find it, too.
+//! `# simulation` in the place of a case means the fixed seeds of the simulation.
 
 use std::{
     fs,
@@ -9,7 +10,7 @@ use std::{
     process::Command,
 };
 
-use super::trial::{Fault, Mutant, Patched, SOAK};
+use super::trial::{Fault, Mutant, Patched, SIMULATION, SOAK};
 use crate::{
     step::{Result, shown},
     workspace,
@@ -21,6 +22,10 @@ pub(crate) fn mutants() -> Result<Vec<Mutant>> {
     for Patch { package, name, text, fault } in patches()? {
         let first = text.lines().next().and_then(|line| line.strip_prefix("# "));
         let first = first.ok_or_else(|| format!("{package}: {name} does not start with # CASE"))?.trim();
+        if first == SIMULATION {
+            mutants.push(for_simulation(package, name, fault));
+            continue;
+        }
         let (target, case) = first.split_once(' ').unwrap_or(("conformance", first));
         let (target, case) = (target.into(), case.into());
         mutants.push(Mutant { kind: "patch", package, name, target, case, fault });
@@ -38,6 +43,24 @@ pub(crate) fn soaks() -> Result<Vec<Mutant>> {
         mutants.push(Mutant { kind: SOAK, package, name, target, case, fault });
     }
     Ok(mutants)
+}
+
+/// Returns a mutant for each patch of the crates that the simulation runs, to be caught by it.
+pub(crate) fn simulated() -> Result<Vec<Mutant>> {
+    let patches =
+        patches()?.into_iter().filter(|patch| ["lock-core", "lock-document"].contains(&&*patch.package));
+    Ok(patches.map(|Patch { package, name, fault, .. }| for_simulation(package, name, fault)).collect())
+}
+
+fn for_simulation(package: String, name: String, fault: Fault) -> Mutant {
+    Mutant {
+        kind: SIMULATION,
+        package,
+        name,
+        target: SIMULATION.into(),
+        case: "the fixed seeds".into(),
+        fault,
+    }
 }
 
 /// The backend and the seed of the soak that a patch names.

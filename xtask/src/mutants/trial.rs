@@ -4,16 +4,24 @@ use std::{
     fmt, fs,
     path::PathBuf,
     process::{Command, Output},
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use crate::{
     programs::SERVER,
     servers::Places,
+    simulate,
     step::{Result, cargo, shown},
 };
 
 /// The kind of the mutants that a soak must find.
 pub(crate) const SOAK: &str = "soak";
+
+/// The kind of those that the simulation must find.
+pub(crate) const SIMULATION: &str = "simulation";
+
+/// Whether the simulation has passed without a fault. That is the same run for all mutants.
+static SIMULATION_HAS_PASSED: AtomicBool = AtomicBool::new(false);
 
 /// The exit code of `timeout` when the command times out.
 const OUT_OF_TIME: i32 = 124;
@@ -72,25 +80,38 @@ impl Mutant {
     }
 
     pub(crate) fn judge(&self, places: &Places) -> Result<Verdict> {
-        let Some(sound) = self.case_with(false, places)? else {
-            return Ok(Verdict::Void("the tests do not build".into()));
-        };
-        if !sound.status.success() {
-            eprintln!("\n{}", String::from_utf8_lossy(&sound.stderr));
-            return Ok(Verdict::Void("the case fails without the fault too".into()));
-        }
-        if self.kind != SOAK && !String::from_utf8_lossy(&sound.stdout).contains("running 1 test\n") {
-            return Ok(Verdict::Void("there is no such case".into()));
+        if let Some(why) = self.why_void(places)? {
+            return Ok(Verdict::Void(why.into()));
         }
         Ok(match self.case_with(true, places)? {
             None => Verdict::Void("the fault does not build".into()),
             Some(output) if output.status.success() => Verdict::Missed,
-            Some(output) if self.kind == SOAK && output.status.code() == Some(OUT_OF_TIME) => {
-                Verdict::Void("the soak did not end in time".into())
+            Some(output) if !self.has_a_case() && output.status.code() == Some(OUT_OF_TIME) => {
+                Verdict::Void(format!("the {} did not end in time", self.kind))
             }
             // A case that hangs until its timeout also counts as failed.
             Some(_) => Verdict::Caught,
         })
+    }
+
+    fn has_a_case(&self) -> bool {
+        ![SOAK, SIMULATION].contains(&self.kind)
+    }
+
+    /// Runs the case without the fault. Returns why its failure with the fault would say nothing.
+    fn why_void(&self, places: &Places) -> Result<Option<&'static str>> {
+        if self.kind == SIMULATION && SIMULATION_HAS_PASSED.load(Relaxed) {
+            return Ok(None);
+        }
+        let Some(sound) = self.case_with(false, places)? else { return Ok(Some("the tests do not build")) };
+        if !sound.status.success() {
+            eprintln!("\n{}", String::from_utf8_lossy(&sound.stderr));
+            return Ok(Some("the case fails without the fault too"));
+        }
+        SIMULATION_HAS_PASSED.fetch_or(self.kind == SIMULATION, Relaxed);
+        let is_missing =
+            self.has_a_case() && !String::from_utf8_lossy(&sound.stdout).contains("running 1 test\n");
+        Ok(is_missing.then_some("there is no such case"))
     }
 
     /// Runs the case, with the fault or without; `None` if it does not build.
@@ -110,14 +131,19 @@ impl Mutant {
     }
 
     fn build_and_run(&self, fault: bool, places: &Places) -> Result<Option<Output>> {
-        let mut build = self.cargo_test(fault);
-        let built = build.arg("--no-run").output().map_err(|e| format!("{}: {e}", shown(&build)))?;
+        let (mut build, mut run) = match self.kind {
+            SIMULATION => (simulate::command("build"), simulate::command("run")),
+            _ => (self.cargo_test("--no-run"), self.cargo_test("")),
+        };
+        self.place(&mut build, fault);
+        self.place(&mut run, fault);
+        let built = build.output().map_err(|e| format!("{}: {e}", shown(&build)))?;
         if !built.status.success() {
             eprintln!("\n{}", String::from_utf8_lossy(&built.stderr));
             return Ok(None);
         }
-        let mut run = self.cargo_test(fault);
         let mut run = match self.kind {
+            SIMULATION => limited(&run, "600"),
             // The last round may begin just before the minute is over.
             SOAK => limited(run.args(["--", "--soak", "1m", "--seed", &self.case]), "600"),
             _ => limited(run.args(["--", "--exact", &self.case]), "120"),
@@ -126,24 +152,27 @@ impl Mutant {
         Ok(Some(run.output().map_err(|e| format!("{}: {e}", shown(&run)))?))
     }
 
-    fn cargo_test(&self, fault: bool) -> Command {
-        let Self { package, name, target, .. } = self;
+    fn cargo_test(&self, flags: &str) -> Command {
+        let Self { package, target, .. } = self;
         let target = match &self.fault {
             Fault::Law { .. } => "--test conformance".into(),
             Fault::Patch { .. } if target == "lib" => "--lib".into(),
             Fault::Patch { .. } => format!("--test {target}"),
         };
-        let mut command = cargo(&format!("test --package {package} {target}"));
+        cargo(&format!("test --package {package} {target} {flags}"))
+    }
+
+    /// Tells a command where the mutant is.
+    fn place(&self, command: &mut Command, fault: bool) {
         match &self.fault {
             Fault::Law { server } => {
                 command.envs(server.map(|server| (SERVER, server)));
-                command.envs(fault.then_some(("POLYLOCK_LAW_MUTANT", name)));
+                command.envs(fault.then_some(("POLYLOCK_LAW_MUTANT", &self.name)));
             }
             Fault::Patch { tree, output, .. } => {
                 command.current_dir(tree).env("CARGO_TARGET_DIR", output);
             }
         }
-        command
     }
 }
 

@@ -16,7 +16,7 @@ pub(crate) use self::{
 use crate::{
     programs,
     report::{Count, Report},
-    servers,
+    servers, simulate,
     step::{Result, cargo, shown},
 };
 
@@ -52,6 +52,9 @@ fn rust(report: &mut Report, backends: &[String]) {
         });
         if backends.is_empty() {
             report.step("documentation tests", documentation);
+        }
+        if backends.is_empty() || backends.iter().any(|backend| backend == "memory") {
+            report.step("simulation", simulate::test);
         }
     }
 }
