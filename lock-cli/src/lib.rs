@@ -1,0 +1,109 @@
+//! `polylock`, the command: runs a command under a distributed lock, shows what locks promise, and measures
+//! what they cost.
+
+#[cfg(not(unix))]
+compile_error!("the polylock command needs process groups and signals: it is for Unix only");
+
+mod ancestors;
+mod args;
+mod begin;
+#[cfg(feature = "bench")]
+mod bench;
+#[cfg(not(feature = "bench"))]
+#[path = "bench/absent.rs"]
+mod bench;
+mod check;
+mod command;
+mod connection;
+mod exit;
+mod guarantees;
+mod job;
+mod jobs;
+mod location;
+mod once;
+mod repeat;
+mod reset;
+mod run;
+mod screen;
+mod server;
+mod show;
+mod spinner;
+mod start;
+mod status;
+mod stderr;
+mod stdout;
+mod table;
+
+use std::{process::ExitCode, time::Duration};
+
+use args::{Action, Args};
+use exit::{Exit, Failure};
+
+/// How long the last messages may hold up the exit when nobody reads them.
+const LAST_WORDS: Duration = Duration::from_secs(1);
+
+/// Runs the command with the arguments of this process. It must be all that a program's `main` does, because the command
+/// starts that program again.
+#[must_use]
+pub fn main() -> ExitCode {
+    #[cfg(feature = "bench")]
+    if let Some(code) = lock_bench::reexecuted() {
+        return code;
+    }
+    let exit = run();
+    stderr::flush(LAST_WORDS);
+    if let Exit::Signal(signal) = exit {
+        command::die_of(signal);
+    }
+    ExitCode::from(exit.code())
+}
+
+fn run() -> Exit {
+    if let Some(code) = command::reexecuted(std::env::args_os().skip(1)) {
+        return Exit::Code(code);
+    }
+    match Args::read() {
+        Ok(args) => act(args).unwrap_or_else(|failure| Exit::Code(failure.report())),
+        Err(code) => Exit::Code(code),
+    }
+}
+
+fn act(args: Args) -> Result<Exit, Failure> {
+    // Warnings about a server, such as a version with a known bug, limit what it guarantees.
+    start_logging(args.verbose, matches!(args.action, Action::Guarantees(_)));
+    let code = match args.action {
+        Action::Run(run) => return start::run(&run, args.verbose),
+        Action::Status(what) => status::status(&what),
+        Action::Jobs(what) => jobs::jobs(&what),
+        Action::Reset(what) => reset::reset(&what),
+        Action::Release(what) => return status::release(&what),
+        Action::Guarantees(what) => guarantees::guarantees(&what),
+        Action::Check(what) => check::check(&what),
+        Action::Key(what) => show::key(&what),
+        Action::Schema(server) => show::schema(&server),
+        Action::Bench(what) => bench::bench(&what, args.verbose),
+        Action::Completions { shell } => show::completions(shell),
+        Action::Manual { directory } => show::manual(&directory),
+    };
+    code.map(Exit::Code)
+}
+
+/// Sends the events of the library and of this command to stderr, as far as `-v` asks for them.
+///
+/// A warning about the URL is always shown, because it can mean that clients do not exclude each other.
+fn start_logging(verbose: u8, always_warn: bool) {
+    use tracing::level_filters::LevelFilter;
+    use tracing_subscriber::{filter::Targets, fmt, prelude::*};
+    let level = match verbose {
+        0 if always_warn => LevelFilter::WARN,
+        0 => LevelFilter::OFF,
+        1 => LevelFilter::INFO,
+        2 => LevelFilter::DEBUG,
+        _ => LevelFilter::TRACE,
+    };
+    let shown = Targets::new().with_default(level).with_target("polylock::url", LevelFilter::WARN);
+    tracing_subscriber::registry()
+        .with(fmt::layer().with_writer(|| stderr::Events).with_ansi(false))
+        .with(shown)
+        .init();
+}
