@@ -21,6 +21,11 @@ pub(crate) fn bench(args: &Bench, verbose: u8) -> Result<u8, Failure> {
     plan.check().map_err(|failure| Failure::new(exit::BENCH_USAGE, failure.to_string()))?;
     // Before anything is measured: a run takes minutes.
     let outputs = Outputs::open(args)?;
+    if env!("POLYLOCK_OPT_LEVEL") == "0" {
+        exit::complain(
+            "this build is not optimised, so its figures are too low; install it with --profile bench",
+        );
+    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::internal("no runtime could be made", &error))?;
     let result = runtime.block_on(measure(&plan, verbose, outputs));

@@ -61,8 +61,10 @@ mod built {
         bench.arg("--url-file").arg(place.path("url"));
         bench.arg("--json").arg(place.path("record")).arg("--html").arg(place.path("page"));
         let output = bench.output().unwrap();
-        // Nothing failed, and without a terminal there is no bar.
-        assert_eq!((code(&output), text(&output.stderr)), (0, ""));
+        // Nothing failed, and without a terminal there is no bar. Tests are built without optimisation.
+        let said: Vec<_> = text(&output.stderr).lines().collect();
+        assert_eq!((code(&output), said.len()), (0, 1), "{said:?}");
+        assert!(said[0].contains("this build is not optimised"), "{said:?}");
         let (record, page) = (place.read("record"), place.read("page"));
         let shown = text(&output.stdout);
         assert!(shown.contains("polylock") && shown.contains("cheapest"), "{shown}");

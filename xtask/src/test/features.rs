@@ -27,7 +27,7 @@ fn lint() -> Result {
 fn first_command() -> Result {
     let state = workspace::output()?.join("xtask-state");
     let polylock = |arguments: &str| {
-        let mut command = cargo(&format!("run -p polylock-cli -- {arguments}"));
+        let mut command = cargo(&format!("polylock {arguments}"));
         command.env("XDG_STATE_HOME", &state).env("PROTOC", "/no/protoc").env_remove("POLYLOCK_URL");
         command
     };
