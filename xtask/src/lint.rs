@@ -18,7 +18,7 @@ pub(crate) fn lint() -> Result {
 }
 
 fn python() -> Result {
-    let tools = Environment::tools(&["mypy", "ruff"])?;
+    let tools = Environment::tools(&["maturin", "mypy", "ruff"])?;
     run("ruff", tools.command("ruff")?.args(["check", ".."]))?;
     run("format of Python", tools.command("ruff")?.args(["format", "--check", ".."]))?;
     run("mypy", tools.command("mypy")?.arg("--cache-dir").arg(wheel::folder()?.join("mypy")))

@@ -8,7 +8,7 @@ use std::{
 
 use crate::{
     dist,
-    step::{Result, run, without_package_variables},
+    step::{Result, run, stdout_of, without_package_variables},
     workspace,
 };
 
@@ -21,7 +21,27 @@ pub(crate) fn build(arguments: &[String]) -> Result {
     let uses_zig = arguments.iter().any(|argument| argument == "--zig");
     let tools = Environment::tools(if uses_zig { &["maturin", "ziglang"] } else { &["maturin"] })?;
     let mut maturin = maturin(&tools, &program, &output)?;
-    run("wheel", maturin.args(["--locked", "--profile", "dist"]).args(arguments))
+    run("wheel", maturin.args(["--locked", "--profile", "dist"]).args(arguments).envs([dist::FLAGS]))
+}
+
+/// Runs the README's Python example and a job, with the package of this environment.
+pub(crate) fn try_installed(environment: &Environment) -> Result {
+    let readme = fs::read_to_string(workspace::root().join("README.md"))?;
+    let example = readme.split("```python").nth(1).and_then(|rest| rest.split("```").next());
+    let example = ["-c", example.ok_or("the README has no Python example")?];
+    let url = format!("file://{}", environment.0.join("locks").display());
+    for (program, arguments, last_line) in [
+        ("python", &example[..], "sending the report\n"),
+        ("polylock", &["run", "hello", "--", "echo", "hi"], "hi\n"),
+    ] {
+        let mut command = environment.command(program)?;
+        let said = stdout_of(command.args(arguments).env("POLYLOCK_URL", &url).current_dir(&environment.0))?;
+        eprint!("{said}");
+        if !said.ends_with(last_line) {
+            return Err(format!("the installed {program} did not say {last_line:?}").into());
+        }
+    }
+    Ok(())
 }
 
 /// Returns the command that writes a wheel with this program into the folder `output`.
@@ -54,7 +74,10 @@ impl Environment {
 
     /// An empty environment.
     pub(crate) fn new(name: &str) -> Result<Self> {
-        let folder = folder()?.join(name);
+        Self::at(folder()?.join(name))
+    }
+
+    pub(crate) fn at(folder: PathBuf) -> Result<Self> {
         run("virtual environment", Command::new("python3").args(["-m", "venv", "--clear"]).arg(&folder))?;
         Ok(Self(folder))
     }

@@ -17,6 +17,9 @@ use crate::{
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
+/// The program must run without /dev/urandom.
+pub(crate) const FLAGS: (&str, &str) = ("RUSTFLAGS", "--cfg getrandom_backend=\"linux_getrandom\"");
+
 /// Builds the program, tries it, and packs it.
 pub(crate) fn build() -> Result {
     let (program, output) = static_program()?;
@@ -28,18 +31,15 @@ pub(crate) fn build() -> Result {
 
 /// Builds the program and tries it. Returns its path, and the folder for what is made of it.
 pub(crate) fn static_program() -> Result<(PathBuf, PathBuf)> {
-    let target = target();
-    let output = workspace::output()?.join("../dist");
-    let mut build = cargo(&format!(
-        "build --locked --package polylock-cli --profile dist --target {target} --features all,bench"
-    ));
-    // The program must run without a C library and without /dev/urandom.
-    let flags = "-C target-feature=+crt-static --cfg getrandom_backend=\"linux_getrandom\"";
-    build.env("RUSTFLAGS", flags).env("CARGO_TARGET_DIR", &output);
-    run("static program", &mut build)?;
+    // Only the last step is static, so the wheel's module can use the same build of all dependencies.
+    let mut build = cargo(
+        "rustc --locked --package polylock-python --bin polylock-program --profile dist -- -C target-feature=+crt-static",
+    );
+    run("static program", build.envs([FLAGS]))?;
 
-    let output = output.canonicalize()?;
-    let program = output.join(&target).join("dist/polylock");
+    let output = workspace::output()?.join("../dist").canonicalize()?;
+    let program = output.join("polylock");
+    fs::copy(output.join("polylock-program"), &program)?;
     empty_root::try_program(&program, &output.join("root"))?;
     Ok((program, output))
 }

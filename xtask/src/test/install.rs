@@ -10,6 +10,7 @@ use crate::{
     dist::deb,
     package,
     step::{Result, cargo, run, shown, stdout_of},
+    wheel::{self, Environment},
     workspace,
 };
 
@@ -38,6 +39,7 @@ pub(super) fn check() -> Result {
     install.with_deb(&program)?;
     install.library_with_git()?;
     install.with_packages()?;
+    install.with_pip()?;
     // After a failure it stays, so that the step can be repeated.
     Ok(fs::remove_dir_all(&install.outside)?)
 }
@@ -69,6 +71,22 @@ impl Install {
             self.cargo(INSTALL).arg("--path").arg(command).arg("--root").arg(&root),
         )?;
         self.run_job(&root)
+    }
+
+    /// Installs the Python package from git and from a source distribution, each in a new environment.
+    fn with_pip(&self) -> Result {
+        let mut sdist = Environment::tools(&["maturin"])?.command("maturin")?;
+        run("the source distribution", sdist.args(["sdist", "--out"]).arg(&self.outside))?;
+        let sdist = self.outside.join(format!("polylock-{}.tar.gz", env!("CARGO_PKG_VERSION")));
+        let git = format!("git+{}#subdirectory=python", self.url);
+        for (name, source) in [("pip-git", git), ("pip-sdist", sdist.display().to_string())] {
+            let environment = Environment::at(self.outside.join(name))?;
+            let mut pip = environment.command("pip")?;
+            pip.args(["install", "--no-cache-dir", &source]).current_dir(&self.outside);
+            run(&format!("the Python package from {source}"), pip.env("CARGO_TARGET_DIR", &self.target))?;
+            wheel::try_installed(&environment)?;
+        }
+        Ok(())
     }
 
     fn with_deb(&self, program: &Path) -> Result {

@@ -40,6 +40,7 @@ pub(super) fn test(report: &mut Report) -> Option<()> {
         environment.install(&[&[&*wheel.to_string_lossy()], &PACKAGES[..]].concat())?;
         Ok(environment)
     })?;
+    report.step("the README's example", |_| wheel::try_installed(&environment));
     report.step("Python tests", |count| pytest(&environment, count))
 }
 

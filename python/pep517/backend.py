@@ -1,0 +1,70 @@
+"""What pip calls to build the package from its source: maturin, and before it the program `polylock`.
+
+maturin builds either a module or a program. It takes the program from `data/scripts`, where this puts it.
+"""
+
+import argparse
+import json
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import maturin
+
+Settings = Mapping[str, Any] | None
+
+SCRIPTS = Path("data/scripts")
+
+build_sdist = maturin.build_sdist
+
+
+def get_requires_for_build_wheel(config_settings: Settings = None) -> list[str]:
+    """pip calls this first, so a missing tool is named before anything is compiled."""
+    tools = [
+        ("cargo", "Rust (https://rustup.rs)"),
+        (os.environ.get("CC", "cc").split()[0], "a C compiler (on Debian: apt-get install build-essential)"),
+        (os.environ.get("PROTOC", "protoc"), "protoc (on Debian: apt-get install protobuf-compiler)"),
+    ]
+    missing = [what for program, what in tools if shutil.which(program) is None]
+    if missing:
+        sys.exit(f"To build polylock from its source, install {' and '.join(missing)}.")
+    return []
+
+
+def build_wheel(
+    wheel_directory: str, config_settings: Settings = None, metadata_directory: str | None = None
+) -> str:
+    build_program(config_settings)
+    return maturin.build_wheel(wheel_directory, config_settings, metadata_directory)
+
+
+def build_editable(
+    wheel_directory: str, config_settings: Settings = None, metadata_directory: str | None = None
+) -> str:
+    build_program(config_settings)
+    return maturin.build_editable(wheel_directory, config_settings, metadata_directory)
+
+
+get_requires_for_build_editable = get_requires_for_build_wheel
+
+
+def build_program(settings: Settings) -> None:
+    """Uses the package and the profile of the module, so that cargo compiles each dependency once."""
+    get_requires_for_build_wheel()
+    config = maturin.get_config()
+    options = argparse.ArgumentParser()
+    options.add_argument("--profile", default=config["profile"])
+    profile = options.parse_known_args(maturin.get_maturin_pep517_args(settings))[0].profile
+    manifest = config.get("manifest-path", "Cargo.toml")
+    command = ["cargo", "build", "--manifest-path", manifest, "--profile", profile, "--bin", "polylock-program"]
+    built = subprocess.run([*command, "--message-format=json-render-diagnostics"], stdout=subprocess.PIPE)
+    if built.returncode != 0:
+        sys.exit(built.returncode)
+    messages = [json.loads(line) for line in built.stdout.splitlines()]
+    [program] = [message["executable"] for message in messages if message.get("executable")]
+    SCRIPTS.mkdir(parents=True, exist_ok=True)
+    shutil.copy(program, SCRIPTS / "polylock")
