@@ -66,6 +66,10 @@ async fn load(config: Arc<Config>, plugin_gives_certificate: bool) -> Result<loc
         (None, Some(given)) => given.iter().cloned().map(CertificateDer::from).collect(),
         (None, None) => lock_tls::files::system_certificates().await?,
     });
+    if roots.is_empty() {
+        let text = "the kubeconfig's `certificate-authority` contains no certificate in PEM format";
+        return Err(Error::invalid_input(text));
+    }
     // The provider is explicit, so none is installed for the process, and the application's does not matter.
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
     let builder =

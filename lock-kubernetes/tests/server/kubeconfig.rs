@@ -70,6 +70,17 @@ fn scripted_plugin(folder: &Path, script: &str) -> Value {
 }
 
 #[tokio::test]
+async fn an_authority_without_a_certificate_is_named_and_the_server_is_not_blamed() {
+    let (server, empty) = (namespace(), tempfile::NamedTempFile::new().unwrap());
+    let options = changed(&server, |kubeconfig| {
+        let cluster = &mut kubeconfig["clusters"][0]["cluster"];
+        *cluster = json!({ "server": cluster["server"], "certificate-authority": empty.path() });
+    });
+    let error = KubernetesBackend::connect(options).await.unwrap_err();
+    assert!(error.to_string().contains("`certificate-authority` contains no certificate"), "{error}");
+}
+
+#[tokio::test]
 async fn the_context_chooses_the_namespace_unless_the_options_do() {
     let (first, second) = (namespace(), namespace());
     let context = json!({ "cluster": "test", "user": "test", "namespace": second.namespace() });
@@ -163,18 +174,11 @@ async fn the_proxy_of_the_kubeconfig_is_used() {
 
 /// The test runs again in a process that sees the files and variables of a pod, all of which name the test's server.
 #[tokio::test]
+#[ignore = "needs namespaces"]
 async fn a_pod_needs_no_options() {
     if env::var_os(IN_CHILD).is_some() {
         held(&connect(KubernetesOptions::new().connect_timeout(TIMEOUT)).await, &claim("of-a-pod")).await;
         return;
-    }
-    let unshare = || {
-        let mut unshare = Command::new("unshare");
-        unshare.args(["--map-root-user", "--mount", "sh", "-c"]);
-        unshare
-    };
-    if !unshare().arg("mount -t tmpfs none /var/run").output().is_ok_and(|output| output.status.success()) {
-        return eprintln!("not tried: this machine allows no other view of its files");
     }
     let (server, home) = (namespace(), tempfile::tempdir().unwrap());
     fs::write(home.path().join("token"), Kubernetes::ADMIN_TOKEN).unwrap();
@@ -182,8 +186,9 @@ async fn a_pod_needs_no_options() {
     fs::copy(server.certificate("ca.pem"), home.path().join("ca.crt")).unwrap();
     let start = "mount -t tmpfs none /var/run && mkdir -p /var/run/secrets/kubernetes.io \
         && ln -s \"$HOME\" /var/run/secrets/kubernetes.io/serviceaccount \
-        && exec \"$0\" --exact kubeconfig::a_pod_needs_no_options";
-    let mut pod = unshare();
+        && exec \"$0\" --ignored --exact kubeconfig::a_pod_needs_no_options";
+    let mut pod = Command::new("unshare");
+    pod.args(["--map-root-user", "--mount", "sh", "-c"]);
     pod.arg(start).arg(env::current_exe().unwrap()).env("HOME", home.path());
     pod.env_remove("KUBECONFIG").env("KUBERNETES_SERVICE_HOST", "127.0.0.1");
     passes(pod.env("KUBERNETES_SERVICE_PORT", server.wire().unwrap().port().to_string()));
