@@ -458,14 +458,16 @@ fn passwords() -> Result<(), Failed> {
     };
 
     // Neither server has a certificate that can be verified.
-    let servers: [Box<dyn Server>; 2] = [Box::new(Postgres::start(&[])?), Box::new(Mysql::mariadb(&[])?)];
+    let mariadb = Mysql::mariadb(&["--bind-address=127.0.0.1,127.0.0.2"])?;
+    let servers: [Box<dyn Server>; 2] = [Box::new(Postgres::start(&[])?), Box::new(mariadb)];
     for server in servers {
         let version = |url: &str| {
             let mut plan = quick(url);
             plan.workloads.clear();
             run(&plan).servers.remove(0).version
         };
-        let (url, real) = (server.url(None), server.version().unwrap());
+        // To 127.0.0.1, a password needs no verified server.
+        let (url, real) = (server.url(None).replace("127.0.0.1", "127.0.0.2"), server.version().unwrap());
         assert!(version(&url).starts_with(&real));
         assert!(!version(&url.replace("tls=off", "connections=2")).starts_with(&real), "it has logged in");
     }
