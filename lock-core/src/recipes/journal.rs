@@ -30,7 +30,7 @@ pub(super) struct Journal {
     listed: Option<u64>,
     /// The time of the last completion in [`Progress`] that is among the runs.
     marked: Option<u64>,
-    /// The rule that a [`Ticker`](super::Ticker) has brought last, and when. The job has no earlier time of that rule.
+    /// When the job's schedule was last changed, and its rule since then. Only `repeat` and its ticker record this.
     pub(super) introduced: Option<(u64, String)>,
     pub(super) last_done: Option<Completion>,
     /// The latest first.
@@ -108,15 +108,15 @@ impl Journal {
         self.rule.as_deref().filter(|_| run.slot == Some(time(started.slot)))
     }
 
-    /// Since when the job has the rule of this slot, as far as that is recorded.
+    /// Since when the job has the rule of this slot. `None` if it had another one last, or that is not recorded.
     #[cfg(feature = "schedule")]
-    pub(super) fn has_rule_since(&self, slot: &Slot, progress: &Progress) -> Option<u64> {
-        let rule = slot.rule.as_deref()?;
-        let introduced = self.introduced.as_ref().filter(|(_, introduced)| introduced == rule);
-        introduced.map(|(at, _)| *at).or_else(|| match &progress.started {
-            Some(started) => (self.rule_of(progress) == Some(rule)).then_some(started.slot),
-            None => self.since.filter(|_| self.rule.as_deref() == Some(rule) && self.introduced.is_none()),
-        })
+    pub(super) fn rule_since(&self, slot: &Slot, progress: &Progress) -> Option<u64> {
+        let (since, rule) = match (&self.introduced, &progress.started) {
+            (Some((since, rule)), _) => (*since, rule.as_str()),
+            (None, Some(started)) => (started.slot, self.rule_of(progress)?),
+            (None, None) => (self.since?, self.rule.as_deref()?),
+        };
+        (slot.rule.as_deref() == Some(rule)).then_some(since)
     }
 
     /// Adds a completion that only the record of the slots of time knows. An earlier release has made it, or a process

@@ -107,13 +107,13 @@ impl Ticker {
             let Ok(journal) = Journal::of(self.lock.read_record_of(Journal::KEY).await?) else {
                 return Ok(self.since);
             };
-            if let Some(since) = journal.has_rule_since(slot, &progress) {
+            if let Some(since) = journal.rule_since(slot, &progress) {
                 return Ok(since);
             }
             let Some(guard) = self.lock.acquire_within(RETRY).await? else { continue };
             let progress = Progress::of(guard.lock.read_record(TIMED).await?)?;
             let mut journal = Journal::of(guard.lock.read_record(Journal::KEY).await?)?;
-            let recorded = journal.has_rule_since(slot, &progress);
+            let recorded = journal.rule_since(slot, &progress);
             if recorded.is_none() {
                 if progress == Progress::default() {
                     journal.plan(slot, self.since);
