@@ -54,11 +54,12 @@ pub(crate) async fn run_once(
 pub(crate) async fn execute(
     args: &Run,
     server: &Server,
-    work: Work,
+    mut work: Work,
     slot: Option<&Slot>,
     signals: Signals,
 ) -> Result<Exit, Failure> {
     let token = work.fencing_token();
+    let listed = if let Work::Once(job) = &mut work { Some(job.take_wait_for_list()) } else { None };
     tracing::info!(name = %args.name, %token, "acquired the lock");
     let supervised = async { Job::start(args, server, &work, slot, signals)?.supervise(args).await };
     let end = match supervised.await {
@@ -91,7 +92,18 @@ pub(crate) async fn execute(
         }
     };
     let (exit, release_error) = concluded?;
-    let Some(error) = release_error else { return Ok(exit) };
+    let Some(error) = release_error else {
+        // With --repeat the locks stay open, and so the job is listed in the background.
+        if let Some(listed) =
+            listed.filter(|_| !is_signalled && !args.repeat && !matches!(end, End::Interrupted(_)))
+        {
+            tokio::select! {
+                () = listed => {}
+                _ = signals.next() => {}
+            }
+        }
+        return Ok(exit);
+    };
     // Do not retry after a signal: its sender expects a prompt exit.
     // With --repeat the locks stay open, and so the release goes on in the background.
     let may_retry = error.is_transient() && !is_signalled && !args.repeat;

@@ -225,6 +225,7 @@ impl Job {
     ///
     /// If the future is dropped, the job may be marked or not. The lock is released in the background.
     pub async fn complete(mut self) -> Result<()> {
+        let listed = self.take_wait_for_list();
         let State { slot, progress, journal, .. } = &mut *self.state;
         let marked_at = progress.complete(slot, self.guard.label(), now(&self.guard.lock.requests));
         if let Err(error) = self.guard.write_record_of(&slot.record, &progress.to_string()).await {
@@ -239,7 +240,7 @@ impl Job {
             journal.write(&self.guard).await;
         }
         release(self.guard).await;
-        self.state.wait_until_listed().await;
+        listed.await;
         Ok(())
     }
 
@@ -247,7 +248,7 @@ impl Job {
     /// the job.
     ///
     /// After a loss, this acquires the lock again for a moment. If it is busy, the run shows as [`Outcome::Abandoned`].
-    /// It waits for the list of jobs as [`complete`](Self::complete) does.
+    /// It waits for the list of jobs as [`complete`](Self::complete) does, unless the job was interrupted.
     ///
     /// # Errors
     ///
@@ -256,11 +257,25 @@ impl Job {
     /// # Cancel safety
     ///
     /// If the future is dropped, the outcome may be recorded or not. The lock is released in the background.
-    pub async fn fail(self, outcome: Outcome) -> Result<Ended> {
-        let Self { guard, mut state } = self;
-        let ended = state.record_failure(guard, outcome).await;
-        state.wait_until_listed().await;
-        ended
+    pub async fn fail(mut self, outcome: Outcome) -> Result<Ended> {
+        let listed = self.take_wait_for_list();
+        let ended = self.state.record_failure(self.guard, outcome).await?;
+        if outcome != Outcome::Interrupted {
+            listed.await;
+        }
+        Ok(ended)
+    }
+
+    /// Takes the wait for the list of jobs out of [`complete`](Self::complete) and [`fail`](Self::fail), and returns it.
+    ///
+    /// A program can then end that wait at a signal. One that goes on running can drop it: the job is listed all the same.
+    pub fn take_wait_for_list(&mut self) -> impl Future<Output = ()> + Send + use<> {
+        let (listing, slot_end) = (self.state.listing.take(), self.state.slot.end);
+        async move {
+            if let Some(listing) = listing {
+                listing.wait_after_the_job(slot_end).await;
+            }
+        }
     }
 
     /// Leaves the job to the next machine, and returns the guard of the lock.
@@ -298,12 +313,6 @@ impl State {
             }
         }
         Ok(ended)
-    }
-
-    async fn wait_until_listed(&mut self) {
-        if let Some(listing) = self.listing.take() {
-            listing.wait_after_the_job(&self.slot).await;
-        }
     }
 }
 

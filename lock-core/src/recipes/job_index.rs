@@ -51,6 +51,10 @@ pub(super) async fn add(job: &Lock, now: u64) -> Result<()> {
     if index.settings.options.ttl > MAX_TTL {
         index = index.with_ttl(MAX_TTL)?;
     }
+    // An earlier run may have added it too late to note that in its journal.
+    if read(&index).await?.iter().flatten().any(|(at, name)| name == job.name() && is_fresh(*at, now)) {
+        return Ok(());
+    }
     let guard = index.acquire().await?;
     let mut pages = read(&index).await?;
     let changed = insert(&mut pages, job.name(), now)?;

@@ -3,10 +3,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::task::JoinHandle;
 use tracing::{debug, warn};
 
-use super::{
-    job_index,
-    slot::{Slot, now},
-};
+use super::{job_index, slot::now};
 use crate::{Error, ErrorKind, Lock, Name, Result, engine::Requests};
 
 /// Adds a job to the [index](job_index) in a task of its own, so that the job need not wait for all that start with it.
@@ -59,14 +56,14 @@ impl Listing {
         }
     }
 
-    /// Never delays the next slot of the job.
-    pub(super) async fn wait_after_the_job(mut self, slot: &Slot) {
-        let in_slot = Duration::from_millis(slot.end.unwrap_or(u64::MAX).saturating_sub(now(&self.requests)));
+    /// Never waits beyond `slot_end`, so that it delays no later run.
+    pub(super) async fn wait_after_the_job(mut self, slot_end: Option<u64>) {
+        let in_slot = Duration::from_millis(slot_end.unwrap_or(u64::MAX).saturating_sub(now(&self.requests)));
         if self.wait(in_slot.min(AFTER_THE_JOB)).await.is_none() {
             warn!(
                 target: "polylock::jobs",
                 name = %self.name,
-                "the job is not in the list of jobs yet, because that is busy; its next run tries again"
+                "the job is not in the list of jobs yet; its next run tries again"
             );
         }
     }

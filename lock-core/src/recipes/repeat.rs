@@ -109,7 +109,8 @@ impl Lock {
     }
 }
 
-async fn run(job: Job, work: impl Future<Output = Result<(), String>> + Send) -> Result<()> {
+async fn run(mut job: Job, work: impl Future<Output = Result<(), String>> + Send) -> Result<()> {
+    drop(job.take_wait_for_list());
     let (outcome, error) = match job.run(work).await {
         Ok(Ok(())) => return job.complete().await,
         Ok(Err(error)) => (Outcome::Failed(None), error),

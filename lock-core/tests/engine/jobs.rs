@@ -83,13 +83,30 @@ async fn a_job_runs_while_the_list_is_busy_and_is_listed_later() {
     due(&lock, &Slot::key("v1").unwrap()).await.complete().await.unwrap();
     assert_eq!(locks.jobs().await.unwrap(), []);
     drop(busy);
-    due(&lock, &Slot::key("v2").unwrap()).await.complete().await.unwrap();
+    tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(locks.jobs().await.unwrap(), [lock.name().clone()]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_job_that_was_not_interrupted_waits_for_the_list() {
+    let (locks, _) = World::new().client();
+    let _busy = locks.lock("polylock.jobs").unwrap().acquire().await.unwrap();
+    for (outcome, seconds) in [(Outcome::Interrupted, 0), (Outcome::TimedOut, 60)] {
+        let job = due(&locks.lock("report").unwrap(), &Slot::key("v1").unwrap()).await;
+        let began = tokio::time::Instant::now();
+        job.fail(outcome).await.unwrap();
+        assert_eq!(began.elapsed().as_secs(), seconds);
+    }
 }
 
 #[cfg(feature = "schedule")]
 mod schedules {
-    use lock_core::recipes::Schedule;
+    use std::sync::Arc;
+
+    use lock_core::{
+        backend::{Clock, Moment, PausedClock, Sleep},
+        recipes::Schedule,
+    };
     use tokio::sync::mpsc::unbounded_channel;
     use tokio_util::sync::CancellationToken;
 
@@ -99,6 +116,48 @@ mod schedules {
     fn yearly() -> Schedule {
         let month = (jiff::ZonedDateTime::now().month() + 5) % 12 + 1;
         Schedule::cron(&format!("0 0 1 {month} *")).unwrap().in_time_zone("UTC").unwrap()
+    }
+
+    /// Paused time that begins on a Monday at midnight.
+    #[derive(Debug)]
+    struct Calendar(PausedClock, Moment);
+
+    impl Clock for Calendar {
+        fn now(&self) -> Moment {
+            self.0.now()
+        }
+
+        fn sleep_until(&self, deadline: Moment) -> Sleep {
+            self.0.sleep_until(deadline)
+        }
+
+        fn wall_time(&self) -> SystemTime {
+            SystemTime::UNIX_EPOCH + HOUR * 24 * (4 + 7 * 3000) + self.now().saturating_since(self.1)
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_times_since_the_last_edit_are_caught_up() {
+        let world = World::new();
+        let clock = Arc::new(Calendar(world.clock.clone(), world.clock.now()));
+        let lock = Locks::with_clock(world.store, World::options(), clock).unwrap().lock("report").unwrap();
+        // A replica runs for a minute, on this day after the first Monday.
+        let mut today = 0;
+        let mut runs_on = async |day: u32, hour: u32| {
+            world.clock.suspend(HOUR * 24 * (day - std::mem::replace(&mut today, day)));
+            let schedule = Schedule::cron(&format!("0 {hour} * * 1")).unwrap().in_time_zone("UTC").unwrap();
+            let mut runs = 0;
+            let work = |_| {
+                runs += 1;
+                async { Ok::<_, String>(()) }
+            };
+            lock.repeat(&schedule, tokio::time::sleep(HOUR / 60), work).await.unwrap();
+            runs
+        };
+        assert_eq!([runs_on(0, 9).await, runs_on(1, 9).await], [0, 1]);
+        assert_eq!([runs_on(3, 10).await, runs_on(4, 9).await], [0, 0], "edited, and rolled back");
+        assert_eq!([runs_on(8, 9).await, runs_on(10, 10).await], [1, 0], "edited again");
+        assert_eq!(runs_on(15, 10).await, 1);
     }
 
     #[tokio::test]
