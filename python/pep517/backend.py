@@ -1,6 +1,6 @@
 """What pip calls to build the package from its source: maturin, and before it the program `polylock`.
 
-maturin builds either a module or a program. It takes the program from `data/scripts`, where this puts it.
+maturin builds either a module or a program. It takes the program from `SCRIPTS`, where this puts it.
 """
 
 import argparse
@@ -17,7 +17,7 @@ import maturin
 
 Settings = Mapping[str, Any] | None
 
-SCRIPTS = Path("data/scripts")
+SCRIPTS = Path("polylock._native.data/scripts")
 
 build_sdist = maturin.build_sdist
 
@@ -26,7 +26,7 @@ def get_requires_for_build_wheel(config_settings: Settings = None) -> list[str]:
     """pip calls this first, so a missing tool is named before anything is compiled."""
     tools = [
         ("cargo", "Rust (https://rustup.rs)"),
-        (os.environ.get("CC", "cc").split()[0], "a C compiler (on Debian: apt-get install build-essential)"),
+        ((os.environ.get("CC", "").split() or ["cc"])[0], "a C compiler (on Debian: apt-get install build-essential)"),
         (os.environ.get("PROTOC", "protoc"), "protoc (on Debian: apt-get install protobuf-compiler)"),
     ]
     missing = [what for program, what in tools if shutil.which(program) is None]

@@ -46,7 +46,7 @@ pub(crate) fn try_installed(environment: &Environment) -> Result {
 
 /// Returns the command that writes a wheel with this program into the folder `output`.
 pub(crate) fn maturin(tools: &Environment, program: &Path, output: &Path) -> Result<Command> {
-    let scripts = workspace::root().join("python/data/scripts");
+    let scripts = workspace::root().join("python/polylock._native.data/scripts");
     fs::create_dir_all(&scripts)?;
     fs::copy(program, scripts.join("polylock"))?;
     let mut maturin = tools.command("maturin")?;
