@@ -50,6 +50,8 @@ pub(crate) const ALL: &str = "*";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) grants: u64,
+    /// Grants that ended at a time when nothing would have excused their loss.
+    pub(crate) fair_holds: u64,
     pub(crate) losses: u64,
     pub(crate) runs: u64,
     pub(crate) leaders: u64,
@@ -121,9 +123,10 @@ impl fmt::Display for Event {
 }
 
 impl Counts {
-    pub(crate) fn by_name(self) -> [(&'static str, u64); 7] {
+    pub(crate) fn by_name(self) -> [(&'static str, u64); 8] {
         [
             ("grants", self.grants),
+            ("of them kept with no excuse for a loss", self.fair_holds),
             ("losses", self.losses),
             ("runs of jobs", self.runs),
             ("leaders", self.leaders),
@@ -137,6 +140,7 @@ impl Counts {
 impl AddAssign for Counts {
     fn add_assign(&mut self, other: Self) {
         self.grants += other.grants;
+        self.fair_holds += other.fair_holds;
         self.losses += other.losses;
         self.runs += other.runs;
         self.leaders += other.leaders;

@@ -34,6 +34,7 @@ pub(super) async fn hold(
     let (world, name) = (&process.world, guard.name());
     let hold = world.holds.granted(world, guard, shares);
     let Err(loss) = guard.run(work).await else {
+        world.count(|counts| counts.fair_holds += u64::from(process.had_a_fair_chance_since(Instant::now())));
         if shares == Shares::ALL && one_in(4) {
             write_to_register(process, guard, hold.grant);
         }

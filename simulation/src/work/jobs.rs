@@ -146,7 +146,16 @@ impl JobRunner {
 
     async fn once(self: &Arc<Self>, process: &Arc<Process>, run: &Run) {
         let (world, name, began) = (&self.world, &run.name, Instant::now());
-        let Ok(Once::Due(job)) = process.lock(name).once(&run.slot).await else { return };
+        let job = match process.lock(name).once(&run.slot).await {
+            Ok(Once::Due(job)) => job,
+            Ok(Once::Done(_)) => return,
+            // A slot of time can pass, or meet the mark of a wrong clock.
+            other => {
+                let is_excused = run.rule.is_some() || !process.machine.is_flawless_since(began);
+                return world
+                    .check(is_excused, name, || format!("{} does not run it: {other:?}", process.label()));
+            }
+        };
         let worked = job.run(self.work(process, run, job.fencing_token().value())).await;
         let work_ended = Instant::now();
         match worked {
