@@ -14,7 +14,7 @@ use tracing::warn;
 
 use crate::{
     Change, Document, Holder, Occupant, Outcome, Snapshot, Store, StoreOptions, Version,
-    expiring_map::ExpiringMap, format, locking::LastWrite, renewals::Renewals,
+    expiring_map::ExpiringMap, format, locking::LastWrite, renewals::RenewalsUnderWay,
 };
 
 /// How often one request reads and writes before it leaves further tries to the engine, which pauses between them.
@@ -26,7 +26,7 @@ pub(crate) struct Protocol {
     pub(crate) options: StoreOptions,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) last_writes: Mutex<ExpiringMap<(Name, Owner), LastWrite>>,
-    pub(crate) renewals: Renewals,
+    pub(crate) renewals: RenewalsUnderWay,
     /// For documents without a stamp: the last version that was read, and when it was first read.
     first_seen: Mutex<ExpiringMap<Name, (Version, Moment)>>,
     warning: Once,
@@ -68,7 +68,7 @@ impl Protocol {
             options,
             clock,
             last_writes: Mutex::new(ExpiringMap::new()),
-            renewals: Renewals::default(),
+            renewals: RenewalsUnderWay::default(),
             first_seen: Mutex::new(ExpiringMap::new()),
             warning: Once::new(),
         }

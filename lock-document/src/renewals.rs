@@ -8,16 +8,16 @@ use tokio::sync::watch;
 /// A holder's records and its renewals replace the same document. On a slow store, one record after the other would
 /// make each try of a renewal conflict, so records wait. A renewal never waits: the runtime of a record may be blocked.
 #[derive(Debug, Default)]
-pub(crate) struct Renewals(Mutex<HashMap<Owner, watch::Receiver<()>>>);
+pub(crate) struct RenewalsUnderWay(Mutex<HashMap<Owner, watch::Receiver<()>>>);
 
 /// A renewal is under way until this is dropped.
 pub(crate) struct Renewing<'a> {
-    all: &'a Renewals,
+    all: &'a RenewalsUnderWay,
     owner: Owner,
     _ended: watch::Sender<()>,
 }
 
-impl Renewals {
+impl RenewalsUnderWay {
     pub(crate) fn begin(&self, owner: Owner) -> Renewing<'_> {
         let (_ended, end) = watch::channel(());
         self.0.lock().insert(owner, end);

@@ -116,7 +116,7 @@ impl Requests {
         self.within(timeout, "renewing", name, request).await
     }
 
-    /// Releases a claim, held or queued. Gives up at `timeout_at`.
+    /// Releases a claim, held or queued. Its first round trip has until `timeout_at`, and each further one as long.
     pub(crate) async fn release(&self, claim: &Claim, timeout_at: Moment) -> Result<Release> {
         let began = self.clock.now();
         let Claim { name, owner, .. } = claim;
