@@ -1,7 +1,10 @@
-//! `cargo xtask soak`: random work under random faults, on each backend in turn.
+//! `cargo xtask soak`: random work under random faults, on each backend in turn. Porcupine judges each history.
 
 use std::{
     collections::VecDeque,
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
     sync::{Mutex, PoisonError},
     thread,
 };
@@ -9,8 +12,16 @@ use std::{
 use crate::{
     programs::{self, Program, SERVER},
     servers::{self, Places},
-    step::{Result, shown},
+    step::{Result, cargo, run, shown},
+    workspace,
 };
+
+/// The program that judges a history with Porcupine, and its exit code if it rejects one.
+const JUDGE: &str = "check-history";
+const REJECTED: i32 = 1;
+
+/// A law mutant, and the server and the seed of a soak that finds it at once. No client shares a lock in that round.
+const MUTANT: (&str, &str, u64) = ("token-of-the-last-grant", "redis", 3);
 
 /// What to run.
 pub(crate) struct Soak {
@@ -39,6 +50,8 @@ impl Soak {
         if let Some(unknown) = self.backends.iter().find(|backend| !known.contains(backend)) {
             return Err(format!("there is no backend {unknown:?}; there are {}", known.join(", ")).into());
         }
+        run("Porcupine", &mut cargo(&format!("build --package xtask --all-features --bin {JUDGE}")))?;
+        check_the_judge(&targets)?;
         targets.retain(|target| {
             self.backends.contains(&target.name) || self.backends.is_empty() && target.is_plain
         });
@@ -66,14 +79,61 @@ impl Soak {
     }
 
     fn run_one(&self, target: &Target<'_>, places: &Places) -> Result {
-        let mut command = target.program.command();
-        command.args(["--soak", &self.length]).env(SERVER, &target.server).envs(places.iter().cloned());
-        if let Some(seed) = self.seed {
+        let history = new_history(&target.name)?;
+        let mut command = target.soak(&self.length, self.seed, &history);
+        command.envs(places.iter().cloned());
+        let status = command.status().map_err(|error| format!("{}: {error}", shown(&command)))?;
+        // The history of a failed soak is judged, too.
+        let verdict = judge(&history)?.status()?;
+        match verdict.code() {
+            _ if !status.success() => Err(format!("the soak found a mistake ({status})").into()),
+            Some(0) => Ok(()),
+            Some(REJECTED) => Err(format!("Porcupine rejects {}", history.display()).into()),
+            _ => Err(format!("Porcupine could not judge {} ({verdict})", history.display()).into()),
+        }
+    }
+}
+
+impl Target<'_> {
+    fn soak(&self, length: &str, seed: Option<u64>, history: &Path) -> Command {
+        let mut command = self.program.command();
+        command.args(["--soak", length]).arg("--history").arg(history).env(SERVER, &self.server);
+        if let Some(seed) = seed {
             command.args(["--seed", &seed.to_string()]);
         }
-        let status = command.status().map_err(|error| format!("{}: {error}", shown(&command)))?;
-        if status.success() { Ok(()) } else { Err(format!("the soak found a mistake ({status})").into()) }
+        command
     }
+}
+
+/// Checks that Porcupine rejects the history of a mutant on a real server. Otherwise its acceptance proves nothing.
+fn check_the_judge(targets: &VecDeque<Target<'_>>) -> Result {
+    let (mutant, server, seed) = MUTANT;
+    let target = targets.iter().find(|target| target.name == server).ok_or("the mutant has no server")?;
+    let history = new_history("mutant")?;
+    let soak = target.soak("1s", Some(seed), &history).env("POLYLOCK_LAW_MUTANT", mutant).output()?;
+    let verdict = judge(&history)?.output()?;
+    if verdict.status.code() != Some(REJECTED) {
+        let output = [soak.stderr, verdict.stdout, verdict.stderr].concat();
+        let output = String::from_utf8_lossy(&output);
+        return Err(format!("Porcupine has not rejected the mutant {mutant} on {server}:\n{output}").into());
+    }
+    eprintln!("Porcupine rejects the mutant {mutant} on {server}, as it must");
+    Ok(())
+}
+
+/// Returns the path for a history, and removes the earlier one, so that it is not judged in place of the new one.
+fn new_history(name: &str) -> Result<PathBuf> {
+    let path = workspace::output()?.join("soak").join(format!("{name}.jsonl"));
+    if path.exists() {
+        fs::remove_file(&path)?;
+    }
+    Ok(path)
+}
+
+fn judge(history: &Path) -> Result<Command> {
+    let mut command = Command::new(workspace::output()?.join(JUDGE));
+    command.arg(history);
+    Ok(command)
 }
 
 fn targets(programs: &[Program]) -> Result<VecDeque<Target<'_>>> {
