@@ -3,6 +3,7 @@
 use std::{io, process::ExitCode, time::Duration};
 
 use lock_conformance::{DriverFixture, Server, Suite, servers::Etcd};
+use lock_core::state::Record;
 use lock_etcd::DRIVER;
 
 /// The groups that depend on the servers most. The others test what is the same on a single server.
@@ -21,10 +22,24 @@ fn fixture(name: &'static str, start: fn() -> io::Result<Etcd>) -> DriverFixture
     DriverFixture::new(name, DRIVER, start).with_offers(Etcd::OFFERS).with_ttl(ttl).with_leftovers(leftovers)
 }
 
+/// Records stay for 100 days, and so do their leases.
 fn leftovers(server: &dyn Server) -> io::Result<Vec<String>> {
-    let keys = server.command(&["get", "--prefix", "", "--keys-only"])?;
-    let leases = server.command(&["lease", "list"])?;
+    let keys = server.command(&["get", "--prefix", "", "--keys-only", "--write-out", "fields"])?;
+    let field = |name| keys.lines().filter_map(move |line| line.strip_prefix(name));
+    let mut left: Vec<_> =
+        field("\"Key\" : ").filter(|key| !key.contains("/%record/")).map(str::to_owned).collect();
+    let in_use: Vec<i64> = field("\"Lease\" : ").filter_map(|id| id.parse().ok()).collect();
     // The first line has the number of leases.
-    let left = keys.lines().chain(leases.lines().skip(1)).filter(|line| !line.is_empty());
-    Ok(left.map(str::to_owned).collect())
+    for lease in server.command(&["lease", "list"])?.lines().skip(1) {
+        if i64::from_str_radix(lease, 16).is_ok_and(|id| in_use.contains(&id)) {
+            continue;
+        }
+        // A write that was given up can leave the lease of a record without its key.
+        let answer = server.command(&["lease", "timetolive", lease, "--write-out", "fields"])?;
+        let length = answer.lines().find_map(|line| line.strip_prefix("\"GrantedTTL\" : ")?.parse().ok());
+        if length.is_none_or(|seconds| Duration::from_secs(seconds) < Record::LIFETIME) {
+            left.push(lease.into());
+        }
+    }
+    Ok(left)
 }
