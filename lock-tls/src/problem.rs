@@ -94,8 +94,10 @@ impl Problem {
             }
             Self::NeedsTls => format!("the server requires TLS; {}", login.advice(TlsMode::Verify)),
             Self::NotTrusted => format!(
-                "the server's TLS certificate is not signed by a trusted authority. With the certificate of its \
+                "the server's TLS certificate is not signed by a trusted authority. {}With the certificate of its \
                  authority, or its own if it is self-signed, {} . {unverified}",
+                // The file may come from a variable or from the user's home, and be meant for another server.
+                login.tls.ca.as_ref().map(|ca| format!("The authorities were read from {ca:?}. ")).unwrap_or_default(),
                 login.advice_for_ca()
             ),
             Self::WrongName if login.tls.ca.is_none() => {
