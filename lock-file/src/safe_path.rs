@@ -120,8 +120,9 @@ fn check_is_ours(path: &Path, found: &Access, group: Option<u32>) -> Result<()> 
         }
         None if found.owner != geteuid().as_raw() => format!(
             "belongs to another user ({}); use a directory of your own, which may be a new one in it, or share it \
-             with the option `group`",
-            found.owner
+             with the option `group`. On a volume of your own containers, use {}?trust_users=true",
+            found.owner,
+            advice::url(&path.join("locks"))
         ),
         _ => return Ok(()),
     };
