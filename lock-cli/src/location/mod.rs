@@ -7,7 +7,10 @@ use std::{
     env,
     ffi::OsString,
     fs::{self, DirBuilder},
-    os::unix::{ffi::OsStrExt, fs::DirBuilderExt},
+    os::unix::{
+        ffi::OsStrExt,
+        fs::{DirBuilderExt, MetadataExt},
+    },
     path::{Path, PathBuf},
 };
 
@@ -194,8 +197,12 @@ fn default_url(state: Option<OsString>, home: Option<OsString>) -> Result<String
         Failure::usage(format!("{problem}; name a directory for the locks, such as --url file://{other}"))
     };
     let state = state.ok_or_else(|| unusable("HOME is not set to an absolute path".into()))?;
-    let created = DirBuilder::new().recursive(true).mode(0o700).create(&state);
-    created.map_err(|error| unusable(format!("cannot create {}: {error}", state.display())))?;
+    // With another user's home, as after `sudo -E`, root would leave directories there that this user cannot enter.
+    let owner = state.ancestors().find_map(|path| path.metadata().ok()).map(|found| found.uid());
+    if !rustix::process::geteuid().is_root() || owner == Some(0) {
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&state);
+        created.map_err(|error| unusable(format!("cannot create {}: {error}", state.display())))?;
+    }
     let path = state.join("polylock");
     Ok(format!("file://{}", percent_encode(path.as_os_str().as_bytes(), RESERVED)))
 }
