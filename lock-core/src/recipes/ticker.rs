@@ -117,6 +117,9 @@ impl Ticker {
             if recorded.is_none() {
                 if progress == Progress::default() {
                     journal.plan(slot, self.since);
+                } else {
+                    // What was due under the earlier schedule is not due any more.
+                    (journal.next_slot, journal.is_done) = (slot.end, true);
                 }
                 journal.introduced = slot.rule.as_deref().map(|rule| (self.since, rule.into()));
                 journal.keep_listed(&self.lock, self.since).await;

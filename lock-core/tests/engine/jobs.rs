@@ -157,6 +157,8 @@ mod schedules {
         assert_eq!([runs_on(0, 9).await, runs_on(1, 9).await], [0, 1]);
         assert_eq!([runs_on(3, 10).await, runs_on(4, 9).await], [0, 0], "edited, and rolled back");
         assert_eq!([runs_on(8, 9).await, runs_on(10, 10).await], [1, 0], "edited again");
+        let next = lock.history().await.unwrap().next;
+        assert_eq!(next, Some(Next::At(SystemTime::UNIX_EPOCH + HOUR * (24 * (4 + 7 * 3002) + 10))));
         assert_eq!(runs_on(15, 10).await, 1);
     }
 
