@@ -9,7 +9,7 @@ use lock_core::{
     guarantees::Guarantees,
     state::{LockStatus, Record},
 };
-use lock_sql::{LockBatches, RenewalBatches, Retry as _, runtime_shut_down};
+use lock_sql::{LockBatches, RenewalBatches, Retry as _, runtime_shut_down, with_round_trips};
 use sqlx::PgPool;
 
 use crate::{PostgresOptions, connector::Connector, pool::Pools, requests::Requests, setup::set_up};
@@ -111,7 +111,7 @@ impl Backend for PostgresBackend {
     }
 
     async fn renew(&self, claim: &Claim) -> Result<Renewal> {
-        self.renewals.renew(claim).await.map_err(runtime_shut_down)?
+        with_round_trips(|| self.renewals.renew(claim)).await.map_err(runtime_shut_down)?
     }
 
     async fn release(&self, claim: &Claim) -> Result<Release> {

@@ -12,7 +12,10 @@ use lock_core::{
     backend::{Attempt, Batch, Batched, Batches, Claim, Grant, Moment, Owner, Release},
 };
 
-use crate::{Class, Failure, Retries, Retry, is_shared, lease, request::is_small, runtime_shut_down, start};
+use crate::{
+    Class, Failure, Retries, Retry, is_shared, lease, request::is_small, runtime_shut_down, start,
+    with_round_trips,
+};
 
 /// Acquires and releases the locks of [`LockBatches`].
 pub trait LockRequests: Retry + fmt::Debug + Send + 'static {
@@ -121,11 +124,12 @@ impl<R: LockRequests> LockBatches<R> {
             turn => turn,
         };
         let (requests, claim) = (self.statements.requests.clone(), claim.clone().fresh(fresh));
-        let answer = start(self.statements.requests.pools().here(), claim.lease, |sent| async move {
+        let (pool, lease) = (self.statements.requests.pools().here(), claim.lease);
+        let request = |sent| async move {
             let (_turn, pending) = (turn, requests.begin(slice::from_ref(&claim), sent));
             requests.acquire(&claim, since, &pending).await
-        });
-        answer.await.map_err(runtime_shut_down)?
+        };
+        with_round_trips(|| start(pool, lease, request)).await.map_err(runtime_shut_down)?
     }
 
     /// See [`Backend::release`](lock_core::backend::Backend::release).
@@ -143,11 +147,12 @@ impl<R: LockRequests> LockBatches<R> {
             turn => turn,
         };
         let (requests, claim) = (self.statements.requests.clone(), claim.clone());
-        let answer = start(self.statements.requests.pools().here(), claim.lease, |sent| async move {
+        let (pool, lease) = (self.statements.requests.pools().here(), claim.lease);
+        let request = |sent: Arc<AtomicBool>| async move {
             let _turn = turn;
             requests.release(&claim, &sent).await
-        });
-        answer.await.map_err(runtime_shut_down)?
+        };
+        with_round_trips(|| start(pool, lease, request)).await.map_err(runtime_shut_down)?
     }
 
     /// Returns `None` for a request that is not fit for a batch.

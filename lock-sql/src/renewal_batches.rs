@@ -11,7 +11,9 @@ use lock_core::{
 };
 use tokio::sync::oneshot;
 
-use crate::{Connector, Pool, is_shared, request::is_small, runtime_shut_down, start};
+use crate::{
+    Connector, Pool, is_shared, request::is_small, round_trips::for_caller, runtime_shut_down, start,
+};
 
 /// Renews the locks of [`RenewalBatches`].
 #[async_trait]
@@ -69,13 +71,13 @@ impl<R: Renew> RenewalBatches<R> {
     /// Renews a claim, alone or with the next batch.
     pub fn renew(self: &Arc<Self>, claim: &Claim) -> oneshot::Receiver<Result<Renewal>> {
         let (this, claim, (mut caller, answer)) = (self.clone(), claim.clone(), oneshot::channel());
-        self.requests.pool().runtime().spawn(async move {
+        self.requests.pool().runtime().spawn(for_caller(async move {
             tokio::select! {
                 biased;
                 () = caller.closed() => {}
                 renewal = this.send(claim) => drop(caller.send(renewal)),
             }
-        });
+        }));
         answer
     }
 

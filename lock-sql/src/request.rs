@@ -14,7 +14,7 @@ use lock_core::{
 };
 use tokio::sync::oneshot;
 
-use crate::{Connector, Pool};
+use crate::{Connector, Pool, round_trips::for_caller};
 
 /// The most claims in one batch.
 pub(crate) const MAX_CLAIMS: usize = 100;
@@ -47,7 +47,7 @@ where
 {
     let (mut caller, answer) = oneshot::channel();
     let sent = Arc::new(AtomicBool::new(false));
-    let mut request = Box::pin(request(sent.clone()));
+    let mut request = Box::pin(for_caller(request(sent.clone())));
     // Connections that it opens must belong to the runtime of the pool.
     let runtime = pool.runtime();
     let inside = runtime.enter();

@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use super::{Connector, Idle, Pool, TEST_AFTER_IDLE};
-use crate::runtime_shut_down;
+use crate::{round_trips::round_trip_done, runtime_shut_down};
 
 /// A connection for one request. It dereferences to that of the driver. Dropping it closes the connection.
 #[derive(Debug)]
@@ -71,7 +71,10 @@ impl<C: Connector> Pool<C> {
                 return Some(connection);
             }
             match timeout(self.connector.timeout(), self.connector.test(&mut connection)).await {
-                Ok(true) => return Some(connection),
+                Ok(true) => {
+                    round_trip_done();
+                    return Some(connection);
+                }
                 Ok(false) => {}
                 // The others would not answer either.
                 Err(_) => self.close_idle(),

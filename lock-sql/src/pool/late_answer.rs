@@ -3,6 +3,7 @@ use std::{pin::Pin, time::Duration};
 use tokio::time::timeout;
 
 use super::{Connector, PooledConnection};
+use crate::round_trips::round_trip_done;
 
 /// How many times [`Connector::timeout`] a connection waits for the answer to a request that was given up.
 const TIMEOUTS: u32 = 5;
@@ -44,6 +45,7 @@ impl<C: Connector> PooledConnection<C> {
         let (request, _) = unanswered.0.insert((Box::pin(request(self)), go_on));
         let answer = request.await;
         unanswered.0 = None;
+        round_trip_done();
         answer
     }
 }
