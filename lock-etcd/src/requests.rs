@@ -4,7 +4,7 @@ use etcd_client::{
     DeleteOptions, DeleteResponse, Error as DriverError, GetOptions, GetResponse, LeaseClient,
     LeaseGrantOptions, LeaseTimeToLiveResponse, MemberListResponse, StatusResponse, Txn, TxnResponse,
 };
-use lock_core::backend::{Moment, runtime_shut_down};
+use lock_core::backend::{Moment, round_trip_done, runtime_shut_down};
 use tokio::{sync::oneshot, time::timeout};
 
 use crate::{
@@ -138,7 +138,10 @@ impl Requests {
                     let pending = PendingRequest::new(&self.connections, &connection);
                     let answer = self.answer(&pending, request(connection.clone())).await;
                     match answer.as_ref().map_err(|failure| failure.outcome) {
-                        Ok(_) | Err(Outcome::Refused | Outcome::LeaseExpired) => pending.answered(),
+                        Ok(_) | Err(Outcome::Refused | Outcome::LeaseExpired) => {
+                            pending.answered();
+                            round_trip_done();
+                        }
                         Err(Outcome::NotExecuted | Outcome::Unknown) => pending.failed(),
                     }
                     answer
