@@ -9,7 +9,7 @@ use lock_core::{
     Name, Result,
     backend::{
         Attempt, Backend, Claim, Owner, RecordNotification, RecordWrite, Release, Renewal, ServerInfo,
-        Written,
+        Written, round_trip_done,
     },
     guarantees::Guarantees,
     state::{LockStatus, Record},
@@ -82,7 +82,8 @@ impl ZookeeperBackend {
             Err(DriverError::NoAuth) if self.sessions.authenticate().await => send().await?,
             answer => answer,
         };
-        answer.map_err(|failure| error::from_driver(&failure))
+        // A request about a record consists of several of these.
+        answer.inspect(|_| round_trip_done()).map_err(|failure| error::from_driver(&failure))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
-use lock_core::backend::{Batched, Claim, Moment, Shares};
+use lock_core::backend::{Batched, Claim, Moment, Shares, round_trip_done};
 use zookeeper_client::{Client, CreateMode, Error, Stat};
 
 use super::{
@@ -49,7 +49,10 @@ impl Session {
                         self.claims.found(entry, node.clone(), since);
                         return self.resolve_duplicates(entry, node, empty_if_missing(children)?).await;
                     }
-                    Outcome::NoDirectory | Outcome::Deleted => has_parent = false,
+                    Outcome::NoDirectory | Outcome::Deleted => {
+                        round_trip_done();
+                        has_parent = false;
+                    }
                 },
             }
         }
@@ -68,7 +71,9 @@ impl Session {
                 None => Ok(()),
             };
             let has_new_directory = !has_parent && parent.is_ok();
-            let (stat, number) = match (created.await, parent) {
+            let created = created.await;
+            round_trip_done();
+            let (stat, number) = match (created, parent) {
                 // The user may lack the permission to create the parent, while another client has just
                 // created it.
                 (Ok(created), _) => created,
@@ -227,7 +232,7 @@ impl Session {
         // If the connection is lost, the list fails as well. Some servers refuse to sync a node that does not
         // exist.
         let _ = synced.await;
-        empty_if_missing(children.await)
+        empty_if_missing(children.await).inspect(|_| round_trip_done())
     }
 
     /// Deletes the node of a claim, and perhaps the directory of an earlier one. Returns `true` if the node existed.

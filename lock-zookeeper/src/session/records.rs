@@ -2,7 +2,10 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-use lock_core::{backend::RecordNotification, state::Record};
+use lock_core::{
+    backend::{RecordNotification, round_trip_done},
+    state::Record,
+};
 use tracing::debug;
 use zookeeper_client::{CreateMode, Error, Stat};
 
@@ -76,6 +79,7 @@ impl Session {
         request.add_set_data(parent, b"", None)?;
         request.add_create(path, data, &CreateMode::Persistent.with_acls(self.shared.acls))?;
         let written = request.commit().await.map_err(Error::from);
+        round_trip_done();
         if written == Err(Error::NoNode) {
             // The holder has ended, or this is the first record below the parent.
             self.shared.create_parent(&client, parent).await?;
@@ -94,6 +98,7 @@ impl Session {
     async fn delete_old_records(&self, parent: &str) -> Result<(), Error> {
         let client = self.connection();
         let (children, parent_stat) = client.get_children(parent).await?;
+        round_trip_done();
         // By the clock of the servers, which has just changed the parent.
         let lifetime = i64::try_from(Record::LIFETIME.as_millis()).unwrap_or(i64::MAX);
         let oldest = parent_stat.mtime.saturating_sub(lifetime);
