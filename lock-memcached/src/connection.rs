@@ -1,6 +1,9 @@
 use std::{io, time::Duration};
 
-use lock_core::{Error, ErrorKind, FencingToken, Result, backend::Address};
+use lock_core::{
+    Error, ErrorKind, FencingToken, Result,
+    backend::{Address, round_trip_done},
+};
 use lock_tls::TlsStream;
 use tokio::{
     io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
@@ -9,12 +12,15 @@ use tokio::{
         mpsc::{self, UnboundedReceiver, UnboundedSender},
         oneshot,
     },
-    time::timeout,
+    time::{sleep, timeout},
 };
 use tokio_util::{either::Either, task::AbortOnDropHandle};
 
-/// A connection that takes longer than this to answer is replaced. No round trip over which locks make sense takes so long.
+/// A connection is replaced if an answer takes longer than this, and its caller has given up.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How much longer an answer may take while its caller waits. A caller whose future is not polled never gives up.
+const WHILE_CALLER_WAITS: Duration = Duration::from_secs(4);
 
 /// What the server says of its age when it starts.
 const UPTIME_AT_START: u64 = 2;
@@ -82,6 +88,7 @@ impl Connection {
             let text = format!("the connection to memcached at {} was lost", self.server);
             Error::new(ErrorKind::Unavailable, text)
         })?;
+        round_trip_done();
         match answer.code() {
             "SERVER_ERROR" => Err(self.refused(ErrorKind::Unavailable, &answer)),
             "ERROR" | "CLIENT_ERROR" => Err(self.refused(ErrorKind::Unsupported, &answer)),
@@ -127,7 +134,7 @@ impl Answer {
 async fn exchange(mut requests: UnboundedReceiver<Request>, mut socket: Socket) -> io::Result<()> {
     let (read, mut write) = tokio::io::split(&mut socket);
     let mut read = BufReader::new(read);
-    let (waiting, mut next_waiting) = mpsc::unbounded_channel();
+    let (waiting, mut next_waiting) = mpsc::unbounded_channel::<oneshot::Sender<Answer>>();
     let send = async {
         while let Some(Request { text, answer }) = requests.recv().await {
             // What was given up before it was sent need not be sent.
@@ -140,7 +147,7 @@ async fn exchange(mut requests: UnboundedReceiver<Request>, mut socket: Socket) 
     };
     let receive = async {
         loop {
-            let answer = tokio::select! {
+            let mut answer = tokio::select! {
                 biased;
                 Some(answer) = next_waiting.recv() => answer,
                 // Nothing was requested, so the connection has ended.
@@ -148,7 +155,15 @@ async fn exchange(mut requests: UnboundedReceiver<Request>, mut socket: Socket) 
                     return Err(ended.err().unwrap_or_else(|| io::ErrorKind::ConnectionAborted.into()));
                 }
             };
-            let received = timeout(ANSWER_TIMEOUT, read_answer(&mut read)).await??;
+            let overdue = async {
+                sleep(ANSWER_TIMEOUT).await;
+                let _ = timeout(WHILE_CALLER_WAITS, answer.closed()).await;
+            };
+            let received = tokio::select! {
+                biased;
+                received = read_answer(&mut read) => received?,
+                () = overdue => return Err(io::ErrorKind::TimedOut.into()),
+            };
             // The caller may have given up.
             let _ = answer.send(received);
         }
