@@ -2,16 +2,19 @@
 
 use std::time::Duration;
 
-use lock_core::{Ended, Locks, Options};
+use lock_core::{Ended, Locks, Name, Options};
 
+use super::support::until;
 use crate::{
     Distance, Need, Test,
     case::{Case, Outcome, case},
+    client::Client,
     link::Direction,
 };
 
 pub(crate) const CASES: &[Case] = &[
     case!(the_defaults_work_on_another_continent, Need::Wire),
+    case!(a_server_that_takes_most_of_the_timeout_for_each_answer_works, Need::Wire),
     case!(an_acquire_whose_answer_is_too_late_leaves_no_lock, Need::Wire),
 ];
 
@@ -28,6 +31,36 @@ async fn the_defaults_work_on_another_continent(test: Test) -> Outcome {
     assert!(near.try_acquire(&name).await?.is_none());
     assert_eq!(guard.release().await?, Ended::Released);
     assert!(near.try_acquire(&name).await?.is_some());
+    Ok(())
+}
+
+/// A request may need several round trips. Two of them take longer than the timeout, which is for each.
+async fn a_server_that_takes_most_of_the_timeout_for_each_answer_works(test: Test) -> Outcome {
+    const TIMEOUT: Duration = Duration::from_secs(2);
+    // A renewal has a sixth of the ttl.
+    let client =
+        test.client_with(Options::default().with_ttl(6 * TIMEOUT).with_request_timeout(TIMEOUT)).await?;
+    // Opens the connections, also that of renewals, and creates what the server needs for records.
+    hold_once(&test, &client, &test.name()).await?;
+    // MySQL may have replaced its connection for that, and its driver prepares each statement on first use.
+    client.try_acquire(&test.name()).await?.ok_or("a free lock is busy")?.release().await?;
+    client.link.delay(Direction::ToClient, TIMEOUT.mul_f64(0.6));
+    let name = test.name();
+    hold_once(&test, &client, &name).await?;
+    let again = client.try_acquire(&name).await?.ok_or("a released lock is busy")?;
+    assert_eq!(again.release().await?, Ended::Released);
+    Ok(())
+}
+
+/// Acquires a free lock, keeps it through a record and a renewal, and releases it.
+async fn hold_once(test: &Test, client: &Client, name: &Name) -> Outcome {
+    let renewals = client.locks.statistics().renewals;
+    let held = client.try_acquire(name).await?.ok_or("a free lock is busy")?;
+    if client.locks.guarantees().records {
+        held.write_record("slow").await?;
+    }
+    until(test, "a renewal", || client.locks.statistics().renewals > renewals || !held.is_held()).await?;
+    assert_eq!(held.release().await?, Ended::Released);
     Ok(())
 }
 
