@@ -4,7 +4,10 @@
 use std::{sync::Arc, time::Duration};
 
 use lock_core::{Ended, Name};
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 
 use crate::{
     Test,
@@ -24,8 +27,14 @@ pub(crate) const CASES: &[Case] = &[
 /// More than a backend sends alone, and fewer than a new client lets be under way.
 const TASKS: usize = 24;
 
-/// Longer than a request waits for others that are under way.
-const SENT: Duration = Duration::from_millis(30);
+/// The fixtures whose clients send batches through a proxy.
+const BATCHING: &[&str] = &["redis", "etcd", "zookeeper", "mariadb", "postgres"];
+
+/// How long to look for a batch. On a loaded machine none may form, and a case then takes another round.
+const FORMING: Duration = Duration::from_millis(250);
+
+/// After how many rounds without a batch a case fails.
+const ROUNDS: usize = 20;
 
 /// A client with leases that only a release ends, and another one. Each lock was held before, because a backend may
 /// treat new locks one by one.
@@ -38,7 +47,7 @@ struct Scene {
 impl Scene {
     async fn new(test: &Test) -> Result<Self, Failure> {
         let (client, other) = (Arc::new(test.patient_client().await?), test.patient_client().await?);
-        let scene = Self { client, other, names: (0..TASKS).map(|_| test.name()).collect() };
+        let scene = Self { client, other, names: names(test, "in_batch")? };
         release(granted(test, scene.start()).await?).await?;
         Ok(scene)
     }
@@ -68,16 +77,33 @@ impl Scene {
         test: &Test,
         way: Direction,
         begin: impl FnOnce() -> T + Send,
-    ) -> Result<T, Failure> {
-        // Leaves a connection open. On a new one, a client of MySQL sends nothing before the server's greeting.
-        self.client.acquire(&test.name()).await?.release().await?;
-        let (link, before) = (&self.client.link, self.client.link.requests());
+    ) -> Result<Sent<T>, Failure> {
+        let link = &self.client.link;
+        // Leaves connections open, for single requests and a batch. On a new one, an SQL client first has to log in.
+        link.delay(Direction::Both, Duration::from_millis(10));
+        let others = names(test, "other")?.iter().map(|name| self.client.start_waiting(name)).collect();
+        release(granted(test, others).await?).await?;
+        link.heal();
+
+        let (before, mut tap) = (link.requests(), link.tap());
         link.blackhole(way);
         let begun = begin();
         let sent = link.sent(|now| now.total > before.total || now.connections > before.connections);
         test.within(8.0, "a request", sent).await?;
-        sleep(SENT).await;
-        Ok(begun)
+        if !BATCHING.contains(&test.fixture().name()) {
+            let _ = timeout(FORMING, link.sent(|now| now.total >= before.total + TASKS as u64)).await;
+            return Ok(Sent { begun, lacks_batch: false, replies: before.replies });
+        }
+        let batch = async {
+            loop {
+                let request = tap.recv().await?;
+                if is_batch(&request.bytes) {
+                    return Some(request.replies);
+                }
+            }
+        };
+        let replies = timeout(FORMING, batch).await.ok().flatten();
+        Ok(Sent { begun, lacks_batch: replies.is_none(), replies: replies.unwrap_or(before.replies) })
     }
 
     /// Lets the server answer what `begin` sends, and then breaks the connections in place of the replies.
@@ -85,12 +111,39 @@ impl Scene {
         &self,
         test: &Test,
         begin: impl FnOnce() -> T + Send,
-    ) -> Result<T, Failure> {
-        let begun = self.held_back(test, Direction::ToClient, begin).await?;
-        self.client.link.cut();
-        self.client.link.heal();
-        Ok(begun)
+    ) -> Result<Sent<T>, Failure> {
+        let (link, sent) = (&self.client.link, self.held_back(test, Direction::ToClient, begin).await?);
+        let before = sent.replies;
+        test.within(8.0, "a reply", link.sent(|now| now.replies > before)).await?;
+        link.cut();
+        link.heal();
+        Ok(sent)
     }
+}
+
+/// Requests that are on their way.
+struct Sent<T> {
+    begun: T,
+    /// The backend sends batches, but none was among them.
+    lacks_batch: bool,
+    /// How often the server had answered before the batch, or else before the first request.
+    replies: u64,
+}
+
+/// A name for each task. It ends with this word and the task's number.
+fn names(test: &Test, word: &str) -> lock_core::Result<Vec<Name>> {
+    (0..TASKS).map(|task| Name::new(format!("{}_{word}{task:02}", test.name().as_str()))).collect()
+}
+
+/// Returns `true` if a request has several names of a [`Scene`], as text or in hexadecimal.
+fn is_batch(request: &[u8]) -> bool {
+    let request = String::from_utf8_lossy(request).to_lowercase();
+    let is_named = |task: &usize| {
+        let end = format!("in_batch{task:02}");
+        let hex: Vec<_> = end.bytes().map(|byte| format!("{byte:02x}")).collect();
+        request.contains(&end) || request.contains(&hex.concat())
+    };
+    (0..TASKS).filter(is_named).count() > 1
 }
 
 async fn granted(test: &Test, tasks: Vec<Waiting>) -> Result<Vec<Held>, Failure> {
@@ -164,18 +217,39 @@ async fn tasks_that_leave_a_batch_leave_nothing_and_harm_nobody(test: Test) -> O
 /// All tasks give up while the server cannot be reached. Their releases may take new connections, and overtake the batch.
 async fn a_batch_that_arrives_late_takes_no_lock(test: Test) -> Outcome {
     let scene = Scene::new(&test).await?;
-    drop(scene.held_back(&test, Direction::ToServer, || scene.start()).await?);
-    test.pass(0.5).await;
-    scene.client.link.heal_late(test.part(1.0));
-    test.pass(1.5).await;
-    scene.all_free(&test).await
+    for _ in 0..ROUNDS {
+        let Sent { begun, lacks_batch, .. } =
+            scene.held_back(&test, Direction::ToServer, || scene.start()).await?;
+        drop(begun);
+        test.pass(0.5).await;
+        scene.client.link.heal_late(test.part(1.0));
+        test.pass(1.5).await;
+        scene.all_free(&test).await?;
+        if !lacks_batch {
+            return Ok(());
+        }
+    }
+    Err("no batch was sent".into())
 }
 
 async fn a_batch_whose_reply_is_lost_is_repeated(test: Test) -> Outcome {
     let scene = Scene::new(&test).await?;
-    let held = granted(&test, scene.without_replies(&test, || scene.start()).await?).await?;
-    scene.excludes(&held).await?;
-    let releases = scene.without_replies(&test, || release(held)).await?;
-    releases.await?;
-    scene.all_free(&test).await
+    let (mut acquires_lack_batch, mut releases_lack_batch) = (true, true);
+    for _ in 0..ROUNDS {
+        let acquires = scene.without_replies(&test, || scene.start()).await?;
+        let held = granted(&test, acquires.begun).await?;
+        scene.excludes(&held).await?;
+        // A release may go alone if its acquire had no answer.
+        release(held).await?;
+        let held = granted(&test, scene.start()).await?;
+        let releases = scene.without_replies(&test, || release(held)).await?;
+        releases.begun.await?;
+        scene.all_free(&test).await?;
+        acquires_lack_batch &= acquires.lacks_batch;
+        releases_lack_batch &= releases.lacks_batch;
+        if !acquires_lack_batch && !releases_lack_batch {
+            return Ok(());
+        }
+    }
+    Err(format!("no batch of {} was sent", if acquires_lack_batch { "acquires" } else { "releases" }).into())
 }

@@ -5,7 +5,7 @@ use lock_core::{
     Error, ErrorKind, Name, Result,
     backend::{
         Attempt, Backend, Busy, Claim, Notification, Owner, RecordNotification, RecordWrite, Release,
-        Renewal, Written,
+        Renewal, ServerInfo, Written,
     },
     guarantees::Guarantees,
     state::{LockStatus, Record},
@@ -107,6 +107,7 @@ fn cut() -> Error {
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods, reason = "a default would hide the method of the backend")]
 impl Backend for Gate {
     fn guarantees(&self) -> Guarantees {
         self.backend.guarantees()
@@ -173,6 +174,14 @@ impl Backend for Gate {
     async fn evict(&self, name: &Name, owner: Owner) -> Result<bool> {
         let (backend, lock) = (self.backend.clone(), name.clone());
         self.pass("EVICT", name, Box::pin(async move { backend.evict(&lock, owner).await })).await
+    }
+
+    async fn server_info(&self) -> Result<ServerInfo> {
+        self.backend.server_info().await
+    }
+
+    async fn close(&self) {
+        self.backend.close().await;
     }
 }
 

@@ -10,12 +10,18 @@ mod state;
 mod tests;
 mod wire;
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{Arc, PoisonError},
+    time::Duration,
+};
 
+use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use gate::Gate;
-pub(crate) use requests::Requests;
+pub(crate) use requests::{Requests, Tapped};
 use state::{Shared, State};
 
 /// The direction of the traffic that a fault affects.
@@ -119,6 +125,13 @@ impl Link {
     /// What the client has sent so far.
     pub(crate) fn requests(&self) -> Requests {
         self.shared.requests.borrow().clone()
+    }
+
+    /// Returns copies of the requests that the client sends to a proxy from now on.
+    pub(crate) fn tap(&self) -> mpsc::UnboundedReceiver<Tapped> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        *self.shared.tap.lock().unwrap_or_else(PoisonError::into_inner) = Some(sender);
+        receiver
     }
 
     /// Waits until the client's requests satisfy `condition`.

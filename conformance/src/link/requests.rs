@@ -25,6 +25,14 @@ impl Requests {
     }
 }
 
+/// The copy of a request.
+#[derive(Debug)]
+pub(crate) struct Tapped {
+    pub(crate) bytes: Vec<u8>,
+    /// The number of [`Requests::replies`] when it was sent.
+    pub(crate) replies: u64,
+}
+
 /// One request on its way to the server.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Request {

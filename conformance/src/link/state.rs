@@ -6,11 +6,12 @@ use std::{
 
 use lock_core::Name;
 use tokio::sync::{
+    mpsc,
     oneshot::{self, error::TryRecvError},
     watch,
 };
 
-use super::{Direction, Requests};
+use super::{Direction, Requests, Tapped};
 
 /// The state that a case shares with its link.
 #[derive(Debug)]
@@ -23,6 +24,8 @@ pub(super) struct Shared {
     /// Requests for different locks do not wait for each other: a backend may answer thousands of them at
     /// once.
     last: Mutex<HashMap<Name, oneshot::Receiver<()>>>,
+    /// Gets a copy of each request on the wire.
+    pub(super) tap: Mutex<Option<mpsc::UnboundedSender<Tapped>>>,
 }
 
 /// A request's place among those for the same lock. Dropping it lets the next one pass.
@@ -110,7 +113,7 @@ impl Default for Shared {
     fn default() -> Self {
         let (state, requests) =
             (watch::Sender::new(State::default()), watch::Sender::new(Requests::default()));
-        Self { state, requests, last: Mutex::default() }
+        Self { state, requests, last: Mutex::default(), tap: Mutex::default() }
     }
 }
 
@@ -131,6 +134,14 @@ impl Shared {
             all.remove(name);
         }
         passed
+    }
+
+    /// To be called when the client has sent a request on the wire.
+    pub(super) fn copy_to_tap(&self, request: &[u8]) {
+        if let Some(tap) = &*self.tap.lock().unwrap_or_else(PoisonError::into_inner) {
+            // The case may have seen enough.
+            let _ = tap.send(Tapped { bytes: request.into(), replies: self.requests.borrow().replies });
+        }
     }
 
     pub(super) fn change(&self, change: impl FnOnce(&mut State)) {

@@ -105,6 +105,7 @@ async fn up(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, shared: &Shared) -> i
             for request in splitter.push(&buffer[..length]) {
                 if !request.is_ping() {
                     shared.requests.send_modify(|requests| requests.count(&request.word));
+                    shared.copy_to_tap(&request.bytes);
                 }
                 let _ = queue.send((at, request));
             }

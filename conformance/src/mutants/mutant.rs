@@ -9,7 +9,7 @@ use lock_core::{
     Error, ErrorKind, FencingToken, Name, Result,
     backend::{
         Attempt, Backend, Busy, Claim, Grant, Lease, Moment, Owner, RecordNotification, RecordWrite, Release,
-        Renewal, Written,
+        Renewal, ServerInfo, Written,
     },
     guarantees::Guarantees,
     state::{LockStatus, Record},
@@ -169,6 +169,7 @@ async fn live_on(backend: Arc<dyn Backend>, claim: Claim, given_up: Cancellation
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods, reason = "a default would hide the method of the backend")]
 impl Backend for Mutant {
     fn guarantees(&self) -> Guarantees {
         self.backend.guarantees()
@@ -302,5 +303,13 @@ impl Backend for Mutant {
 
     async fn evict(&self, name: &Name, owner: Owner) -> Result<bool> {
         self.backend.evict(name, owner).await
+    }
+
+    async fn server_info(&self) -> Result<ServerInfo> {
+        self.backend.server_info().await
+    }
+
+    async fn close(&self) {
+        self.backend.close().await;
     }
 }
