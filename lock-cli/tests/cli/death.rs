@@ -1,11 +1,6 @@
 //! Whoever is killed or stopped, nothing runs on without the lock.
 
-use std::{
-    fs,
-    path::Path,
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::{fs, path::Path, process::Command, time::Duration};
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
 
@@ -13,8 +8,8 @@ use crate::support::{
     Place, Process, Redis, is_stopped, pid_in, polylock, run_at, runs, supervisor_of, until,
 };
 
-/// A script that has just started something else.
-const SCRIPT: &str = "echo $$ > command; sh -c 'echo $$ > child; exec sleep 30'; true";
+/// A script that has just started something else. It runs for longer than any test waits.
+const SCRIPT: &str = "echo $$ > command; sh -c 'echo $$ > child; exec sleep 600'; true";
 
 /// Closes every descriptor that bash has inherited, as many programs do.
 const CLOSE_ALL: &str =
@@ -23,26 +18,26 @@ const CLOSE_ALL: &str =
 #[test]
 fn command_and_what_it_started_die_at_once_and_the_next_run_starts_at_once() {
     let place = Place::new();
-    let mut run = place.run(&["n", "--ttl=30s", "--", "sh", "-c", SCRIPT]);
+    // The test does not wait for as long as this lease.
+    let mut run = place.run(&["n", "--ttl=1h", "--", "sh", "-c", SCRIPT]);
     let (command, child) = kill_the_run(&mut run, &place);
-    let start = Instant::now();
     until("all of it is dead", || !runs(command) && !runs(child));
-    assert!(place.run(&["n", "--", "true"]).status().unwrap().success());
-    assert!(start.elapsed() < Duration::from_secs(10), "{:?}", start.elapsed());
+    assert_eq!(Process::start(&mut place.run(&["n", "--", "true"])).code(), Some(0));
 }
 
 #[test]
 fn on_redis_command_dies_at_once_and_the_lock_is_kept_for_its_lease() {
-    let (place, redis) = (Place::new(), Redis::start());
-    let at = |arguments: &[&str]| run_at(&redis.url(), &place.path(""), arguments);
-    let (command, child) = kill_the_run(&mut at(&["n", "--ttl=5s", "--", "sh", "-c", SCRIPT]), &place);
-    let start = Instant::now();
-    until("all of it is dead", || !runs(command) && !runs(child));
-    // Long before the lease is over.
-    assert!(start.elapsed() < Duration::from_secs(3), "{:?}", start.elapsed());
-    assert_eq!(at(&["n", "--no-wait", "--", "true"]).status().unwrap().code(), Some(75));
-    assert!(at(&["n", "--", "true"]).status().unwrap().success());
-    assert!(start.elapsed() < Duration::from_secs(15), "{:?}", start.elapsed());
+    let redis = Redis::start();
+    // The test outlasts only the second lease.
+    for (name, ttl, wait, code) in
+        [("long", "--ttl=1h", "--no-wait", 75), ("short", "--ttl=5s", "--wait=1h", 0)]
+    {
+        let place = Place::new();
+        let at = |arguments: &[&str]| run_at(&redis.url(), &place.path(""), arguments);
+        let (command, child) = kill_the_run(&mut at(&[name, ttl, "--", "sh", "-c", SCRIPT]), &place);
+        until("all of it is dead", || !runs(command) && !runs(child));
+        assert_eq!(Process::start(&mut at(&[name, wait, "--", "true"])).code(), Some(code), "{ttl}");
+    }
 }
 
 #[test]

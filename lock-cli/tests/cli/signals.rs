@@ -1,6 +1,6 @@
 //! Signals to `polylock run` reach COMMAND, and no child outlives the lock.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::sys::signal::SigSet;
 use rustix::process::Signal;
@@ -85,10 +85,8 @@ fn what_is_left_of_a_command_that_was_killed_has_its_time_to_end() {
 #[test]
 fn what_is_left_in_the_background_by_a_command_that_ended_by_itself_is_left_alone() {
     let place = Place::new();
-    let start = Instant::now();
-    let script = "sleep 30 & echo $! > child";
+    let script = "sleep 300 & echo $! > child";
     assert!(place.run(&["n", "--", "sh", "-c", script]).status().unwrap().success());
-    assert!(start.elapsed() < Duration::from_secs(10));
     let child = pid_in(&place.path("child"));
     assert!(runs(child));
     rustix::process::kill_process(child, Signal::KILL).unwrap();
@@ -101,10 +99,9 @@ fn a_signal_while_waiting_leaves_the_queue_and_ends_the_run() {
     for (signal, number) in [(Signal::TERM, 15), (Signal::INT, 2), (Signal::HUP, 1), (Signal::USR1, 10)] {
         let mut waiting = Process::start(&mut place.run(&["n", "-v", "--", "touch", "ran"]));
         waiting.says("waiting");
-        let start = Instant::now();
         waiting.signal(signal);
+        // The lock stays held, so only the signal can end the wait.
         assert_eq!(waiting.code(), Some(128 + number));
-        assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
     }
     std::fs::write(place.path("enough"), "").unwrap();
     assert_eq!(holder.code(), Some(0));

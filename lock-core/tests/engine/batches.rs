@@ -1,6 +1,6 @@
 //! `Batches`, with a request whose answers the test gives.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use lock_conformance::support::{TIMEOUT, abandon};
 use lock_core::{
@@ -64,7 +64,9 @@ impl Scene {
     /// Sends these requests in one batch. On a slow machine the wait of the first may end before the last comes, so
     /// this takes as many turns as that needs.
     async fn batch(&mut self, numbers: &[u32]) -> (Vec<JoinHandle<Result<Option<u32>>>>, Reply) {
+        let since = Instant::now();
         loop {
+            assert!(since.elapsed() < TIMEOUT, "{numbers:?} never go in one batch");
             let turn = self.first().await;
             let tasks: Vec<_> = numbers.iter().map(|number| self.start(*number)).collect();
             yield_now().await;

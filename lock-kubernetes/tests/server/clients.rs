@@ -50,8 +50,7 @@ async fn a_pair_takes_three_requests_through_the_applications_client() {
     let lock = locks.unwrap().lock("a").unwrap();
     methods.lock().unwrap().clear();
     lock.acquire().await.unwrap().release().await.unwrap();
-    let methods = methods.lock().unwrap();
-    assert!((2..=3).contains(&methods.len()), "{methods:?}");
+    assert_eq!(*methods.lock().unwrap(), ["GET", "PATCH", "PATCH"]);
 }
 
 #[tokio::test]

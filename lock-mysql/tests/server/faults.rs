@@ -159,7 +159,7 @@ async fn dropped_requests_leave_no_transaction_and_no_lock(kind: Kind) {
     // A dropped release may still be running. InnoDB refreshes this table only if nobody has read it for 100 ms.
     let since = Instant::now();
     while server.sql("SELECT COUNT(*) FROM information_schema.innodb_trx").trim() != "0" {
-        assert!(since.elapsed() < Duration::from_secs(2), "a transaction is left");
+        assert!(since.elapsed() < TIMEOUT, "a transaction is left");
         tokio::time::sleep(Duration::from_millis(150)).await;
     }
     assert_eq!(server.sql("SELECT COUNT(*) FROM polylock_queue").trim(), "0");

@@ -101,38 +101,43 @@ fn shortest_script(admin: &mut Connection) -> i64 {
     scripts.min().unwrap()
 }
 
-#[tokio::test]
-async fn a_request_costs_the_server_the_same_however_many_claims_wait() {
-    const WAITING: usize = 3000;
+/// How long the server takes to renew a queue entry, to remove one and to hand the lock over, in microseconds.
+async fn costs_with_a_queue_of(length: usize) -> [i64; 3] {
     let server = Server::start(&["--slowlog-max-len", "100"]);
     let (backend, mut admin) = (server.backend().await, server.admin());
     let mut holder = claim("a");
     held(&backend, &holder).await;
-    let waiting: Vec<_> = (0..WAITING).map(|_| claim("a")).collect();
+    let waiting: Vec<_> = (0..length).map(|_| claim("a")).collect();
     for claim in &waiting {
         backend.acquire(claim).await.unwrap();
     }
     ask::<()>(&mut admin, "CONFIG SET slowlog-log-slower-than 0");
-    let mut measure = |what: &str| {
+    let mut measure = || {
         let took = shortest_script(&mut admin);
         ask::<()>(&mut admin, "SLOWLOG RESET");
-        // Reading three thousand entries takes a millisecond.
-        assert!(took < 300, "{what} took {took} microseconds");
-        println!("{what}: {took} microseconds");
+        took
     };
-    for claim in &waiting[WAITING - 20..] {
+    for claim in &waiting[length - 20..] {
         backend.acquire(claim).await.unwrap();
     }
-    measure("renewing a queue entry");
-    for claim in &waiting[WAITING - 20..] {
+    let renewal = measure();
+    for claim in &waiting[length - 20..] {
         assert_eq!(backend.release(claim).await.unwrap(), Release::Removed);
     }
-    measure("leaving the queue");
+    let removal = measure();
     for next in &waiting[..20] {
         assert_eq!(backend.release(&holder).await.unwrap(), Release::Removed);
         holder = next.clone();
     }
-    measure("handing the lock over");
+    [renewal, removal, measure()]
+}
+
+/// A script that read the whole queue would take tens of times as long.
+#[tokio::test]
+async fn a_request_costs_the_server_the_same_however_many_claims_wait() {
+    let (short, long) = (costs_with_a_queue_of(50).await, costs_with_a_queue_of(5000).await);
+    println!("{short:?} and {long:?} microseconds");
+    assert!(short.iter().zip(long).all(|(short, long)| long < 8 * short), "{short:?} and {long:?}");
 }
 
 /// This counts requests. Each runs a handful of commands on the server.
