@@ -12,6 +12,23 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: cargo xtask simulate --for 10m
+  # The usual tests again, with those that need root or namespaces. None of them may be skipped.
+  root:
+    runs-on: ubuntu-latest
+    container:
+      image: rust:1-bookworm
+      options: --init --shm-size=4g --privileged
+    timeout-minutes: 90
+    env:
+      POLYLOCK_SKIP_NOTHING: 1
+    steps:
+      - uses: actions/checkout@v4
+      - uses: mamba-org/setup-micromamba@v2
+      # Ubuntu's kernel leaves user namespaces to root.
+      - run: echo 0 > /proc/sys/kernel/apparmor_restrict_unprivileged_userns
+      - run: git config --global --add safe.directory "$PWD"
+      - run: cargo xtask test
+      - run: cargo xtask test kubernetes
   full:
     runs-on: ubuntu-latest
     # Some servers are unpacked from other suites of Debian, with its apt.

@@ -80,11 +80,8 @@ fn systemd_takes_the_service_and_the_timer() {
 }
 
 #[test]
+#[ignore = "needs root and namespaces"]
 fn cron_on_three_machines_sends_one_report() {
-    if !rustix::process::geteuid().is_root() {
-        // Only root can start cron, and give it other files than those of this machine.
-        return;
-    }
     let (redis, place) = (Redis::start(), Place::new());
     let (folder, polylock, url) = (place.path(""), env!("CARGO_BIN_EXE_polylock"), redis.url());
     let send =
@@ -108,9 +105,6 @@ fn cron_on_three_machines_sends_one_report() {
     // Cron starts nothing before the next minute, and one machine may have missed that.
     let began = Instant::now();
     while !ran_on_all() {
-        if machines[0].errors().starts_with("unshare") {
-            return eprintln!("not tried: this machine allows no other view of its files");
-        }
         assert!(began.elapsed() < Duration::from_secs(300), "{}", machines[0].errors());
         assert!(machines.iter_mut().all(Process::is_running), "cron has ended: {}", machines[0].errors());
         thread::sleep(Duration::from_millis(100));

@@ -67,13 +67,10 @@ fn a_run_leaves_no_zombie_behind() {
 
 /// `/proc` numbers the processes differently then.
 #[test]
+#[ignore = "needs namespaces"]
 fn survivors_are_found_in_a_namespace_with_the_proc_of_another() {
     let place = Place::new();
     let container = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child"];
-    if !by(&container, &place, "true").status().unwrap().success() {
-        // Some distributions leave this to root.
-        return eprintln!("not tried: this user may not make a namespace");
-    }
     let work = "read pid rest < /proc/self/stat; echo $pid > child; while :; do sleep 0.1; done";
     fs::write(place.path("work"), work).unwrap();
     // The end of the namespace would end them in any case.
@@ -85,10 +82,8 @@ fn survivors_are_found_in_a_namespace_with_the_proc_of_another() {
 
 /// All users that the namespace does not have look like one there, and here root, who owns `/`, is among them.
 #[test]
+#[ignore = "needs root and namespaces"]
 fn in_a_namespace_without_root_a_directory_of_another_user_in_a_shared_one_is_refused() {
-    if !rustix::process::geteuid().is_root() {
-        return eprintln!("not tried: only root can make a directory of another user");
-    }
     const USER: u32 = 4321;
     let place = Place::new();
     for (directory, owner, mode) in
@@ -114,9 +109,6 @@ fn in_a_namespace_without_root_a_directory_of_another_user_in_a_shared_one_is_re
         run.current_dir(place.path("")).output().unwrap()
     };
     let output = run("mine");
-    if text(&output.stderr).starts_with("unshare") {
-        return eprintln!("not tried: this user may not make a namespace");
-    }
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     let output = run("theirs/locks");
     assert_eq!(output.status.code(), Some(64), "{output:?}");

@@ -25,7 +25,10 @@ const WORK: &str = "exec 9>> working; flock --nonblock 9 || echo $POLYLOCK_FENCI
 const NEXT: &str =
     "exec 9>> working; flock --nonblock 9 || echo $POLYLOCK_FENCING_TOKEN >> overlaps; touch next";
 
-const COMMANDS: [(&str, &[&str]); 8] = [
+/// A name, and the words of a command.
+type Awkward = (&'static str, &'static [&'static str]);
+
+const COMMANDS: [Awkward; 7] = [
     ("a shell", &["sh", "-c", WORK]),
     ("timeout", &["timeout", "60", "sh", "-c", WORK]),
     ("a session of its own", &["setsid", "--wait", "sh", "-c", WORK]),
@@ -36,9 +39,11 @@ const COMMANDS: [(&str, &[&str]); 8] = [
         &["bash", "-c", "for fd in /proc/$$/fd/*; do eval \"exec ${fd##*/}>&-\"; done; eval \"$0\"", WORK],
     ),
     ("a daemon", &["sh", "-c", "(setsid sh -c \"$0\" &); sleep 1; flock working true", WORK]),
-    // Only root can change the user. The kernel forgets the death signal then.
-    ("another user", &["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "sh", "-c", WORK]),
 ];
+
+/// The kernel forgets the death signal when the user changes.
+const ANOTHER_USER: Awkward =
+    ("another user", &["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "sh", "-c", WORK]);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Target {
@@ -77,21 +82,34 @@ const FAULTS: [Fault; 17] = [
 
 #[test]
 fn no_two_awkward_commands_work_at_once_on_a_directory() {
-    let place = Place::new();
-    try_all(&place, &place.url());
+    try_on_a_directory(&COMMANDS);
 }
 
 #[test]
 fn no_two_awkward_commands_work_at_once_on_redis() {
-    let (place, redis) = (Place::new(), Redis::start());
-    // So many at once take their time on a small machine.
-    try_all(&place, &format!("{}?connect_timeout=30s&request_timeout=2s", redis.url()));
+    try_on_redis(&COMMANDS);
 }
 
-fn try_all(place: &Place, url: &str) {
-    let commands =
-        COMMANDS.iter().filter(|(name, _)| *name != "another user" || rustix::process::geteuid().is_root());
-    let pairs = commands.flat_map(|command| FAULTS.map(|fault| (command, fault)));
+#[test]
+#[ignore = "needs root"]
+fn no_two_commands_of_another_user_work_at_once() {
+    try_on_a_directory(&[ANOTHER_USER]);
+    try_on_redis(&[ANOTHER_USER]);
+}
+
+fn try_on_a_directory(commands: &[Awkward]) {
+    let place = Place::new();
+    try_all(&place, &place.url(), commands);
+}
+
+fn try_on_redis(commands: &[Awkward]) {
+    let (place, redis) = (Place::new(), Redis::start());
+    // So many at once take their time on a small machine.
+    try_all(&place, &format!("{}?connect_timeout=30s&request_timeout=2s", redis.url()), commands);
+}
+
+fn try_all(place: &Place, url: &str, commands: &[Awkward]) {
+    let pairs = commands.iter().flat_map(|command| FAULTS.map(|fault| (command, fault)));
     let (pairs, broken) = (Mutex::new(pairs.enumerate()), Mutex::new(Vec::new()));
     let start = Instant::now();
     thread::scope(|scope| {

@@ -252,11 +252,8 @@ fn child_of_another_user() {
 const GROUP: u32 = 5000;
 
 #[test]
+#[ignore = "needs root"]
 fn users_of_one_group_share_locks() {
-    if !geteuid().is_root() {
-        // Only root can start processes of other users.
-        return;
-    }
     let locks = Locks::new();
     fs::set_permissions(locks.path().parent().unwrap(), fs::Permissions::from_mode(0o755)).unwrap();
     fs::create_dir(locks.path()).unwrap();

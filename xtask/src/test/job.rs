@@ -5,6 +5,7 @@
 
 use std::process::Command;
 
+use super::ignored::Ignored;
 use crate::{
     programs::{FROM_CONDA_FORGE, Program, SERVER},
     step::{Result, stdout_of},
@@ -35,6 +36,7 @@ const DEMANDING: &[(&str, usize)] = &[
     ("recovery::an_outage_shorter", PLACES / 4),
     ("storm::", ONE_AT_A_TIME),
     ("awkward_commands", PLACES / 2),
+    ("commands_of_another_user", PLACES / 2),
     ("cli bench::", PLACES / 4),
     ("quorum_model::", PLACES),
     // Each starts a Java machine.
@@ -92,12 +94,16 @@ pub(super) fn list(programs: &[Program], tests: Tests, backends: &[String]) -> R
                 jobs.push(Job { is_example: true, ..job });
             }
         } else {
-            let mut names = names(program.command())?;
-            names.retain(|name| kind(program, name) == tests && is_wanted(name));
+            let ignored = Ignored::read(program, &names(program.command().arg("--ignored"))?)?;
+            let mut names = names(&mut program.command())?;
+            names.retain(|name| kind(program, name) == tests && is_wanted(name) && ignored.is_test(name));
             let title = format!("{}/{}", program.package(), program.target);
             let exactly = |names: &[String]| {
                 let mut command = program.command();
-                command.arg("--exact").args(names);
+                command
+                    .args(ignored.can_run(names).then_some("--include-ignored"))
+                    .arg("--exact")
+                    .args(names);
                 command
             };
             if title == SHARES_A_SERVER && !names.is_empty() {
@@ -141,7 +147,7 @@ fn suites(program: &Program, tests: Tests) -> Result<Vec<Job>> {
         // The full tier has ten times the work, and the slow servers are several.
         let is_heavy = tests != Tests::Usual;
         let mut suite = command();
-        for case in names(command())?.into_iter().filter(|case| demand(case).is_some()) {
+        for case in names(&mut command())?.into_iter().filter(|case| demand(case).is_some()) {
             suite.args(["--skip", &case]);
             let mut alone = command();
             alone.args(["--exact", &case]);
@@ -161,7 +167,7 @@ fn suites(program: &Program, tests: Tests) -> Result<Vec<Job>> {
     Ok(jobs)
 }
 
-fn names(mut program: Command) -> Result<Vec<String>> {
+fn names(program: &mut Command) -> Result<Vec<String>> {
     let lines = stdout_of(program.arg("--list"))?;
     Ok(lines.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
 }

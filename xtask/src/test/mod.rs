@@ -2,6 +2,7 @@
 
 mod features;
 mod full;
+mod ignored;
 mod install;
 mod job;
 mod python;

@@ -1,4 +1,4 @@
-//! Runs many jobs at once, and shows the output of those that fail.
+//! Runs many jobs at once, shows the output of those that fail, and names the tests that are skipped.
 
 use std::{
     cmp::Reverse,
@@ -9,7 +9,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::job::{Job, PLACES};
+use super::{
+    ignored::skipped,
+    job::{Job, PLACES},
+};
 use crate::{
     report::Count,
     step::{Result, shown},
@@ -81,6 +84,9 @@ impl Running {
         count.passed += usize::from(self.job.is_example && status.success());
         // A filter that matches nothing must not pass.
         let has_passed = status.success() && count != Count::default();
+        for (test, reason) in skipped(&output) {
+            eprintln!("skipped     {test}: {reason}");
+        }
         if has_passed {
             if self.job.is_suite || time > LONG {
                 eprintln!("ok {:>5.0} s  {title} ({} passed)", time.as_secs_f32(), count.passed);

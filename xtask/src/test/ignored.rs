@@ -1,0 +1,88 @@
+//! Tests with `#[ignore = "REASON"]`. The reason decides whether they run.
+//!
+//! A test cannot skip itself once it runs. So one that needs privileges is ignored, and runs if this machine grants them.
+
+use std::{collections::HashMap, env, process::Command};
+
+use crate::{
+    programs::Program,
+    step::{Result, stdout_of, succeeds},
+};
+
+/// If this variable is set, tests that need privileges run in any case, and fail without them.
+const SKIP_NOTHING: &str = "POLYLOCK_SKIP_NOTHING";
+
+/// How the reason begins for a function that other tests start as a child process.
+const NOT_A_TEST: &str = "not a test";
+
+/// The reasons that name a privilege, each with a script that succeeds if this user has it.
+const NEEDS: &[(&str, &str)] = &[
+    ("needs root", "test $(id -u) = 0"),
+    ("needs namespaces", "unshare --map-root-user --pid --fork --mount mount -t tmpfs none /run"),
+    (
+        "needs root and namespaces",
+        "unshare --mount mount -t tmpfs none /run \
+         && setpriv --reuid=65534 --regid=65534 --clear-groups unshare --map-root-user true",
+    ),
+];
+
+/// The ignored tests of a program, with their reasons.
+pub(super) struct Ignored(HashMap<String, String>);
+
+impl Ignored {
+    /// Reads the reasons of these ignored tests. libtest shows them only in a run, which skips them all.
+    pub(super) fn read(program: &Program, names: &[String]) -> Result<Self> {
+        if names.is_empty() {
+            return Ok(Self(HashMap::new()));
+        }
+        let output = stdout_of(program.command().arg("--exact").args(names))?;
+        Ok(Self(skipped(&output).map(|(name, reason)| (name.into(), reason.into())).collect()))
+    }
+
+    pub(super) fn is_test(&self, name: &str) -> bool {
+        self.0.get(name).is_none_or(|reason| !reason.starts_with(NOT_A_TEST))
+    }
+
+    /// Returns `true` if some of these tests are ignored, and all of those can run here.
+    pub(super) fn can_run(&self, names: &[String]) -> bool {
+        let mut reasons = names.iter().filter_map(|name| self.0.get(name)).peekable();
+        reasons.peek().is_some() && reasons.all(|reason| is_granted(reason))
+    }
+}
+
+/// The tests that libtest's output reports as ignored, with their reasons.
+pub(super) fn skipped(output: &str) -> impl Iterator<Item = (&str, &str)> {
+    let tests = output.lines().filter_map(|line| line.strip_prefix("test ")?.split_once(" ... ignored"));
+    tests.map(|(name, reason)| (name, reason.trim_start_matches(", ")))
+}
+
+fn is_granted(reason: &str) -> bool {
+    NEEDS.iter().filter(|(need, _)| *need == reason).any(|(_, script)| {
+        env::var_os(SKIP_NOTHING).is_some() || succeeds(Command::new("sh").args(["-c", script]))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reason_decides_what_becomes_of_an_ignored_test() {
+        let output = "running 4 tests\ntest plain ... ok\ntest child ... ignored, not a test, but a process\n\
+                      test a::root ... ignored, needs root\ntest other ... ignored\n";
+        let reasons: Vec<_> = skipped(output).collect();
+        assert_eq!(
+            reasons,
+            [("child", "not a test, but a process"), ("a::root", "needs root"), ("other", "")]
+        );
+        let ignored =
+            Ignored(reasons.into_iter().map(|(name, reason)| (name.into(), reason.into())).collect());
+        assert_eq!(["plain", "child", "a::root"].map(|name| ignored.is_test(name)), [true, false, true]);
+
+        let can_run =
+            |names: &[&str]| ignored.can_run(&names.iter().map(|&name| name.into()).collect::<Vec<_>>());
+        let is_root = stdout_of(Command::new("id").arg("-u")).unwrap() == "0\n";
+        assert_eq!(can_run(&["plain", "a::root"]), is_root || env::var_os(SKIP_NOTHING).is_some());
+        assert!(!can_run(&["plain"]) && !can_run(&["a::root", "other"]));
+    }
+}
