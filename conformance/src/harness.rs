@@ -85,6 +85,14 @@ fn applies(group: &str, case: &Case, fixture: &dyn Fixture, full: bool) -> bool 
     wanted && case.needs.iter().all(|need| need.met_by(fixture))
 }
 
+/// Returns `true` if the case with this name, such as `laws::idempotent`, exists and runs with the fixture.
+#[must_use]
+pub fn runs_case(fixture: &dyn Fixture, name: &str) -> bool {
+    cases::all().any(|(group, case)| {
+        name == format!("{group}::{}", case.name) && applies(group, &case, fixture, false)
+    })
+}
+
 fn list_law_mutants(fixture: &dyn Fixture) -> ExitCode {
     use std::io::Write;
 

@@ -30,6 +30,8 @@ use std::process::ExitCode;
 pub use distance::Distance;
 pub use driver_fixture::DriverFixture;
 pub use fixture::{Fixture, Need, Server, ServerAction};
+#[doc(hidden)]
+pub use harness::runs_case;
 pub use mutants::{LAW_MUTANTS, LawMutant};
 pub use suite::Suite;
 use test::Test;

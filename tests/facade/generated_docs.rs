@@ -4,8 +4,10 @@ use std::{fmt::Write, fs, path::Path, time::Duration};
 
 use polylock::{
     backend::{Driver, drivers},
-    guarantees::{Fairness, Fault, Guarantees, Scope, Takeover, Wakeup},
+    guarantees::{Fault, Guarantees, Promise, Scope, Takeover},
 };
+
+use crate::promises::{BY_DESIGN, BY_SETTINGS, ByDesign, driver, is_by_design};
 
 #[test]
 fn the_page_about_guarantees_agrees_with_the_code() {
@@ -29,56 +31,45 @@ fn overview() -> String {
     row(&mut out, "URL", |driver, _| format!("`{}:`", driver.schemes[0]));
     row(&mut out, "who can use the locks", |_, guaranteed| scope(guaranteed).into());
     row(&mut out, "**one holder at a time, even if**", |_, _| String::new());
-    for fault in Fault::ALL {
-        row(&mut out, what_happens(*fault), |driver, guaranteed| {
-            let depends = EXCLUSION_BY_SETTINGS.contains(&(driver.name, *fault));
-            if guaranteed.scope.can_suffer(*fault) {
-                mark(guaranteed.exclusion.contains(*fault), depends)
-            } else {
-                "–"
-            }
-            .into()
-        });
-    }
+    fault_rows(&mut out, Promise::Exclusion);
     row(&mut out, "**waiting**", |_, _| String::new());
-    row(&mut out, "in order between processes", |_, guaranteed| {
-        mark(guaranteed.fairness == Fairness::Fifo, false).into()
-    });
-    row(&mut out, "notified of a release", |driver, guaranteed| {
-        mark(guaranteed.wakeup == Wakeup::Push, NOTIFIED_BY_SETTINGS.contains(&driver.name)).into()
-    });
+    row(&mut out, "in order between processes", |driver, _| tick(driver, Promise::Fifo));
+    row(&mut out, "notified of a release", |driver, _| tick(driver, Promise::Push));
     row(&mut out, "after a crash the lock is free", |_, guaranteed| takeover(guaranteed));
     row(&mut out, "**more**", |_, _| String::new());
-    row(&mut out, "jobs that run once, elections", |_, guaranteed| mark(guaranteed.records, false).into());
-    row(&mut out, "notified of a new leader", |driver, guaranteed| {
-        mark(guaranteed.record_wakeup == Wakeup::Push, driver.name == "redis").into()
-    });
-    row(&mut out, "show and evict the holder", |_, guaranteed| mark(guaranteed.inspection, false).into());
-    row(&mut out, "readers and writers, semaphores", |_, guaranteed| mark(guaranteed.shares, false).into());
+    row(&mut out, "jobs that run once, elections", |_, guaranteed| mark(guaranteed.records).into());
+    row(&mut out, "notified of a new leader", |driver, _| tick(driver, Promise::RecordPush));
+    row(&mut out, "show and evict the holder", |_, guaranteed| mark(guaranteed.inspection).into());
+    row(&mut out, "readers and writers, semaphores", |_, guaranteed| mark(guaranteed.shares).into());
     out + FOOTNOTE
 }
 
-/// What a server guarantees only if it is configured for it. `polylock guarantees URL` reads the settings.
-const EXCLUSION_BY_SETTINGS: &[(&str, Fault)] = &[
-    ("redis", Fault::ServerRestart),
-    ("redis", Fault::Eviction),
-    ("mysql", Fault::ServerRestart),
-    ("postgres", Fault::ServerRestart),
-    ("postgres", Fault::Failover),
-];
-const TOKENS_BY_SETTINGS: &[(&str, Fault)] = &[("file", Fault::ServerRestart), ("postgres", Fault::Failover)];
-const NOTIFIED_BY_SETTINGS: &[&str] = &["redis", "mysql", "postgres"];
 const FOOTNOTE: &str = "
 ✗ not guaranteed, – cannot happen. ¹ Depends on the server's settings, or for `file:` on whether the directory is on a
-disk. `polylock guarantees URL` reads them and shows what yours guarantees.
+disk. `polylock guarantees URL` reads them and shows what yours guarantees. ² No test causes this fault: the guarantee
+[follows from the design](#guarantees-that-follow-from-the-design).
 ";
 
-fn mark(guaranteed: bool, depends_on_settings: bool) -> &'static str {
-    match (guaranteed, depends_on_settings) {
-        (true, _) => "✓",
-        (false, true) => "✓¹",
-        (false, false) => "✗",
+fn fault_rows(out: &mut String, promise: fn(Fault) -> Promise) {
+    for fault in Fault::ALL {
+        row(out, what_happens(*fault), |driver, guaranteed| {
+            if guaranteed.scope.can_suffer(*fault) { tick(driver, promise(*fault)) } else { "–".into() }
+        });
     }
+}
+
+/// The mark of a promise, with its footnotes.
+fn tick(driver: &Driver, promise: Promise) -> String {
+    let is_given = (driver.guarantees)().meets(promise);
+    if !is_given && !BY_SETTINGS.contains(&(driver.name, promise)) {
+        return mark(false).into();
+    }
+    let footnotes = [(!is_given).then_some("¹"), is_by_design(driver, promise).then_some("²")];
+    mark(true).to_owned() + &footnotes.into_iter().flatten().collect::<Vec<_>>().join(" ")
+}
+
+fn mark(guaranteed: bool) -> &'static str {
+    if guaranteed { "✓" } else { "✗" }
 }
 
 fn what_happens(fault: Fault) -> &'static str {
@@ -100,16 +91,11 @@ fn page() -> String {
     out += &overview();
     out += TOKENS;
     out += &head("");
-    for fault in Fault::ALL {
-        row(&mut out, what_happens(*fault), |driver, guaranteed| {
-            let depends = TOKENS_BY_SETTINGS.contains(&(driver.name, *fault));
-            if guaranteed.scope.can_suffer(*fault) {
-                mark(guaranteed.fencing.contains(*fault), depends)
-            } else {
-                "–"
-            }
-            .into()
-        });
+    fault_rows(&mut out, Promise::Fencing);
+    out += DESIGN;
+    for ByDesign { backend, fault, reason } in BY_DESIGN {
+        let backend = (driver(backend).guarantees)().backend;
+        out += &format!("| {backend} | {} | {reason} |\n", what_happens(*fault));
     }
     out + REMARKS
 }
@@ -162,14 +148,22 @@ polylock gives two separate guarantees:
 Exclusion cannot stop a process that has checked its lock, is paused, and writes when it continues. A database that
 checks the fencing token can: see [fencing.md](fencing.md).
 
-Each guarantee is listed with the faults that it survives. The conformance suite causes each fault on a real server and
-checks the guarantee. In a program, `Locks::require` checks at the start that the server guarantees what you need.
+Each guarantee is listed with the faults that it survives. Unless its tick has the footnote ², a test causes the fault
+on a real server and checks the guarantee. In a program, `Locks::require` checks at the start that the server guarantees
+what you need.
 
 ";
 
 const TOKENS: &str = "
 ## Fencing tokens grow, even if
 
+";
+
+const DESIGN: &str = "
+## Guarantees that follow from the design
+
+| backend | fault | why the guarantee holds, and why no test shows it |
+| --- | --- | --- |
 ";
 
 const REMARKS: &str = "

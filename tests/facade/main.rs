@@ -12,5 +12,7 @@ mod exit;
 mod generated_docs;
 mod links;
 mod locked;
+#[cfg(feature = "kubernetes")]
+mod promises;
 mod registry;
 mod semaphore;

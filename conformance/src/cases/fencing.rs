@@ -35,6 +35,7 @@ pub(crate) const CASES: &[Case] = &[
         Need::Promised(Promise::Fencing(Fault::ServerClockStep))
     ),
     case!(tokens_grow_through_an_empty_restart, Need::ServerProcess, Need::Promised(DATA_LOSS)),
+    case!(tokens_grow_through_eviction_from_memcached, Need::Fixture("memcached"), Need::OwnServer),
 ];
 
 /// Acquires and releases the lock repeatedly, and returns the last token.
@@ -197,6 +198,26 @@ async fn tokens_start_again_when_all_data_is_lost(test: Test) -> Outcome {
     test.act(ServerAction::LoseData)?;
     let next = grow(&bare, &test, &name, 1).await?;
     assert!(next <= last, "{next} after {last}: this could be promised");
+    Ok(())
+}
+
+/// memcached evicts an item only for one of about the same size.
+async fn tokens_grow_through_eviction_from_memcached(test: Test) -> Outcome {
+    let (bare, name) = (test.raw_client().await?, test.name());
+    let (first, key) = (bare.held(&test.long_claim(&name)).await?, test.key(&name)?);
+    // With the flag `u`, a read does not count as a use.
+    let look = format!("mg {key} s u");
+    let size: usize = test.command(&[&look])?.trim_start_matches("HD s").parse()?;
+    let (value, width) = ("x".repeat(size), key.len());
+    let filler = |number: usize| format!("set {number:0width$} 0 0 {size} noreply\r\n{value}\r\n");
+    let mut filled = 0;
+    while test.command(&[&((filled..filled + 10_000).map(filler).collect::<String>() + &look)])? != "EN" {
+        filled += 10_000;
+        assert!(filled < 1_000_000, "the lock is never evicted");
+    }
+    let next = bare.held(&test.claim(&name)).await?.token;
+    assert!(Moment::now() < first.lease.end(), "the lock has expired instead");
+    assert!(next > first.token, "{next} after {}", first.token);
     Ok(())
 }
 

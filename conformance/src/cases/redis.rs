@@ -32,7 +32,12 @@ pub(crate) const CASES: &[Case] = &[
         Need::OwnServer,
         Need::Promised(EVICTION)
     ),
-    case!(eviction_lets_two_hold, Need::Commands, Need::OwnServer, Need::Absent(EVICTION)),
+    case!(
+        eviction_lets_two_hold_and_tokens_grow,
+        Need::Commands,
+        Need::OwnServer,
+        Need::Promised(Promise::Fencing(Fault::Eviction))
+    ),
     case!(without_channels_clients_lock_and_wait, Need::Commands),
     case!(idle_connections_may_be_closed_by_the_server, Need::Commands, Need::OwnServer),
     case!(a_crash_storm_leaves_the_fencing_counters_and_nothing_else, Need::Commands, Need::OwnServer),
@@ -123,16 +128,19 @@ async fn a_full_server_refuses_new_locks_and_keeps_the_old_ones(test: Test) -> O
 }
 
 /// Shows why exclusion is not promised if the server evicts keys.
-async fn eviction_lets_two_hold(test: Test) -> Outcome {
+async fn eviction_lets_two_hold_and_tokens_grow(test: Test) -> Outcome {
     let bare = test.raw_client().await?;
     let name = test.name();
-    let lease = bare.held(&test.long_claim(&name)).await?.lease;
+    let first = bare.held(&test.long_claim(&name)).await?;
+    test.command(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"])?;
     test.command(&["CONFIG", "SET", "maxmemory", "1"])?;
     // There is no room for this key under any policy, so the server evicts all that it can.
     let _ = test.command(&["SET", "filler", "x"]);
     test.command(&["CONFIG", "SET", "maxmemory", "0"])?;
-    bare.held(&test.claim(&name)).await?;
-    assert!(Moment::now() < lease.end(), "the first lease is over");
+    assert_eq!(test.command(&["KEYS", "*"])?.trim(), "", "the counter of tokens is not evicted");
+    let next = bare.held(&test.claim(&name)).await?.token;
+    assert!(Moment::now() < first.lease.end(), "the first lease is over");
+    assert!(next > first.token, "{next} after {}", first.token);
     Ok(())
 }
 

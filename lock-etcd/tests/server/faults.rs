@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use etcd_client::{AlarmAction, AlarmOptions, AlarmType, CompactionOptions, DeleteOptions};
 use lock_conformance::logs::Log;
 use lock_core::{
     ErrorKind, Locks, Options,
@@ -121,7 +122,7 @@ async fn claims_survive_a_stopped_server() {
     held_eventually(&other, &waiter).await;
 }
 
-/// Held locks stay held, and can be released.
+/// Held locks stay held, and can be released. When the server has room again, tokens go on growing.
 #[tokio::test]
 async fn a_full_server_grants_no_lock() {
     let server = Server::start(&["--quota-backend-bytes", "1000000"]);
@@ -137,11 +138,23 @@ async fn a_full_server_grants_no_lock() {
     let refused = backend.acquire(&claim("b")).await.unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::Unavailable, "{refused}");
     assert!(refused.is_transient() && refused.to_string().contains("space"), "{refused}");
+    let rival = backend.acquire(&claim("a").queued(false)).await;
+    assert!(!matches!(rival, Ok(Attempt::Held(_))), "two hold");
     assert!(matches!(backend.renew(&ours).await.unwrap(), Renewal::Kept(_)));
     assert_eq!(held(&backend, &ours).await.token, token);
     assert_eq!(backend.release(&claim("a")).await.unwrap(), Release::Absent);
     assert_eq!(backend.release(&ours).await.unwrap(), Release::Removed);
     assert_eq!(keys(&mut admin).await, [""; 0]);
+
+    // The steps of etcd's manual.
+    let deleted = admin.delete("filler/", Some(DeleteOptions::new().with_prefix())).await.unwrap();
+    let header = deleted.header().unwrap();
+    admin.compact(header.revision(), Some(CompactionOptions::new().with_physical())).await.unwrap();
+    admin.defragment().await.unwrap();
+    let mut member = AlarmOptions::new();
+    member.with_member(header.member_id());
+    admin.alarm(AlarmAction::Deactivate, AlarmType::Nospace, Some(member)).await.unwrap();
+    assert!(held(&backend, &claim("a")).await.token > token);
 }
 
 #[tokio::test]

@@ -1,0 +1,209 @@
+//! Each promise of a backend has a test, or the documents say that it follows from the design.
+
+use std::{fs, io, path::Path};
+
+use lock_conformance::{DriverFixture, Need, runs_case, servers};
+use polylock::{
+    backend::{Driver, drivers},
+    guarantees::{
+        Fault::{self, *},
+        Guarantees,
+        Promise::{self, *},
+        Wakeup,
+    },
+};
+
+/// What a server guarantees only if it is configured for it. `polylock guarantees URL` reads the settings.
+pub(crate) const BY_SETTINGS: &[(&str, Promise)] = &[
+    ("file", Fencing(ServerRestart)),
+    ("redis", Exclusion(ServerRestart)),
+    ("redis", Exclusion(Eviction)),
+    ("redis", Push),
+    ("redis", RecordPush),
+    ("mysql", Exclusion(ServerRestart)),
+    ("mysql", Push),
+    ("postgres", Exclusion(ServerRestart)),
+    ("postgres", Exclusion(Failover)),
+    ("postgres", Fencing(Failover)),
+    ("postgres", Push),
+];
+
+/// Promises about a fault that no test causes.
+pub(crate) struct ByDesign {
+    pub(crate) backend: &'static str,
+    pub(crate) fault: Fault,
+    /// Why they hold, and why there is no test. `docs/guarantees.md` shows it.
+    pub(crate) reason: &'static str,
+}
+
+pub(crate) const BY_DESIGN: &[ByDesign] = &[
+    ByDesign {
+        backend: "file",
+        fault: ServerRestart,
+        reason: "A reboot ends every holder, and a token is synced to the disk before it is granted. The tests only \
+                 imitate a reboot, by changing a lock's file.",
+    },
+    ByDesign {
+        backend: "file",
+        fault: ServerClockStep,
+        reason: "Leases are measured on the boot clock, which cannot be set, and tokens are a counter. A test would \
+                 have to set the clock of the whole machine.",
+    },
+    ByDesign {
+        backend: "etcd",
+        fault: ServerClockStep,
+        reason: "etcd measures leases on a monotonic clock, and tokens are its revisions. The tests move a server's \
+                 clock through the C library, which etcd does not use for that.",
+    },
+    ByDesign {
+        backend: "kubernetes",
+        fault: Failover,
+        reason: "Every API server makes its conditional writes in the same etcd, which answers when a majority of its \
+                 members has the write. The tests start one API server.",
+    },
+    ByDesign {
+        backend: "kubernetes",
+        fault: ServerClockStep,
+        reason: "Tokens follow the versions of the Lease, which etcd counts without a clock. The tests cannot move the clock of an \
+                 API server, as with etcd.",
+    },
+    ByDesign {
+        backend: "kubernetes",
+        fault: Eviction,
+        reason: "Leases are in etcd, which evicts nothing and refuses writes when it is full. The tests fill an etcd, \
+                 but none below an API server.",
+    },
+];
+
+/// The cases of the conformance suite that show a promise, on each backend that they run on.
+const CASES: &[(Promise, &str)] = &[
+    (Exclusion(HolderCrash), "exclusion::a_killed_process_keeps_the_lock_for_its_lease"),
+    (Exclusion(HolderCrash), "exclusion::a_killed_process_gives_the_lock_up_at_once"),
+    (Exclusion(HolderPause), "exclusion::a_stopped_process_does_not_hold_when_it_goes_on"),
+    (Exclusion(Partition), "loss::the_loss_is_told_before_a_waiter_holds"),
+    (Exclusion(ServerRestart), "exclusion::a_lock_survives_a_server_restart"),
+    (Exclusion(ServerClockStep), "exclusion::a_lock_survives_a_step_of_the_servers_clock"),
+    (Exclusion(Eviction), "redis::a_full_server_refuses_new_locks_and_keeps_the_old_ones"),
+    (Fencing(HolderCrash), "fencing::tokens_grow_through_a_crash"),
+    (Fencing(HolderPause), "exclusion::a_stopped_process_does_not_hold_when_it_goes_on"),
+    (Fencing(Partition), "fencing::a_stale_holders_write_is_refused"),
+    (Fencing(ServerRestart), "fencing::tokens_grow_through_a_server_restart"),
+    (Fencing(ServerClockStep), "fencing::tokens_grow_through_steps_of_the_servers_clock"),
+    (Fencing(Eviction), "redis::eviction_lets_two_hold_and_tokens_grow"),
+    (Fencing(Eviction), "fencing::tokens_grow_through_eviction_from_memcached"),
+    (Fencing(DataLoss), "fencing::tokens_grow_through_the_loss_of_all_data"),
+    (ImmediateTakeover, "exclusion::a_killed_process_gives_the_lock_up_at_once"),
+    (Fifo, "waiting::clients_are_served_in_the_order_of_their_claims"),
+    (Push, "waiting::a_release_wakes_a_waiter"),
+    (RecordPush, "records::a_write_notifies_those_who_watch_the_record"),
+    (Records, "records::a_record_does_not_disturb_the_lock_or_its_queue"),
+    (Inspection, "inspection::the_status_names_the_holder"),
+    (Shares, "shares::readers_hold_together_and_a_writer_alone"),
+];
+
+/// The tests in a backend's crate that show a promise: the file below `tests/server`, and the function.
+const OWN_TESTS: &[(&str, Promise, &str, &str)] = &[
+    ("etcd", Exclusion(Failover), "full/members.rs", "holder_and_waiter_survive_a_killed_leader"),
+    ("etcd", Fencing(Failover), "full/members.rs", "tokens_grow_from_leader_to_leader"),
+    ("etcd", Exclusion(Eviction), "faults.rs", "a_full_server_grants_no_lock"),
+    ("etcd", Fencing(Eviction), "faults.rs", "a_full_server_grants_no_lock"),
+    ("zookeeper", Exclusion(Failover), "full/members.rs", "a_lock_survives_a_killed_leader"),
+    ("zookeeper", Fencing(Failover), "full/members.rs", "tokens_grow_from_leader_to_leader"),
+    ("postgres", Exclusion(Failover), "failover.rs", "a_synchronous_standby_has_every_lock"),
+    ("postgres", Fencing(Failover), "failover.rs", "a_synchronous_standby_has_every_lock"),
+];
+
+#[test]
+fn each_promise_has_a_test_or_follows_from_the_design() {
+    let mut untested = Vec::new();
+    for driver in drivers() {
+        let has_neither = |promise: &Promise| !is_tested(driver, *promise) && !is_by_design(driver, *promise);
+        untested.extend(promises(driver).filter(has_neither).map(|promise| (driver.name, promise)));
+    }
+    assert!(untested.is_empty(), "write a test, or add them to BY_DESIGN: {untested:?}");
+}
+
+#[test]
+fn what_follows_from_the_design_is_promised_and_has_no_test() {
+    for ByDesign { backend, fault, .. } in BY_DESIGN {
+        let driver = driver(backend);
+        let marked: Vec<_> = promises(&driver).filter(|promise| fault_of(*promise) == Some(*fault)).collect();
+        assert!(!marked.is_empty(), "{backend} promises nothing about {fault:?}");
+        for promise in marked {
+            assert!(!is_tested(&driver, promise), "{promise:?} of {backend} has a test");
+        }
+    }
+}
+
+pub(crate) fn driver(name: &str) -> Driver {
+    *drivers().iter().find(|driver| driver.name == name).unwrap()
+}
+
+pub(crate) fn is_by_design(driver: &Driver, promise: Promise) -> bool {
+    BY_DESIGN.iter().any(|marked| marked.backend == driver.name && Some(marked.fault) == fault_of(promise))
+}
+
+fn fault_of(promise: Promise) -> Option<Fault> {
+    match promise {
+        Exclusion(fault) | Fencing(fault) => Some(fault),
+        _ => None,
+    }
+}
+
+/// What the backend promises with the best settings.
+fn promises(driver: &Driver) -> impl Iterator<Item = Promise> {
+    let best = best_guarantees(driver);
+    let faults = Fault::ALL.iter().filter(move |fault| best.scope.can_suffer(**fault));
+    let all = faults.flat_map(|fault| [Exclusion(*fault), Fencing(*fault)]);
+    all.chain([ImmediateTakeover, Fifo, Push, RecordPush, Records, Inspection, Shares])
+        .filter(move |promise| best.meets(*promise))
+}
+
+fn best_guarantees(driver: &Driver) -> Guarantees {
+    let mut best = (driver.guarantees)();
+    for (_, promise) in BY_SETTINGS.iter().filter(|(backend, _)| *backend == driver.name) {
+        match *promise {
+            Exclusion(fault) => best.exclusion = best.exclusion.with(fault),
+            Fencing(fault) => best.fencing = best.fencing.with(fault),
+            Push => best.wakeup = Wakeup::Push,
+            RecordPush => best.record_wakeup = Wakeup::Push,
+            other => unreachable!("{other:?} does not depend on settings"),
+        }
+    }
+    best
+}
+
+fn is_tested(driver: &Driver, promise: Promise) -> bool {
+    let never_started = || Err::<servers::Directory, _>(io::Error::other("it only chooses cases"));
+    let fixture = DriverFixture::new(driver.name, *driver, never_started)
+        .with_offers(offers(driver.name))
+        .with_guarantees(|guarantees| *guarantees = best_guarantees(driver));
+    let has_case = CASES.iter().any(|(shown, case)| *shown == promise && runs_case(&fixture, case));
+    has_case
+        || OWN_TESTS.iter().any(|(backend, shown, file, test)| {
+            (*backend, *shown) == (driver.name, promise) && has_test(backend, file, test)
+        })
+}
+
+/// The faults that the conformance suite can cause on the backend's server.
+fn offers(backend: &str) -> &'static [Need] {
+    match backend {
+        "redis" => servers::Redis::OFFERS,
+        "etcd" => servers::Etcd::OFFERS,
+        "zookeeper" => servers::ZooKeeper::OFFERS,
+        "mysql" => servers::Mysql::OFFERS,
+        "postgres" => servers::Postgres::OFFERS,
+        "memcached" => servers::Memcached::OFFERS,
+        "kubernetes" => servers::Kubernetes::OFFERS,
+        "s3" => servers::Minio::OFFERS,
+        _ => &[],
+    }
+}
+
+/// Returns `true` if the function is a test, and is not ignored.
+fn has_test(backend: &str, file: &str, test: &str) -> bool {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("lock-{backend}/tests/server/{file}"));
+    fs::read_to_string(path).unwrap().split("\n\n").any(|item| {
+        item.contains(&format!("fn {test}(")) && item.contains("#[tokio::test") && !item.contains("#[ignore")
+    })
+}
