@@ -24,9 +24,10 @@ build_sdist = maturin.build_sdist
 
 def get_requires_for_build_wheel(config_settings: Settings = None) -> list[str]:
     """pip calls this first, so a missing tool is named before anything is compiled."""
+    compiler, *_ = os.environ.get("CC", "").split() or ["cc"]
     tools = [
         ("cargo", "Rust (https://rustup.rs)"),
-        ((os.environ.get("CC", "").split() or ["cc"])[0], "a C compiler (on Debian: apt-get install build-essential)"),
+        (compiler, "a C compiler (on Debian: apt-get install build-essential)"),
         (os.environ.get("PROTOC", "protoc"), "protoc (on Debian: apt-get install protobuf-compiler)"),
     ]
     missing = [what for program, what in tools if shutil.which(program) is None]
@@ -60,8 +61,9 @@ def build_program(settings: Settings) -> None:
     options.add_argument("--profile", default=config["profile"])
     profile = options.parse_known_args(maturin.get_maturin_pep517_args(settings))[0].profile
     manifest = config.get("manifest-path", "Cargo.toml")
-    command = ["cargo", "build", "--manifest-path", manifest, "--profile", profile, "--bin", "polylock-program"]
-    built = subprocess.run([*command, "--message-format=json-render-diagnostics"], stdout=subprocess.PIPE)
+    command = ["cargo", "build", "--bin", "polylock-program", "--message-format=json-render-diagnostics"]
+    command += ["--manifest-path", manifest, "--profile", profile]
+    built = subprocess.run(command, stdout=subprocess.PIPE)
     if built.returncode != 0:
         sys.exit(built.returncode)
     messages = [json.loads(line) for line in built.stdout.splitlines()]
