@@ -44,8 +44,8 @@ pub struct Options {
     /// over. URL: `max_hold`. Default: no limit.
     pub max_hold: Option<Duration>,
     /// Timeout of one request to the server. URL: `request_timeout`. Default: a sixth of `ttl`, at least 50
-    /// ms and at most 2 s. A release that is repeated in the background gets up to four times as long. On Kubernetes
-    /// and S3 a request may be several reads and writes, each of which has this time.
+    /// ms and at most 2 s. A release that is repeated in the background gets up to four times as long. If a request
+    /// needs several round trips, as on Kubernetes and S3, each has this time.
     pub request_timeout: Option<Duration>,
     /// Maximum number of tasks of this process that wait for one lock. Ten times as many may wait for all
     /// locks. URL: `max_waiters`. Default: 10,000.
