@@ -82,9 +82,19 @@ impl Journal {
             .ok()
     }
 
+    /// The value of the record. With the longest rules, labels and keys, the oldest runs do not fit.
+    pub(super) fn encode(&self) -> String {
+        let mut text = self.to_string();
+        if text.len() > Record::MAX_LEN {
+            let end = text.as_bytes()[..=Record::MAX_LEN].iter().rposition(|byte| *byte == b'\n');
+            text.truncate(end.unwrap_or(0));
+        }
+        text
+    }
+
     /// Returns `true` if the record was written.
     pub(super) async fn write(&self, guard: &Guard) -> bool {
-        let written = guard.write_record_of(Self::KEY, self.to_string()).await;
+        let written = guard.write_record_of(Self::KEY, self.encode()).await;
         written.inspect_err(|error| warn!(%error, "could not write the job's history")).is_ok()
     }
 
@@ -313,9 +323,13 @@ mod tests {
                 token: u64::MAX,
             });
         }
-        let text = journal.to_string();
+        let text = journal.encode();
         assert!(text.len() <= Record::MAX_LEN, "{}", text.len());
-        assert_eq!((journal.runs.len(), parse(&text).unwrap()), (History::MAX_RUNS, journal));
+        assert_eq!(journal.runs.len(), History::MAX_RUNS);
+        let without_an_edit = Journal { introduced: None, ..journal.clone() };
+        assert_eq!(parse(&without_an_edit.encode()).unwrap(), without_an_edit);
+        journal.runs.truncate(History::MAX_RUNS - 2);
+        assert_eq!(parse(&text).unwrap(), journal);
     }
 
     #[test]

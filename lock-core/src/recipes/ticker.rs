@@ -123,7 +123,7 @@ impl Ticker {
                 }
                 journal.introduced = slot.rule.as_deref().map(|rule| (self.since, rule.into()));
                 journal.keep_listed(&self.lock, self.since).await;
-                guard.write_record_of(Journal::KEY, journal.to_string()).await?;
+                guard.write_record_of(Journal::KEY, journal.encode()).await?;
             }
             release(guard).await;
             return Ok(recorded.unwrap_or(self.since));
