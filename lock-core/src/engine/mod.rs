@@ -130,7 +130,7 @@ impl Engine {
         self.cleanup.pending.unconfirmed()
     }
 
-    fn check_open(&self) -> Result<()> {
+    pub(crate) fn check_open(&self) -> Result<()> {
         if self.closing.borrow().is_some() { Err(closed()) } else { Ok(()) }
     }
 }

@@ -71,6 +71,8 @@ impl Listing {
 
 async fn add_despite_outages(job: &Lock, now: u64) -> Result<()> {
     loop {
+        // Reading the index works after `close`, and would be repeated for as long as the server is gone.
+        job.engine.check_open()?;
         match job_index::add(job, now).await {
             Err(error) if error.is_transient() || error.kind() == ErrorKind::Lost => {
                 debug!(name = %job.name(), %error, "could not add the job to the list of jobs; retrying");
