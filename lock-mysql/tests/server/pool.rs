@@ -17,7 +17,7 @@ async fn backend_with(server: &Server, connections: u32) -> MysqlBackend {
     MysqlBackend::connect(options.connect_timeout(TIMEOUT)).await.unwrap()
 }
 
-/// A backend whose two connections both wait for a row that another transaction has locked.
+/// A backend whose two connections are both taken by requests for a row that another transaction has locked.
 struct ExhaustedPool<'a> {
     backend: Arc<MysqlBackend>,
     /// A claim that holds another lock.
@@ -27,7 +27,7 @@ struct ExhaustedPool<'a> {
 }
 
 impl<'a> ExhaustedPool<'a> {
-    /// Sends this many requests. Each waits a second for the row.
+    /// Sends this many requests.
     async fn new(server: &'a Server, requests: usize) -> Self {
         let backend = Arc::new(backend_with(server, 2).await);
         let mut holder = claim("held");
@@ -41,7 +41,8 @@ impl<'a> ExhaustedPool<'a> {
             let backend = backend.clone();
             blocked.spawn(async move { drop(backend.acquire(&claim("a")).await) });
         }
-        until("two requests wait for the row", || server.status("Innodb_row_lock_current_waits") == 2).await;
+        // The total, because requests wait on the server only until the backend knows that the row stays locked.
+        until("a request waits for the row", || server.status("Innodb_row_lock_waits") > 0).await;
         Self { backend, holder, row_lock, blocked }
     }
 }
