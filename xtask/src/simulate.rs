@@ -1,10 +1,13 @@
 //! `cargo xtask simulate`: builds the simulation with the flags that let its seeds replay, and runs it.
 
-use std::process::Command;
+use std::{
+    io,
+    process::{Command, Output},
+};
 
 use crate::{
     report::Count,
-    step::{Result, cargo, run, shown},
+    step::{Result, cargo, run, shown, wrapped},
 };
 
 /// Tokio takes a seed only with the first, and `lock-core` only with the second.
@@ -14,11 +17,15 @@ pub(crate) fn simulate(arguments: &[String]) -> Result {
     run("simulation", command("run").arg("--").args(arguments))
 }
 
-/// Runs the fixed seeds, as a step of the tests.
-pub(crate) fn test(count: &mut Count) -> Result {
-    let mut simulation = command("run");
-    eprintln!("\n=== simulation\n    {}", shown(&simulation));
-    let output = simulation.output()?;
+/// Builds the simulation and plays the fixed seeds, with the processor time that other tests leave. Load cannot change
+/// the result, because the time is simulated.
+pub(crate) fn play_fixed_seeds() -> io::Result<Output> {
+    wrapped("nice", &["-n", "19"], &command("run")).output()
+}
+
+/// Shows and counts the output of [`play_fixed_seeds`], as a step of the tests.
+pub(crate) fn test(output: Output, count: &mut Count) -> Result {
+    eprintln!("\n=== simulation\n    {}", shown(&command("run")));
     let text = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
     eprint!("{text}");
     *count = Count::read(&text);

@@ -27,6 +27,22 @@ pub(crate) fn without_package_variables(mut command: Command) -> Command {
     command
 }
 
+/// The command as the last argument of a program such as `nice`, with its variables and its folder.
+pub(crate) fn wrapped(program: &str, options: &[&str], command: &Command) -> Command {
+    let mut wrapper = Command::new(program);
+    wrapper.args(options).arg(command.get_program()).args(command.get_args());
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => wrapper.env(name, value),
+            None => wrapper.env_remove(name),
+        };
+    }
+    if let Some(folder) = command.get_current_dir() {
+        wrapper.current_dir(folder);
+    }
+    wrapper
+}
+
 /// Runs a step; what it prints passes through.
 pub(crate) fn run(title: &str, command: &mut Command) -> Result {
     run_as(title, &shown(command), command)

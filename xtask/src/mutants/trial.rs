@@ -11,7 +11,7 @@ use crate::{
     programs::SERVER,
     servers::Places,
     simulate,
-    step::{Result, cargo, shown},
+    step::{Result, cargo, shown, wrapped},
 };
 
 /// The kind of the mutants that a soak must find.
@@ -178,11 +178,5 @@ impl Mutant {
 
 /// Wraps a command so that it is ended, with its children, after `seconds` seconds.
 fn limited(command: &Command, seconds: &str) -> Command {
-    let mut limited = Command::new("timeout");
-    limited.args(["--kill-after=5", seconds]).arg(command.get_program()).args(command.get_args());
-    limited.envs(command.get_envs().filter_map(|(key, value)| Some((key, value?))));
-    if let Some(folder) = command.get_current_dir() {
-        limited.current_dir(folder);
-    }
-    limited
+    wrapped("timeout", &["--kill-after=5", seconds], command)
 }

@@ -11,6 +11,8 @@ mod python_features;
 mod releases;
 mod runner;
 
+use std::thread;
+
 use self::job::Tests;
 pub(crate) use self::{
     full::{Part, run_full},
@@ -50,14 +52,18 @@ fn rust(report: &mut Report, backends: &[String]) {
     if let Some(places) = report.step("servers", install)
         && let Some(programs) = report.step("build", |_| programs::build())
     {
+        let has_simulation = backends.is_empty() || backends.iter().any(|backend| backend == "memory");
+        let simulation = has_simulation.then(|| thread::spawn(simulate::play_fixed_seeds));
         report.step("tests", |count| {
             runner::run(job::list(&programs, Tests::Usual, backends)?, &places, count)
         });
         if backends.is_empty() {
             report.step("documentation tests", documentation);
         }
-        if backends.is_empty() || backends.iter().any(|backend| backend == "memory") {
-            report.step("simulation", simulate::test);
+        if let Some(simulation) = simulation {
+            report.step("simulation", |count| {
+                simulate::test(simulation.join().map_err(|_| "its thread panicked")??, count)
+            });
         }
     }
 }
