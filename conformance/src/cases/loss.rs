@@ -4,7 +4,7 @@ use std::{future::pending, time::Duration};
 
 use lock_core::{
     Ended, ErrorKind, Loss,
-    backend::{Moment, Release, Renewal},
+    backend::{Lease, Moment, Release, Renewal},
 };
 
 use crate::{
@@ -40,6 +40,13 @@ fn deadline(held: &Held) -> Moment {
     Moment::now() + held.remaining()
 }
 
+/// Checks a lease whose reply has just come, and was held back for `delay`. A take-over alone does not show a lease that
+/// begins too late, if the server keeps every lock a little longer.
+fn assert_began_before_its_reply(lease: Lease, delay: Duration) {
+    let too_late = (lease.since + delay).saturating_since(Moment::now());
+    assert!(too_late.is_zero(), "the lease begins at least {too_late:?} after the server has answered");
+}
+
 /// Nobody gets the lock before the end of the lease, however late its reply came.
 async fn a_lease_counts_from_before_its_request(test: Test) -> Outcome {
     let (first, second) = (test.raw_client().await?, test.raw_client().await?);
@@ -47,6 +54,7 @@ async fn a_lease_counts_from_before_its_request(test: Test) -> Outcome {
         let name = test.name();
         first.link.delay(Direction::ToClient, test.part(late));
         let lease = first.held(&test.claim(&name)).await?.lease;
+        assert_began_before_its_reply(lease, test.part(late));
         second.held_eventually(&test.claim(&name)).await?;
         let early = lease.end().saturating_since(Moment::now());
         assert!(early.is_zero(), "taken over {early:?} before the end of the lease");
@@ -70,6 +78,7 @@ async fn a_renewal_counts_from_the_request_that_proves_it(test: Test) -> Outcome
                 _ if Moment::now() >= lease.end() => break,
                 _ => return Err("lost before the end of its lease".into()),
             }
+            assert_began_before_its_reply(lease, test.part(late));
         }
         second.held_eventually(&test.claim(&name)).await?;
         let early = lease.end().saturating_since(Moment::now());
