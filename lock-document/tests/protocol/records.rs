@@ -8,7 +8,7 @@ use lock_core::{
 };
 
 use crate::{
-    memory::MemoryStore,
+    memory::{MemoryStore, WriteFault},
     support::{SECOND, claim, held, name, write},
 };
 
@@ -67,6 +67,24 @@ async fn every_key_of_a_full_document_can_grow_to_the_mark_of_a_completed_job() 
     for key in 0..keys {
         client.write_record(&own, &write(&key.to_string(), &[b'x'; 176], token, 2)).await.unwrap();
     }
+}
+
+/// Each record would be written between the read of the renewal and its write.
+#[tokio::test]
+async fn a_renewal_gets_through_while_its_holder_writes_one_record_after_the_other() {
+    let (store, own) = (MemoryStore::new(SECOND), claim());
+    let client = store.client();
+    let token = held(&client, &own).await;
+    // So the renewal has to read first.
+    store.fail(WriteFault::Conflict);
+    let records = async {
+        for number in 1..=100 {
+            let written = client.write_record(&own, &write("progress", b"", token, number)).await;
+            assert_eq!(written.unwrap(), Written::Written);
+        }
+    };
+    let ((), renewal) = tokio::join!(biased; records, client.renew(&own));
+    assert!(matches!(renewal, Ok(Renewal::Kept(_))), "{renewal:?}");
 }
 
 #[tokio::test]
