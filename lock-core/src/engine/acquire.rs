@@ -110,7 +110,11 @@ impl Engine {
 
         let has_room = self.cleanup.given_up.has_room(head.name());
         let answer = match self.requests.admission.direct().filter(|_| has_room) {
-            Some(permit) => Some(self.requests.acquire(&mut claim, permit).await),
+            Some(permit) => tokio::select! {
+                biased;
+                answer = self.requests.acquire(&mut claim, permit) => Some(answer),
+                _ = async { close_called(&mut self.closing.subscribe()).await } => return Err(closed()),
+            },
             None => None,
         };
         let mut waiter = Waiter::new(self.clone(), settings.clone(), claim, head, deadline);

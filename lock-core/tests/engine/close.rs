@@ -1,4 +1,4 @@
-//! What holders can still do in the time that `close` gives them.
+//! What `close` ends at once, and what holders can still do in the time that it gives them.
 
 use std::time::Duration;
 
@@ -39,6 +39,24 @@ async fn a_lock_is_renewed_until_its_guard_is_dropped_or_the_time_is_over() {
     assert_eq!(began.elapsed().as_secs(), (5 * TTL).as_secs());
     assert_eq!(closing.await.unwrap(), []);
     assert_eq!(last.write_record("late").await.unwrap_err().kind(), ErrorKind::Lost);
+}
+
+/// On a slow server, a request of several round trips could outlast `close` and leave the lock taken.
+#[tokio::test(start_paused = true)]
+async fn the_first_request_of_an_acquire_ends_at_once_and_its_claim_is_released() {
+    let world = World::new();
+    let ((locks, script), (rival, _)) = (world.client(), world.client());
+    script.always(RequestKind::Acquire, Injection::HangAfter);
+    let (waited, tried) = (locks.lock("waited").unwrap(), locks.lock("tried").unwrap());
+    let began = Instant::now();
+    let (waited, tried, unconfirmed) =
+        tokio::join!(biased; waited.acquire(), tried.try_acquire(), locks.close(TTL));
+    assert_eq!((began.elapsed(), script.calls(RequestKind::Acquire)), (Duration::ZERO, 2));
+    assert_eq!([waited.unwrap_err().kind(), tried.unwrap_err().kind()], [ErrorKind::Closed; 2]);
+    assert_eq!(unconfirmed, []);
+    for name in ["waited", "tried"] {
+        assert!(rival.lock(name).unwrap().try_acquire().await.unwrap().is_some());
+    }
 }
 
 #[tokio::test(start_paused = true)]
