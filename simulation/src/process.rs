@@ -20,7 +20,7 @@ pub(crate) struct Process {
     /// Cancelled when its tasks must begin nothing new.
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
-    wire: Arc<Wire>,
+    pub(crate) wire: Arc<Wire>,
     /// Cancelled when it is killed, or closed while its tasks may be at work.
     interrupted: CancellationToken,
 }

@@ -1,4 +1,9 @@
-use std::{collections::HashMap, future::pending, sync::Arc, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    future::pending,
+    sync::Arc,
+    time::Duration,
+};
 
 use lock_core::{
     Error, ErrorKind, Name, Result,
@@ -28,6 +33,8 @@ pub(crate) struct Wire {
     pub(crate) cut: CancellationToken,
     /// When the last request arrives that a claim has given up.
     given_up: Mutex<HashMap<Owner, Instant>>,
+    /// The names whose latest request was denied.
+    denied: Mutex<HashSet<Name>>,
 }
 
 /// Keeps later requests of its claims behind a request, unless that is answered.
@@ -39,7 +46,16 @@ struct Unanswered<'a> {
 
 impl Wire {
     pub(crate) fn new(world: Arc<World>, machine: Arc<Machine>, label: String) -> Arc<Self> {
-        Arc::new(Self { world, machine, label, cut: CancellationToken::new(), given_up: Mutex::default() })
+        let (given_up, denied) = Default::default();
+        Arc::new(Self { world, machine, label, cut: CancellationToken::new(), given_up, denied })
+    }
+
+    /// Returns `true` if the latest request for the pause of this job was denied.
+    pub(crate) fn was_denied_the_pause_of(&self, job: &Name) -> bool {
+        self.denied
+            .lock()
+            .iter()
+            .any(|name| name.as_str().strip_suffix(".polylock-pause") == Some(job.as_str()))
     }
 
     /// Runs `request` at the server, or not, or twice. It arrives after all requests that these `claims` have given
@@ -59,6 +75,11 @@ impl Wire {
         if fate != Fate::Answered {
             self.world.count(|counts| counts.faulty_requests += 1);
             self.world.log(name, || format!("a request of {} is {fate:?}", self.label));
+        }
+        if fate == Fate::Refused(ErrorKind::Denied) {
+            self.denied.lock().insert(name.clone());
+        } else {
+            self.denied.lock().remove(name);
         }
         match fate {
             Fate::Lost => return pending().await,

@@ -200,7 +200,10 @@ impl JobRunner {
         world.log(name, || format!("{} starts slot {} with token {token}", process.label(), run.time()));
         self.look_for_mark(run);
         world.jobs.starts(world, name, run.time(), run.rule, token);
-        world.jobs.obeys_pauses(world, name, token, (run.is_a_time && attempt == 1).then(|| run.time()));
+        // A user who may not read the pause does not obey it, as `Lock::pause` says.
+        if !process.wire.was_denied_the_pause_of(name) {
+            world.jobs.obeys_pauses(world, name, token, (run.is_a_time && attempt == 1).then(|| run.time()));
+        }
         self.check_delay(process, run, attempt);
         let is_unlucky = || !world.calm.is_cancelled() && one_in(5);
         let mut unfinished = Unfinished { process: Some(process), name };
