@@ -19,6 +19,8 @@ pub(crate) struct Link {
     troubled_until: Option<Instant>,
     /// The times of the last two mishaps, the earlier one first.
     mishaps: [Option<Instant>; 2],
+    /// The latency at the last mishap.
+    latency_at_mishap: Duration,
     /// When a request was last refused for good.
     denied: Option<Instant>,
 }
@@ -80,6 +82,7 @@ impl Link {
             outage: None,
             troubled_until: None,
             mishaps: [None; 2],
+            latency_at_mishap: QUICK,
             denied: None,
         }
     }
@@ -109,6 +112,11 @@ impl Link {
         self.is_fair_since(time) && self.denied.is_none_or(|denied| denied < time)
     }
 
+    /// Returns `true` if a request has met a mishap since a lease before `time`, while answers were slower than `latency`.
+    pub(crate) fn had_a_slow_mishap_since(&self, time: Instant, latency: Duration) -> bool {
+        self.latency_at_mishap > latency && self.mishaps[1].is_some_and(|at| at + self.lease >= time)
+    }
+
     pub(crate) fn next_trip(&mut self) -> Trip {
         let now = Instant::now();
         let fate = match self.outage.filter(|(_, end)| now < *end) {
@@ -117,7 +125,9 @@ impl Link {
             _ => self
                 .mishap
                 .take()
-                .inspect(|_| self.mishaps = [self.mishaps[1], Some(now)])
+                .inspect(|_| {
+                    (self.mishaps, self.latency_at_mishap) = ([self.mishaps[1], Some(now)], self.latency)
+                })
                 .unwrap_or(Fate::Answered),
         };
         let round_trip = self.latency - up_to(self.latency / 4);

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use std::sync::Arc;
 
 use lock_core::backend::Mutex;
@@ -36,6 +38,11 @@ impl Machine {
     /// See [`Link::is_fair_since`].
     pub(crate) fn is_fair_since(&self, time: Instant) -> bool {
         self.link.as_ref().is_none_or(|link| link.lock().is_fair_since(time))
+    }
+
+    /// See [`Link::had_a_slow_mishap_since`].
+    pub(crate) fn had_a_slow_mishap_since(&self, time: Instant, latency: Duration) -> bool {
+        self.link.as_ref().is_some_and(|link| link.lock().had_a_slow_mishap_since(time, latency))
     }
 
     /// See [`Link::is_flawless_since`].

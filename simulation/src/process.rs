@@ -113,8 +113,11 @@ impl Process {
             sleep(self.world.plan.ttl).await;
             let new = self.locks.statistics().abandoned - given_up;
             given_up += new;
+            // In a burst, a release waits for up to half a lease. The rest may be too short for two slow tries.
+            let slow = self.world.plan.request_timeout() / 2;
+            let is_excused = new == 1 && self.machine.had_a_slow_mishap_since(began, slow);
             self.world.check(
-                new == 0 || !self.machine.is_fair_since(began) || self.wire.cut.is_cancelled(),
+                new == 0 || is_excused || !self.machine.is_fair_since(began) || self.wire.cut.is_cancelled(),
                 ALL,
                 || format!("{} has given up {new} releases", self.label()),
             );
