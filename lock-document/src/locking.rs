@@ -1,6 +1,6 @@
 //! Acquire, renew and release.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use lock_core::{
     Error, ErrorKind, FencingToken, Name, Result,
@@ -26,6 +26,16 @@ pub(crate) struct Held {
     version: Version,
     document: Document,
     lease: Lease,
+}
+
+impl LastWrite {
+    /// The claim's lease, if this write has led to `version`.
+    fn lease_in(&self, version: &Version) -> Option<Lease> {
+        match self {
+            Self::Held(held) if held.version == *version => Some(held.lease),
+            _ => None,
+        }
+    }
 }
 
 impl Protocol {
@@ -112,29 +122,29 @@ impl Protocol {
     }
 
     /// Writes a record or a mark, and leaves the lease as it is. Returns `false` after a conflict.
-    pub(crate) async fn annotate(&self, State { version, mut document, .. }: State) -> Result<bool> {
+    pub(crate) async fn annotate(&self, state: State) -> Result<bool> {
+        // A renewal may take the last write while this one is under way.
+        let own_lease = self.own_lease(&state);
+        let State { version, mut document, .. } = state;
         let Some(written) = self.replace(&version, &mut document, Change::Annotation).await? else {
             return Ok(false);
         };
-        // If the holder is in this process, its next renewal need not meet a conflict.
-        if let Some(key) = document.holder().map(|holder| (document.name.clone(), holder.owner))
-            && let Some(LastWrite::Held(held)) = self.last_writes.lock().get(&key, self.clock.now())
-            && held.version == version
-        {
-            (held.version, held.document) = (written, document);
+        // If the holder is in this process, its next write needs no read.
+        if let Some((lease, holder)) = own_lease.zip(document.holder()) {
+            let (key, now) = ((document.name.clone(), holder.owner), self.clock.now());
+            let mut last_writes = self.last_writes.lock();
+            if last_writes.get(&key, now).is_none_or(|last| last.lease_in(&version).is_some()) {
+                let held = Box::new(Held { version: written, document, lease });
+                last_writes.insert(key, LastWrite::Held(held), lease.length, now);
+            }
         }
         Ok(true)
     }
 
-    /// If the document is as this process has written it: how long ago the grant or renewal in it was sent.
-    pub(crate) fn age_of_own_lease(&self, state: &State) -> Option<Duration> {
-        let (key, now) = ((state.document.name.clone(), state.document.holder()?.owner), self.clock.now());
-        match self.last_writes.lock().get(&key, now)? {
-            LastWrite::Held(held) if held.version == state.version => {
-                Some(now.saturating_since(held.lease.since))
-            }
-            _ => None,
-        }
+    /// The lease in a document, if that is as this process has written it.
+    pub(crate) fn own_lease(&self, state: &State) -> Option<Lease> {
+        let key = (state.document.name.clone(), state.document.holder()?.owner);
+        self.last_writes.lock().get(&key, self.clock.now())?.lease_in(&state.version)
     }
 
     /// Returns `None` after a conflict. `sent` is the nonce of the last try that would have removed a live claim.

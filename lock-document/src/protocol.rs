@@ -95,9 +95,10 @@ impl Protocol {
         let asked = self.clock.now();
         let Some(snapshot) = round_trip(self.store().read(name)).await? else { return Ok(None) };
         let state = self.judge(document_of(name, &snapshot)?, snapshot, asked);
-        if let (Some(stamp), Some(now), Some(age)) =
-            (state.document.renewed, state.now, self.age_of_own_lease(&state))
+        if let (Some(stamp), Some(now), Some(lease)) =
+            (state.document.renewed, state.now, self.own_lease(&state))
         {
+            let age = self.clock.now().saturating_since(lease.since);
             self.clock_check.compare(stamp, now, age, self.options.tolerance());
         }
         Ok(Some(state))

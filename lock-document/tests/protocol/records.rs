@@ -87,6 +87,25 @@ async fn a_renewal_gets_through_while_its_holder_writes_one_record_after_the_oth
     assert!(matches!(renewal, Ok(Renewal::Kept(_))), "{renewal:?}");
 }
 
+/// On a slow store, a read would use up the time that the lease has left for one failure.
+#[tokio::test(start_paused = true)]
+async fn a_renewal_that_conflicts_with_a_record_of_its_holder_needs_no_read() {
+    let (store, own) = (MemoryStore::new(SECOND), claim());
+    let client = store.client();
+    let record = write("progress", b"half", held(&client, &own).await, 1);
+    store.server().latency = Some(SECOND);
+    let renewal = async {
+        tokio::time::sleep(SECOND / 2).await;
+        store.requests();
+        client.renew(&own).await
+    };
+    let (written, renewal) = tokio::join!(client.write_record(&own, &record), renewal);
+    assert_eq!(written.unwrap(), Written::Written);
+    assert!(matches!(renewal, Ok(Renewal::Kept(_))), "{renewal:?}");
+    assert_eq!(store.requests(), 2, "the write that conflicts, and the next");
+    assert!(store.body().contains("half"), "the renewal keeps the record");
+}
+
 #[tokio::test]
 async fn a_shard_of_the_list_of_jobs_fits_whatever_its_names_are() {
     let (store, own) = (MemoryStore::new(SECOND), claim());

@@ -34,6 +34,8 @@ pub(crate) struct Server {
     pub(crate) names_occupants: bool,
     pub(crate) refuses_watches: bool,
     pub(crate) token_floor: u64,
+    /// How long the answer to a replacement takes.
+    pub(crate) latency: Option<Duration>,
     /// What happens to the next writes.
     pub(crate) faults: VecDeque<WriteFault>,
     pub(crate) delayed: VecDeque<Write>,
@@ -79,6 +81,7 @@ impl MemoryStore {
             names_occupants: false,
             refuses_watches: false,
             token_floor: 0,
+            latency: None,
             faults: VecDeque::new(),
             delayed: VecDeque::new(),
             requests: 0,
@@ -203,7 +206,13 @@ impl Store for MemoryStore {
         document: &Document,
         change: Change,
     ) -> Result<Outcome> {
-        self.write(Write { expected: Some(version.clone()), document: document.clone(), change })
+        let outcome =
+            self.write(Write { expected: Some(version.clone()), document: document.clone(), change });
+        let latency = self.0.lock().latency;
+        if let Some(latency) = latency {
+            tokio::time::sleep(latency).await;
+        }
+        outcome
     }
 
     async fn watch(&self, name: &Name) -> Result<Option<Box<dyn Watch>>> {
