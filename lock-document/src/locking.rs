@@ -1,10 +1,10 @@
 //! Acquire, renew and release.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use lock_core::{
     Error, ErrorKind, FencingToken, Name, Result,
-    backend::{Attempt, Claim, Grant, Lease, Owner, Release, Renewal, check_token_floor},
+    backend::{Attempt, Busy, Claim, Grant, Lease, Owner, Release, Renewal, check_token_floor},
 };
 
 use crate::{
@@ -40,8 +40,8 @@ impl LastWrite {
 
 impl Protocol {
     pub(crate) async fn acquire(self: &Arc<Self>, claim: &Claim) -> Result<Attempt> {
-        let mut known = self.state_after_release(claim).await;
-        for _ in 0..TRIES {
+        let (mut known, mut last_token) = (self.state_after_release(claim).await, 0);
+        for conflicts in 0..TRIES {
             let state = match known.take() {
                 Some(state) => state,
                 None => self.read_or_create(&claim.name).await?,
@@ -58,7 +58,15 @@ impl Protocol {
                     self.forget(claim);
                     return Ok(Attempt::Busy(self.busy(&claim.name, holder)));
                 }
+                // Quicker clients hold the lock between each read and its write. A timeout would end the wait.
+                (None, _)
+                    if claim.queue && conflicts >= 2 && state.document.token > last_token && !was_free =>
+                {
+                    self.forget(claim);
+                    return Ok(Attempt::Busy(Busy::new(None, Duration::ZERO)));
+                }
                 _ => {
+                    last_token = state.document.token;
                     let token = next_token(&state)?;
                     (token, self.grant(claim, token, state).await?)
                 }
@@ -147,6 +155,22 @@ impl Protocol {
         self.last_writes.lock().get(&key, self.clock.now())?.lease_in(&state.version)
     }
 
+    /// The lease of the claim's last write, unless a renewal is under way or has failed.
+    pub(crate) fn last_lease(&self, claim: &Claim) -> Option<Lease> {
+        match self.last_writes.lock().get(&key(claim), self.clock.now())? {
+            LastWrite::Held(held) => Some(held.lease),
+            LastWrite::Unanswered(_) => None,
+        }
+    }
+
+    /// The claim's document, if it was renewed since its [last lease](Self::last_lease) was `before`, and may be again.
+    pub(crate) fn renewed_since(&self, claim: &Claim, before: Option<Lease>) -> Option<(Version, Document)> {
+        let (mut last_writes, now) = (self.last_writes.lock(), self.clock.now());
+        let LastWrite::Held(held) = last_writes.get(&key(claim), now)? else { return None };
+        (Some(held.lease) != before && now < held.lease.end() && !held.document.is_evicted())
+            .then(|| (held.version.clone(), held.document.clone()))
+    }
+
     /// Returns `None` after a conflict. `sent` is the nonce of the last try that would have removed a live claim.
     async fn try_release(&self, claim: &Claim, sent: &mut Option<String>) -> Result<Option<Release>> {
         let (version, mut document, answer) = match self.take_held(claim) {
@@ -199,7 +223,7 @@ impl Protocol {
     }
 
     /// Renews the lease in a document that the claim holds. Returns `None` after a conflict.
-    async fn extend(
+    pub(crate) async fn extend(
         &self,
         claim: &Claim,
         version: &Version,

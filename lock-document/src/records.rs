@@ -42,23 +42,44 @@ impl Protocol {
     }
 
     pub(crate) async fn write_record(&self, claim: &Claim, write: &RecordWrite) -> Result<Written> {
+        let version_in = |document: &Document| {
+            document.records.get(&*write.key).map_or(RecordVersion::NONE, |entry| entry.version)
+        };
         for _ in 0..TRIES {
+            let lease = self.last_lease(claim);
             let Some(mut state) = self.read(&claim.name).await? else { return Ok(Written::NotHeld) };
             if state.live_claim(claim.owner).is_none_or(|own| own.token.value() != write.version.token) {
                 return Ok(Written::NotHeld);
             }
-            let present = state.document.records.get(&*write.key);
-            match write.decide(present.map_or(RecordVersion::NONE, |entry| entry.version)) {
+            let present = version_in(&state.document);
+            match write.decide(present) {
                 WriteDecision::AlreadyWritten => return Ok(Written::Written),
                 WriteDecision::Refuse => return Ok(Written::Changed),
                 WriteDecision::Write => {}
             }
             if self.renewals.wait_for(claim.owner).await {
                 round_trip_done();
-                continue;
+                // The renewal has failed, and its next try goes first.
+                if self.last_lease(claim).is_none() {
+                    continue;
+                }
             }
-            insert(&mut state.document, write, state.now.unwrap_or_else(|| self.clock.wall_time()))?;
-            if self.annotate(state).await? {
+            let now = state.now.unwrap_or_else(|| self.clock.wall_time());
+            let is_written = match self.renewed_since(claim, lease) {
+                // A renewal has outdated the read, and on a slow store the next one would do so again. Only a read
+                // tells the stamp that an annotation must carry, so this write is a renewal, too.
+                Some((version, mut document))
+                    if version != state.version && version_in(&document) == present =>
+                {
+                    insert(&mut document, write, now)?;
+                    self.extend(claim, &version, document).await?.is_some()
+                }
+                _ => {
+                    insert(&mut state.document, write, now)?;
+                    self.annotate(state).await?
+                }
+            };
+            if is_written {
                 return Ok(Written::Written);
             }
         }

@@ -1,5 +1,7 @@
 //! Records, their limits, and the recipes that use them.
 
+use std::{future::poll_fn, task::Poll};
+
 use lock_core::{
     ErrorKind, FencingToken, Locks,
     backend::{Backend, Claim, Renewal, Written},
@@ -9,7 +11,7 @@ use lock_core::{
 
 use crate::{
     memory::{MemoryStore, WriteFault},
-    support::{SECOND, claim, held, name, write},
+    support::{LEASE, SECOND, busy, claim, held, name, write},
 };
 
 /// Writes so many records of the greatest length, so that a test needs few writes to fill the rest.
@@ -104,6 +106,43 @@ async fn a_renewal_that_conflicts_with_a_record_of_its_holder_needs_no_read() {
     assert!(matches!(renewal, Ok(Renewal::Kept(_))), "{renewal:?}");
     assert_eq!(store.requests(), 2, "the write that conflicts, and the next");
     assert!(store.body().contains("half"), "the renewal keeps the record");
+}
+
+/// On a slow store, each read of the record overlaps a renewal.
+#[tokio::test]
+async fn a_record_gets_through_while_one_renewal_follows_the_other() {
+    let (store, own) = (MemoryStore::new(SECOND), claim());
+    let client = store.client();
+    let record = write("mark", b"done", held(&client, &own).await, 1);
+    let renewals = async {
+        for _ in 0..100 {
+            assert!(matches!(client.renew(&own).await, Ok(Renewal::Kept(_))));
+            tokio::task::yield_now().await;
+        }
+    };
+    let (written, ()) = tokio::join!(biased; client.write_record(&own, &record), renewals);
+    assert_eq!(written.unwrap(), Written::Written);
+    assert!(store.body().contains("done"), "the renewals keep the record");
+}
+
+#[tokio::test]
+async fn a_record_after_a_renewal_keeps_an_eviction_and_the_new_lease() {
+    for is_evicted in [false, true] {
+        let (store, own) = (MemoryStore::new(SECOND), claim());
+        let client = store.client();
+        let record = write("mark", b"done", held(&client, &own).await, 1);
+        store.pass(LEASE / 2);
+        let mut writing = client.write_record(&own, &record);
+        assert!(poll_fn(|context| Poll::Ready(writing.as_mut().poll(context))).await.is_pending());
+        client.renew(&own).await.unwrap();
+        if is_evicted {
+            store.client().evict(&name(), own.owner).await.unwrap();
+        }
+        assert_eq!(writing.await.unwrap(), Written::Written);
+        store.pass(LEASE);
+        busy(&store.client(), &claim()).await;
+        assert_eq!(client.renew(&own).await.unwrap() == Renewal::Evicted, is_evicted);
+    }
 }
 
 #[tokio::test]

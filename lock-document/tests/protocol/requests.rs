@@ -1,6 +1,6 @@
 //! How many requests locks cost, and when waiters ask.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, future::poll_fn, sync::Arc, task::Poll, time::Duration};
 
 use lock_core::{
     Locks,
@@ -150,4 +150,19 @@ async fn one_of_twenty_clients_wins_in_each_of_a_hundred_rounds() {
             store.server().set(&name(), None);
         }
     }
+}
+
+/// An error would end its wait, as if the server did not answer.
+#[tokio::test]
+async fn a_waiter_that_loses_every_race_hears_that_the_lock_is_busy() {
+    let (store, own) = (MemoryStore::used().await, claim().queued(true));
+    let (slow, quick) = (store.client(), store.client());
+    let mut acquiring = slow.acquire(&own);
+    let answer = loop {
+        if let Poll::Ready(answer) = poll_fn(|context| Poll::Ready(acquiring.as_mut().poll(context))).await {
+            break answer;
+        }
+        pair(&store, &quick, false).await;
+    };
+    assert!(matches!(answer, Ok(Attempt::Busy(_))), "{answer:?}");
 }
