@@ -6,6 +6,7 @@ mod clock_check;
 mod document;
 mod expiring_map;
 mod format;
+mod last_write;
 mod locking;
 mod options;
 mod protocol;

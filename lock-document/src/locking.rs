@@ -4,39 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use lock_core::{
     Error, ErrorKind, FencingToken, Name, Result,
-    backend::{Attempt, Busy, Claim, Grant, Lease, Owner, Release, Renewal, check_token_floor},
+    backend::{Attempt, Busy, Claim, Grant, Lease, Release, Renewal, check_token_floor},
 };
 
 use crate::{
     Change, Document, Holder, Version,
+    last_write::{Held, LastWrite},
     protocol::{Protocol, State, TRIES, too_many_conflicts},
 };
-
-/// What this process knows of a claim's last write.
-#[derive(Debug)]
-pub(crate) enum LastWrite {
-    /// A grant was sent, and may still replace this version. Law 7 depends on it.
-    Unanswered(Version),
-    /// The claim holds the lock. It only saves a read.
-    Held(Box<Held>),
-}
-
-#[derive(Debug)]
-pub(crate) struct Held {
-    version: Version,
-    document: Document,
-    lease: Lease,
-}
-
-impl LastWrite {
-    /// The claim's lease, if this write has led to `version`.
-    fn lease_in(&self, version: &Version) -> Option<Lease> {
-        match self {
-            Self::Held(held) if held.version == *version => Some(held.lease),
-            _ => None,
-        }
-    }
-}
 
 impl Protocol {
     pub(crate) async fn acquire(self: &Arc<Self>, claim: &Claim) -> Result<Attempt> {
@@ -129,48 +104,6 @@ impl Protocol {
         Err(too_many_conflicts())
     }
 
-    /// Writes a record or a mark, and leaves the lease as it is. Returns `false` after a conflict.
-    pub(crate) async fn annotate(&self, state: State) -> Result<bool> {
-        // A renewal may take the last write while this one is under way.
-        let own_lease = self.own_lease(&state);
-        let State { version, mut document, .. } = state;
-        let Some(written) = self.replace(&version, &mut document, Change::Annotation).await? else {
-            return Ok(false);
-        };
-        // If the holder is in this process, its next write needs no read.
-        if let Some((lease, holder)) = own_lease.zip(document.holder()) {
-            let (key, now) = ((document.name.clone(), holder.owner), self.clock.now());
-            let mut last_writes = self.last_writes.lock();
-            if last_writes.get(&key, now).is_none_or(|last| last.lease_in(&version).is_some()) {
-                let held = Box::new(Held { version: written, document, lease });
-                last_writes.insert(key, LastWrite::Held(held), lease.length, now);
-            }
-        }
-        Ok(true)
-    }
-
-    /// The lease in a document, if that is as this process has written it.
-    pub(crate) fn own_lease(&self, state: &State) -> Option<Lease> {
-        let key = (state.document.name.clone(), state.document.holder()?.owner);
-        self.last_writes.lock().get(&key, self.clock.now())?.lease_in(&state.version)
-    }
-
-    /// The lease of the claim's last write, unless a renewal is under way or has failed.
-    pub(crate) fn last_lease(&self, claim: &Claim) -> Option<Lease> {
-        match self.last_writes.lock().get(&key(claim), self.clock.now())? {
-            LastWrite::Held(held) => Some(held.lease),
-            LastWrite::Unanswered(_) => None,
-        }
-    }
-
-    /// The claim's document, if it was renewed since its [last lease](Self::last_lease) was `before`, and may be again.
-    pub(crate) fn renewed_since(&self, claim: &Claim, before: Option<Lease>) -> Option<(Version, Document)> {
-        let (mut last_writes, now) = (self.last_writes.lock(), self.clock.now());
-        let LastWrite::Held(held) = last_writes.get(&key(claim), now)? else { return None };
-        (Some(held.lease) != before && now < held.lease.end() && !held.document.is_evicted())
-            .then(|| (held.version.clone(), held.document.clone()))
-    }
-
     /// Returns `None` after a conflict. `sent` is the nonce of the last try that would have removed a live claim.
     async fn try_release(&self, claim: &Claim, sent: &mut Option<String>) -> Result<Option<Release>> {
         let (version, mut document, answer) = match self.take_held(claim) {
@@ -247,35 +180,6 @@ impl Protocol {
         self.remember(claim, LastWrite::Held(Box::new(Held { version, document, lease })));
         Ok(Some(lease))
     }
-
-    /// Returns `true` if an unanswered grant of the claim expects this version.
-    fn may_be_granted(&self, claim: &Claim, version: &Version) -> bool {
-        let mut last_writes = self.last_writes.lock();
-        matches!(last_writes.get(&key(claim), self.clock.now()), Some(LastWrite::Unanswered(noted)) if noted == version)
-    }
-
-    /// The claim's document as it was written, while its lease lasts. It serves for one write, whatever the outcome.
-    fn take_held(&self, claim: &Claim) -> Option<Box<Held>> {
-        let (mut last_writes, key, now) = (self.last_writes.lock(), key(claim), self.clock.now());
-        if let LastWrite::Held(_) = last_writes.get(&key, now)?
-            && let LastWrite::Held(held) = last_writes.remove(&key)?
-        {
-            return (now < held.lease.end()).then_some(held);
-        }
-        None
-    }
-
-    fn remember(&self, claim: &Claim, write: LastWrite) {
-        self.last_writes.lock().insert(key(claim), write, claim.lease, self.clock.now());
-    }
-
-    fn forget(&self, claim: &Claim) {
-        self.last_writes.lock().remove(&key(claim));
-    }
-}
-
-fn key(claim: &Claim) -> (Name, Owner) {
-    (claim.name.clone(), claim.owner)
 }
 
 fn next_token(state: &State) -> Result<FencingToken> {

@@ -17,7 +17,7 @@ use crate::{
     clock_check::ClockCheck,
     expiring_map::ExpiringMap,
     format,
-    locking::LastWrite,
+    last_write::LastWrite,
     released::{MAX_RELEASED, Released},
     renewals::RenewalsUnderWay,
 };
