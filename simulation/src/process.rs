@@ -115,7 +115,8 @@ impl Process {
             given_up += new;
             // In a burst, a release waits for up to half a lease. The rest may be too short for two slow tries.
             let slow = self.world.plan.request_timeout() / 2;
-            let is_excused = new == 1 && self.machine.had_a_slow_mishap_since(began, slow);
+            let is_excused =
+                self.world.plan.burst > 0 && new == 1 && self.machine.had_a_slow_mishap_since(began, slow);
             self.world.check(
                 new == 0 || is_excused || !self.machine.is_fair_since(began) || self.wire.cut.is_cancelled(),
                 ALL,
