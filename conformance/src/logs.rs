@@ -3,11 +3,12 @@
 use std::{
     io::{self, Write},
     sync::{
-        Arc, LazyLock, Mutex, PoisonError,
+        Arc, LazyLock,
         atomic::{AtomicUsize, Ordering},
     },
 };
 
+use lock_core::backend::Mutex;
 use tracing::{
     Dispatch,
     level_filters::LevelFilter,
@@ -37,7 +38,7 @@ impl Capture {
 
     /// What was logged so far.
     pub(crate) fn text(&self) -> String {
-        String::from_utf8_lossy(&LOG.lock().unwrap_or_else(PoisonError::into_inner)).into_owned()
+        String::from_utf8_lossy(&LOG.lock()).into_owned()
     }
 }
 
@@ -55,7 +56,7 @@ struct Pages;
 
 impl Write for Pages {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        LOG.lock().unwrap_or_else(PoisonError::into_inner).write(bytes)
+        LOG.lock().write(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -94,14 +95,14 @@ impl Log {
     /// If it is not UTF-8.
     #[must_use]
     pub fn text(&self) -> String {
-        let bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let bytes = self.0.lock().clone();
         String::from_utf8(bytes).expect("the log is UTF-8")
     }
 }
 
 impl Write for Log {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).write(bytes)
+        self.0.lock().write(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {

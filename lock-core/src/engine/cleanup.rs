@@ -11,7 +11,7 @@ use super::{
     adaptive_limit::AdaptiveLimit,
     admission::Admission,
     given_up::{GivenUp, GivenUpClaims},
-    pending::{BackgroundReleases, PendingRelease},
+    pending::{BackgroundRelease, BackgroundReleases},
     requests::Requests,
     shutdown::{LiveClaim, Shutdown},
 };
@@ -61,7 +61,7 @@ struct ToRelease {
     claim: Claim,
     in_doubt: bool,
     renewing: Option<Arc<tokio::sync::Mutex<()>>>,
-    pending: PendingRelease,
+    pending: BackgroundRelease,
     /// `None` if the claim has held the lock.
     given_up: Option<GivenUp>,
     _token: TaskTrackerToken,
@@ -151,7 +151,7 @@ impl Drop for ReleaseOnDrop {
             in_doubt: self.in_doubt,
             given_up: self.renewing.is_none().then(|| self.cleanup.given_up.add(&self.claim.name)),
             renewing: self.renewing.take(),
-            pending: PendingRelease::new(&self.cleanup.pending, &self.claim.name),
+            pending: BackgroundRelease::new(&self.cleanup.pending, &self.claim.name),
             _token: self.token.clone(),
         });
     }

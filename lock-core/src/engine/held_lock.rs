@@ -1,6 +1,6 @@
 use std::{
     ops::Deref,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering::Relaxed},
+    sync::{Arc, MutexGuard, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -11,7 +11,7 @@ use tracing::{debug, warn};
 use super::{Settings, Stopwatch, cleanup::ReleaseOnDrop, requests::Requests};
 use crate::{
     Ended, FencingToken, Loss, Result,
-    backend::{Claim, Lease, Moment, Release},
+    backend::{Claim, Lease, Moment, Mutex, Release},
     events::EventKind,
 };
 
@@ -296,7 +296,7 @@ impl LockState {
     }
 
     fn changing(&self) -> MutexGuard<'_, Changing> {
-        self.changing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.changing.lock()
     }
 
     /// Checks the deadline, changes the state, and announces the end if the lock has ended with that.

@@ -37,7 +37,7 @@ struct Turns {
 
 /// A release that is under way. Dropping this ends it.
 #[derive(Debug)]
-pub(crate) struct PendingRelease {
+pub(crate) struct BackgroundRelease {
     all: Arc<BackgroundReleases>,
     turns: Arc<Turns>,
     name: Name,
@@ -88,7 +88,7 @@ impl BackgroundReleases {
     }
 }
 
-impl PendingRelease {
+impl BackgroundRelease {
     pub(crate) fn new(all: &Arc<BackgroundReleases>, name: &Name) -> Self {
         let mut names = all.names.lock();
         let (turns, count) = names.pending.entry(name.clone()).or_default();
@@ -112,7 +112,7 @@ impl PendingRelease {
     }
 }
 
-impl Drop for PendingRelease {
+impl Drop for BackgroundRelease {
     fn drop(&mut self) {
         let mut names = self.all.names.lock();
         if let Some((_, count)) = names.pending.get_mut(&self.name) {

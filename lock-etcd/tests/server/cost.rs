@@ -1,22 +1,14 @@
 //! How many requests waiting needs. The server counts its gRPC messages.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use lock_conformance::support::until;
 use lock_core::backend::{Backend, Renewal, Shares};
 
-use crate::support::{Relay, Server, TIMEOUT, busy, claim_for, held, soon};
+use crate::support::{Relay, Server, busy, claim_for, held, soon};
 
 /// The default ttl.
 const TTL: Duration = Duration::from_secs(30);
-
-/// Waits until a condition is met.
-async fn until(what: &str, is_met: impl Fn() -> bool) {
-    let since = Instant::now();
-    while !is_met() {
-        assert!(since.elapsed() < TIMEOUT, "not seen: {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
 
 /// etcd's standard alert fires if more than 1 % of the requests of a method fail.
 #[tokio::test]
