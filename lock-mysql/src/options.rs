@@ -166,8 +166,8 @@ impl MysqlOptions {
         self
     }
 
-    /// Sets the table. The default is `polylock`. Three more tables have the same name with `_queue`, `_record` and
-    /// `_fence` behind it.
+    /// Sets the table. The default is `polylock`. Four more tables have the same name with `_queue`, `_record`,
+    /// `_share` and `_fence` behind it.
     ///
     /// # Errors
     ///

@@ -18,7 +18,7 @@ use crate::{
 /// What one try of a request returns.
 type Tried<R, T> = Result<T, Failure<<R as Retry>::Dialect>>;
 
-/// One try of each request of [`Backend`] that is about records. [`SqlBackend`] repeats it where that is safe.
+/// One try of each request of [`Backend`] that is about records and tokens. [`SqlBackend`] repeats it where that is safe.
 #[allow(missing_docs, reason = "`Backend` describes them")]
 pub trait RecordRequests: Retry {
     fn read_record(&self, name: &Name, key: &str)
@@ -32,7 +32,7 @@ pub trait RecordRequests: Retry {
     fn raise_token(&self, name: &Name, floor: FencingToken) -> impl Future<Output = Tried<Self, ()>> + Send;
 }
 
-/// The same for the other requests. The last two are not repeated.
+/// The same for the other requests. `server_info` and `close` are not repeated.
 #[allow(missing_docs, reason = "`Backend` describes them")]
 pub trait OperatorRequests: Retry {
     fn status(&self, name: &Name) -> impl Future<Output = Tried<Self, LockStatus>> + Send;

@@ -13,8 +13,9 @@ pub(crate) struct Backend {
     pub(crate) debian: &'static [(Part, &'static str)],
     /// The server, if Debian lacks it. `cargo xtask test` leaves such a backend out unless it is named.
     pub(crate) conda: Option<Server>,
-    /// Further servers for `--full`, from other suites of Debian and from conda-forge.
+    /// Further servers for `--full`, from other suites of Debian.
     pub(crate) unpacked: Option<Unpacked>,
+    /// Further servers for `--full`, from conda-forge.
     pub(crate) further: &'static [Server],
 }
 

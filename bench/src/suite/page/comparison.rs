@@ -42,7 +42,7 @@ fn table(all: &SuiteResults, rows: &[(Workload, &str)]) -> Table {
             lines.push([&head[..], &cells].concat());
         }
     }
-    let columns = ["ratio", "server"].map(words).into_iter().chain(SERVERS.map(|(name, _)| numbers(name)));
+    let columns = ["ratio", "setting"].map(words).into_iter().chain(SERVERS.map(|(name, _)| numbers(name)));
     Table { columns: columns.collect(), lines }
 }
 

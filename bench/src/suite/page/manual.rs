@@ -233,7 +233,7 @@ fn method(Results { machine, settings, .. }: &Results) -> String {
     let core = if *pinned {
         "Client and server share one core"
     } else {
-        "Except on Kubernetes and S3, client and server share one core"
+        "Where a server can be pinned (never Kubernetes and S3), it shares one core with the client"
     };
     format!(
         "Clients and servers run on one machine: {cpus} cores of {cpu}, {memory:.0} GiB,\n{system}. \
