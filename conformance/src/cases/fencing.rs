@@ -6,7 +6,7 @@ use lock_core::{
     guarantees::{Fault, Promise},
 };
 
-use super::support::{patient, patient_ttl, until};
+use super::support::{patient, patient_ttl, renewals_reach};
 use crate::{
     Need, ServerAction, Test,
     case::{Case, Failure, Outcome, case},
@@ -119,7 +119,7 @@ async fn the_guard_has_the_servers_token(test: Test) -> Outcome {
     let claim = Claim::new(name.clone(), held.owner(), patient_ttl(&test) + test.grace());
     assert_eq!(bare.held(&claim).await?.token, held.fencing_token());
     let before = held.fencing_token();
-    until(&test, "two renewals", || client.locks.statistics().renewals >= 2).await?;
+    renewals_reach(&test, &client, 2).await?;
     assert!(held.seen());
     assert_eq!(held.fencing_token(), before);
     assert_eq!(bare.held(&claim).await?.token, before);

@@ -2,7 +2,7 @@
 
 use lock_core::Ended;
 
-use super::support::{lasting_client, until};
+use super::support::{lasting_client, renewals_reach};
 use crate::{
     Need, ServerAction, Test,
     case::{Case, Outcome, case},
@@ -19,8 +19,7 @@ async fn a_changed_password_file_is_used_without_a_restart(test: Test) -> Outcom
     test.server().change_password()?;
     test.act(ServerAction::KillClients)?;
     // One renewal may have been answered before.
-    let renewals = client.locks.statistics().renewals + 2;
-    until(&test, "renewals on a new connection", || client.locks.statistics().renewals >= renewals).await?;
+    renewals_reach(&test, &client, client.locks.statistics().renewals + 2).await?;
     let other = client.acquire_within(&test.name(), test.limit(12.0)).await?;
     drop(other.ok_or("busy, although nobody has ever held it")?);
     assert_eq!(held.release().await?, Ended::Released);

@@ -10,7 +10,7 @@ use lock_core::{
 };
 use tokio::{join, task::JoinSet};
 
-use super::support::{cpu_time, lasting_client, next_request, on_a_thread, until};
+use super::support::{cpu_time, lasting_client, next_request, on_a_thread, renewals_reach, until};
 use crate::{
     Need, ServerAction, Test,
     case::{Case, Failure, Outcome, case},
@@ -193,9 +193,7 @@ async fn holder_and_waiter_outlive_a_server_restart(test: Test) -> Outcome {
         asked.await;
         test.act(ServerAction::Kill)?;
         test.act(ServerAction::Start)?;
-        let renewals = holder.locks.statistics().renewals;
-        let renewed = || holder.locks.statistics().renewals > renewals;
-        until(&test, "a renewal by the new server", renewed).await?;
+        renewals_reach(&test, &holder, holder.locks.statistics().renewals + 1).await?;
         assert!(held.seen());
         assert_eq!(held.release().await?, Ended::Released);
         Outcome::Ok(())

@@ -10,7 +10,7 @@ use lock_core::{
 };
 use tokio::join;
 
-use super::support::{lasting_client, next_request, until};
+use super::support::{lasting_client, next_request, renewals_reach, until};
 use crate::{
     Need, Test,
     case::{Case, Failure, Outcome, case},
@@ -113,9 +113,7 @@ async fn a_full_server_refuses_new_locks_and_keeps_the_old_ones(test: Test) -> O
     let refused = client.try_acquire(&test.name()).await.err().ok_or("a full server granted a lock")?;
     assert!(refused.is_transient(), "{refused}");
     assert!(refused.to_string().contains("memory"), "{refused}");
-    let renewals = client.locks.statistics().renewals;
-    let renewed = || client.locks.statistics().renewals >= renewals + 4;
-    until(&test, "renewals by a full server", renewed).await?;
+    renewals_reach(&test, &client, client.locks.statistics().renewals + 4).await?;
     assert!(held.seen() && dropped.seen(), "a full server lost a lock");
     assert_eq!(held.release().await?, Ended::Released);
     drop(dropped);

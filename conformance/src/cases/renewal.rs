@@ -8,7 +8,7 @@ use lock_core::{
 };
 use tokio::task::JoinSet;
 
-use super::support::{held_throughout, patient, until};
+use super::support::{held_throughout, patient, renewals_reach, until};
 use crate::{
     Need, Test,
     case::{Case, Outcome, case},
@@ -107,7 +107,7 @@ async fn one_renewal_is_under_way_at_a_time(test: Test) -> Outcome {
     let client = test.client_with(patient(&test).with_ttl(test.part(6.0))).await?;
     let held = client.acquire(&test.name()).await?;
     // The connection for renewals may be opened only now, and to open it takes several round trips.
-    until(&test, "a renewal", || client.locks.statistics().renewals > 0).await?;
+    renewals_reach(&test, &client, 1).await?;
     let round_trips = if Need::RecreatesKeys.met_by(test.fixture()) { 2.0 } else { 1.0 };
     client.link.delay(Direction::Both, test.part(0.3 / round_trips));
     let before = client.locks.statistics().renewals;
@@ -141,7 +141,7 @@ async fn cut(test: &Test, rounds: u64, times: u64) -> Outcome {
     let client = test.client_with(patient(test)).await?;
     let held = client.acquire(&test.name()).await?;
     // The connection for renewals may be opened only now.
-    until(test, "a renewal", || client.locks.statistics().renewals > 0).await?;
+    renewals_reach(test, &client, 1).await?;
     for _ in 0..rounds {
         // Cut the renewal and its retries.
         for _ in 0..times {

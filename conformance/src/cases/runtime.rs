@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use super::support::{
-    current_thread, lasting_client, next_request, on_a_thread, patient, patient_ttl, until,
+    current_thread, lasting_client, next_request, on_a_thread, patient, patient_ttl, renewals_reach, until,
 };
 use crate::{
     Need, Test,
@@ -40,9 +40,11 @@ pub(crate) const CASES: &[Case] = &[
 ///
 /// The guard is not added to the history, which would watch it on that runtime.
 fn acquire_on(runtime: &Runtime, test: &Test, name: &Name) -> Result<(Client, Guard), Failure> {
+    // These cases are not about time, so the lease outlasts a machine that stands still for seconds.
+    let options = patient(test).with_ttl(patient_ttl(test).max(Duration::from_secs(9)));
     block_in_place(|| {
         runtime.block_on(async {
-            let client = test.client_with(patient(test)).await?;
+            let client = test.client_with(options).await?;
             let guard = client.lock(name).acquire().await?;
             Ok((client, guard))
         })
@@ -109,22 +111,25 @@ fn shut_down(runtime: Runtime) {
 /// A guard is still renewed after its runtime has shut down. Dropping or releasing it still frees the lock.
 async fn a_guard_outlives_its_runtime(test: Test) -> Outcome {
     let other = test.patient_client().await?;
+    let mut orphans = Vec::new();
     for release in [true, false] {
         for runtime in RUNTIMES {
             let (runtime, name) = (runtime()?, test.name());
             let (client, guard) = acquire_on(&runtime, &test, &name)?;
             shut_down(runtime);
-            let before = client.locks.statistics().renewals;
-            until(&test, "a renewal", || client.locks.statistics().renewals > before).await?;
-            assert!(guard.is_held(), "{:?}", client.locks.statistics());
-            if release {
-                // Without the connection of that runtime it may be unknown whether this released it.
-                _ = test.within(4.0, "an answer without a runtime", guard.release()).await?;
-            } else {
-                drop(guard);
-            }
-            drop(test.within(8.0, "a free lock", other.acquire(&name)).await??);
+            orphans.push((client.locks.statistics().renewals, client, guard, name, release));
         }
+    }
+    for (before, client, guard, name, release) in orphans {
+        renewals_reach(&test, &client, before + 1).await?;
+        assert!(guard.is_held(), "{:?}", client.locks.statistics());
+        if release {
+            // Without the connection of that runtime it may be unknown whether this released it.
+            _ = test.within(4.0, "an answer without a runtime", guard.release()).await?;
+        } else {
+            drop(guard);
+        }
+        drop(test.within(8.0, "a free lock", other.acquire(&name)).await??);
     }
     Ok(())
 }
@@ -136,7 +141,7 @@ async fn a_blocked_runtime_keeps_its_locks(test: Test) -> Outcome {
     let runtime = current_thread()?;
     let (client, guard) = acquire_on(&runtime, &test, &name)?;
     // Nobody drives that runtime now.
-    until(&test, "three renewals", || client.locks.statistics().renewals >= 3).await?;
+    renewals_reach(&test, &client, 3).await?;
     assert!(guard.is_held() && other.try_acquire(&name).await?.is_none());
     drop(guard);
     drop(test.within(8.0, "a free lock", other.acquire(&name)).await??);
@@ -225,7 +230,7 @@ async fn a_current_thread_runtime_is_enough(test: Test) -> Outcome {
         let other = test.client().await?;
         let name = test.name();
         let held = client.acquire(&name).await?;
-        until(&test, "two renewals", || client.locks.statistics().renewals >= 2).await?;
+        renewals_reach(&test, &client, 2).await?;
         assert!(held.seen());
         let asked = next_request(&other);
         let release = async {

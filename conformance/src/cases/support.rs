@@ -14,6 +14,7 @@ use crate::{
     case::{Failure, Outcome},
     client::Client,
     held::Held,
+    soak::stalls::Stalls,
 };
 
 /// Waits until `condition` returns `true`.
@@ -24,6 +25,14 @@ pub(super) async fn until(test: &Test, what: &str, condition: impl Fn() -> bool 
         }
     };
     test.within(20.0, what, so).await
+}
+
+/// Waits until the client has made `count` renewals. Fails as soon as it has lost a lock, and says if the machine stalled.
+pub(super) async fn renewals_reach(test: &Test, client: &Client, count: u64) -> Outcome {
+    let (statistics, stalls) = (|| client.locks.statistics(), Stalls::start());
+    until(test, "renewals", || statistics().renewals >= count || statistics().lost > 0).await?;
+    assert!(statistics().lost == 0, "lost a lock; longest stall {:?}, {:?}", stalls.worst(), statistics());
+    Ok(())
 }
 
 /// Returns a ttl that is longer than a loaded machine delays a renewal.
