@@ -34,6 +34,10 @@ impl LastWrite {
             _ => None,
         }
     }
+
+    fn is_newer_than(&self, other: &Self) -> bool {
+        matches!((self, other), (Self::Held(own), Self::Held(other)) if own.lease.since > other.lease.since)
+    }
 }
 
 impl Protocol {
@@ -63,7 +67,7 @@ impl Protocol {
         self.last_writes.lock().get(&key, self.clock.now())?.lease_in(&state.version)
     }
 
-    /// The lease of the claim's last write, unless a renewal is under way or has failed.
+    /// The lease of the claim's last write. From the start of a renewal there is none until a write succeeds.
     pub(crate) fn last_lease(&self, claim: &Claim) -> Option<Lease> {
         match self.last_writes.lock().get(&key(claim), self.clock.now())? {
             LastWrite::Held(held) => Some(held.lease),
@@ -97,7 +101,11 @@ impl Protocol {
     }
 
     pub(crate) fn remember(&self, claim: &Claim, write: LastWrite) {
-        self.last_writes.lock().insert(key(claim), write, claim.lease, self.clock.now());
+        let (mut last_writes, key, now) = (self.last_writes.lock(), key(claim), self.clock.now());
+        // A renewal may overtake the answer to a record.
+        if !last_writes.get(&key, now).is_some_and(|last| last.is_newer_than(&write)) {
+            last_writes.insert(key, write, claim.lease, now);
+        }
     }
 
     pub(crate) fn forget(&self, claim: &Claim) {

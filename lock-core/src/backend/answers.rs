@@ -9,7 +9,7 @@ use crate::FencingToken;
 pub enum Attempt {
     /// The claim holds the lock.
     Held(Grant),
-    /// Another claim holds it.
+    /// Another claim holds it, or has held it during the request.
     Busy(Busy),
 }
 
@@ -41,7 +41,7 @@ impl Grant {
     }
 }
 
-/// Another claim holds the lock. Says when to ask again.
+/// Another claim was in the way. Says when to ask again.
 #[non_exhaustive]
 pub struct Busy {
     /// Resolves when the lock may be free. Without one, polylock polls, with growing pauses.

@@ -129,9 +129,9 @@ use crate::{
 ///    of the write, and writes. A claim that only waits, or has lost the lock, is refused.
 /// 10. **Versions decide.** Every write follows [`RecordWrite::decide`]. So a write can be repeated, and one
 ///    that arrives late replaces nothing newer.
-/// 11. **Beside the lock.** A record affects neither the lock nor its queue. It stays when the lock is
-///    released, for [`Record::LIFETIME`] after its last write, and through every restart of the server that
-///    exclusion survives.
+/// 11. **Beside the lock.** A record changes neither the holder nor the queue, and leaves the lease as it is. Only
+///    a write that overlaps a renewal may renew once more. A record stays when the lock is released, for
+///    [`Record::LIFETIME`] after its last write, and through every restart of the server that exclusion survives.
 /// 12. **Watched before it is read.** [`watch_record`](Self::watch_record) subscribes before it returns, so
 ///    that no change between it and the next read is missed. It costs nothing for locks whose records nobody
 ///    follows. Like the notification of a busy lock, this one may come early, late or never.

@@ -125,6 +125,25 @@ async fn a_record_gets_through_while_one_renewal_follows_the_other() {
     assert!(store.body().contains("done"), "the renewals keep the record");
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_late_answer_to_a_record_costs_the_next_renewal_no_conflict() {
+    let (store, own) = (MemoryStore::new(SECOND), claim());
+    let client = store.client();
+    let record = write("mark", b"done", held(&client, &own).await, 1);
+    let renewals = async {
+        client.renew(&own).await.unwrap();
+        store.server().latency = Some(SECOND);
+        tokio::time::sleep(SECOND / 2).await;
+        store.server().latency = None;
+        client.renew(&own).await.unwrap();
+    };
+    let (written, ()) = tokio::join!(biased; client.write_record(&own, &record), renewals);
+    assert_eq!(written.unwrap(), Written::Written);
+    store.requests();
+    assert!(matches!(client.renew(&own).await, Ok(Renewal::Kept(_))));
+    assert_eq!(store.requests(), 1);
+}
+
 #[tokio::test]
 async fn a_record_after_a_renewal_keeps_an_eviction_and_the_new_lease() {
     for is_evicted in [false, true] {
