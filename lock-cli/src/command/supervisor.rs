@@ -222,8 +222,8 @@ mod tests {
     async fn a_deadline_does_not_wait_until_all_dead_children_are_reaped() {
         let _turn = crate::command::tree::TURN.lock().await;
         let (clock, mut tree) = (SystemClock::new().unwrap(), Tree::adopt().unwrap());
-        let mut sleep = Command::new("sleep").arg("30").process_group(0).spawn().unwrap();
-        let command = Pid::from_child(&sleep);
+        // The supervisor ends it with TERM, and may reap it before the test hears of the deadline.
+        let command = Pid::from_child(&Command::new("sleep").arg("30").process_group(0).spawn().unwrap());
         for _ in 0..50 {
             let child = Command::new("true").spawn().unwrap();
             let ended = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
@@ -241,6 +241,5 @@ mod tests {
         }
         let dead = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT | WaitIdOptions::NOHANG;
         assert!(waitid(WaitId::All, dead).unwrap().is_some(), "all were reaped before");
-        sleep.kill().unwrap();
     }
 }
