@@ -41,7 +41,7 @@ impl LastWrite {
 }
 
 impl Protocol {
-    /// Writes a record or a mark, and leaves the lease as it is. Returns `false` after a conflict.
+    /// Writes a record or an eviction, and leaves the lease as it is. Returns `false` after a conflict.
     pub(crate) async fn annotate(&self, state: State) -> Result<bool> {
         // A renewal may take the last write while this one is under way.
         let own_lease = self.own_lease(&state);

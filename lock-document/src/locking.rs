@@ -34,6 +34,7 @@ impl Protocol {
                     return Ok(Attempt::Busy(self.busy(&claim.name, holder)));
                 }
                 // Quicker clients hold the lock between each read and its write. A timeout would end the wait.
+                // The next try has no pause, because the lock is free again at any moment.
                 (None, _)
                     if claim.queue && conflicts >= 2 && state.document.token > last_token && !was_free =>
                 {

@@ -60,7 +60,7 @@ impl Protocol {
             if self.renewals.wait_for(claim.owner).await {
                 round_trip_done();
                 // The renewal has failed, and its next try goes first.
-                if self.last_lease(claim).is_none() {
+                if self.last_lease(claim).is_none_or(|last| Some(last) == lease) {
                     continue;
                 }
             }
@@ -69,7 +69,9 @@ impl Protocol {
                 // A renewal has outdated the read, and on a slow store the next one would do so again. Only a read
                 // tells the stamp that an annotation must carry, so this write is a renewal, too.
                 Some((version, mut document))
-                    if version != state.version && version_in(&document) == present =>
+                    if version != state.version
+                        && document.token == write.version.token
+                        && version_in(&document) == present =>
                 {
                     insert(&mut document, write, now)?;
                     self.extend(claim, &version, document).await?.is_some()

@@ -108,6 +108,43 @@ async fn a_renewal_that_conflicts_with_a_record_of_its_holder_needs_no_read() {
     assert!(store.body().contains("half"), "the renewal keeps the record");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_record_lets_a_failed_renewal_go_first_also_after_another_record() {
+    let (store, own) = (MemoryStore::new(SECOND), claim());
+    let client = store.client();
+    let token = held(&client, &own).await;
+    store.server().latency = Some(SECOND);
+    let records = async {
+        for number in 1..=2 {
+            let written = client.write_record(&own, &write("progress", b"", token, number)).await;
+            assert_eq!(written.unwrap(), Written::Written);
+        }
+    };
+    let renewal = async {
+        tokio::time::sleep(SECOND / 2).await;
+        store.fail(WriteFault::Delayed);
+        client.renew(&own).await.unwrap_err();
+        tokio::task::yield_now().await;
+        let began = tokio::time::Instant::now();
+        assert!(matches!(client.renew(&own).await, Ok(Renewal::Kept(_))));
+        began.elapsed()
+    };
+    let ((), took) = tokio::join!(biased; records, renewal);
+    assert_eq!(took, SECOND, "one write, and no conflict");
+}
+
+#[tokio::test]
+async fn a_record_is_refused_if_its_owner_has_got_a_new_token_since_its_read() {
+    let (store, own) = (MemoryStore::new(SECOND), claim());
+    let client = store.client();
+    let record = write("mark", b"done", held(&client, &own).await, 1);
+    let mut writing = client.write_record(&own, &record);
+    assert!(poll_fn(|context| Poll::Ready(writing.as_mut().poll(context))).await.is_pending());
+    store.pass(LEASE * 2);
+    assert!(held(&client, &own).await.value() > record.version.token);
+    assert_eq!(writing.await.unwrap(), Written::NotHeld);
+}
+
 /// On a slow store, each read of the record overlaps a renewal.
 #[tokio::test]
 async fn a_record_gets_through_while_one_renewal_follows_the_other() {
