@@ -32,8 +32,9 @@ If the lock is lost, COMMAND gets TERM. After three quarters of the grace, every
 before another process can get the lock. This works even if `polylock run` itself is stopped or killed.
 
 COMMAND can still run at the same time as another one if it runs as another user (sudo), if others do its work (ssh, \
-docker), or if the whole machine was paused. The README lists all cases. To be safe, send POLYLOCK_FENCING_TOKEN with \
-every write, and let the database refuse a token that is smaller than the largest it has seen.
+docker), or if the whole machine was paused. The command's README lists all cases. To be safe, send \
+POLYLOCK_FENCING_TOKEN with every write, and let the database refuse a token that is smaller than the largest it \
+has seen.
 
 Processes that COMMAND leaves in the background continue without the lock.";
 
