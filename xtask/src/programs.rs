@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::{
     backends,
-    step::{Result, cargo, shown, stdout_of},
+    step::{Result, cargo, lean, shown, stdout_of},
 };
 
 /// The variable that chooses among the servers of a conformance program.
@@ -33,7 +33,7 @@ pub(crate) struct Server {
 }
 
 pub(crate) fn build() -> Result<Vec<Program>> {
-    built_by(&mut cargo("test --workspace --all-features"))
+    built_by(&mut lean(cargo("test --workspace --all-features")))
 }
 
 /// Builds the tests of `file:` and of the command into this folder, with the code that macOS gets.

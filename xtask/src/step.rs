@@ -13,6 +13,14 @@ pub(crate) fn cargo(arguments: &str) -> Command {
     without_package_variables(command)
 }
 
+/// Turns off incremental state and debug information, unless the user has set their variables. A first build of our own
+/// crates then takes about half the time.
+pub(crate) fn lean(mut cargo: Command) -> Command {
+    let settings = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false")];
+    cargo.envs(settings.into_iter().filter(|(name, _)| std::env::var_os(name).is_none()));
+    cargo
+}
+
 /// Removes what `cargo run` has set for this program. The build script of ring depends on it, so everything with TLS
 /// would be built again after each change between `cargo xtask` and plain `cargo`.
 pub(crate) fn without_package_variables(mut command: Command) -> Command {

@@ -9,7 +9,7 @@ use std::{
 use crate::{
     dist::deb,
     package,
-    step::{Result, cargo, run, shown, stdout_of},
+    step::{Result, cargo, lean, run, shown, stdout_of},
     wheel::{self, Environment},
     workspace,
 };
@@ -135,8 +135,7 @@ impl Install {
     fn cargo(&self, arguments: &str) -> Command {
         let mut command = cargo(arguments);
         command.current_dir(&self.outside).env("CARGO_TARGET_DIR", &self.target);
-        command.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0");
-        command
+        lean(command)
     }
 }
 

@@ -22,7 +22,7 @@ use crate::{
     programs,
     report::{Count, Report},
     servers, simulate,
-    step::{Result, cargo, shown},
+    step::{Result, cargo, lean, shown},
 };
 
 /// Runs the tests of these backends and of Python, or without names, all tests that need only packages of Debian.
@@ -69,7 +69,7 @@ fn rust(report: &mut Report, backends: &[String]) {
 }
 
 fn documentation(count: &mut Count) -> Result {
-    let mut command = cargo("test --workspace --all-features --doc --no-fail-fast");
+    let mut command = lean(cargo("test --workspace --all-features --doc --no-fail-fast"));
     eprintln!("\n=== documentation tests\n    {}", shown(&command));
     let output = command.output()?;
     let text = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();

@@ -9,7 +9,7 @@ use std::{
 use crate::{
     report::{Count, Report},
     servers,
-    step::{Result, cargo, run},
+    step::{Result, cargo, lean, run},
     wheel::{self, Environment},
     workspace,
 };
@@ -55,7 +55,7 @@ pub(super) fn test(report: &mut Report) -> Option<()> {
 fn build() -> Result<PathBuf> {
     let folder = wheel::folder()?;
     let (replay, output) = (folder.join("cargo"), folder.join("wheel"));
-    let mut build = cargo(BUILD);
+    let mut build = lean(cargo(BUILD));
     run("module and program", build.stdout(File::create(folder.join("messages.json"))?))?;
     fs::write(&replay, REPLAY)?;
     fs::set_permissions(&replay, Permissions::from_mode(0o755))?;

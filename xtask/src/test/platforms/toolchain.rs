@@ -5,7 +5,7 @@ use std::{env, fs, path::PathBuf, process::Command};
 use super::{ARM, MACOS, WINDOWS, folder};
 use crate::{
     servers::{self, conda},
-    step::{Result, run, without_package_variables},
+    step::{Result, lean, run, without_package_variables},
     wheel::Environment,
     workspace,
 };
@@ -81,7 +81,6 @@ impl Toolchain {
         // conda-forge's Rust expects conda-forge's compiler.
         command
             .env(format!("CARGO_TARGET_{}_UNKNOWN_LINUX_GNU_LINKER", env::consts::ARCH.to_uppercase()), "cc");
-        command.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0");
-        Ok(command)
+        Ok(lean(command))
     }
 }
