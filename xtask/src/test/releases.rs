@@ -7,7 +7,7 @@ use std::{
 };
 
 use crate::{
-    step::{Result, cargo, run},
+    step::{Result, cargo, lean, run},
     tools, workspace,
 };
 
@@ -24,7 +24,7 @@ pub(super) fn build_commands() -> Result<(&'static str, PathBuf)> {
             build
                 .current_dir(source(&folder, release, commit)?)
                 .env("CARGO_TARGET_DIR", folder.join("target"));
-            run(&format!("the command of {release}"), build.env("CARGO_INCREMENTAL", "0"))?;
+            run(&format!("the command of {release}"), &mut lean(build))?;
             fs::copy(folder.join("target/debug/polylock"), program)?;
         }
     }
