@@ -12,7 +12,7 @@ use crate::{
 /// It casts the name of each key's index to `regclass`, which fails if there is no such index. That needs no extra round
 /// trip or permission, and it also protects calls of the procedures of earlier releases, which check nothing. The
 /// server parses a prepared statement again when an index of its table is dropped.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct KeyCheck(String);
 
 impl KeyCheck {

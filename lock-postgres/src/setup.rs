@@ -84,7 +84,7 @@ pub(crate) async fn set_up(
 
 /// Creates the schema and everything in it, as far as it does not exist. The schema of an earlier release is changed
 /// only if the `keys` that a request needs include that of shares. After an error, the connection may be inside a
-/// transaction.
+/// transaction. Returns what existed already.
 ///
 /// # Errors
 ///
@@ -95,7 +95,7 @@ pub(crate) async fn create(
     connector: &Connector,
     schema: &Schema,
     keys: &[Key],
-) -> Result<()> {
+) -> Result<Catalog> {
     // The end of the transaction also ends the advisory lock.
     let begin = format!(
         "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL client_min_messages = warning; SET LOCAL lock_timeout TO DEFAULT; \
@@ -119,7 +119,7 @@ pub(crate) async fn create(
         Err(error) if error.kind() == ErrorKind::Denied => {
             Err(Error::new(error.kind(), format!("{error}; {remedy}")))
         }
-        outcome => outcome.map(drop),
+        outcome => outcome.map(|_| catalog),
     }
 }
 

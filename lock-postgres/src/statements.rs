@@ -103,6 +103,12 @@ impl Statements {
         &self.schema
     }
 
+    /// Returns `true` if the keys in this catalog have the names that the statements check for.
+    pub(crate) fn knows_keys(&self, catalog: &Catalog) -> bool {
+        let check = |keys| KeyCheck::new(&self.schema, catalog, keys);
+        self.check_shares == check(Key::FOR_SHARES) && self.check_records == check(Key::FOR_RECORDS)
+    }
+
     /// Turns a file of the folder `statements/prepared` into a statement.
     pub(crate) fn prepared(&self, file: &str) -> Arc<str> {
         with_literals(&self.schema.rename_in(&on_one_line(file)), &[self.check_row.condition()]).0.into()

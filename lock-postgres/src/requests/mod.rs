@@ -11,7 +11,7 @@ use std::sync::{Arc, atomic::AtomicBool};
 
 use async_trait::async_trait;
 use lock_core::{
-    Name, Result,
+    Error, ErrorKind, Name, Result,
     backend::{Address, Owner},
     guarantees::{Guarantees, Wakeup},
 };
@@ -116,9 +116,18 @@ impl Retry for Requests {
         };
         let pool = self.pool();
         let mut connection = pool.checkout().await?;
-        setup::create(&mut connection, pool.connector(), self.statements.schema(), keys).await?;
+        let schema = self.statements.schema();
+        let catalog = setup::create(&mut connection, pool.connector(), schema, keys).await?;
         connection.put_back();
-        Ok(())
+        if self.statements.knows_keys(&catalog) {
+            return Ok(());
+        }
+        let text = format!(
+            "a primary key in the schema {} has been renamed or replaced since polylock connected; give its index the \
+             old name with `ALTER INDEX ... RENAME TO`, or restart this client",
+            schema.quoted()
+        );
+        Err(Error::new(ErrorKind::Unavailable, text))
     }
 }
 

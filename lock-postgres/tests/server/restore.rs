@@ -273,3 +273,15 @@ async fn a_holder_replaces_a_record_that_is_ahead_of_the_tokens() {
     let record = read().await;
     assert_eq!((&*record.value, record.version), (&b"new"[..], write(4).version));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_with_a_new_name_is_reported_with_the_ways_out() {
+    let server = Postgres::start(&[]).unwrap();
+    let backend = connect(&server, "locks").await.unwrap();
+    server.sql("ALTER INDEX polylock.locks_pkey RENAME TO other").unwrap();
+    let error = backend.acquire(&claim("a")).await.unwrap_err();
+    assert!(error.is_transient() && error.to_string().contains("restart this client"), "{error}");
+    held(&connect(&server, "locks").await.unwrap(), &claim("b")).await;
+    server.sql("ALTER INDEX polylock.other RENAME TO locks_pkey").unwrap();
+    held(&backend, &claim("a")).await;
+}
