@@ -13,9 +13,8 @@ pub(crate) const REMEDIES: &[(Promise, &str)] = &[
     ),
     (
         Promise::Exclusion(Fault::Failover),
-        "run a standby, name it in `synchronous_standby_names`, set `synchronous_commit = on` and no \
-         `statement_timeout`, and do not hide warnings. Every commit on the server then waits for that standby, and \
-         hangs while it is down",
+        "run a standby, name it in `synchronous_standby_names`, set `synchronous_commit = on`, and do not hide \
+         warnings. Every commit on the server then waits for that standby, and hangs while it is down",
     ),
     (
         Promise::Push,
@@ -53,7 +52,7 @@ pub(crate) async fn read(connection: &mut PgConnection, connector: &Connector) -
     if commit != "off" {
         guarantees.exclusion = guarantees.exclusion.with(Fault::ServerRestart);
     }
-    // A transaction waits until a standby has it, too. But a timeout ends the waiting, and not the transaction.
+    // A transaction waits until a standby has it, too. `Replication` detects a wait that was cut short.
     if !matches!(&*commit, "off" | "local") && has_standby && Replication::can_be_checked() {
         guarantees.exclusion = guarantees.exclusion.with(Fault::Failover);
         guarantees.fencing = guarantees.fencing.with(Fault::Failover);
@@ -61,12 +60,12 @@ pub(crate) async fn read(connection: &mut PgConnection, connector: &Connector) -
     Ok(guarantees)
 }
 
-/// Returns `synchronous_commit`, and whether a commit waits for a standby however long that takes, and warns
-/// the client if that wait is cancelled.
+/// Returns `synchronous_commit`, and whether a commit waits for a standby and warns the client if that wait is
+/// cancelled.
 async fn durability(connection: &mut PgConnection) -> sqlx::Result<(String, bool)> {
     let row = sqlx::raw_sql(on_primary(
         "SELECT current_setting('synchronous_commit'), current_setting('synchronous_standby_names') <> '' \
-         AND current_setting('statement_timeout') = '0' AND current_setting('client_min_messages') <> 'error'",
+         AND current_setting('client_min_messages') <> 'error'",
     ));
     let row = row.fetch_one(connection).await?;
     Ok((row.try_get_unchecked(0)?, row.try_get_unchecked(1)?))

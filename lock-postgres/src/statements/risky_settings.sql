@@ -55,9 +55,6 @@ FROM standbys, LATERAL (VALUES
         'synchronous_commit', 'on',
         'synchronous_commit is local, so two clients can hold a lock after a failover',
         'Once a standby is synchronous, the fix makes every commit of this user wait for it'),
-    ((are_connected OR are_named) AND current_setting('statement_timeout') <> '0', false, 'statement_timeout', '0',
-        'statement_timeout ends the wait for a standby, so two clients can hold a lock after a failover',
-        'The fix lets all statements of this user run without a limit, so give polylock a user of its own'),
     (are_named AND current_setting('client_min_messages') = 'error', false, 'client_min_messages', 'warning',
         'client_min_messages hides a cancelled wait for a standby, so two clients can hold a lock after a failover',
         'The fix sends warnings to all sessions of this user')
