@@ -12,6 +12,7 @@ mod fence;
 mod guarantees;
 mod key_check;
 mod keys;
+mod log_bridge;
 mod login;
 mod notifications;
 mod options;

@@ -11,14 +11,14 @@ use lock_core::{
     guarantees::{Fault, Guarantees, Promise},
 };
 use tracing::{
-    Dispatch, Event, Level, Metadata, Subscriber, dispatcher,
+    Dispatch, Event, Level, Metadata, Subscriber,
     field::Field,
     instrument::WithSubscriber,
     level_filters::{LevelFilter, STATIC_MAX_LEVEL},
-    span, warn,
+    span,
 };
 
-use crate::error::Failure;
+use crate::{error::Failure, log_bridge};
 
 tokio::task_local! {
     /// The last warning that the server sent during the current request.
@@ -36,12 +36,8 @@ pub(crate) struct Replication {
 impl Replication {
     pub(crate) fn new(guarantees: &Guarantees) -> Self {
         let is_synchronous = guarantees.meets(Promise::Exclusion(Fault::Failover));
-        if is_synchronous && !dispatcher::has_been_set() {
-            // Without a subscriber, only a program that uses the crate `log` sees this.
-            warn!(
-                "polylock uses a `tracing` subscriber to check for cancelled commits, so `tracing` stops forwarding \
-                 events to `log` unless you enable its feature `log-always`"
-            );
+        if is_synchronous {
+            log_bridge::install_if_needed();
         }
         Self { dispatchers: is_synchronous.then(|| [Warnings, Warnings].map(Dispatch::new)) }
     }

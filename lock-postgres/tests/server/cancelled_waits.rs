@@ -1,6 +1,6 @@
 //! Commits whose wait for the synchronous standby is cancelled, as by an operator or a query killer.
 
-use std::{fmt::Debug, time::Duration};
+use std::{fmt::Debug, sync::Mutex, time::Duration};
 
 use futures_util::future::join_all;
 use lock_conformance::{
@@ -138,4 +138,45 @@ async fn a_warning_on_another_connection_neither_hides_nor_fakes_a_cancelled_wai
     sqlx::raw_sql("DO $$ BEGIN RAISE WARNING 'unrelated'; END $$").execute(&mut other).await.unwrap();
     held(&backend, &claim("a")).await;
     assert_unconfirmed(cancelling(primary, standby, backend.acquire(&claim("b"))).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cancelled_wait_is_noticed_in_a_session_with_a_statement_timeout() {
+    let [primary, standby] = &pair().await;
+    make_synchronous(primary).await;
+    primary.sql("ALTER ROLE locks SET statement_timeout = '1h'").unwrap();
+    let backend = backend(primary, "polylock").await;
+    assert_unconfirmed(cancelling(primary, standby, backend.acquire(&claim("a"))).await);
+    assert!(backend.guarantees().meets(FAILOVER));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_program_that_only_has_a_logger_keeps_receiving_events() {
+    struct Lines(Mutex<Vec<String>>);
+    impl log::Log for Lines {
+        fn enabled(&self, metadata: &log::Metadata<'_>) -> bool {
+            metadata.target() == "shop"
+        }
+        fn log(&self, record: &log::Record<'_>) {
+            self.0.lock().unwrap().push(format!("{} {}", record.level(), record.args()));
+        }
+        fn flush(&self) {}
+    }
+    static LINES: Lines = Lines(Mutex::new(Vec::new()));
+    if lock_conformance::support::passed_alone() {
+        return;
+    }
+    log::set_logger(&LINES).unwrap();
+    log::set_max_level(log::LevelFilter::Info);
+    let work = || {
+        tracing::info!(target: "shop", order = 7, currency = "EUR", "charged");
+        tracing::debug!(target: "shop", "too detailed");
+    };
+    work();
+    let [primary, standby] = &pair().await;
+    make_synchronous(primary).await;
+    let backend = backend(primary, "polylock").await;
+    assert_unconfirmed(cancelling(primary, standby, backend.acquire(&claim("a"))).await);
+    work();
+    assert_eq!(*LINES.0.lock().unwrap(), [r#"INFO charged order=7 currency="EUR""#; 2]);
 }
