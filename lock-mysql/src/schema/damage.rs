@@ -73,12 +73,14 @@ async fn inspect(
 
 impl Damage {
     /// The primary key is missing or changed. The table may contain duplicates, so the repair copies it.
+    ///
+    /// The text contains no `DROP`, because a console would run that even after the copy has failed.
     pub(crate) fn of_key(table: &Table, layout: &Layout) -> Self {
         let (name, Layout { key, columns, newest_first, .. }) = (layout.name(table), layout);
         let repair = format!(
             "run: RENAME TABLE `{name}` TO polylock_damaged; then the SQL from `polylock schema`, and then: INSERT \
-             IGNORE INTO `{name}` SELECT {columns} FROM polylock_damaged ORDER BY {newest_first}; DROP TABLE \
-             polylock_damaged;"
+             IGNORE INTO `{name}` SELECT {columns} FROM polylock_damaged ORDER BY {newest_first}; Keep the table \
+             polylock_damaged until that INSERT has succeeded"
         );
         Self::new(&name, &format!("does not have PRIMARY KEY ({key}) as its only unique key"), &repair)
     }

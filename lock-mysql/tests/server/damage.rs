@@ -19,6 +19,9 @@ const OTHER_KEY: &str = "DROP PRIMARY KEY, ADD id BIGINT AUTO_INCREMENT INVISIBL
 /// Runs the statements with which an error or a remedy ends.
 fn repair(server: &Server, advice: &str) {
     let (_, steps) = advice.split_once("run: ").expect(advice);
+    assert!(!steps.contains("DROP TABLE"), "{advice}");
+    let steps = steps.split("Keep the table").next().unwrap();
+    server.sql("DROP TABLE IF EXISTS polylock_damaged");
     server
         .sql(&steps.replace("then the SQL from `polylock schema`, and then:", &server.options().migration()));
 }
