@@ -55,7 +55,7 @@ impl Advice {
             }
             Self::Denied => "check the user, the password, the TLS settings and the user's permissions.",
             Self::Other => {
-                "if this persists, check the URL and the network, and look at the logs of the server and of any proxy."
+                "if this persists and the error does not say why, look at the logs of the server and of any proxy."
             }
             Self::Directory => {
                 "check that you may write to the directory, and that its file system responds and has free space."
