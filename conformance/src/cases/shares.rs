@@ -25,6 +25,7 @@ const SHARES: Need = Need::Promised(Promise::Shares);
 pub(crate) const CASES: &[Case] = &[
     case!(readers_hold_together_and_a_writer_alone, SHARES),
     case!(a_waiting_writer_is_not_overtaken, SHARES),
+    case!(a_reader_that_does_not_wait_finds_the_lock_busy_behind_a_writer_of_its_client, SHARES),
     case!(readers_behind_a_writer_that_gives_up_get_the_lock, SHARES),
     case!(there_are_never_too_many_permits_while_their_number_changes, SHARES),
     case!(the_share_of_a_dead_holder_is_free_after_its_lease, SHARES),
@@ -94,6 +95,19 @@ async fn a_waiting_writer_is_not_overtaken(test: Test) -> Outcome {
         assert!(client.held_eventually(claim).await?.token > token);
     }
     client.busy(&test.long_claim(&name)).await?;
+    Ok(())
+}
+
+async fn a_reader_that_does_not_wait_finds_the_lock_busy_behind_a_writer_of_its_client(
+    test: Test,
+) -> Outcome {
+    let client = Arc::new(test.patient_client().await?);
+    let name = test.name();
+    let reader = client.lock(&name).shared();
+    let _first = reader.acquire().await?;
+    let _writer = client.waiting(&name).await;
+    let second = test.within(10.0, "the second reader's answer", reader.try_acquire()).await??;
+    assert!(second.is_none(), "a reader has overtaken a waiting writer");
     Ok(())
 }
 

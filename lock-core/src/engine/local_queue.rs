@@ -45,6 +45,8 @@ struct LastHead {
     answer: Option<Result<Shares>>,
     /// The guard of a head that got the whole lock while others waited. The next head takes it.
     guard: Option<PreviousGuard>,
+    /// Whether the current head has found the lock busy and keeps waiting. No task overtakes it, however small its claim.
+    is_waiting: bool,
 }
 
 /// The guard that the previous head of a queue got.
@@ -136,9 +138,10 @@ impl Ticket {
         loop {
             // Before the look, so that no answer between the two is missed.
             let answered = self.queue.answered.notified();
-            match &self.queue.last_head.lock().answer {
-                Some(Ok(busy_from)) if *busy_from <= wanted => return Ok(()),
-                Some(Err(error)) => return Err(error.clone()),
+            match &*self.queue.last_head.lock() {
+                LastHead { answer: Some(Err(error)), .. } => return Err(error.clone()),
+                LastHead { answer: Some(Ok(busy_from)), .. } if *busy_from <= wanted => return Ok(()),
+                LastHead { is_waiting: true, .. } => return Ok(()),
                 _ => {}
             }
             answered.await;
@@ -163,13 +166,20 @@ impl Head {
         self.ticket.queue.answered.notify_waiters();
     }
 
+    /// Tells the tasks behind that this head waits for the lock, so the lock is busy for all of them.
+    pub(crate) fn keeps_waiting(&self) {
+        self.ticket.queue.last_head.lock().is_waiting = true;
+        self.ticket.queue.answered.notify_waiters();
+    }
+
     /// Tells the tasks behind that this head holds the lock until `guard_ended` is cancelled, and whether the
     /// lock was free when it asked.
     pub(crate) fn acquired(&self, guard_ended: &CancellationToken, found_free: bool) {
         // One reference is in the map and one in each ticket. With nobody behind, nobody asks.
         let others_wait = Arc::strong_count(&self.ticket.queue) > 2;
         let guard = others_wait.then(|| PreviousGuard { ended: guard_ended.clone(), found_free });
-        *self.ticket.queue.last_head.lock() = LastHead { answer: Some(Ok(Shares::ONE)), guard };
+        *self.ticket.queue.last_head.lock() =
+            LastHead { answer: Some(Ok(Shares::ONE)), guard, is_waiting: false };
         self.ticket.queue.answered.notify_waiters();
     }
 
@@ -188,6 +198,7 @@ impl Head {
 
 impl Drop for Head {
     fn drop(&mut self) {
+        self.ticket.queue.last_head.lock().is_waiting = false;
         self.ticket.queue.head.add_permits(1);
     }
 }

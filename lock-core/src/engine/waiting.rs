@@ -232,6 +232,7 @@ impl Waiter {
         if self.is_past_deadline() {
             return Next::Return(Ok(None));
         }
+        self.head.keeps_waiting();
         let at_most = if busy.notification.is_some() {
             self.polls.reset();
             // The notification may be lost, so ask again when the holder's lease ends, or after a third of
