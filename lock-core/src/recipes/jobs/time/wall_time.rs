@@ -1,4 +1,4 @@
-//! The time of day as job records store it.
+//! Wall-clock timestamps, as job records store them.
 
 use std::{
     fmt,
