@@ -17,11 +17,11 @@ T = TypeVar("T")
 _exiting: threading.Thread | None = None
 
 
-def run(call: _native.Call[T]) -> T:
+def run(call: _native.Call[T], when_slow: Callable[[], None] | None = None) -> T:
     """Blocks until the call has ended, and returns its result."""
     try:
         _logs.forward()
-        _waiting.wait(call)
+        _waiting.wait(call, when_slow=when_slow)
         return result(call)
     except BaseException:
         # The traceback keeps the call alive.
@@ -29,7 +29,7 @@ def run(call: _native.Call[T]) -> T:
         raise
 
 
-async def run_async(call: _native.Call[T]) -> T:
+async def run_async(call: _native.Call[T], when_slow: Callable[[], None] | None = None) -> T:
     """Waits until the call has ended, and returns its result."""
     ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
@@ -39,24 +39,27 @@ async def run_async(call: _native.Call[T]) -> T:
 
     _logs.forward()
     cancel = _waiting.start(call, wake, call.cancel)
+    timer = ended.get_loop().call_later(_waiting.SLOW, when_slow) if when_slow else None
     try:
         await ended
         return result(call)
     finally:
         cancel()
+        if timer:
+            timer.cancel()
 
 
-def ask(make: Callable[[], _native.Call[T]]) -> T:
+def ask(make: Callable[[], _native.Call[T]], when_slow: Callable[[], None] | None = None) -> T:
     """Runs a call, and makes it again if it is stale."""
     while True:
         with contextlib.suppress(Stale):
-            return run(make())
+            return run(make(), when_slow)
 
 
-async def ask_async(make: Callable[[], _native.Call[T]]) -> T:
+async def ask_async(make: Callable[[], _native.Call[T]], when_slow: Callable[[], None] | None = None) -> T:
     while True:
         with contextlib.suppress(Stale):
-            return await run_async(make())
+            return await run_async(make(), when_slow)
 
 
 def result(call: _native.Call[T]) -> T:

@@ -8,6 +8,7 @@ from ._blocks import Blocks
 from ._calls import ask, ask_async, run, run_async
 from ._guard import Duration, Guard
 from ._hold import Hold
+from ._request import Request
 
 
 class Leader(NamedTuple):
@@ -36,8 +37,8 @@ class Campaign(Blocks[Leadership]):
         super().__init__(server, lock)
         self._address = address
 
-    def _begin(self, lock: _native.Lock) -> _native.Call[_native.Guard]:
-        return _native.campaign(lock, self._address)
+    def _request(self, lock: _native.Lock) -> Request:
+        return Request(self._server, lock, lambda lock: _native.campaign(lock, self._address))
 
     def _wrap(self, hold: Hold) -> Leadership:
         return Leadership(hold)

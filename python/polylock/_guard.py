@@ -1,11 +1,12 @@
 from __future__ import annotations
 
 from datetime import timedelta
-from types import TracebackType
 from typing import TypeVar
 
 from ._calls import run, run_async
+from ._errors import Error
 from ._hold import Hold
+from ._statement import Exits, Statement
 
 Duration = float | timedelta | str
 """A number of seconds, a `timedelta`, or a text such as "90s" or "1h"."""
@@ -13,7 +14,7 @@ Duration = float | timedelta | str
 G = TypeVar("G", bound="Guard")
 
 
-class Guard:
+class Guard(Exits):
     """A held lock. It is renewed in the background, without the GIL, until it is released or lost.
 
     `with` and `async with` release it at their end, as they do for a `Lock`.
@@ -72,22 +73,27 @@ class Guard:
             await run_async(call)
 
     def __enter__(self: G) -> G:
-        self._hold.lent = None
+        hold, statement = self._hold, Statement.take()
+        if not hold.owner.is_current and not hold.is_reader and self._is_reentered():
+            self._native.release()
+            raise Error(
+                f"the thread or task that acquired {self.name!r} has re-entered it, so its guard cannot move "
+                "here and is released; to pass a guard on, acquire the lock without `reentrant`"
+            )
+        hold.move_to_caller()
+        hold.is_in_block = statement.stays_with_owner
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
-    ) -> None:
-        self._hold.leave(error)
-
     async def __aenter__(self: G) -> G:
+        self.__enter__()
         self._hold.cancel_task_on_loss()
-        return self.__enter__()
+        return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
-    ) -> None:
-        await self._hold.leave_async(error)
+    def _is_reentered(self) -> bool:
+        return any(it.guard and it.guard.token == self.token for it in self._hold.peers(self.name))
+
+    def _hold_of(self, statement: Statement) -> Hold:
+        return self._hold
 
     def __repr__(self) -> str:
         return f"<polylock.{type(self).__name__} {self.name!r} token={self.token} held={self.held}>"

@@ -2,13 +2,20 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import Hashable
+from types import MethodType
+from typing import TYPE_CHECKING, Any
 
 from . import _native
+from ._acquired import Acquired, Requester
 from ._blocks import Blocks
 from ._calls import run, run_async
-from ._errors import Error
 from ._guard import Duration, Guard
-from ._hold import Hold, Owner
+from ._hold import Hold, within_jobs
+from ._owner import current_task
+from ._request import Request
+from ._statement import Statement
+
+_FOR_A_TASK = frozenset(["acquire", "acquire_async", "release", "release_async"])
 
 
 class Lock(Blocks[Guard]):
@@ -17,13 +24,15 @@ class Lock(Blocks[Guard]):
     If the lock is lost, `async with` cancels its task and raises `LockLost`. Blocking code cannot be stopped:
     `with` raises `LockLost` at its end, and `Guard.check` before that.
 
-    Unless it is `reentrant`, code that holds it and waits for it again gets `Deadlock`.
+    Unless it is `reentrant`, a block that is nested in another one for the same lock raises `Deadlock`.
     """
+
+    _looked_up_by: Requester | None = None
 
     def __init__(self, server: Hashable, lock: _native.Lock, reentrant: bool = False) -> None:
         super().__init__(server, lock)
         self._is_reentrant = reentrant
-        self._acquired: dict[Hold, None] = {}
+        self._acquired = Acquired(lock.name)
 
     @property
     def name(self) -> str:
@@ -37,83 +46,106 @@ class Lock(Blocks[Guard]):
         server does not answer. An exception during the wait, such as `KeyboardInterrupt`, leaves nothing on
         the server.
         """
-        self._forget_ended()
-        return self._lend(self._acquire(self._lock.with_wait(wait)))
+        task = self._requester()
+        return self._keep(self._request_for(task, wait).run(), task)
 
     async def acquire_async(self, *, wait: Duration | None = None) -> Guard:
         """As `acquire`, for asyncio. Unlike `async with`, this cancels no task if the lock is lost."""
-        self._forget_ended()
-        return self._lend(await self._acquire_async(self._lock.with_wait(wait)))
+        task = self._requester()
+        return self._keep(await self._request_for(task, wait).run_async(), task)
 
     def release(self) -> None:
-        """Releases what this thread or task has got last from `acquire`. See `Guard.release`."""
-        self._take_own().release()
+        """Releases the last acquisition that this thread or task has made through this object.
+
+        Raises `Error` if there is none, or if it is unclear which one you mean. See also `Guard.release`.
+        """
+        Guard(self._take()).release()
 
     async def release_async(self) -> None:
         """As `release`, for asyncio."""
-        await self._take_own().release_async()
+        await Guard(self._take()).release_async()
 
     def locked(self) -> bool:
         """Asks the server whether anybody holds the lock, a part of it, or each choice of `lock_any`."""
-        return run(self._lock.is_locked())
+        return run(within_jobs(self._lock).is_locked())
 
     async def locked_async(self) -> bool:
         """As `locked`, for asyncio."""
-        return await run_async(self._lock.is_locked())
+        return await run_async(within_jobs(self._lock).is_locked())
 
     def __repr__(self) -> str:
         return f"<polylock.Lock {' or '.join(map(repr, self._lock.names))}>"
 
-    def _begin(self, lock: _native.Lock) -> _native.Call[_native.Guard]:
-        return lock.acquire()
+    if not TYPE_CHECKING:  # a type checker would accept any attribute
+
+        def __getattribute__(self, name: str) -> Any:
+            """Binds `acquire` and `release` to the task that looks them up.
+
+            In `to_thread(lock.acquire)` or `shield(lock.acquire_async())`, nothing else runs in that task.
+            """
+            value = object.__getattribute__(self, name)
+            if name in _FOR_A_TASK and type(value) is MethodType and value.__self__ is self:
+                return self._for_current_task(value)
+            return value
+
+    def _for_current_task(self, method: MethodType) -> MethodType:
+        if not (task := Requester.current()):
+            return method
+        view = object.__new__(type(self))
+        vars(view).update(vars(self), _looked_up_by=task)
+        if method.__name__.startswith("release"):
+            self._acquired.expect_release(task, view)
+        return MethodType(method.__func__, view)
+
+    def _requester(self) -> Requester | None:
+        """Returns the task that this call is for. A task that has code of its own is no mere helper."""
+        if self._looked_up_by and (not current_task() or _is_whole_task()):
+            return self._looked_up_by
+        return Requester.current()
+
+    def _request(self, lock: _native.Lock) -> Request:
+        request = Request(self._server, lock, _native.Lock.acquire)
+        request.is_reentrant = self._is_reentrant
+        return request
+
+    def _request_for(self, task: Requester | None, wait: Duration | None) -> Request:
+        self._acquired.begin(task)
+        request = self._request(self._lock.with_wait(wait))
+        request.is_whole_task = _is_whole_task()
+        if task and task.task != request.hold.owner.task:
+            request.hold.requester = task
+        return request
 
     def _wrap(self, hold: Hold) -> Guard:
         return Guard(hold)
 
-    def _new_hold(self, lock: _native.Lock, is_blocking: bool) -> Hold:
-        for outer in Owner.current().holds(self._key) if self._is_reentrant else ():
-            if outer.guard and not outer.guard.attempt and outer.part >= lock.part:
-                hold = Hold(self._key, lock.part)
-                hold.guard = outer.guard.share()
-                return hold
-        return super()._new_hold(lock, is_blocking)
-
-    def _granted(self, hold: Hold) -> Hold:
-        # A wait for the chosen lock by its own name must find this hold, too.
-        if hold.guard and len(self._key) > 2:
-            hold.owner.add((self._key[0], hold.guard.name), hold)
-        return hold
-
-    def _acquire(self, lock: _native.Lock) -> Hold:
-        return self._granted(super()._acquire(lock))
-
-    async def _acquire_async(self, lock: _native.Lock) -> Hold:
-        return self._granted(await super()._acquire_async(lock))
-
-    def _lend(self, hold: Hold) -> Guard:
+    def _keep(self, hold: Hold, task: Requester | None) -> Guard:
         guard = Guard(hold)
-        hold.lent = weakref.ref(guard)
-        self._acquired[hold] = None
+        hold.returned_guard = weakref.ref(guard)
+        self._acquired.add(hold, task)
         return guard
 
-    def _forget_ended(self) -> None:
-        """Another owner may still call `release`, and must learn of a loss then."""
-        owner = Owner.current()
-        for hold in list(self._acquired):
-            if not hold.is_open or (hold.owner is owner and hold.guard and not hold.guard.held):
-                self._acquired.pop(hold, None)
+    def _take(self) -> Hold:
+        task = self._requester()
+        if own := self._acquired.take_own(task):
+            return own
+        for hold in reversed(self._blocks.copy().values()):
+            if hold.is_open and hold.owner.is_current:
+                hold.is_paused = True
+                return hold
+        return self._acquired.take_left_over(task)
 
-    def _take_own(self) -> Guard:
-        holds, owner = list(self._acquired), Owner.current()
-        own = [hold for hold in holds if hold.owner is owner]
-        # `sync_to_async` may have run `acquire` in another context, and `wait_for` `acquire_async` in a task.
-        own = own or [hold for hold in holds if hold.owner is owner.outer and hold.is_open]
-        own = own or [hold for hold in holds if hold.owner.is_finished_task and hold.is_open]
-        if not own:
-            raise Error(
-                f"this thread or task has not acquired {self.name!r} through this object; "
-                "to release a lock from elsewhere, use the guard that `acquire` returns"
-            )
-        hold = ([hold for hold in own if hold.is_open] or own)[-1]
-        self._acquired.pop(hold, None)
-        return Guard(hold)
+    def _hold_of(self, statement: Statement) -> Hold:
+        hold = super()._hold_of(statement)
+        if hold.is_paused and (again := self._acquired.take_own(Requester.current())):
+            hold.guard, again.guard = again.guard, None
+        return hold
+
+
+_HELPER_CODE = Lock.acquire_async.__code__, Lock.release_async.__code__
+
+
+def _is_whole_task() -> bool:
+    """Whether the current task runs nothing but one of our methods, as under `gather` or `shield`."""
+    task = current_task()
+    return task is not None and getattr(task.get_coro(), "cr_code", None) in _HELPER_CODE

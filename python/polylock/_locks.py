@@ -6,18 +6,22 @@ import weakref
 from collections.abc import Callable, Iterable
 from typing import Any, Protocol, TypeVar, cast
 
-from . import _logs, _native, _reports, _work
+from . import _logs, _names, _native, _reports, _work
 from ._calls import run, run_async
 from ._election import Election
-from ._errors import InvalidArgument
 from ._guard import Duration
+from ._hold import all_holds, within_jobs
 from ._lock import Lock
 from ._once import Once
+from ._owner import Owner
 from ._reports import Event, History, Statistics, Status
 
 F = TypeVar("F", bound=Callable[..., Any])
 
 _numbers = itertools.count()
+
+closed: weakref.WeakSet[_native.Locks] = weakref.WeakSet()
+"""The plugin for pytest opens these again for the next test."""
 
 
 class _SqlAlchemyUrl(Protocol):
@@ -105,6 +109,7 @@ class Locks:
         """Returns a decorator that holds a lock during each call of a `def` or `async def`. See `lock`.
 
         A field of the name stands for an argument of the function, as in "orders/{order}" or "{user.id}".
+        A call raises if the name would not identify its arguments in every process.
         """
 
         def lock(name: str) -> Lock:
@@ -112,10 +117,7 @@ class Locks:
 
         def decorator(work: F) -> F:
             _work.check(work)
-            try:
-                name_of = _work.template(name, work) or (lambda *_, **__: name)
-            except ValueError as problem:
-                raise InvalidArgument(f"invalid `name`: {problem}") from None
+            name_of = _names.of_lock(name, work) or (lambda *_, **__: name)
             return cast(F, _work.decorate(work, lambda *args, **kwargs: lock(name_of(*args, **kwargs))))
 
         lock(name)  # checks the arguments
@@ -189,11 +191,11 @@ class Locks:
 
     def status(self, name: str) -> Status:
         """Returns who holds this lock, and who waits for it."""
-        return _reports.status(run(_native.Lock(self._native, name).status()))
+        return _reports.status(run(self._named(name).status()))
 
     async def status_async(self, name: str) -> Status:
         """As `status`, for asyncio."""
-        return _reports.status(await run_async(_native.Lock(self._native, name).status()))
+        return _reports.status(await run_async(self._named(name).status()))
 
     def names(self, prefix: str = "") -> list[str]:
         """Returns the locks that are held or waited for, in order. This may read everything on the server."""
@@ -213,19 +215,19 @@ class Locks:
 
     def history(self, name: str) -> History:
         """Returns the last runs of this job, and when it is due again."""
-        return _reports.history(run(_native.Lock(self._native, name).history()))
+        return _reports.history(run(self._named(name).history()))
 
     async def history_async(self, name: str) -> History:
         """As `history`, for asyncio."""
-        return _reports.history(await run_async(_native.Lock(self._native, name).history()))
+        return _reports.history(await run_async(self._named(name).history()))
 
     def pause(self, name: str, duration: Duration | None = None) -> None:
         """Keeps a job from starting on all workers, for this time or until `resume`. Its run goes on."""
-        run(_native.Lock(self._native, name).pause(duration))
+        run(self._named(name).pause(duration))
 
     def resume(self, name: str) -> bool:
         """Ends the pause of a job. Returns `False` if it is not paused."""
-        return run(_native.Lock(self._native, name).resume())
+        return run(self._named(name).resume())
 
     def forget(self, name: str, *, wait: Duration = 5) -> bool:
         """Removes a retired job from `jobs`, or returns `False`. Raises `Busy` if it runs on after `wait`."""
@@ -243,15 +245,29 @@ class Locks:
         """Ends all locks and waits of this process, and disconnects. The interpreter does this when it exits.
 
         Each lock is renewed until its block ends, or for up to `wait`. A running job goes on undisturbed for
-        so long, and is marked if it finishes. All other guards are told to stop at once, as after a loss.
+        so long, can take other locks, and is marked as done if it finishes. All other guards are told to stop
+        at once, as after a loss.
+
+        If waiting would block a running job, as in a signal handler on the job's thread, this returns an
+        empty list at once, and the locks are closed in the background.
 
         Returns the names whose release the server did not confirm; those stay taken until their leases end.
         """
-        return run(self._native.close(wait))
+        call = self._close(wait, lambda owner: owner.is_on_this_thread)
+        return run(call) if call else []
 
     async def close_async(self, wait: Duration = 0) -> list[str]:
         """As `close`, for asyncio."""
-        return await run_async(self._native.close(wait))
+        call = self._close(wait, lambda owner: owner.is_current)
+        return await run_async(call) if call else []
 
     def __repr__(self) -> str:
         return f"<polylock.Locks {self._native.masked_url}>"
+
+    def _named(self, name: str) -> _native.Lock:
+        return within_jobs(_native.Lock(self._native, name))
+
+    def _close(self, wait: Duration, is_stalled: Callable[[Owner], bool]) -> _native.Call[list[str]] | None:
+        closed.add(self._native)
+        jobs = [hold.guard for hold in all_holds() if hold.guard and hold.is_job and is_stalled(hold.owner)]
+        return self._native.close(wait, jobs)

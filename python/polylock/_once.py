@@ -3,19 +3,19 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
-import itertools
 import sys
-import traceback
 from collections.abc import Callable, Coroutine, Hashable, Iterator
 from typing import Any, ParamSpec, TypeVar, overload
 
-from . import _native, _reports, _work
+from . import _names, _native, _reports, _signals, _work
 from ._blocks import Blocks
 from ._calls import ask, ask_async, is_exiting, run
 from ._errors import Closed
 from ._guard import Guard
 from ._hold import Hold
 from ._logs import logger
+from ._owner import current_task
+from ._request import Request
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -42,7 +42,7 @@ class Once(Blocks[Job | None]):
     ) -> None:
         super().__init__(server, lock(name))
         self._job = _native.Job(options)
-        self._server, self._lock_of, self._name, self._options = server, lock, name, options
+        self._lock_of, self._name, self._options = lock, name, options
 
     @overload
     def __call__(
@@ -57,7 +57,7 @@ class Once(Blocks[Job | None]):
         """
         _work.check(work)
         name, key = self._name, self._options["key"]
-        name_of, key_of = _template(name, work), key and _template(key, work)
+        name_of, key_of = _names.of_job(name, work), key and _names.of_job(key, work)
 
         def job(*args: Any, **kwargs: Any) -> Once:
             if not name_of and not key_of:
@@ -80,9 +80,9 @@ class Once(Blocks[Job | None]):
         with self._never_silent():
             while ask(ticker.next):
                 if job := self._due(ask(ticker.begin)):
-                    with self._surviving(), job, self._exit_is_success():
+                    with self._surviving() as is_signalled, job, self._exit_is_success(is_signalled):
                         job.check()
-                        _work.finished(work())
+                        _work.finished(work, work())
 
     async def repeat_async(self, work: Callable[[], object]) -> None:
         """As `repeat`, for asyncio. Cancelling its task also ends it, but interrupts a running job."""
@@ -92,13 +92,15 @@ class Once(Blocks[Job | None]):
             while await ask_async(ticker.next):
                 if not (job := self._due(await ask_async(ticker.begin))):
                     continue
-                with self._surviving():
+                with self._surviving() as is_signalled:
                     async with job:
-                        with self._exit_is_success(), _releasing_if_cancelled(job):
+                        with self._exit_is_success(is_signalled), _releasing_if_cancelled(job):
                             job.check()
                             # A plain function has done its work by now, and must not count as failed.
                             if inspect.isawaitable(result := work()):
                                 await result
+                            else:
+                                _work.finished(work, result)
 
     def dry_run(self) -> _reports.DryRun:
         """Returns whether a call would run the job now, and why. It changes nothing."""
@@ -114,15 +116,17 @@ class Once(Blocks[Job | None]):
     def __repr__(self) -> str:
         return f"<polylock.Once {self._name!r}>"
 
-    def _begin(self, lock: _native.Lock) -> _native.Call[_native.Guard | None]:
-        return self._job.begin(lock)
+    def _request(self, lock: _native.Lock) -> Request:
+        request = Request(self._server, lock, self._job.begin)
+        request.is_job = True
+        return request
 
     def _wrap(self, hold: Hold) -> Job | None:
         return Job(hold) if hold.guard else None
 
     def _due(self, guard: _native.Guard | None) -> Job | None:
-        hold = Hold(self._key, self._lock.part)
-        hold.guard = guard
+        hold = Hold(self._server, self._lock)
+        hold.grant(guard)
         return self._wrap(hold)
 
     @contextlib.contextmanager
@@ -138,22 +142,25 @@ class Once(Blocks[Job | None]):
         logger.info("the job %r is not repeated any more, because it was stopped", self._name)
 
     @contextlib.contextmanager
-    def _surviving(self) -> Iterator[None]:
-        try:
-            yield
-        except BaseException as error:
-            if not _is_of_the_work(error):
-                logger.warning("%r has interrupted the job %r, which is not repeated here", error, self._name)
-                raise
-            logger.exception("the job %r has failed", self._name)
+    def _surviving(self) -> Iterator[Callable[[], bool]]:
+        """Logs a failure of the work. Yields a function that tells whether a signal has arrived."""
+        with _signals.watching() as is_signalled:
+            try:
+                yield is_signalled
+            except BaseException as error:
+                if not _is_of_the_work(error, is_signalled):
+                    text = "%r has interrupted the job %r, which is not repeated here"
+                    logger.warning(text, error, self._name)
+                    raise
+                logger.exception("the job %r has failed", self._name)
 
     @contextlib.contextmanager
-    def _exit_is_success(self) -> Iterator[None]:
+    def _exit_is_success(self, is_signalled: Callable[[], bool]) -> Iterator[None]:
         """Every command of click ends with `sys.exit(0)`. As a failure, it would run on each worker."""
         try:
             yield
         except SystemExit as error:
-            if error.code not in (0, None) or not _is_of_the_work(error):
+            if error.code not in (0, None) or not _is_of_the_work(error, is_signalled):
                 raise
             logger.info("the job %r has called `sys.exit(0)`, and counts as done", self._name)
 
@@ -163,32 +170,22 @@ def _releasing_if_cancelled(job: Job) -> Iterator[None]:
     """Blocks for up to a second: uvicorn ends its process before a cancelled task could await a release."""
     try:
         yield
-    except asyncio.CancelledError as error:
-        if job.held and not _is_of_the_work(error) and (call := job._native.fail(True)):
+    except asyncio.CancelledError:
+        if job.held and _is_cancelled() and (call := job._native.fail(True)):
             call.wait(1000, is_urgent=True)
         raise
 
 
-def _is_of_the_work(error: BaseException) -> bool:
+def _is_of_the_work(error: BaseException, is_signalled: Callable[[], bool]) -> bool:
     """Whether the work has raised this, and nobody wants the thread or task to end."""
     if isinstance(error, asyncio.CancelledError):
-        task = asyncio.current_task() if asyncio._get_running_loop() else None
-        return task is None or (sys.version_info >= (3, 11) and not task.cancelling())
+        return not _is_cancelled()
     if isinstance(error, SystemExit):
-        # A signal handler seems to be called by the work. Only it has the frame of its caller as an argument.
-        frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
-        for caller, frame in itertools.pairwise(frames):
-            for value in frame.f_locals.values():
-                if value is caller or (type(value) is tuple and any(item is caller for item in value)):
-                    return False
-        return not is_exiting()
+        return not is_signalled() and not is_exiting()
     return isinstance(error, Exception)
 
 
-def _template(text: str, work: Callable[..., object]) -> Callable[..., str] | None:
-    """Braces around anything but a parameter belong to the name, as those of a hash tag of Redis do."""
-    try:
-        return None if "{{" in text else _work.template(text, work)
-    except ValueError as problem:
-        logger.warning("%r is the same for all calls: %s", text, problem)
-        return None
+def _is_cancelled() -> bool:
+    """Whether the current task may have been cancelled. Python 3.10 does not record that."""
+    task = current_task()
+    return task is not None and (sys.version_info < (3, 11) or task.cancelling() > 0)

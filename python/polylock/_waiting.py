@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import _thread
 import asyncio
+import contextlib
 import importlib
 import itertools
 import os
 import socket
 import sys
 import threading
+import time
 import weakref
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -23,19 +25,27 @@ from . import _native
 _SIGNALS = 50
 """After how many milliseconds the main thread lets signal handlers run."""
 
+SLOW = 5
+"""After how many seconds a wait counts as slow."""
+
 _numbers = itertools.count()
 
 
-def wait(call: _native.Call[object], is_idle: bool = False) -> None:
+def wait(
+    call: _native.Call[object], is_idle: bool = False, when_slow: Callable[[], None] | None = None
+) -> None:
     """Starts the call, and blocks this thread or greenlet until it has ended.
 
-    `gevent.wait()` does not wait for a call that `is_idle`.
+    `gevent.wait()` does not wait for a call that `is_idle`. `when_slow` is called at most once.
     """
     if "greenlet" in sys.modules and (library := _green_library()):
-        return _Hub.wait(library, call, is_idle)
+        return _Hub.wait(library, call, is_idle, when_slow)
     is_main = threading.get_ident() == threading.main_thread().ident
+    slow_at = time.monotonic() + SLOW
     while not call.wait(_SIGNALS if is_main else 100 * _SIGNALS, is_main):
-        pass
+        if when_slow and time.monotonic() >= slow_at:
+            when_slow()
+            when_slow = None
 
 
 def _green_library() -> str | None:
@@ -58,9 +68,12 @@ class _Hub:
         sys.modules[library].spawn(self._dispatch, library, threading.get_native_id())
 
     @staticmethod
-    def wait(library: str, call: _native.Call[object], is_idle: bool) -> None:
+    def wait(
+        library: str, call: _native.Call[object], is_idle: bool, when_slow: Callable[[], None] | None
+    ) -> None:
         thread, number = threading.get_native_id(), next(_numbers)
-        ended = importlib.import_module(f"{library}.queue").Queue()
+        queue = importlib.import_module(f"{library}.queue")
+        ended = queue.Queue()
         hub = _hubs.get(thread) or _hubs.setdefault(thread, _Hub(library))
         call.start(hub.completions, number)
         hub.waiting[number] = ended
@@ -68,6 +81,11 @@ class _Hub:
             hub.idle.add(number)
         elif hub.watcher is not None:
             hub.watcher.ref = True
+        if when_slow:
+            with contextlib.suppress(queue.Empty):
+                ended.get(timeout=SLOW)
+                return
+            when_slow()
         ended.get()
 
     def _dispatch(self, library: str, thread: int) -> None:

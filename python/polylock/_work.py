@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import inspect
-import re
-import string
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any, TypeVar
 
 from ._blocks import Blocks
 
 T = TypeVar("T")
+
+_LAZY = Iterator, AsyncIterator, contextlib.AbstractContextManager, contextlib.AbstractAsyncContextManager
 
 
 def decorate(work: Callable[..., Any], block: Callable[..., Blocks[Any]]) -> Callable[..., Any]:
@@ -23,7 +24,7 @@ def decorate(work: Callable[..., Any], block: Callable[..., Blocks[Any]]) -> Cal
 
     def guarded(*args: Any, **kwargs: Any) -> Any:
         with block(*args, **kwargs) as guard:
-            return finished(work(*args, **kwargs)) if guard else None
+            return finished(work, work(*args, **kwargs)) if guard else None
 
     return functools.wraps(work)(guarded_async if inspect.iscoroutinefunction(work) else guarded)
 
@@ -31,43 +32,30 @@ def decorate(work: Callable[..., Any], block: Callable[..., Blocks[Any]]) -> Cal
 def check(work: object) -> None:
     if not callable(work):
         raise TypeError(f"`work` must be a function, not {type(work).__name__}")
-    if inspect.isgeneratorfunction(work) or inspect.isasyncgenfunction(work):
+    if _is_generator(work):
         raise TypeError("`work` is a generator function, which would run after its lock is released")
 
 
-def finished(result: T) -> T:
+def finished(work: Callable[..., object], result: T) -> T:
+    """Returns the result of a call, but raises if the body of `work` has yet to run."""
     if inspect.iscoroutine(result):
         result.close()
         raise TypeError("`work` has returned a coroutine, so it has not run; define it with `async def`")
+    # A wrapper may run a generator to its end, and a plain function may return one after its work.
+    if isinstance(result, _LAZY) and _wraps_generator(work):
+        raise TypeError(
+            "`work` wraps a generator, as `@contextmanager` does, so its body would run after its lock is "
+            "released; use `with` inside the function instead"
+        )
     return result
 
 
-def template(text: str, work: Callable[..., object]) -> Callable[..., str] | None:
-    """Returns a function that puts the arguments of `work` into the fields of `text`, if it has any.
-
-    Raises `ValueError` unless each field names a parameter.
-    """
-    if "{" not in text:
-        return None
-    signature = inspect.signature(work)
-    for _, field, _, _ in _Formatter().parse(text):
-        if field is not None and re.split(r"[.\[]", field)[0] not in signature.parameters:
-            raise ValueError(f"{{{field}}} is no parameter of the function")
-
-    def fill(*args: Any, **kwargs: Any) -> str:
-        bound = signature.bind(*args, **kwargs)
-        bound.apply_defaults()
-        return _Formatter().vformat(text, (), bound.arguments)
-
-    return fill
+def _is_generator(work: object) -> bool:
+    return inspect.isgeneratorfunction(work) or inspect.isasyncgenfunction(work)
 
 
-class _Formatter(string.Formatter):
-    def convert_field(self, value: object, conversion: str | None) -> Any:
-        kind = type(value)
-        # Its text would be its address, so each process would take another lock.
-        if all(
-            getattr(kind, name) is getattr(object, name) for name in ("__format__", "__repr__", "__str__")
-        ):
-            raise TypeError(f"a {kind.__name__} has no text for a name; use an attribute, as in {{order.id}}")
-        return super().convert_field(value, conversion)
+def _wraps_generator(work: Callable[..., object]) -> bool:
+    work = inspect.unwrap(work)
+    if isinstance(work, functools.partial):
+        return _wraps_generator(work.func)
+    return _is_generator(work) or _is_generator(inspect.unwrap(type(work).__call__))

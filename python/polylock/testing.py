@@ -1,7 +1,8 @@
 """The plugin for pytest, which loads it by itself. `pytest -p no:polylock` turns it off.
 
 Each test finds the locks and jobs of `memory:` fresh. With the fixture `polylock_memory`, that holds for all
-URLs, and the test can make a lock busy or lost.
+URLs, and the test can make a lock busy or lost. The plugin closes no connection, because a background worker
+may still use it.
 """
 
 import itertools
@@ -9,10 +10,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from . import Guard, Locks, _native, connect
+from . import Guard, Locks, _locks, _native, connect
 from ._calls import run
+from ._hold import Hold, all_holds
 
 _numbers = itertools.count()
+_has_all_urls = False
 
 
 class Memory:
@@ -36,24 +39,68 @@ class Memory:
 
 
 @pytest.fixture
-def polylock_memory(_polylock_fresh_memory: None) -> Iterator[Memory]:
+def polylock_memory(_polylock_fresh_memory: list[Memory]) -> Memory:
     """Leads every `connect` to one fresh store in memory, whatever its URL, also one at module level."""
-    _end_test()
-    _native.begin_test(next(_numbers), True)
-    memory = Memory()
-    yield memory
-    _end_test()
+    if not _polylock_fresh_memory:  # `getfixturevalue` asks for it in the middle of a test
+        _use_new_store(has_all_urls=True)
+        _polylock_fresh_memory.append(Memory())
+    return _polylock_fresh_memory[0]
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Runs before the fixtures of all scopes. Its choice lasts until the next test, to cover teardown."""
+    while _locks.closed:
+        _locks.closed.pop().reopen()
+    if "polylock_memory" in getattr(item, "fixturenames", ()):
+        _use_new_store(has_all_urls=True)
+    elif _has_all_urls:
+        _use_own_stores()
+
+
+def pytest_unconfigure() -> None:
+    _use_own_stores()
 
 
 @pytest.fixture(autouse=True)
-def _polylock_fresh_memory() -> Iterator[None]:
-    # A fixture of a wider scope that holds a lock wants the tests to meet it.
-    if not _native.is_memory_in_use():
-        _native.begin_test(next(_numbers), False)
-    yield
-    _end_test()
+def _polylock_fresh_memory() -> Iterator[list[Memory]]:
+    """Yields a list that keeps the store of `polylock_memory`, if the test has one, for all its fixtures."""
+    earlier = all_holds()
+    if _has_all_urls or not _is_memory_in_use():
+        _use_new_store(_has_all_urls)
+    memory = [Memory()] if _has_all_urls else []
+    yield memory
+    for hold in all_holds() - earlier:
+        if hold.guard and (_has_all_urls or _is_in_memory(hold)) and not _is_of_a_worker(hold):
+            hold.guard.fail(True)  # releases it in the background
+    if not _has_all_urls and not _is_memory_in_use():
+        _use_own_stores()
 
 
-def _end_test() -> None:
-    for call in _native.end_test():
-        run(call)
+def _use_new_store(has_all_urls: bool) -> None:
+    global _has_all_urls
+    _has_all_urls = has_all_urls
+    _native.begin_test(next(_numbers), has_all_urls)
+
+
+def _use_own_stores() -> None:
+    global _has_all_urls
+    _has_all_urls = False
+    _native.end_test()
+
+
+def _is_memory_in_use() -> bool:
+    """A new store would give a second holder the lock that a worker or a fixture of a wider scope has."""
+    return any(_is_in_memory(hold) and (hold.is_held or _is_of_a_worker(hold)) for hold in all_holds())
+
+
+def _is_in_memory(hold: Hold) -> bool:
+    return not isinstance(hold.server, str) or hold.server.startswith("memory:")
+
+
+def _is_of_a_worker(hold: Hold) -> bool:
+    """Whether its owner is a task or another thread that is still running."""
+    owner = hold.owner
+    if owner.task:
+        return (task := owner.running_task) is not None and not task.get_loop().is_closed()
+    return owner.home() is not None and not owner.is_at_home

@@ -22,8 +22,7 @@ impl Test {
         *CURRENT.lock() = Some(self);
     }
 
-    /// Ends the current test, and returns it.
-    pub(crate) fn end() -> Option<Self> {
-        CURRENT.lock().take()
+    pub(crate) fn end() {
+        *CURRENT.lock() = None;
     }
 }

@@ -32,7 +32,8 @@ pub(crate) fn campaign(lock: &Lock, address: Argument<'_, '_>) -> PyResult<Call>
         let since = Moment::now();
         let lock = request.wait_for_server(&session, since).await?;
         let guard = request.acquire(&lock, since).await?;
-        Ok(Guard::new(Holder::Leader(Election::new(lock).lead(guard, &address).await?), &session))
+        let leadership = Election::new(lock).lead(guard, &address).await?;
+        Ok(Guard::new(Holder::Leader(leadership), &session, request.is_for_job))
     })?)
 }
 

@@ -34,6 +34,8 @@ struct Held {
     /// Reentrant guards share it, and so does a call that publishes an address.
     holder: Arc<Holder>,
     session: Arc<Session>,
+    /// Whether this is a job, or a lock that a running job has taken.
+    is_for_job: bool,
     _counted: TaskTrackerToken,
 }
 
@@ -44,14 +46,23 @@ pub(crate) enum Holder {
 }
 
 impl Guard {
-    pub(crate) fn new(holder: Holder, session: &Arc<Session>) -> Self {
-        Self::of(Arc::new(holder), session)
+    pub(crate) fn new(holder: Holder, session: &Arc<Session>, is_for_job: bool) -> Self {
+        Self::of(Arc::new(holder), session, is_for_job)
     }
 
-    fn of(holder: Arc<Holder>, session: &Arc<Session>) -> Self {
+    pub(crate) fn of_job(job: Job, session: &Arc<Session>) -> Self {
+        Self::new(Holder::Job(job), session, true)
+    }
+
+    /// Returns `true` if the lock was acquired in this session, and is still held.
+    pub(crate) fn is_held_in(&self, session: &Arc<Session>) -> bool {
+        self.get().is_ok_and(|held| held.is_held() && Arc::ptr_eq(&held.session, session))
+    }
+
+    fn of(holder: Arc<Holder>, session: &Arc<Session>, is_for_job: bool) -> Self {
         let (name, token) = (holder.name().clone(), holder.fencing_token().value());
         let attempt = if let Holder::Job(job) = &*holder { job.attempts() } else { 0 };
-        let held = Held { holder, session: session.clone(), _counted: session.guards.token() };
+        let held = Held { holder, session: session.clone(), is_for_job, _counted: session.guards.token() };
         Self { name, token, attempt, held: ProcessBound::new(Mutex::new(Some(held))) }
     }
 
@@ -65,7 +76,7 @@ impl Guard {
     fn end(&self, outcome: Option<Outcome>) -> Option<Call> {
         let (held, name) = (self.held.get()?.lock().take()?, self.name.clone());
         Some(Call::new(held.session.runner, Kind::Uninterrupted, async move {
-            let Held { holder, session: _session, _counted } = held;
+            let Held { holder, session: _session, _counted, .. } = held;
             let (was_held, ended) = (holder.is_held(), holder.ended());
             let ended = match Arc::into_inner(holder) {
                 Some(holder) => holder.end(outcome).await?,
@@ -113,7 +124,7 @@ impl Guard {
     /// Returns another guard of the same claim. The lock is held until both are released.
     fn share(&self) -> Result<Self> {
         self.check()?;
-        self.get().map(|held| Self::of(held.holder, &held.session))
+        self.get().map(|held| Self::of(held.holder, &held.session, held.is_for_job))
     }
 
     /// The call raises when the lock is lost or released, and returns after `time`.
@@ -159,7 +170,7 @@ impl Guard {
 impl Held {
     /// What tells the holder to stop when the session is closed. A job is left to finish.
     fn closed(&self) -> Option<&CancellationToken> {
-        (!matches!(*self.holder, Holder::Job(_))).then_some(&self.session.closed)
+        (!self.is_for_job).then_some(&self.session.closed)
     }
 
     fn is_held(&self) -> bool {

@@ -15,7 +15,7 @@ use crate::{
     arguments::{Argument, count, duration, invalid, option, text},
     call::Call,
     errors::{Failure, Result},
-    guard::{Guard, Holder},
+    guard::Guard,
     lock::{Lock, Request},
     process_bound::PerProcess,
     reports::DryRun,
@@ -79,7 +79,7 @@ impl Job {
         lock.claim(async move |session, request| {
             let name = &request.name;
             match once(&session, &request, &slot).await? {
-                Once::Due(job) => Ok(Some(Guard::new(Holder::Job(job), &session))),
+                Once::Due(job) => Ok(Some(Guard::of_job(job, &session))),
                 Once::TooManyAttempts(attempts) => Err(Failure::too_many_attempts(name, attempts)),
                 Once::TooLate | Once::Skipped(Skip::RetryAt(_)) if request.wait.is_some() => Err(Failure::busy(name)),
                 Once::Skipped(skip) => {

@@ -36,7 +36,7 @@ mod native {
         locks::Locks,
         logs::Logs,
         session::close_all,
-        testing::{begin_test, end_test, is_memory_in_use, revoke},
+        testing::{begin_test, end_test, revoke},
         ticker::Ticker,
     };
 

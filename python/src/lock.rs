@@ -35,6 +35,8 @@ pub(crate) struct Request {
     max_hold: Option<Duration>,
     pub(crate) wait: Option<Duration>,
     part: Part,
+    /// Whether a running job makes the request, so that it is still served while `close` waits for that job.
+    pub(crate) is_for_job: bool,
 }
 
 #[derive(Clone)]
@@ -67,6 +69,7 @@ impl Lock {
             max_hold: time("max_hold", max_hold)?,
             wait: time("wait", wait)?,
             part: Part::All,
+            is_for_job: false,
         };
         Ok(Self { locks, request })
     }
@@ -113,6 +116,17 @@ impl Lock {
         shares as f64 / Shares::ALL.count() as f64
     }
 
+    #[getter]
+    fn is_reader(&self) -> bool {
+        matches!(self.request.part, Part::Reader)
+    }
+
+    /// Returns this lock for use inside `job`. A job that has ended, or has another connection, changes nothing.
+    fn within(&self, py: Python<'_>, job: &Guard) -> Result<Self> {
+        let is_running = job.is_held_in(&self.locks.get().session()?);
+        Ok(self.with(py, |request| request.is_for_job |= is_running))
+    }
+
     fn reader(&self, py: Python<'_>) -> Self {
         self.with(py, |request| request.part = Part::Reader)
     }
@@ -138,7 +152,7 @@ impl Lock {
                 Part::OneOf(_) => request.acquire_any(&session, since).await?,
                 _ => request.acquire(&lock, since).await?,
             };
-            Ok(Guard::new(Holder::Lock(guard), &session))
+            Ok(Guard::new(Holder::Lock(guard), &session, request.is_for_job))
         })
     }
 
@@ -203,7 +217,12 @@ impl Lock {
         T: for<'py> IntoPyObject<'py> + Send + 'static,
         F: Future<Output = Result<T>> + Send + 'static,
     {
-        Ok(self.locks.get().session()?.call(kind, |session| call(session, self.request.clone())))
+        let (session, request) = (self.locks.get().session()?, self.request.clone());
+        if request.is_for_job {
+            // The engine ends this call when `close` has finished waiting.
+            return Ok(Call::new(session.runner, kind, Box::pin(call(session.clone(), request))));
+        }
+        Ok(session.call(kind, |session| call(session, request)))
     }
 
     /// Makes a call that acquires the lock.

@@ -1,8 +1,8 @@
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use polylock::{
     Options,
-    backend::{self, Driver, Url, memory},
+    backend::{self, Driver, Mutex, Url, memory},
 };
 use pyo3::prelude::*;
 
@@ -11,7 +11,8 @@ use crate::{
     call::{Call, Kind},
     current_test::Test,
     errors::Result,
-    process_bound::PerProcess,
+    guard::Guard,
+    process_bound::{PerProcess, ProcessBound},
     reports::Statistics,
     session::{Server, Session, texts},
 };
@@ -28,6 +29,8 @@ pub(crate) struct Locks {
     masked_url: String,
     session: PerProcess<Arc<Session>>,
     session_of_test: PerProcess<Arc<Session>>,
+    /// Also has the sessions of earlier tests, which background workers may still use. Only locked with the GIL.
+    all_sessions: Mutex<Vec<ProcessBound<Weak<Session>>>>,
 }
 
 #[pymethods]
@@ -52,7 +55,8 @@ impl Locks {
         let options = url.take_core_options(options).map_err(invalid("url"))?;
         let (masked_url, session, session_of_test) =
             (url.masked().to_string(), PerProcess::new(), PerProcess::new());
-        Ok(Self { driver, url, options, observer, masked_url, session, session_of_test })
+        let all_sessions = Mutex::default();
+        Ok(Self { driver, url, options, observer, masked_url, session, session_of_test, all_sessions })
     }
 
     /// Whether no other `Locks` can have the same locks.
@@ -75,9 +79,26 @@ impl Locks {
     }
 
     /// Closes the locks of this process. The call returns the names whose release was not confirmed.
-    fn close(&self, wait: Argument<'_, '_>) -> PyResult<Call> {
-        let wait = duration("wait", wait)?;
-        Ok(self.session()?.close(wait))
+    ///
+    /// `stalled_jobs` cannot go on while the caller waits. If one of them needs the time to `wait`, the locks are closed
+    /// in the background, and there is no call.
+    fn close(&self, wait: Argument<'_, '_>, stalled_jobs: Vec<Py<Guard>>) -> PyResult<Option<Call>> {
+        let (wait, session) = (duration("wait", wait)?, self.session()?);
+        let all: Vec<_> = self.all_sessions.lock().iter().filter_map(|it| it.get()?.upgrade()).collect();
+        // A call that closes a session goes on when it is dropped.
+        for other in all.iter().filter(|other| !Arc::ptr_eq(other, &session)) {
+            drop(other.close(wait));
+        }
+        let can_wait = wait.is_zero() || !stalled_jobs.iter().any(|job| job.get().is_held_in(&session));
+        let call = session.close(wait);
+        Ok(can_wait.then_some(call))
+    }
+
+    /// Makes the next use connect again if the locks are closed.
+    fn reopen(&self) {
+        for session in [&self.session, &self.session_of_test] {
+            session.forget_if(|session| session.closed.is_cancelled());
+        }
     }
 }
 
@@ -96,7 +117,11 @@ impl Locks {
             } else {
                 Server::Remote(self.driver, self.url.clone())
             };
-            Session::new(server, self.options.clone(), self.observer, number)
+            let session = Session::new(server, self.options.clone(), self.observer, number)?;
+            let mut all = self.all_sessions.lock();
+            all.retain(|other| other.get().is_some_and(|other| other.strong_count() > 0));
+            all.push(ProcessBound::new(Arc::downgrade(&session)));
+            Ok(session)
         })
     }
 

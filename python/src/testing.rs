@@ -16,31 +16,22 @@ use crate::{
 /// How long [`revoke`] waits for a holder, which may have lost the lock before.
 const LOST_BEFORE: Duration = Duration::from_secs(5);
 
-/// Whether a guard from outside any test has a lock in memory.
-#[pyfunction]
-pub(crate) fn is_memory_in_use() -> bool {
-    let is_in_use =
-        |it: &Session| it.test.is_none() && matches!(it.server, Server::Memory(..)) && !it.guards.is_empty();
-    Session::all().iter().any(|session| is_in_use(session))
-}
-
 #[pyfunction]
 pub(crate) fn begin_test(number: u64, has_all_urls: bool) {
     Test { number, has_all_urls }.begin();
 }
 
-/// Returns the calls that close the sessions of the test.
+/// The sessions of the test stay open for as long as a background worker uses them.
 #[pyfunction]
-pub(crate) fn end_test() -> Vec<Call> {
-    let Some(test) = Test::end() else { return Vec::new() };
-    let sessions = Session::all().into_iter().filter(|session| session.test == Some(test.number));
-    sessions.map(|session| session.close(Duration::ZERO)).collect()
+pub(crate) fn end_test() {
+    Test::end();
 }
 
 /// Takes a lock in memory away from its holders. When they know it, the call returns whether there were any.
 #[pyfunction]
 pub(crate) fn revoke(lock: &Lock) -> Result<Call> {
-    let sessions = Session::all();
+    let (mut sessions, test) = (Session::all(), Test::current().map(|test| test.number));
+    sessions.retain(|session| session.test == test);
     let ended = move || -> u64 {
         let all = sessions.iter().filter_map(|session| Some(session.connected()?.statistics()));
         all.map(|statistics| statistics.lost + statistics.released).sum()

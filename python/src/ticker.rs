@@ -12,7 +12,7 @@ use tracing::error;
 use crate::{
     call::{Call, Kind},
     errors::Result,
-    guard::{Guard, Holder},
+    guard::Guard,
     job::{Job, Rule},
     lock::{Lock, Request},
     process_bound::PerProcess,
@@ -67,7 +67,7 @@ impl Ticker {
         let kind = Kind::Claim(state.request.ttl(&state.session));
         Ok(state.session.clone().call(kind, async move |session| {
             let job = state.begin(&stopped).await?;
-            Ok(job.map(|job| Guard::new(Holder::Job(job), &session)))
+            Ok(job.map(|job| Guard::of_job(job, &session)))
         }))
     }
 }

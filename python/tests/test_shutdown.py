@@ -1,10 +1,12 @@
 """Closing, stopping, and staying up."""
 
 import asyncio
+import contextlib
 import contextvars
 import gc
 import signal
 import sys
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -168,3 +170,83 @@ def test_the_exit_is_silent_for_waiting_daemon_threads(redis: Server, name: str)
             thread.join()
     """
     redis.run_python(source, name)
+
+
+def test_a_job_keeps_and_takes_other_locks_while_close_waits(
+    locks: polylock.Locks, server: Server, name: str
+) -> None:
+    async def main() -> None:
+        async with locks.once(name, key="v1"), locks.lock(f"{name}/first") as first:
+            closing = asyncio.create_task(locks.close_async("1h"))
+            await asyncio.sleep(0)
+            async with locks.lock(f"{name}/second") as second:
+                assert first.held and second.held and locks.status(name).holders
+            assert await asyncio.to_thread(locks.locked(f"{name}/third")(int)) == 0
+            with pytest.raises(polylock.Closed):
+                contextvars.Context().run(locks.lock(f"{name}/stranger").acquire)
+        assert await closing == []
+
+    asyncio.run(main())
+    assert server.outcomes(name) == ["done"]
+
+
+def test_close_ends_the_wait_of_a_job_when_its_time_is_over() -> None:
+    job = MEMORY.once("job", key="v1")(MEMORY.lock("a").acquire)
+    with ThreadPoolExecutor() as pool:
+        guard, waiting = MEMORY.lock("a").acquire(), pool.submit(job)
+        until(lambda: MEMORY.status("a").waiting)
+        MEMORY.close(0.01)
+        assert isinstance(waiting.exception(), polylock.Closed) and not guard.held
+
+
+@contextlib.contextmanager
+def handling(handler: Callable[..., object]) -> Iterator[None]:
+    before = signal.signal(signal.SIGUSR1, handler)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+
+
+def test_close_in_a_signal_handler_lets_the_job_finish(redis: Server, name: str) -> None:
+    locks = polylock.connect(redis.url)
+    with handling(lambda *_: locks.close(30)):
+        locks.once(name, per=1).repeat(lambda: signal.raise_signal(signal.SIGUSR1))
+    assert redis.outcomes(name) == ["done"]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_an_exit_counts_as_done_only_without_a_signal(is_async: bool) -> None:
+    once, signals = MEMORY.once("job", per=1), [signal.SIGUSR1, signal.SIGWINCH]
+
+    def tidy(number: int, frame: object) -> None:
+        del number, frame
+        once.stop()
+        sys.exit(0)
+
+    def work() -> None:
+        with handling(tidy):
+            signal.raise_signal(signals.pop())
+        sys.exit(0)
+
+    with pytest.raises(SystemExit):
+        asyncio.run(once.repeat_async(work)) if is_async else once.repeat(work)
+    assert [run.outcome for run in MEMORY.history("job").runs] == ["interrupted", "done"]
+    assert signal.set_wakeup_fd(-1) == -1
+
+
+def test_the_signal_handlers_of_asyncio_run_during_and_after_a_job() -> None:
+    once, handled = MEMORY.once("job", per=1), asyncio.Semaphore(0)
+
+    async def work() -> None:
+        once.stop()
+        signal.raise_signal(signal.SIGUSR1)
+        await handled.acquire()
+
+    async def main() -> None:
+        asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, handled.release)
+        await once.repeat_async(work)
+        await work()
+
+    asyncio.run(main())
+    assert [run.outcome for run in MEMORY.history("job").runs] == ["done"]

@@ -12,7 +12,9 @@ from support import Server, until
 
 PATCHES = {
     "gevent": "import gevent.monkey; gevent.monkey.patch_all(); from gevent import spawn",
-    "eventlet": "warnings.simplefilter('ignore'); from eventlet import monkey_patch, spawn; monkey_patch()",
+    # On Python 3.14, `monkey_patch` logs an error about an `RLock` even in an empty program.
+    "eventlet": "warnings.simplefilter('ignore'); from eventlet import monkey_patch, spawn; import logging; "
+    "level = logging.root.manager.disable; logging.disable(); monkey_patch(); logging.disable(level)",
 }
 
 
@@ -123,3 +125,32 @@ def test_greenlets_with_copies_of_a_context_are_rivals(redis: Server, name: str)
         print(gevent.wait(timeout=60))
     """
     assert redis.run_python(source, name) == "busy\nTrue\n"
+
+
+@pytest.mark.parametrize("library", PATCHES)
+def test_a_signal_interrupts_a_job_among_greenlets(redis: Server, name: str, library: str) -> None:
+    source = f"""
+        import logging, signal
+        logging.disable()
+        {PATCHES[library]}
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+        locks.once(name, per=1).repeat(lambda: signal.raise_signal(signal.SIGTERM))
+    """
+    redis.run_python(source, name)
+    assert redis.outcomes(name) == ["interrupted"]
+
+
+def test_dropping_a_connection_does_not_wait_for_its_server(
+    stoppable_redis: tuple[Server, object], name: str
+) -> None:
+    source = """
+        import redis
+        url = os.environ["POLYLOCK_URL"].split("?")[0]
+        guard = polylock.connect(url + "?request_timeout=1h", ttl="1h").lock(name).acquire()
+        redis.from_url(url).client_pause(3_600_000)
+        warnings.simplefilter("ignore")
+        del guard
+        print("dropped")
+        os._exit(0)
+    """
+    assert stoppable_redis[0].run_python(source, name) == "dropped\n"

@@ -1,0 +1,79 @@
+"""Identifies the task or thread that an acquisition belongs to."""
+
+from __future__ import annotations
+
+import _thread
+import asyncio
+import threading
+import weakref
+from contextvars import ContextVar
+from typing import Any
+
+_probe: ContextVar[None] = ContextVar("polylock.probe")
+_local = threading.local()
+
+
+class Owner:
+    """The code that creates this object: a task, or else a thread in its current `contextvars` context.
+
+    The context tells apart the requests that take turns on the threads of a pool.
+    """
+
+    def __init__(self) -> None:
+        task = current_task()
+        # gevent may patch this function at any time, so it is looked up for each call.
+        self.thread = _thread.get_ident()
+        self.task = weakref.ref(task) if task else None
+        self.home = weakref.ref(_home())
+        """An object that lives for as long as the thread does."""
+        self._token = None if task else _probe.set(None)
+
+    @property
+    def is_current(self) -> bool:
+        """Whether the calling code is this owner."""
+        task = current_task()
+        if task or not self._token:
+            return task is not None and self.task is not None and self.task() is task
+        try:
+            # A copy of a context has the same values, but it refuses the tokens of the original.
+            _probe.reset(self._token)
+        except (ValueError, RuntimeError):
+            return False
+        self._token = _probe.set(None)
+        return True
+
+    @property
+    def is_at_home(self) -> bool:
+        """Whether the calling code runs on the owner's thread, or on another worker of its AnyIO pool."""
+        return self.home() is _home()
+
+    @property
+    def is_on_this_thread(self) -> bool:
+        # A new thread can get the number of one that has ended.
+        return self.thread == _thread.get_ident() and self.is_at_home
+
+    @property
+    def running_task(self) -> asyncio.Task[Any] | None:
+        task = self.task() if self.task else None
+        return task if task and not task.done() else None
+
+
+def current_task() -> asyncio.Task[Any] | None:
+    loop = asyncio._get_running_loop()
+    return asyncio.current_task(loop) if loop else None
+
+
+class _ThreadHome:
+    """Only the local storage of one thread refers to this."""
+
+    def __init__(self) -> None:
+        thread = threading.current_thread()
+        is_of_anyio = type(thread).__module__.startswith("anyio.")
+        self.loop: object = getattr(thread, "loop", None) if is_of_anyio else None
+
+
+def _home() -> object:
+    """AnyIO ends idle workers in the middle of a request, so their event loop stands for all of them."""
+    if not hasattr(_local, "home"):
+        _local.home = _ThreadHome()
+    return _local.home.loop or _local.home

@@ -1,0 +1,85 @@
+"""Connects the `__exit__` of a block with its `__enter__`."""
+
+from __future__ import annotations
+
+import inspect
+import sys
+import threading
+from collections.abc import Callable
+from functools import partial
+from types import TracebackType
+from typing import TYPE_CHECKING
+
+from ._hold import Hold
+
+_next = threading.local()
+
+
+class Statement:
+    """One execution of `with`, or one entry of an `ExitStack`."""
+
+    def __init__(self, stays_with_owner: bool) -> None:
+        self.stays_with_owner = stays_with_owner
+        """`False` for an `ExitStack` and inside a generator, because both can be passed to other code."""
+
+    @staticmethod
+    def take() -> Statement:
+        """Returns the statement that is calling `__enter__`."""
+        return vars(_next).pop("statement", None) or Statement(stays_with_owner=False)
+
+
+class _Exit:
+    """Gives each block an `__exit__` of its own, which passes a `Statement` to `leave`.
+
+    Python does not tell `__exit__` which block ends. But just before they call `__enter__`, `with` looks
+    `__exit__` up on the instance, and `ExitStack` on the class.
+    """
+
+    def __init__(self, leave: Callable[..., object]) -> None:
+        # `unittest.mock` follows this attribute to see whether the method is async.
+        self.__wrapped__ = leave
+
+    def __get__(self, instance: object, kind: object = None) -> Callable[..., object]:
+        # A suspended generator and a nested block look the same, apart from this flag of the compiler.
+        is_generator = sys._getframe(1).f_code.co_flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR)
+        _next.statement = statement = Statement(instance is not None and not is_generator)
+        leave = partial(self.__wrapped__, statement=statement)
+        return leave if instance is None else partial(leave, instance)
+
+
+class Exits:
+    """Implements `__exit__` and `__aexit__`, which end the hold of their own statement."""
+
+    def _hold_of(self, statement: Statement) -> Hold:
+        raise NotImplementedError
+
+    def _exit(
+        self, kind: object, error: BaseException | None, traceback: object, statement: Statement
+    ) -> None:
+        vars(_next).clear()  # a direct call of `__exit__` is followed by no `__enter__`
+        self._hold_of(statement).leave(error)
+
+    async def _aexit(
+        self, kind: object, error: BaseException | None, traceback: object, statement: Statement
+    ) -> None:
+        vars(_next).clear()
+        await self._hold_of(statement).leave_async(error)
+
+    if TYPE_CHECKING:
+
+        def __exit__(
+            self,
+            kind: type[BaseException] | None,
+            error: BaseException | None,
+            traceback: TracebackType | None,
+        ) -> None: ...
+
+        async def __aexit__(
+            self,
+            kind: type[BaseException] | None,
+            error: BaseException | None,
+            traceback: TracebackType | None,
+        ) -> None: ...
+
+    else:
+        __exit__, __aexit__ = _Exit(_exit), _Exit(_aexit)
