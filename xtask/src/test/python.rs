@@ -30,7 +30,7 @@ CARGO=$REAL_CARGO exec "$REAL_CARGO" "$@"
 "#;
 
 /// What the tests import or start.
-const PACKAGES: &str = "pytest pytest-socket celery django eventlet fastapi gevent gunicorn prometheus-client psycopg[binary] redis sqlalchemy uvicorn";
+const PACKAGES: &str = "pytest pytest-socket celery django eventlet fastapi gevent gunicorn hypothesis prometheus-client psycopg[binary] redis sqlalchemy uvicorn";
 
 /// Names a wheel to test instead of a debug build, such as that of `cargo xtask wheel`.
 const OTHER_WHEEL: &str = "POLYLOCK_WHEEL";
