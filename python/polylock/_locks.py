@@ -109,7 +109,7 @@ class Locks:
         """Returns a decorator that holds a lock during each call of a `def` or `async def`. See `lock`.
 
         A field of the name stands for an argument of the function, as in "orders/{order}" or "{user.id}".
-        A call raises if the name would not identify its arguments in every process.
+        A call raises if the name differs between processes, or was seen with different arguments.
         """
 
         def lock(name: str) -> Lock:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import dataclasses
+import contextlib
 import datetime
 import enum
 import functools
@@ -24,7 +24,7 @@ Template = Callable[..., str]
 
 _FORMATTER = string.Formatter()
 _BRACES = re.compile(r"\{\{|\{(?P<root>\w+)(?:[.\[!:](?:[^{}]|\{\w+\})*)?\}|[{}]")
-_ADDRESS = re.compile(r" at 0x[0-9a-f]+")
+_ADDRESS = re.compile(r" at 0x[0-9a-f]+>")
 _EXACT = (
     str,
     bytes,
@@ -71,18 +71,23 @@ def of_job(text: str, work: Callable[..., object]) -> Template | None:
         return None
     parameters = _Parameters(work)
 
-    def warn_once(known: Container[str]) -> None:
-        for root in [root for root in sorted(roots) if root not in known]:
-            roots.discard(root)
-            logger.warning("{%s} in %r is no parameter, so it is the same for all calls", root, text)
+    def warn(known: Container[str]) -> None:
+        for root in sorted(root for root in roots if root not in known):
+            _warn_once(text, root, "is no parameter, so it is the same for all calls")
 
     def fill(*args: Any, **kwargs: Any) -> str:
-        warn_once(arguments := parameters.bind(args, kwargs))
+        warn(arguments := parameters.bind(args, kwargs))
         escaped = _BRACES.sub(lambda it: it[0] if it["root"] in arguments else _escape(it[0]), text)
         return _fill(escaped, arguments)
 
-    warn_once(parameters)
-    return fill if roots else None
+    warn(parameters)
+    return fill if any(root in parameters for root in roots) else None
+
+
+def forget() -> None:
+    """Forgets earlier calls, so that the arguments of one test cannot collide with those of another."""
+    _seen.cache_clear()
+    _warn_once.cache_clear()
 
 
 class _Parameters:
@@ -110,27 +115,64 @@ def _escape(text: str) -> str:
 
 
 def _fill(text: str, arguments: dict[str, Any]) -> str:
-    """Raises unless the name identifies the arguments. With `!s` or a format, the caller vouches for that."""
+    """Raises if the name is known to be wrong, and warns if it may be.
+
+    With `!s` or a format, the caller accepts that different values can have the same text.
+    """
+    values: list[object] = []
     previous, separator = None, ""
     for literal, field, spec, conversion in _FORMATTER.parse(text):
         separator += literal
         if field is None:
             continue
-        if previous and _runs_into(previous[1], separator):
-            raise InvalidArgument(
-                f"invalid `name` or `key`: {text!r} does not show where {{{previous[0]}}} ends, so other "
-                "arguments could give the same text; put a separator after it that its value does not "
-                f"contain, or write {{{previous[0]}!s}} to accept that"
-            )
-        value, is_explicit = _FORMATTER.get_field(field, (), arguments)[0], bool(spec or conversion)
-        if not _is_exact(value) and (not is_explicit or _differs_by_process(value, conversion)):
+        if previous and _runs_into(values[-1], separator):
+            _doubt(text, previous)
+        value = _FORMATTER.get_field(field, (), arguments)[0]
+        if _differs_by_process(value, conversion, spec):
             raise TypeError(
-                f"the text of a {type(value).__name__} may not identify it in every process; use an "
-                f"attribute, as in {{{field}.id}}"
-                + ("" if is_explicit else f", or write {{{field}!s}} if its `str` is unique and stable")
+                f"the text of a {type(value).__name__} differs between processes, so it cannot be part of "
+                f"a name; use an attribute, as in {{{field}.id}}"
             )
-        previous, separator = None if is_explicit else (field, value), ""
-    return text.format_map(arguments)
+        previous, separator = None if spec or conversion else field, ""
+        if previous:
+            values.append(value)
+            if not _is_exact(value):
+                _doubt(text, field)
+    name = text.format_map(arguments)
+    _refuse_collision(text, name, values)
+    return name
+
+
+def _refuse_collision(text: str, name: str, values: list[object]) -> None:
+    """Compares texts and hashes, so that it keeps no argument alive. `7` and `"7"` do not collide."""
+    facts: dict[object, object] = {"texts": list(map(format, values))}
+    for position, value in enumerate(values):
+        with contextlib.suppress(TypeError):  # the value may be unhashable
+            # The hash of NaN, or of an object without `__eq__`, comes from its address.
+            if hash(value) != object.__hash__(value):
+                facts[position, type(value)] = hash(value)
+    seen = _seen(text, name)
+    if any(seen.setdefault(key, fact) != fact for key, fact in facts.items()):
+        raise InvalidArgument(
+            f"invalid `name` or `key`: {text!r} has given {name!r} for different arguments; use unique "
+            "attributes with a separator that they do not contain, or add `!s` to the fields to accept that"
+        )
+
+
+@functools.lru_cache(maxsize=1024)
+def _seen(text: str, name: str) -> dict[object, object]:
+    """Returns what is known about the arguments that have given this name before."""
+    return {}
+
+
+def _doubt(text: str, field: str) -> None:
+    advice = "use a string or an integer, followed by a separator that it does not contain"
+    _warn_once(text, field, f"may not identify its argument; {advice}, or write {{{field}!s}} if it does")
+
+
+@functools.lru_cache(maxsize=1024)  # `method_decorator` decorates its method again for each call
+def _warn_once(text: str, field: str, problem: str) -> None:
+    logger.warning("{%s} in %r %s", field, text, problem)
 
 
 def _is_exact(value: object) -> bool:
@@ -138,16 +180,18 @@ def _is_exact(value: object) -> bool:
         return not value.utcoffset()  # equal times have different texts in different zones
     if isinstance(value, tuple | list):
         return all(map(_is_exact, value))
-    if dataclasses.is_dataclass(value) and not isinstance(value, type | enum.Enum):
-        fields = {it.name: getattr(value, it.name) for it in dataclasses.fields(value) if it.compare}
-        shown = ", ".join(f"{name}={item!r}" for name, item in fields.items())
-        return format(value).endswith(f"({shown})") and all(map(_is_exact, fields.values()))
     return isinstance(value, _EXACT)
 
 
-def _differs_by_process(value: object, conversion: str | None) -> bool:
-    text = str(_FORMATTER.convert_field(value, conversion))
-    return isinstance(value, set | frozenset) or _ADDRESS.search(text) is not None
+def _differs_by_process(value: Any, conversion: str | None, spec: str | None = None) -> bool:
+    """Whether the text shows an address or the order of a set."""
+    if _is_exact(value) or (spec and not conversion):
+        return False
+    if type(value) in (set, frozenset) and len(value) > 1:
+        return True
+    if type(value) in (tuple, list, dict):
+        return any(_differs_by_process(it, "r") for it in (value.items() if type(value) is dict else value))
+    return _ADDRESS.search(format(_FORMATTER.convert_field(value, conversion))) is not None
 
 
 def _runs_into(value: object, separator: str) -> bool:

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from . import Guard, Locks, _locks, _native, connect
+from . import Guard, Locks, _locks, _names, _native, connect
 from ._calls import run
 from ._hold import Hold, all_holds
 
@@ -50,6 +50,7 @@ def polylock_memory(_polylock_fresh_memory: list[Memory]) -> Memory:
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Runs before the fixtures of all scopes. Its choice lasts until the next test, to cover teardown."""
+    _names.forget()
     while _locks.closed:
         _locks.closed.pop().reopen()
     if "polylock_memory" in getattr(item, "fixturenames", ()):

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import copy
 import functools
 import uuid
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -16,6 +17,7 @@ from django.utils.decorators import method_decorator
 import polylock
 
 LOCKS = polylock.connect("memory:?request_timeout=1h")
+IN_TOKYO = datetime(2000, 1, 1, tzinfo=timezone(timedelta(hours=9)))
 
 Decorator = Callable[[str], Any]
 both = pytest.mark.parametrize(
@@ -28,9 +30,14 @@ class Order:
     id: object
 
 
-@dataclass
+@dataclass(frozen=True)
 class User:
     id: int = field(repr=False)
+
+
+class ObjectId:
+    def __str__(self) -> str:
+        return "65f1"
 
 
 @both
@@ -79,22 +86,40 @@ def test_other_braces_do_not_merge_jobs(prefix: str) -> None:
     assert LOCKS.jobs() == [f"{prefix}1", f"{prefix}2"]
 
 
-@both
-def test_a_name_identifies_its_arguments(decorator: Decorator) -> None:
-    def name_of(template: str, a: object, b: object = None) -> str:
-        return decorator("n" + template)(lambda a, b: LOCKS.names("n")[0][1:])(a, b)
+def name_of(decorator: Decorator, template: str, a: object, b: object = None) -> str:
+    return decorator("n" + template)(lambda a, b: LOCKS.names("n")[0][1:])(a, b)
 
-    for value in [-1, "x/y", None, uuid.uuid4(), date(2000, 1, 1), (1, "a"), Order(7)]:
-        assert name_of("{a}", value) == str(value)
-    in_tokyo = datetime.now(timezone(timedelta(hours=9)))
-    for value in [{"x", "y"}, {"x": 1}, 1.0, Decimal("1.0"), in_tokyo, [object()], Order(name_of), User(7)]:
+
+@both
+def test_a_plain_or_explicit_name_is_silent(decorator: Decorator, caplog: pytest.LogCaptureFixture) -> None:
+    for value in [-1, "x/y", "<crash at 0x1f>", None, uuid.uuid4(), date(2000, 1, 1), (1, "a")]:
+        assert name_of(decorator, "{a}", value) == str(value)
+    assert name_of(decorator, "{a!s}/{b:.2f}", Decimal("1.0"), 2.0) == "1.0/2.00"
+    assert caplog.messages == []
+
+
+@pytest.mark.parametrize(
+    "value",
+    [str(uuid.UUID(int=1)), 1.5, Decimal("1.0"), ObjectId(), Order(7), {"x": 1}, {"x"}, IN_TOKYO],
+)
+def test_a_doubtful_name_warns_once(value: object, caplog: pytest.LogCaptureFixture) -> None:
+    for same in [value, copy.copy(value), str(value)]:
+        assert name_of(LOCKS.locked, "{a}-{b}", same, 7) == f"{value}-7"
+    assert len(caplog.messages) == 1 and "{a!s}" in caplog.text
+
+
+@both
+@pytest.mark.parametrize("template", ["{a}", "{a!s}"])
+def test_a_name_that_differs_by_process_is_refused(decorator: Decorator, template: str) -> None:
+    for value in [object(), [object()], Order(name_of), {"x", "y"}, {"tags": {"x", "y"}}]:
         with pytest.raises(TypeError, match="attribute"):
-            name_of("{a}", value)
-    for value in [object(), {"x", "y"}]:
-        with pytest.raises(TypeError, match="attribute"):
-            name_of("{a!s}", value)
-    assert name_of("{a!s}/{b:.2f}", Decimal("1.0"), 2.0) == "1.0/2.00"
-    assert name_of("{a}/{b}", "x", "y/z") == "x/y/z"
-    for template, value in [("{a}/{b}", "x/y"), ("{a}{b}", 1), ("{a}::{b}", "x:")]:
-        with pytest.raises(polylock.InvalidArgument, match="separator"):
-            name_of(template, value)
+            name_of(decorator, template, value)
+
+
+@both
+def test_a_collision_is_refused_unless_it_is_explicit(decorator: Decorator) -> None:
+    for first, second in [(("x", "y/z"), ("x/y", "z")), ((User(1), 0), (User(2), 0))]:
+        name = name_of(decorator, "{a}/{b}", *first)
+        with pytest.raises(polylock.InvalidArgument, match="different arguments"):
+            name_of(decorator, "{a}/{b}", *second)
+        assert {name_of(LOCKS.locked, "{a!s}/{b!s}", *it) for it in (first, second)} == {name}
