@@ -3,68 +3,96 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import weakref
+from collections.abc import Callable, Iterator
 from contextvars import Context, ContextVar
+from dataclasses import dataclass, field
 from typing import Any
 
 from ._errors import Error
 from ._hold import Hold, inherited
 from ._owner import current_task
 
-_refused: ContextVar[weakref.ref[Acquired] | None] = ContextVar("polylock.refused", default=None)
-"""Where the last `acquire` of this context has failed, if it has."""
+_MAX_ANCESTORS = 16
+
+_last_attempt: ContextVar[_Attempt | None] = ContextVar("polylock.attempt", default=None)
+_left_by_ancestors: ContextVar[tuple[list[Hold], ...]] = ContextVar("polylock.left", default=())
+"""Keeps the locks of a failed task alive for the tasks that it has started, which may work under them."""
 
 _requesters: weakref.WeakKeyDictionary[asyncio.Task[Any], Requester] = weakref.WeakKeyDictionary()
 
 
+@dataclass(eq=False)
+class _Attempt:
+    """A call of `acquire`. If it is refused, a `release` in its `finally` must not free a rival."""
+
+    acquired: weakref.ref[Acquired]
+    task: Requester | None
+    is_refused: bool = True
+
+
+@dataclass
+class _Batch:
+    """The attempts that a task makes at the same time. If one fails, `gather` returns none of the guards."""
+
+    pending: set[_Attempt] = field(default_factory=set)
+    has_failed: bool = False
+
+
+@dataclass
+class _Entry:
+    task: Requester | None
+    batch: _Batch
+    kept: Hold | None
+    """`None` once the owner is gone. The lock then lasts for as long as something else refers to it."""
+    home: object = None
+    """A weak reference whose callback clears `kept` when the thread ends."""
+
+
 class Acquired:
-    """The acquisitions of one `Lock` object. Each is kept for as long as `Lock.release` could reach it."""
+    """The acquisitions of one `Lock` object."""
 
     def __init__(self, name: str) -> None:
         self._name = name
-        self._holds: dict[Hold, tuple[Requester | None, object]] = {}
-        """Has each hold's task, and a weak reference that drops the hold when its thread or loop is gone."""
+        self._entries: dict[weakref.ref[Hold], _Entry] = {}
 
-    def begin(self, task: Requester | None) -> None:
-        """Notes an attempt. Unless `add` follows, a `release` in its `finally` must not free a rival."""
-        own = self._own(task)
-        for hold in list(self._holds):
-            # Another owner may still call `release`, and must learn of a loss then.
-            if not hold.is_open or (not hold.is_held and hold in own):
-                self._holds.pop(hold, None)
-        if task:
+    @contextlib.contextmanager
+    def attempt(self, task: Requester | None, is_helper: bool) -> Iterator[Callable[[Hold], None]]:
+        """Yields a function that records the acquisition."""
+        self._forget_ended(task)
+        earlier, attempt = _last_attempt.get(), _Attempt(weakref.ref(self), task)
+        _last_attempt.set(attempt)
+        batch = task.batch() if task else _Batch()
+        batch.pending.add(attempt)
+        if task and is_helper:
             task.refused.add(self)
-        else:
-            _refused.set(weakref.ref(self))
+        try:
+            yield lambda hold: self._add(hold, _Entry(task, batch, hold))
+        except BaseException:
+            batch.has_failed = True
+            raise
+        finally:
+            batch.pending.discard(attempt)
+        attempt.is_refused = False
+        # The caller may have started this task in order to try again.
+        if earlier and earlier.acquired() is self:
+            earlier.is_refused = False
 
-    def add(self, hold: Hold, task: Requester | None) -> None:
-        acquired, added = weakref.ref(self), weakref.ref(hold)
-
-        def drop(_: object) -> None:
-            if (still_acquired := acquired()) and (abandoned := added()):
-                still_acquired._holds.pop(abandoned, None)
-
-        if task is None:
-            _refused.set(None)
-            self._holds[hold] = None, weakref.ref(hold.owner.home(), drop)
-        elif loop := task.loop():
-            task.refused.discard(self)
-            task.used.add(self)
-            self._holds[hold] = task, weakref.ref(loop, drop) if hold.requester else None
-            if task.has_failed:
-                self.drop_all_of(task)
-
-    def expect_release(self, task: Requester, releaser: object) -> None:
-        """While `releaser` lives, a helper may release for the task, even if that waits or has failed."""
-        for hold in self._own(task):
+    def expect_release(self, task: Requester, releaser: object) -> list[Hold]:
+        """Returns the holds that a helper may release for the task while `releaser` lives."""
+        for hold in (own := self._own(task)):
             hold.releaser = weakref.ref(releaser)
+        return own
 
-    def drop_all_of(self, task: Requester) -> None:
-        for hold in self._own(task):
-            if releaser := hold.releaser and hold.releaser():
-                weakref.finalize(releaser, self._holds.pop, hold, None).atexit = False
-            else:
-                self._holds.pop(hold, None)
+    def end_task(self, task: Requester, has_failed: bool) -> list[Hold]:
+        """Stops keeping the holds that the task has abandoned, and returns them."""
+        abandoned = []
+        for hold, entry in self._holds().items():
+            if entry.task is task and (has_failed or (hold.requester and entry.batch.has_failed)):
+                abandoned.append(hold)
+                entry.kept = None
+        return abandoned
 
     def take_own(self, task: Requester | None) -> Hold | None:
         """Removes the caller's last acquisition, if it has any."""
@@ -72,17 +100,18 @@ class Acquired:
         own = [hold for hold in own if hold.is_open] or own
         if task and task is not Requester.current():
             # A task can pass the same method to several helpers that work independently.
-            own = [hold for hold in own if hold.owner.is_current] or own
-            if len({it.name for it in own}) > 1 and not own[-1].owner.is_current:
+            of_helper = [hold for hold in own if hold.owner.is_current]
+            if of_helper or (self._is_refused_here(task) and self in task.refused):
+                own = of_helper
+            elif len({hold.name for hold in own}) > 1:
                 raise self._unclear()
         return self._take(own[-1]) if own else None
 
     def take_left_over(self, task: Requester | None) -> Hold:
         """Removes the acquisition that an earlier hook or call has left, if no other one can be meant."""
-        is_refused = self in task.refused if task else _refused.get() == weakref.ref(self)
-        holds = {hold: its_task for hold, (its_task, _) in self._holds.copy().items() if hold.is_open}
+        holds = {hold: entry.task for hold, entry in self._holds().items() if hold.is_open}
         left = [hold for hold, its_task in holds.items() if _is_left_to_caller(hold, its_task)]
-        if is_refused or not left:
+        if not left or self._is_refused_here(task) or (task and self in task.refused):
             raise Error(
                 f"this thread or task has not acquired {self._name!r} through this object; to release a "
                 "lock from elsewhere, call `guard.release()` on the guard that `acquire` returns"
@@ -93,15 +122,41 @@ class Acquired:
             raise self._unclear()
         return self._take(left[-1])
 
+    def _add(self, hold: Hold, entry: _Entry) -> None:
+        self._entries[weakref.ref(hold)] = entry
+        if task := entry.task:
+            task.refused.discard(self)
+            task.used.add(self)
+            if task.has_ended:
+                entry.kept = None
+        else:
+            # The callback dies with the entry. A strong reference would make them a cycle.
+            proxy = weakref.proxy(entry)
+            entry.home = weakref.ref(hold.owner.home(), lambda _: setattr(proxy, "kept", None))
+
+    def _forget_ended(self, task: Requester | None) -> None:
+        own = self._own(task)
+        for known in list(self._entries):
+            # Another owner may still call `release`, and must learn of a loss then.
+            if not (hold := known()) or not hold.is_open or (not hold.is_held and hold in own):
+                self._entries.pop(known, None)
+
+    def _is_refused_here(self, task: Requester | None) -> bool:
+        last = _last_attempt.get()
+        return last is not None and last.is_refused and last.acquired() is self and last.task is task
+
+    def _holds(self) -> dict[Hold, _Entry]:
+        return {hold: entry for known, entry in self._entries.copy().items() if (hold := known())}
+
     def _own(self, task: Requester | None) -> list[Hold]:
-        holds = [hold for hold, (its_task, _) in self._holds.copy().items() if its_task is task]
+        holds = [hold for hold, entry in self._holds().items() if entry.task is task]
         # A guard that another owner has entered with `with` belongs to that owner.
         if task:
             return [hold for hold in holds if hold.requester or hold.owner.task == task.task]
         return [hold for hold in holds if hold.owner.is_current]
 
     def _take(self, hold: Hold) -> Hold:
-        self._holds.pop(hold, None)
+        self._entries.pop(weakref.ref(hold), None)
         return hold
 
     def _unclear(self) -> Error:
@@ -122,21 +177,31 @@ def _is_left_to_caller(hold: Hold, task: Requester | None) -> bool:
 class Requester:
     """A task that uses `acquire` or `release`, either itself or through a helper such as `to_thread`."""
 
-    has_failed = False
+    has_ended = False
 
     def __init__(self, task: asyncio.Task[Any]) -> None:
-        self.task, self.loop = weakref.ref(task), weakref.ref(task.get_loop())
+        self.task, self._batch = weakref.ref(task), _Batch()
         self.used: weakref.WeakSet[Acquired] = weakref.WeakSet()
         self.refused: weakref.WeakSet[Acquired] = weakref.WeakSet()
-        task.add_done_callback(self._end, context=Context())
+        """Where the last attempt of a helper has failed. The task cannot see that in its own context."""
+        left: list[Hold] = []
+        _left_by_ancestors.set((*_left_by_ancestors.get()[-_MAX_ANCESTORS:], left))
+        task.add_done_callback(lambda task: self._end(task, left), context=Context())
 
     @staticmethod
     def current() -> Requester | None:
         task = current_task()
         return (_requesters.get(task) or _requesters.setdefault(task, Requester(task))) if task else None
 
-    def _end(self, task: asyncio.Task[Any]) -> None:
+    def batch(self) -> _Batch:
+        if not self._batch.pending:
+            self._batch = _Batch()
+        return self._batch
+
+    def _end(self, task: asyncio.Task[Any], left: list[Hold]) -> None:
+        self.has_ended = True
         # `task.exception()` would keep asyncio from logging an exception that nobody has retrieved.
-        self.has_failed = task.cancelled() or getattr(task, "_exception", None) is not None
-        while self.has_failed and self.used:
-            self.used.pop().drop_all_of(self)
+        has_failed = task.cancelled() or getattr(task, "_exception", None) is not None
+        while self.used:
+            # What a helper has acquired may never have reached the task.
+            left += [hold for hold in self.used.pop().end_task(self, has_failed) if not hold.requester]

@@ -1,7 +1,8 @@
 from __future__ import annotations
 
+import contextlib
 import weakref
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterator
 from types import MethodType
 from typing import TYPE_CHECKING, Any
 
@@ -28,6 +29,8 @@ class Lock(Blocks[Guard]):
     """
 
     _looked_up_by: Requester | None = None
+    _kept: set[Hold]
+    """What a method that a task has looked up keeps alive, because the code that has it may still work."""
 
     def __init__(self, server: Hashable, lock: _native.Lock, reentrant: bool = False) -> None:
         super().__init__(server, lock)
@@ -46,13 +49,13 @@ class Lock(Blocks[Guard]):
         server does not answer. An exception during the wait, such as `KeyboardInterrupt`, leaves nothing on
         the server.
         """
-        task = self._requester()
-        return self._keep(self._request_for(task, wait).run(), task)
+        with self._attempt(wait) as request:
+            return _guard_of(request.run())
 
     async def acquire_async(self, *, wait: Duration | None = None) -> Guard:
         """As `acquire`, for asyncio. Unlike `async with`, this cancels no task if the lock is lost."""
-        task = self._requester()
-        return self._keep(await self._request_for(task, wait).run_async(), task)
+        with self._attempt(wait) as request:
+            return _guard_of(await request.run_async())
 
     def release(self) -> None:
         """Releases the last acquisition that this thread or task has made through this object.
@@ -92,9 +95,9 @@ class Lock(Blocks[Guard]):
         if not (task := Requester.current()):
             return method
         view = object.__new__(type(self))
-        vars(view).update(vars(self), _looked_up_by=task)
+        vars(view).update(vars(self), _looked_up_by=task, _kept=set())
         if method.__name__.startswith("release"):
-            self._acquired.expect_release(task, view)
+            view._kept.update(self._acquired.expect_release(task, view))
         return MethodType(method.__func__, view)
 
     def _requester(self) -> Requester | None:
@@ -108,22 +111,22 @@ class Lock(Blocks[Guard]):
         request.is_reentrant = self._is_reentrant
         return request
 
-    def _request_for(self, task: Requester | None, wait: Duration | None) -> Request:
-        self._acquired.begin(task)
-        request = self._request(self._lock.with_wait(wait))
-        request.is_whole_task = _is_whole_task()
-        if task and task.task != request.hold.owner.task:
-            request.hold.requester = task
-        return request
+    @contextlib.contextmanager
+    def _attempt(self, wait: Duration | None) -> Iterator[Request]:
+        task = self._requester()
+        is_helper = task is not None and (not current_task() or task.task() is not current_task())
+        with self._acquired.attempt(task, is_helper) as record:
+            request = self._request(self._lock.with_wait(wait))
+            request.is_whole_task = _is_whole_task()
+            request.hold.requester = task if is_helper else None
+            yield request
+            record(request.hold)
+        if is_helper:
+            self._kept -= {hold for hold in self._kept.copy() if not hold.is_held}
+            self._kept.add(request.hold)
 
     def _wrap(self, hold: Hold) -> Guard:
         return Guard(hold)
-
-    def _keep(self, hold: Hold, task: Requester | None) -> Guard:
-        guard = Guard(hold)
-        hold.returned_guard = weakref.ref(guard)
-        self._acquired.add(hold, task)
-        return guard
 
     def _take(self) -> Hold:
         task = self._requester()
@@ -143,6 +146,12 @@ class Lock(Blocks[Guard]):
 
 
 _HELPER_CODE = Lock.acquire_async.__code__, Lock.release_async.__code__
+
+
+def _guard_of(hold: Hold) -> Guard:
+    guard = Guard(hold)
+    hold.returned_guard = weakref.ref(guard)
+    return guard
 
 
 def _is_whole_task() -> bool:

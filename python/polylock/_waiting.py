@@ -9,6 +9,7 @@ from __future__ import annotations
 import _thread
 import asyncio
 import contextlib
+import contextvars
 import importlib
 import itertools
 import os
@@ -139,7 +140,8 @@ class _Reader:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.waiting: dict[int, _Callbacks] = {}
         self.completions = _native.Completions()
-        loop.add_reader(self.completions.descriptor, self._dispatch)
+        # The loop would keep the context of the first caller, and the locks that it refers to.
+        contextvars.Context().run(loop.add_reader, self.completions.descriptor, self._dispatch)
 
     def _dispatch(self) -> None:
         for number in self.completions.take():

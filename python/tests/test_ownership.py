@@ -152,11 +152,21 @@ def test_the_lock_of_a_failed_task_is_released(helper: str) -> None:
         asyncio.run(main())
 
 
-def test_a_lock_ends_with_its_thread_or_the_loop_of_its_helper() -> None:
+def test_a_lock_ends_with_its_thread_or_with_a_task_that_never_received_it() -> None:
     a, b, c = map(LOCKS.lock, "abc")
 
+    async def request() -> None:
+        with pytest.raises(polylock.Busy):
+            await asyncio.gather(b.acquire_async(), a.acquire_async(wait=0.05))
+        await asyncio.to_thread(until, lambda: b.locked() and not LOCKS.status("a").waiting)
+        waiting = asyncio.ensure_future(asyncio.to_thread(a.acquire))
+        await asyncio.to_thread(until_somebody_waits)
+        waiting.cancel()
+
     async def main() -> None:
-        await asyncio.gather(asyncio.to_thread(a.acquire), b.acquire_async())
+        async with a:
+            await asyncio.create_task(request())
+        await asyncio.to_thread(until_all_are_free)
 
     with pytest.warns(RuntimeWarning, match="keep the guard") as warnings:
         asyncio.run(main())
@@ -164,6 +174,74 @@ def test_a_lock_ends_with_its_thread_or_the_loop_of_its_helper() -> None:
         thread.join()
         until_all_are_free()
     assert len(warnings) == 3
+
+
+@pytest.mark.parametrize("helper", HELPERS)
+def test_a_lock_outlives_the_event_loop_that_acquired_it(helper: str) -> None:
+    lock = LOCKS.lock("a")
+
+    async def set_up() -> None:
+        await HELPERS[helper](lock)
+
+    asyncio.run(set_up())
+    gc.collect()
+    assert lock.locked()
+    lock.release()
+
+
+def test_a_failed_task_leaves_its_lock_to_the_task_that_it_started() -> None:
+    lock, has_failed, workers = LOCKS.lock("a"), asyncio.Event(), []
+
+    async def work() -> None:
+        await has_failed.wait()
+        gc.collect()
+        assert lock.locked()
+        await lock.release_async()
+
+    async def request() -> None:
+        await lock.acquire_async()
+        workers.append(asyncio.create_task(work()))
+        raise OSError
+
+    async def main() -> None:
+        with contextlib.suppress(OSError):
+            await asyncio.create_task(request())
+        has_failed.set()
+        await workers[0]
+
+    asyncio.run(main())
+
+
+def test_threads_can_use_methods_that_a_task_has_stored() -> None:
+    lock = LOCKS.lock("a", wait=0)
+
+    async def set_up() -> Any:
+        return lock.acquire, lock.release
+
+    acquire, release = asyncio.run(set_up())
+    gc.collect()
+    acquire()
+    with ThreadPoolExecutor(1) as rival:
+        assert isinstance(rival.submit(acquire).exception(), polylock.Busy)
+        assert "has not acquired" in str(rival.submit(release).exception())
+    release()
+    assert not lock.locked()
+
+
+def test_a_task_releases_what_its_second_attempt_acquired_in_another_task() -> None:
+    lock = LOCKS.lock("a", wait=0)
+
+    async def try_again() -> None:
+        await lock.acquire_async()
+
+    async def main() -> None:
+        with LOCKS.lock("a"), pytest.raises(polylock.Busy):
+            await lock.acquire_async()
+        await asyncio.create_task(try_again())
+        await lock.release_async()
+
+    asyncio.run(main())
+    assert not lock.locked()
 
 
 @pytest.mark.parametrize("carrier", ["guard", "stack", "generator"])
