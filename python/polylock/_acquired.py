@@ -53,6 +53,8 @@ class _Entry:
 class Acquired:
     """The acquisitions of one `Lock` object."""
 
+    _has_refused = False
+
     def __init__(self, name: str) -> None:
         self._name = name
         self._entries: dict[weakref.ref[Hold], _Entry] = {}
@@ -70,7 +72,7 @@ class Acquired:
         try:
             yield lambda hold: self._add(hold, _Entry(task, batch, hold))
         except BaseException:
-            batch.has_failed = True
+            batch.has_failed = self._has_refused = True
             raise
         finally:
             batch.pending.discard(attempt)
@@ -110,6 +112,7 @@ class Acquired:
     def take_left_over(self, task: Requester | None) -> Hold:
         """Removes the acquisition that an earlier hook or call has left, if no other one can be meant."""
         holds = {hold: entry.task for hold, entry in self._holds().items() if hold.is_open}
+        holds = {hold: its_task for hold, its_task in holds.items() if hold.owner.is_of_this_request} or holds
         left = [hold for hold, its_task in holds.items() if _is_left_to_caller(hold, its_task)]
         if not left or self._is_refused_here(task) or (task and self in task.refused):
             raise Error(
@@ -118,7 +121,9 @@ class Acquired:
             )
         if passed_on := [hold for hold in inherited() if hold in left]:
             return self._take(passed_on[-1])
-        if len({(hold.name, hold.guard.token) for hold in holds if hold.guard}) > 1:
+        # In a new context on a shared thread, the hook of a refused request looks like that of the holder.
+        may_be_rival = self._has_refused and not holds[left[-1]] and not left[-1].owner.is_of_this_request
+        if may_be_rival or len({(hold.name, hold.guard.token) for hold in holds if hold.guard}) > 1:
             raise self._unclear()
         return self._take(left[-1])
 
@@ -161,7 +166,7 @@ class Acquired:
 
     def _unclear(self) -> Error:
         return Error(
-            f"{self._name!r} was acquired several times through this object, and it is unclear which "
+            f"{self._name!r} was requested several times through this object, and it is unclear which "
             "acquisition to release; call `guard.release()` on the guard that `acquire` returns"
         )
 
@@ -169,6 +174,8 @@ class Acquired:
 def _is_left_to_caller(hold: Hold, task: Requester | None) -> bool:
     if hold.is_in_block or hold.owner.running_task:
         return False
+    if hold.owner.running_request:
+        return hold.owner.is_of_this_request
     if task and (running := task.task()) and not running.done():
         return hold.owner.is_current or (hold in inherited() and hold.owner.is_at_home)
     return task is not None or hold.owner.is_at_home

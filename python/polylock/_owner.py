@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import _thread
 import asyncio
+import sys
 import threading
 import weakref
 from contextvars import ContextVar
@@ -26,6 +27,8 @@ class Owner:
         self.task = weakref.ref(task) if task else None
         self.home = weakref.ref(_home())
         """An object that lives for as long as the thread does."""
+        request = _current_request()
+        self._request = weakref.ref(request) if request else None
         self._token = None if task else _probe.set(None)
 
     @property
@@ -53,14 +56,34 @@ class Owner:
         return self.thread == _thread.get_ident() and self.is_at_home
 
     @property
+    def is_of_this_request(self) -> bool:
+        """Whether AnyIO runs both the owner and the calling code in its pool for the same task."""
+        request = self.running_request
+        return request is not None and request is _current_request()
+
+    @property
+    def running_request(self) -> asyncio.Task[Any] | None:
+        return _if_running(self._request)
+
+    @property
     def running_task(self) -> asyncio.Task[Any] | None:
-        task = self.task() if self.task else None
-        return task if task and not task.done() else None
+        return _if_running(self.task)
 
 
 def current_task() -> asyncio.Task[Any] | None:
     loop = asyncio._get_running_loop()
     return asyncio.current_task(loop) if loop else None
+
+
+def _if_running(known: weakref.ref[asyncio.Task[Any]] | None) -> asyncio.Task[Any] | None:
+    task = known() if known else None
+    return task if task and not task.done() else None
+
+
+def _current_request() -> asyncio.Task[Any] | None:
+    """Returns the task for which AnyIO runs this thread. AnyIO has no public API for that."""
+    state = getattr(sys.modules.get("anyio._core._eventloop"), "threadlocals", None)
+    return getattr(getattr(state, "current_cancel_scope", None), "_host_task", None)
 
 
 class _ThreadHome:

@@ -180,12 +180,13 @@ class Request:
         holder = latest(self.hold.server, self._lock.name)
         if holder is None or self._lock.wait is not None:
             return
-        is_blocking_code = not holder.owner.task and not self.hold.owner.task
-        if self.is_reentrant and is_blocking_code and holder.owner.is_on_this_thread and not holder.requester:
+        is_of_this_request = holder.owner.is_of_this_request and holder.owner.is_on_this_thread
+        # The guard of `acquire` may have gone to code that releases it.
+        if self.is_reentrant and is_of_this_request and not holder.returned_guard:
             raise Busy(
-                f"the lock {self._lock.name!r} is still busy after {_waiting.SLOW} s: this thread acquired "
-                "it in another context, which may belong to another request, so it cannot be re-entered; "
-                "take it only once in each request, or pass `wait` to wait longer"
+                f"the lock {self._lock.name!r} is still busy after {_waiting.SLOW} s: an earlier step of "
+                "this request holds it, such as a dependency, so it cannot be re-entered; take it only once "
+                "in each request, or pass `wait` to wait longer"
             )
         is_nested = self.is_reentrant or (self.hold.is_reader and holder.is_reader) or holder in inherited()
         is_left_over = not holder.owner.running_task and not holder.is_in_block and holder.owner.is_at_home

@@ -348,14 +348,60 @@ def test_a_view_reenters_the_lock_of_its_middleware_under_asgi() -> None:
 @pytest.mark.usefixtures("impatient")
 def test_a_reentrant_wait_is_never_silent(caplog: pytest.LogCaptureFixture) -> None:
     lock, use = LOCKS.lock("a", reentrant=True), LOCKS.locked("a", reentrant=True)
-    with ThreadPoolExecutor() as pool, contextlib.ExitStack() as stack:
-        # FastAPI runs a `def` dependency and a `def` endpoint like this.
-        contextvars.Context().run(stack.enter_context, lock)
-        with pytest.raises(polylock.Busy, match="cannot be re-entered"):
-            contextvars.Context().run(lock.acquire)
+    with ThreadPoolExecutor() as pool, lock:
         waits = [pool.submit(use(int)), pool.submit(asyncio.run, use(asyncio.sleep)(0, 0))]
         until(lambda: caplog.text.count("another thread or task") == 2)
     assert [wait.result() for wait in waits] == [0, 0]
+
+
+@pytest.mark.usefixtures("impatient")
+def test_only_a_request_that_waits_for_itself_gives_up() -> None:
+    lock, endpoint = LOCKS.lock("a", reentrant=True), LOCKS.locked("a", reentrant=True)(int)
+
+    async def request() -> None:
+        with contextlib.ExitStack() as stack:
+            # FastAPI runs a `def` dependency and a `def` endpoint like this.
+            await anyio.to_thread.run_sync(stack.enter_context, lock)
+            with pytest.raises(polylock.Busy, match="cannot be re-entered"):
+                await anyio.to_thread.run_sync(endpoint)
+            other = asyncio.create_task(anyio.to_thread.run_sync(endpoint))
+            await asyncio.wait([other], timeout=0.3)
+        assert await other == 0
+
+    asyncio.run(request())
+
+
+def test_the_hooks_of_a_request_release_only_its_own_choice() -> None:
+    gpus = LOCKS.lock_any(["gpu0", "gpu1"])
+
+    async def hook(method: str) -> Any:
+        return await anyio.to_thread.run_sync(lambda: getattr(gpus, method)())
+
+    async def rival() -> None:
+        with pytest.raises(polylock.Error, match="has not acquired"):
+            await hook("release")
+        await hook("acquire")
+        await hook("release")
+
+    async def request() -> None:
+        guard = await hook("acquire")
+        await asyncio.create_task(rival())
+        assert LOCKS.names() == [guard.name]
+        await hook("release")
+        assert not guard.held
+
+    asyncio.run(request())
+
+
+def test_the_hook_of_a_refused_request_frees_no_rival_on_its_thread() -> None:
+    lock = LOCKS.lock("a", wait=0)
+    guard = contextvars.Context().run(lock.acquire)
+    with pytest.raises(polylock.Busy):
+        contextvars.Context().run(lock.acquire)
+    with pytest.raises(polylock.Error, match="unclear"):
+        contextvars.Context().run(lock.release)
+    assert guard.held
+    guard.release()
 
 
 def test_the_manuals_dependency_serves_more_requests_than_threads(monkeypatch: pytest.MonkeyPatch) -> None:
