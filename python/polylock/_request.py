@@ -23,8 +23,6 @@ _STALLED = (
     "another task of this event loop holds it or is next, and `with` blocks that loop; use `async with`"
 )
 
-_waiting_writers: set[Hold] = set()
-
 
 class Request:
     """One attempt of the calling code to acquire a lock."""
@@ -45,11 +43,7 @@ class Request:
     def run(self) -> Hold:
         guard = None
         try:
-            guard = (
-                self._reenter()
-                or self._pass_local_writer()
-                or ask(self._prepare(is_blocking=True), self._when_slow)
-            )
+            guard = self._reenter() or ask(self._prepare(is_blocking=True), self._when_slow)
         except (Busy, Unavailable) as refusal:
             guard = self._after(refusal)
         finally:
@@ -59,11 +53,7 @@ class Request:
     async def run_async(self) -> Hold:
         guard = None
         try:
-            guard = (
-                self._reenter()
-                or self._pass_local_writer()
-                or await ask_async(self._prepare(is_blocking=False), self._when_slow)
-            )
+            guard = self._reenter() or await ask_async(self._prepare(is_blocking=False), self._when_slow)
         except (Busy, Unavailable) as refusal:
             guard = self._after(refusal)
         finally:
@@ -86,17 +76,9 @@ class Request:
             return outer.requester is self.hold.requester
         return outer.encloses_caller and not self.hold.owner.task
 
-    def _pass_local_writer(self) -> _native.Guard | None:
-        """A nested reader tries to get a claim of its own, but even that would queue behind a writer here."""
-        hold, self._borrowed = self.hold, self._share_of_outer_reader()
-        writers = _waiting_writers.copy() if self._borrowed else ()
-        hold.is_borrowed = any(it.server == hold.server and it.name in (hold.name, None) for it in writers)
-        return self._borrowed if hold.is_borrowed else None
-
     def _prepare(self, is_blocking: bool) -> Callable[[], _native.Call[_native.Guard | None]]:
         """Returns what asks the server. It asks only once if waiting could not help."""
-        if not self.hold.is_reader:
-            _waiting_writers.add(self.hold)
+        self._borrowed = self._share_of_outer_reader()
         if not self._borrowed and self._lock.wait != 0:
             self._deadlock = self._find_deadlock(is_blocking)
         # A job that is done needs no lock, and only the server knows whether it is.
@@ -115,7 +97,6 @@ class Request:
     def _end(self, guard: _native.Guard | None) -> None:
         # A traceback may keep this request alive, and must not keep the outer reader's claim with it.
         self._borrowed = self._deadlock = None
-        _waiting_writers.discard(self.hold)
         self.hold.grant(guard)
 
     def _share_of_outer_reader(self) -> _native.Guard | None:
