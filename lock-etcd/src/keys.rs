@@ -6,13 +6,17 @@ use lock_core::{
 
 use crate::stored_claim::StoredClaim;
 
-/// The last part of every prefix. No other part may have this name. So the keys of two prefixes never mix,
-/// even if one prefix begins with the other.
+/// The last part of every prefix. No other part may have this name, except in [`SCRATCH`]. So the keys of two prefixes
+/// never mix, even if one prefix begins with the other.
 const LAST_PART: &str = "polylock";
 
 /// The path segment that precedes the lock's name in record keys. No [escaped](escape) name equals it, so a
 /// record is never part of a queue. Records share the prefix of locks, so the same permissions cover both.
 const RECORDS: &str = "%record";
+
+/// What follows the application's prefix in that of a scratch namespace, before its ID. As with [`RECORDS`], no escaped
+/// name looks like this, and the application's permissions cover it.
+pub(crate) const SCRATCH: &str = "polylock/%scratch-";
 
 /// The end of [`Keys::uncontended`].
 const UNCONTENDED: &str = "uncontended";
@@ -63,7 +67,7 @@ impl Prefix {
                 "invalid etcd prefix {prefix:?}: expected 1 to 255 bytes without control characters"
             )));
         }
-        if prefix.split('/').any(|part| part == LAST_PART) {
+        if prefix.replace(SCRATCH, "-").split('/').any(|part| part == LAST_PART) {
             return Err(Error::invalid_input(format!(
                 "invalid etcd prefix {prefix:?}: leave out {LAST_PART:?}, which is added to every prefix"
             )));

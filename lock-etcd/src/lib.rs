@@ -3,6 +3,7 @@
 mod algorithm;
 mod backend;
 mod options;
+mod scratch;
 
 mod batch;
 mod claims;
@@ -31,6 +32,7 @@ use lock_core::backend::{Driver, connecting};
 
 pub use backend::EtcdBackend;
 pub use options::EtcdOptions;
+pub use scratch::scratch;
 
 /// Connects to `etcd://` and `etcds://` URLs, and to endpoints that begin with `http://` or `https://`.
 pub const DRIVER: Driver = Driver {

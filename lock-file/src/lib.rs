@@ -3,6 +3,7 @@
 #[cfg(any(target_os = "linux", target_os = "macos"))]
 mod backend;
 mod options;
+mod scratch;
 
 #[cfg(any(target_os = "linux", target_os = "macos"))]
 mod access;
@@ -82,6 +83,7 @@ use lock_core::{
 #[cfg(any(target_os = "linux", target_os = "macos"))]
 pub use backend::FileBackend;
 pub use options::FileOptions;
+pub use scratch::scratch;
 
 /// Whether this build does without what only Linux has. `--cfg polylock_portable` chooses that on Linux, for tests.
 const IS_PORTABLE: bool = cfg!(any(not(target_os = "linux"), polylock_portable));

@@ -69,6 +69,10 @@ pub(crate) struct Write {
 }
 
 impl Lease {
+    pub(crate) fn name(&self) -> &str {
+        &self.metadata.name
+    }
+
     /// `now` is the server's time when it answered.
     pub(crate) fn into_snapshot(self, now: Option<SystemTime>) -> Result<Snapshot> {
         let token_floor = self.token_floor()?;

@@ -9,6 +9,7 @@ mod lease;
 mod options;
 mod page;
 mod prefix;
+mod scratch;
 mod server_info;
 mod store;
 mod watch;
@@ -19,6 +20,7 @@ pub use backend::KubernetesBackend;
 /// The version of `kube` whose `Client` and `Config` the options take.
 pub use kube;
 pub use options::KubernetesOptions;
+pub use scratch::scratch;
 
 /// Connects to `kubernetes:` URLs.
 pub const DRIVER: Driver = Driver {

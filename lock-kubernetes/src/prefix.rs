@@ -27,6 +27,10 @@ impl Prefix {
         Ok(Self(prefix))
     }
 
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0
+    }
+
     /// The name of a lock's Lease. A name that Kubernetes accepts stays as it is, so that other programs find it.
     pub(crate) fn lease(&self, name: &Name) -> String {
         let (prefix, name) = (&self.0, name.as_str());

@@ -25,6 +25,10 @@ impl Prefix {
         Ok(Self(prefix))
     }
 
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0
+    }
+
     /// The key of a lock. No two locks share one.
     ///
     /// A name that is too long is replaced by `%~` and its SHA-256. `%` itself is always escaped, so no other name can

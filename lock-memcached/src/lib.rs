@@ -7,6 +7,7 @@ mod connector;
 mod guarantees;
 mod key;
 mod options;
+mod scratch;
 mod server_info;
 mod stored_claim;
 #[cfg(test)]
@@ -16,6 +17,7 @@ use lock_core::backend::{Driver, connecting};
 
 pub use backend::MemcachedBackend;
 pub use options::MemcachedOptions;
+pub use scratch::scratch;
 
 /// Connects to `memcached://` URLs.
 pub const DRIVER: Driver = Driver {

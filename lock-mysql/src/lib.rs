@@ -8,6 +8,7 @@ mod guarantees;
 mod options;
 mod requests;
 mod schema;
+mod scratch;
 mod server_info;
 mod sql_text;
 mod statements;
@@ -18,6 +19,7 @@ use lock_core::backend::{Driver, connecting};
 pub use backend::MysqlBackend;
 pub use fence::Fence;
 pub use options::MysqlOptions;
+pub use scratch::scratch;
 
 /// Connects to `mysql://` and `mariadb://` URLs, and to those with the schemes of Django, Rails and SQLAlchemy.
 pub const DRIVER: Driver = Driver {

@@ -23,6 +23,7 @@ mod probe;
 mod replication;
 mod requests;
 mod schema;
+mod scratch;
 mod server_info;
 mod session;
 mod setup;
@@ -36,6 +37,7 @@ use lock_core::backend::{Driver, connecting};
 pub use backend::PostgresBackend;
 pub use fence::Fence;
 pub use options::PostgresOptions;
+pub use scratch::scratch;
 
 /// Connects to `postgres://` and `postgresql://` URLs, and to those with the schemes of Django, Rails and SQLAlchemy.
 pub const DRIVER: Driver = Driver {

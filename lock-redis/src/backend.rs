@@ -44,7 +44,7 @@ pub struct RedisBackend {
 }
 
 /// The servers on which the locks are.
-enum Primaries {
+pub(crate) enum Primaries {
     One(Arc<Primary>),
     Cluster(Cluster),
 }
@@ -78,11 +78,7 @@ impl RedisBackend {
     pub async fn connect(options: RedisOptions) -> Result<Self> {
         current_runtime()?;
         let connector = Arc::new(Connector::new(options).await?);
-        let primaries = if connector.is_cluster() {
-            Primaries::Cluster(Cluster::new(Arc::clone(&connector))?)
-        } else {
-            Primaries::One(Arc::new(Primary::new(Arc::clone(&connector))?))
-        };
+        let primaries = Primaries::new(Arc::clone(&connector))?;
         let guarantees = primaries.guarantees().await?;
         Ok(Self { connector, primaries, guarantees, takes_locks: AtomicBool::new(false) })
     }
@@ -101,7 +97,15 @@ impl RedisBackend {
 }
 
 impl Primaries {
-    async fn all(&self) -> Result<Vec<Arc<Primary>>> {
+    pub(crate) fn new(connector: Arc<Connector>) -> Result<Self> {
+        if connector.is_cluster() {
+            Cluster::new(connector).map(Self::Cluster)
+        } else {
+            Ok(Self::One(Arc::new(Primary::new(connector)?)))
+        }
+    }
+
+    pub(crate) async fn all(&self) -> Result<Vec<Arc<Primary>>> {
         match self {
             Self::One(primary) => Ok(vec![Arc::clone(primary)]),
             Self::Cluster(cluster) => cluster.primaries().await,

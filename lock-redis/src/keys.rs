@@ -47,6 +47,10 @@ impl Prefix {
         Ok(Self(prefix))
     }
 
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0
+    }
+
     /// The braces make a cluster hash only the name, so that all keys are in one slot.
     pub(crate) fn keys(&self, name: &Name) -> Keys {
         let lock = [&self.0, "{", &escaped(name.as_str()), "}"].concat();

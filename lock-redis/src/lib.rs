@@ -15,6 +15,7 @@ mod options;
 mod primary;
 mod records;
 mod redirection;
+mod scratch;
 mod scripts;
 mod server_info;
 mod topologies;
@@ -25,6 +26,7 @@ use options::scheme::{Scheme, Topology};
 
 pub use backend::RedisBackend;
 pub use options::{Protocol, RedisOptions, SentinelOptions};
+pub use scratch::scratch;
 pub use topologies::quorum::{QuorumOptions, RedisQuorum};
 
 /// Connects to `redis://`, `redis-sentinel://`, `redis-cluster://` and `redis-quorum://` URLs. With TLS, they begin
@@ -60,15 +62,17 @@ pub const DRIVER: Driver = Driver {
             connecting(async { RedisBackend::connect(RedisOptions::from_url(url)?).await })
         }
     },
-    key: |url, name| {
-        let prefix = if is_quorum(url) {
-            QuorumOptions::from_url(url.clone())?.servers.swap_remove(0).prefix
-        } else {
-            RedisOptions::from_url(url.clone())?.prefix
-        };
-        Ok(prefix.keys(name).lock)
-    },
+    key: |url, name| Ok(servers(url)?[0].prefix.keys(name).lock),
 };
+
+/// Returns the options of each server of a quorum, or a single entry for any other URL.
+fn servers(url: &Url) -> lock_core::Result<Vec<RedisOptions>> {
+    if is_quorum(url) {
+        Ok(QuorumOptions::from_url(url.clone())?.servers)
+    } else {
+        Ok(vec![RedisOptions::from_url(url.clone())?])
+    }
+}
 
 fn is_quorum(url: &Url) -> bool {
     Scheme::of(url).topology == Topology::Quorum

@@ -15,6 +15,7 @@ pub(crate) enum Action {
     Read,
     Write,
     List,
+    Delete,
 }
 
 impl Action {
@@ -24,6 +25,7 @@ impl Action {
             Self::Read => "GetObject",
             Self::Write => "PutObject",
             Self::List => "ListObjectsV2",
+            Self::Delete => "DeleteObjects",
         }
     }
 }
@@ -179,6 +181,7 @@ impl Context {
             ),
             Action::Write => format!("grant s3:PutObject and s3:GetObject {objects}"),
             Action::List => "grant s3:ListBucket on the bucket".into(),
+            Action::Delete => format!("grant s3:DeleteObject {objects}"),
         }
     }
 }

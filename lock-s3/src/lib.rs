@@ -13,6 +13,7 @@ mod objects;
 mod options;
 mod pool;
 mod probe;
+mod scratch;
 mod store;
 mod syntax;
 
@@ -22,6 +23,7 @@ pub use backend::S3Backend;
 /// The client library, in the version that [`S3Options::with_store`] takes.
 pub use object_store;
 pub use options::S3Options;
+pub use scratch::scratch;
 
 /// Connects to `s3://` URLs.
 pub const DRIVER: Driver = Driver {

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use lock_core::{
     Error, ErrorKind, Result,
     backend::{BackgroundThread, random_part, runtime_shut_down},
@@ -41,7 +42,7 @@ const AFTER_THROTTLING: u32 = 4;
 /// How often [`Objects::retrying`] repeats a request, within about three seconds.
 const AFTER_FAILURE: u32 = 5;
 
-/// The three requests that locks need of a store.
+/// The requests that polylock sends to a store.
 #[derive(Clone)]
 pub(crate) struct Objects {
     store: Arc<dyn ObjectStore>,
@@ -171,6 +172,15 @@ impl Objects {
             }
         };
         self.send(Action::List, request).await
+    }
+
+    /// Deletes the objects of a scratch namespace. Locks never delete an object.
+    pub(crate) async fn delete(&self, keys: &[Path]) -> Result<()> {
+        let request = || {
+            let keys: Vec<_> = keys.iter().cloned().map(Ok).collect();
+            self.store.delete_stream(stream::iter(keys).boxed()).try_collect::<Vec<Path>>()
+        };
+        self.send(Action::Delete, request).await.map(drop)
     }
 
     async fn send<T, F>(&self, action: Action, request: impl Fn() -> F + Send) -> Result<T>

@@ -3,6 +3,7 @@
 mod algorithm;
 mod backend;
 mod options;
+mod scratch;
 
 mod connection;
 mod connector;
@@ -24,6 +25,7 @@ use lock_core::backend::{Driver, connecting};
 
 pub use backend::ZookeeperBackend;
 pub use options::ZookeeperOptions;
+pub use scratch::scratch;
 
 /// Connects to `zookeeper://` and `zk://` URLs, and with the feature `tls` to `zookeepers://` URLs.
 pub const DRIVER: Driver = Driver {

@@ -107,13 +107,17 @@
 //! requests of the trait `Store` in the module `document`, which comes with the feature of that name.
 
 mod registry;
+mod scratch;
 mod suggestion;
 
 /// The attribute that an implementation of [`Backend`] needs.
 pub use async_trait::async_trait;
 pub use lock_core::backend::*;
 
-pub use self::registry::{driver_for, register};
+pub use self::{
+    registry::{driver_for, register},
+    scratch::scratch,
+};
 
 /// Locks in a directory, for the processes of one machine.
 #[cfg(feature = "file")]

@@ -49,6 +49,11 @@ pub fn driver_for(url: &str) -> Result<&'static Driver> {
     found.map_err(|error| suggestion(url).map_or(error, Error::invalid_input))
 }
 
+/// Returns `true` if the program has registered this driver, which may have the name of a built-in one.
+pub(super) fn is_registered(driver: &Driver) -> bool {
+    REGISTERED.lock().iter().any(|other| std::ptr::eq(*other, driver))
+}
+
 fn available() -> Vec<&'static Driver> {
     REGISTERED.lock().iter().copied().chain(drivers()).collect()
 }

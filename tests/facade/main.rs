@@ -17,4 +17,5 @@ mod metrics;
 #[cfg(feature = "kubernetes")]
 mod promises;
 mod registry;
+mod scratch;
 mod semaphore;

@@ -7,6 +7,7 @@
 mod config;
 pub(crate) mod contract;
 mod platform;
+mod scratch;
 mod support;
 
 use std::{any::Any, fmt, sync::Arc};
@@ -46,6 +47,7 @@ pub use self::{
         random::random_part,
         runtime::{current_runtime, runtime_shut_down},
     },
+    scratch::{Namespace, Scratch},
     support::{
         background_thread::BackgroundThread,
         backoff::reconnect_pause,

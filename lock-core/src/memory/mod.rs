@@ -8,6 +8,7 @@
 //! to the next in the queue.
 
 mod records;
+mod scratch;
 mod store;
 
 use std::{
@@ -18,6 +19,7 @@ use std::{
 
 use async_trait::async_trait;
 
+pub use self::scratch::scratch;
 use self::store::Store;
 use crate::{
     FencingToken, Name, Result,

@@ -1,6 +1,6 @@
 //! What `polylock check` reports about a server.
 
-mod risks;
+pub(crate) mod risks;
 
 use lock_core::{
     Result,

@@ -20,7 +20,9 @@ pub(crate) async fn read(
 ) -> Result<Vec<Finding>, Failure> {
     let mut findings = triggers(connection, &statements.table).await?;
     findings.extend(replicas(connection).await?);
-    findings.extend(connection_limits(connection).await?);
+    for (setting, limit, used) in connection_limits(connection).await? {
+        findings.extend(few_connections(setting, limit, used));
+    }
     findings.extend(clock(connection, &statements.table).await?);
     findings.extend(rows_that_stay_locked(connection, statements).await?);
     Ok(findings)
@@ -56,7 +58,10 @@ async fn replicas(connection: &mut MySqlConnection) -> sqlx::Result<Option<Findi
     }))
 }
 
-async fn connection_limits(connection: &mut MySqlConnection) -> sqlx::Result<Vec<Finding>> {
+/// Returns each limit on connections: its name, its value, and how many are in use.
+pub(crate) async fn connection_limits(
+    connection: &mut MySqlConnection,
+) -> sqlx::Result<[(&'static str, i64, i64); 2]> {
     // In a session, the second one is the limit of its account, if that has one.
     let query = "SELECT @@max_connections, @@max_user_connections, SUBSTRING_INDEX(USER(), '@', 1)";
     let row = on_primary(query).fetch_one(&mut *connection).await?;
@@ -65,15 +70,10 @@ async fn connection_limits(connection: &mut MySqlConnection) -> sqlx::Result<Vec
     let ours = sessions
         .iter()
         .filter(|session| session.try_get_unchecked::<&str, _>(1).is_ok_and(|name| name == user));
-    let findings = [
-        few_connections("max_connections", row.try_get_unchecked(0)?, all),
-        few_connections(
-            "max_user_connections",
-            row.try_get_unchecked(1)?,
-            ours.count().try_into().unwrap_or(i64::MAX),
-        ),
-    ];
-    Ok(findings.into_iter().flatten().collect())
+    Ok([
+        ("max_connections", row.try_get_unchecked(0)?, all),
+        ("max_user_connections", row.try_get_unchecked(1)?, ours.count().try_into().unwrap_or(i64::MAX)),
+    ])
 }
 
 async fn clock(connection: &mut MySqlConnection, table: &Table) -> sqlx::Result<Option<Finding>> {

@@ -1,6 +1,7 @@
 -- Returns each limit of connections: its name, its value, and how many are in use.
 SELECT 'max_connections',
-    current_setting('max_connections')::bigint - current_setting('superuser_reserved_connections')::bigint,
+    current_setting('max_connections')::bigint - current_setting('superuser_reserved_connections')::bigint
+        - coalesce(current_setting('reserved_connections', true)::bigint, 0),
     (SELECT count(*) FROM pg_stat_activity WHERE datid IS NOT NULL AND usesysid IS NOT NULL)
 UNION ALL
 SELECT format('the CONNECTION LIMIT of the role %I', rolname), rolconnlimit,

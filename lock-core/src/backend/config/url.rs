@@ -1,6 +1,6 @@
 use std::{fmt, time::Duration};
 
-use percent_encoding::percent_decode_str;
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
 use super::authority::{are_servers, split_login};
 use crate::{
@@ -8,6 +8,9 @@ use crate::{
     backend::{Authority, MaskedUrl, Password, parse_duration},
     options::OLD_URL_KEYS,
 };
+
+/// What is percent-encoded in the keys and values of options.
+const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'&').add(b'=').add(b'?').add(b'@');
 
 /// The URL of a backend: `scheme:rest?key=value&…`.
 ///
@@ -126,6 +129,35 @@ impl Url {
     pub fn take_option(&mut self, key: &str) -> Option<String> {
         let index = self.query.iter().position(|(k, _)| k == key)?;
         Some(self.query.remove(index).1)
+    }
+
+    /// Adds an option, or replaces its value. Do not percent-encode the value.
+    pub fn set_option(&mut self, key: &str, value: &str) {
+        self.take_option(key);
+        self.query.push((key.into(), value.into()));
+    }
+
+    /// Appends a percent-encoded segment to the path, after a slash unless the path already ends with one.
+    pub fn push_path(&mut self, segment: &str) {
+        if !self.rest.ends_with('/') {
+            self.rest.push('/');
+        }
+        self.rest.push_str(segment);
+    }
+
+    /// Returns the keys and values of all options, decoded.
+    pub(crate) fn options(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.query.iter().map(|(key, value)| (&**key, &**value))
+    }
+
+    /// Returns the text from which [`parse`](Self::parse) reads this URL again, including its passwords.
+    pub(crate) fn with_secrets(&self) -> String {
+        let mut text = format!("{}:{}", self.scheme, self.rest);
+        for (i, (key, value)) in self.options().enumerate() {
+            let [key, value] = [key, value].map(|part| utf8_percent_encode(part, ENCODED));
+            text += &format!("{}{key}={value}", if i == 0 { '?' } else { '&' });
+        }
+        text
     }
 
     /// Returns the password of the URL, or the file of the option `password_file`.

@@ -1,0 +1,75 @@
+use std::collections::BTreeSet;
+
+use async_trait::async_trait;
+use etcd_client::{DeleteOptions, GetOptions, KeyValue};
+use lock_core::{
+    Result,
+    backend::{Backend, Namespace, Scratch, locks_examined},
+};
+
+use crate::{EtcdBackend, EtcdOptions, error::Failure, keys::SCRATCH, requests::Requests};
+
+/// How many keys to read at once.
+const PAGE: i64 = 1000;
+
+/// Chooses a [`Scratch`] namespace: a longer key prefix, which the permissions for the URL's prefix also cover.
+///
+/// # Errors
+///
+/// Returns `InvalidInput` if the URL is invalid.
+pub fn scratch(url: &str) -> Result<Scratch> {
+    Scratch::new(&crate::DRIVER, url, |url, id| {
+        // A slash at the end of a prefix is part of it.
+        let prefix = EtcdOptions::from_url(url.clone())?.prefix;
+        let slash =
+            if prefix.with_trailing_slash().is_some() && url.rest().ends_with('/') { "/" } else { "" };
+        url.push_path(&format!("{slash}{}{id}", SCRATCH.replace('%', "%25")));
+        let options = EtcdOptions::from_url(url.clone())?;
+        Ok(KeyRange { prefix: options.prefix.probe_key(), options })
+    })
+}
+
+struct KeyRange {
+    options: EtcdOptions,
+    prefix: String,
+}
+
+#[async_trait]
+impl Namespace for KeyRange {
+    fn location(&self) -> String {
+        format!("the keys that begin with {}", self.prefix)
+    }
+
+    async fn remove(&self) -> Result<Option<String>> {
+        let backend = EtcdBackend::connect(self.options.clone()).await?;
+        let deleted = self.delete(backend.requests()).await;
+        backend.close().await;
+        deleted?;
+        Ok(None)
+    }
+}
+
+impl KeyRange {
+    /// Deletes the keys and revokes their leases, because the lease of a record would stay for 100 days.
+    async fn delete(&self, requests: &Requests) -> Result<(), Failure> {
+        let (mut from, end) = self.options.prefix.range("");
+        let mut leases = BTreeSet::new();
+        loop {
+            let options = GetOptions::new().with_range(&*end).with_limit(PAGE).with_keys_only();
+            let page = requests.get(&from, options).await?;
+            locks_examined(page.kvs().len());
+            leases.extend(page.kvs().iter().map(KeyValue::lease));
+            let Some(last) = page.kvs().last().filter(|_| page.more()) else { break };
+            from = [last.key(), b"\0"].concat();
+        }
+        requests.delete(&self.prefix, &DeleteOptions::new().with_prefix()).await?;
+        for lease in leases {
+            // Revoking a lease would also delete any keys that it has outside the namespace.
+            if lease != 0 && requests.attached_keys(lease).await?.is_empty() {
+                requests.revoke(lease).await?;
+            }
+            locks_examined(0);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,81 @@
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use lock_core::{
+    Error, Result,
+    backend::{Namespace, Scratch, locks_examined},
+};
+
+use crate::{
+    S3Options,
+    client::{Client, Environment},
+    error::Context,
+    objects::Objects,
+};
+
+/// Chooses a [`Scratch`] namespace: a folder below the URL's prefix.
+///
+/// Removing it needs `s3:ListBucket` and `s3:DeleteObject`. A bucket with versioning keeps the objects' old versions.
+///
+/// # Errors
+///
+/// Returns `InvalidInput` if the URL is invalid.
+pub fn scratch(url: &str) -> Result<Scratch> {
+    Scratch::new(&crate::DRIVER, url, |url, id| {
+        let (prefix, authority) =
+            (S3Options::from_url(url.clone())?.keys.prefix, url.authority_after_last_at()?);
+        // The user's permissions may end at the default prefix.
+        if authority.path.trim_matches('/').is_empty() {
+            url.push_path(prefix.as_ref());
+        }
+        url.push_path(&format!("polylock-scratch-{id}"));
+        Ok(Folder { bucket: authority.servers, options: S3Options::from_url(url.clone())? })
+    })
+}
+
+struct Folder {
+    bucket: String,
+    options: S3Options,
+}
+
+#[async_trait]
+impl Namespace for Folder {
+    fn location(&self) -> String {
+        format!("the objects below s3://{}/{}/", self.bucket, self.options.keys.prefix)
+    }
+
+    async fn remove(&self) -> Result<Option<String>> {
+        let (objects, folder, mut next) = (self.open().await?, &self.options.keys.prefix, None);
+        loop {
+            let mut page = objects.list(folder, "", next).await?;
+            // The store may be one under test, so its list is not trusted.
+            page.keys.retain(|key| key.prefix_matches(folder));
+            objects.delete(&page.keys).await?;
+            locks_examined(page.keys.len());
+            next = page.next;
+            if next.is_none() {
+                return Ok(None);
+            }
+        }
+    }
+}
+
+impl Folder {
+    /// Unlike the backend, this writes no probe, and accepts a store that ignores the conditions of writes.
+    async fn open(&self) -> Result<Objects> {
+        let Self { bucket, options } = self;
+        let Client { builder, endpoint, key_service } =
+            Client::new(bucket, options, Environment::of_process()).await?;
+        let place = format!("the bucket {bucket:?} at {}", endpoint.url);
+        let context = Context {
+            place,
+            prefix: options.keys.prefix.to_string(),
+            login: options.login.clone(),
+            key_service,
+        };
+        let store = builder
+            .build()
+            .map_err(|error| Error::invalid_input("the variables AWS_* are not valid").with_source(error))?;
+        Ok(Objects::built(store, Arc::new(context))?.retrying())
+    }
+}
