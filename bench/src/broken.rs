@@ -7,7 +7,7 @@ use crate::results::{Figures, Kind, Measurement, Outcome, Results, Since};
 pub fn broken(results: &Results) -> Vec<String> {
     let mut all = Vec::new();
     for measurement in &results.measurements {
-        let server = &results.servers[measurement.server];
+        let Some(server) = results.servers.get(measurement.server) else { continue };
         let (who, what) = (&measurement.contender.name, measurement.workload.title());
         let told = match &measurement.outcome {
             Outcome::Failed(why) => Some(format!("{} ({}), {who}: {why}", server.backend, server.url)),

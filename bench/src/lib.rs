@@ -6,7 +6,9 @@ compile_error!("the benchmark measures with /proc, and needs Linux; build withou
 mod arguments;
 mod backends;
 mod broken;
+mod budget;
 mod child;
+mod comparison;
 mod contender;
 mod deprecated;
 mod failure;
@@ -32,9 +34,10 @@ mod workload;
 
 pub use arguments::PlanArguments;
 pub use broken::broken;
+pub use comparison::Comparison;
 #[allow(deprecated)]
 pub use deprecated::record;
 pub use failure::Failure;
 pub use plan::{Plan, Progress, Silent};
-pub use run::run;
+pub use run::{compare, run};
 pub use worker::reexecuted;

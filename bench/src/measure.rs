@@ -146,8 +146,11 @@ impl Process {
 impl Drop for Pinned {
     fn drop(&mut self) {
         for process in &self.0 {
+            // A process that started while its parent was pinned, such as a session of PostgreSQL, has inherited the core.
+            let mut family = crate::process::with_children(&[process.id]);
+            family.retain(|id| *id == process.id || self.0.iter().all(|known| known.id != *id));
             // List the threads twice, because a thread that is still pinned may start another one.
-            for thread in [threads(process.id), threads(process.id)].concat() {
+            for thread in family.repeat(2).into_iter().flat_map(threads) {
                 if let Some(mask) = process.before(thread) {
                     let _ = sched_setaffinity(Some(thread), mask);
                 }
@@ -241,7 +244,11 @@ mod tests {
         let own_born = told.recv().unwrap();
         assert_eq!((mask(born).count(), mask(own_born).count()), (1, 1));
 
+        let mut session = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
+
         drop(pinned);
+        assert_eq!(mask(Pid::from_child(&session)), all);
+        session.wait().unwrap();
         for thread in [first, born, own_born] {
             assert_eq!(mask(thread), all);
         }

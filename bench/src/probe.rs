@@ -16,11 +16,6 @@ pub(crate) trait Probe: Send + Sync {
     async fn commands(&mut self) -> Option<Commands> {
         None
     }
-
-    /// Removes what a run left there.
-    async fn clean_up(&mut self) -> Result {
-        Ok(())
-    }
 }
 
 /// Commands since the server's start.

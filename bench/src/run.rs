@@ -1,14 +1,16 @@
 //! A run: every workload on every server.
 
 use std::{
-    sync::{Mutex, PoisonError},
+    pin::pin,
     time::{Duration, SystemTime},
 };
 
+use polylock::backend::Scratch;
 use tokio::time::timeout;
 
 use crate::{
     backends::{self, contenders},
+    comparison::Comparison,
     contender::{self, Contender},
     failure::{Failure, Result},
     measure,
@@ -24,6 +26,15 @@ use crate::{
 /// If a server or contender fails, the failure is recorded and the run continues. The run removes its data
 /// from the servers. The program's `main` must call [`reexecuted`](crate::reexecuted) first.
 pub async fn run(plan: &Plan, progress: &dyn Progress, stop: impl Future<Output = ()> + Send) -> Results {
+    compare(plan, progress, stop).await.results
+}
+
+/// Like [`run`], but also returns the servers' guarantees and the warnings of the run.
+pub async fn compare(
+    plan: &Plan,
+    progress: &dyn Progress,
+    stop: impl Future<Output = ()> + Send,
+) -> Comparison {
     run_in(Scope { contenders: contenders::on, is_relayed: false }, plan, progress, stop).await
 }
 
@@ -40,8 +51,8 @@ pub(crate) async fn run_in(
     plan: &Plan,
     progress: &dyn Progress,
     stop: impl Future<Output = ()> + Send,
-) -> Results {
-    let results = Mutex::new(Results {
+) -> Comparison {
+    let mut comparison = Comparison::from(Results {
         made: String::new(),
         commit: plan.commit.clone(),
         machine: measure::machine(),
@@ -57,85 +68,98 @@ pub(crate) async fn run_in(
         servers: Vec::new(),
         measurements: Vec::new(),
     });
-    let targets: Vec<_> = plan.urls.iter().map(|url| Target::new(url).map_err(Failure::from)).collect();
-    let work = async {
-        for target in targets.iter().flatten() {
-            measure_at(scope, plan, target, progress, &results).await;
+    let mut stop = pin!(stop);
+    for mut target in plan.urls.iter().flat_map(|url| Target::new(url)) {
+        let scratch = match target.isolate() {
+            Ok(scratch) => scratch,
+            Err(failure) => {
+                add_unreachable(&mut comparison.results, plan, &target, &failure);
+                continue;
+            }
+        };
+        let connected = tokio::select! {
+            connected = connect(&mut target, &scratch) => Some(connected),
+            () = &mut stop => None,
+        };
+        let (mut is_stopped, mut warnings) = (connected.is_none(), Vec::new());
+        if let Some(Ok((probe, server))) = connected {
+            let mut harness =
+                Harness { plan, target: &target, processes: Vec::new(), participants: Vec::new(), progress };
+            warnings = harness.reductions();
+            tokio::select! {
+                () = measure_at(scope, &mut harness, probe, server, &mut comparison) => {}
+                () = &mut stop => is_stopped = true,
+            }
+            progress.begin(&format!("{}: cleaning up", target.kind()), 0);
+            let _ = timeout(PROBE_TIMEOUT, harness.disconnect()).await;
+            drop(harness);
+            warnings.extend(scratch.remove().await.unwrap_or_else(|error| Some(error.to_string())));
+        } else {
+            if let Some(Err(failure)) = connected {
+                add_unreachable(&mut comparison.results, plan, &target, &failure);
+            }
+            // Only on S3 does a failed attempt to connect write something: the object on which it tests the store.
+            if target.backend() == "s3" {
+                let _ = timeout(PROBE_TIMEOUT, scratch.remove()).await;
+            }
         }
-    };
-    let stopped = tokio::select! {
-        () = work => false,
-        () = stop => true,
-    };
-    if stopped {
-        progress.begin("stopped: cleaning up", targets.len() as u64);
+        for warning in warnings {
+            let warning = format!("{} ({}): {}", target.kind(), target.shown(), target.redact(&warning));
+            progress.begin(&warning, 0);
+            comparison.warnings.push(warning);
+        }
+        if is_stopped {
+            comparison.warnings.push("the run was interrupted, so its results are incomplete".into());
+            break;
+        }
     }
-    for target in targets.iter().flatten().filter(|_| stopped) {
-        // Ignore errors: an unreachable server cannot be cleaned up.
-        let _ = timeout(PROBE_TIMEOUT, async { backends::probe(target).await?.clean_up().await }).await;
-    }
-    let mut results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
-    results.made = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
-    results
+    comparison.results.made = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
+    comparison
 }
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Sets the target's connection budget, and asks the server to describe itself.
+async fn connect(target: &mut Target, scratch: &Scratch) -> Result<(Box<dyn Probe>, results::Server)> {
+    let connecting = async {
+        target.limit(scratch, scratch.free_connections().await?)?;
+        if let Some(refusal) = target.budget.refusal(Workload::Uncontended) {
+            return Err(Failure::new(refusal));
+        }
+        let mut probe = backends::probe(target).await?;
+        let server = probe.describe().await?;
+        Ok((probe, server))
+    };
+    let connected = timeout(PROBE_TIMEOUT, connecting).await;
+    connected.map_err(|_| Failure::new(format!("no answer within {PROBE_TIMEOUT:?}")))?
+}
+
 async fn measure_at(
     scope: Scope,
-    plan: &Plan,
-    target: &Target,
-    progress: &dyn Progress,
-    results: &Mutex<Results>,
+    harness: &mut Harness<'_>,
+    mut probe: Box<dyn Probe>,
+    mut server: results::Server,
+    comparison: &mut Comparison,
 ) {
-    let connecting = async {
-        let mut probe = backends::probe(target).await?;
-        let described = probe.describe().await?;
-        Result::Ok((probe, described))
-    };
-    let connected = match timeout(PROBE_TIMEOUT, connecting).await {
-        Ok(connected) => connected,
-        Err(_) => Err(Failure::new(format!("no answer within {PROBE_TIMEOUT:?}"))),
-    };
-    let note = |durability: String| match &plan.note {
-        Some(note) => format!("{durability}; {note}"),
-        None => durability,
-    };
-    let (mut probe, described) = match connected {
-        Ok((probe, described)) => {
-            let durability = note(described.durability.clone());
-            (Some(probe), results::Server { durability, ..described })
-        }
-        Err(failure) => {
-            let (described, ours) = unreachable(target);
-            let index = add_server(results, described);
-            for workload in &plan.workloads {
-                let failed = (ours.clone(), Outcome::Failed(failure.text().into()));
-                add(results, target, index, *workload, vec![failed]);
-            }
-            return;
-        }
-    };
-    let index = add_server(results, described);
-    let mut participants = Vec::new();
-    for contender in (scope.contenders)(target, plan.peers) {
-        participants.push(Participant::new(contender, target).await);
+    let (plan, target, results) = (harness.plan, harness.target, &mut comparison.results);
+    if let Some(note) = &plan.note {
+        server.durability += &format!("; {note}");
     }
-    let processes = if scope.is_relayed { Vec::new() } else { backends::processes(target).await };
-    let mut harness = Harness { plan, target, processes, participants, progress };
-    if let Some(probe) = &mut probe {
-        for workload in &plan.workloads {
-            let measured = one(&mut harness, *workload, probe.as_mut(), results).await;
-            add(results, target, index, *workload, measured);
+    let index = results.servers.len();
+    results.servers.push(server);
+    for contender in (scope.contenders)(target, plan.peers && target.budget.refusal_of_peers().is_none()) {
+        let participant = Participant::new(contender, target).await;
+        if let Some(guarantees) = participant.client.as_ref().ok().and_then(|client| client.guarantees()) {
+            comparison.guarantees.insert(index, guarantees);
         }
+        harness.participants.push(participant);
     }
-    harness.disconnect().await;
-    drop(harness);
-    if let Some(mut probe) = probe {
-        let cleaned = timeout(PROBE_TIMEOUT, probe.clean_up()).await;
-        if let Ok(Err(failure)) = cleaned {
-            progress.begin(&format!("cannot clean up the server: {}", target.redact(failure.text())), 0);
-        }
+    if !scope.is_relayed {
+        harness.processes = backends::processes(target).await;
+    }
+    for workload in &plan.workloads {
+        let measured = one(harness, *workload, probe.as_mut(), results).await;
+        add(results, target, index, *workload, measured);
     }
 }
 
@@ -143,15 +167,19 @@ async fn one(
     harness: &mut Harness<'_>,
     workload: Workload,
     probe: &mut dyn Probe,
-    results: &Mutex<Results>,
+    results: &mut Results,
 ) -> Outcomes {
     if let Some(absent) = harness.left_out(workload) {
         return absent;
     }
+    // From here on, each workload opens its own connections, and needs the whole budget for them.
+    if workload >= Workload::HandoverBetween {
+        harness.disconnect().await;
+    }
     match workload {
         Workload::Uncontended => {
             let (measured, pinned) = workload::uncontended(harness).await;
-            results.lock().unwrap_or_else(PoisonError::into_inner).settings.pinned &= pinned;
+            results.settings.pinned &= pinned;
             measured
         }
         Workload::Throughput => workload::throughput(harness).await,
@@ -163,8 +191,8 @@ async fn one(
     }
 }
 
-/// Returns placeholder server and contender entries for an unreachable server.
-fn unreachable(target: &Target) -> (results::Server, results::Contender) {
+/// Records that every workload has failed on a server.
+fn add_unreachable(results: &mut Results, plan: &Plan, target: &Target, failure: &Failure) {
     let unknown = || "unknown".to_owned();
     let server = results::Server {
         backend: target.kind(),
@@ -173,17 +201,15 @@ fn unreachable(target: &Target) -> (results::Server, results::Contender) {
         durability: unknown(),
         topology: unknown(),
     };
-    (server, contender::Ours.identity())
-}
-
-fn add_server(results: &Mutex<Results>, server: results::Server) -> usize {
-    let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);
+    let index = results.servers.len();
     results.servers.push(server);
-    results.servers.len() - 1
+    for workload in &plan.workloads {
+        let failed = (contender::Ours.identity(), Outcome::Failed(failure.text().into()));
+        add(results, target, index, *workload, vec![failed]);
+    }
 }
 
-fn add(results: &Mutex<Results>, target: &Target, server: usize, workload: Workload, measured: Outcomes) {
-    let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);
+fn add(results: &mut Results, target: &Target, server: usize, workload: Workload, measured: Outcomes) {
     for (contender, outcome) in measured {
         let outcome = match outcome {
             Outcome::Failed(text) => Outcome::Failed(target.redact(&text)),

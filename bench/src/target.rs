@@ -5,27 +5,37 @@ use std::fmt;
 use futures_util::FutureExt;
 use polylock::{
     Error,
-    backend::{Address, Authority, Driver, Password, Url},
+    backend::{Address, Authority, Driver, Password, Scratch, Url},
 };
 use serde::{Deserialize, Serialize};
 
-use crate::failure::{Failure, Result};
+use crate::{
+    budget::Budget,
+    failure::{Failure, Result},
+};
 
-/// The URL of a server, and the unique mark on everything that this run creates there.
+/// The URL of a server, and the scratch namespace that this run uses there.
 ///
 /// `Debug` shows no password.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Target {
     url: String,
-    mark: String,
+    /// The URL and the ID of the namespace. Both are empty, so that nothing can connect, until [`isolate`](Self::isolate).
+    scratch_url: String,
+    id: String,
+    pub(crate) budget: Budget,
 }
 
 impl Target {
     /// Fails for a URL that this build cannot connect to.
     pub(crate) fn new(url: &str) -> std::result::Result<Self, Error> {
         let parsed = Url::parse(url)?;
-        let random = polylock::backend::Owner::random()?.to_hex();
-        let target = Self { url: url.into(), mark: format!("polylock-bench-{}", &random[..8]) };
+        let target = Self {
+            url: url.into(),
+            scratch_url: String::new(),
+            id: String::new(),
+            budget: Budget::default(),
+        };
         if target.find(&parsed).is_some() {
             return Ok(target);
         }
@@ -35,6 +45,24 @@ impl Target {
             Some(Err(error)) => Err(error),
             _ => Err(Error::invalid_input(format!("unsupported URL scheme `{}:`", parsed.scheme()))),
         }
+    }
+
+    /// Chooses the namespace in which all contenders lock. The caller must remove it.
+    pub(crate) fn isolate(&mut self) -> Result<Scratch> {
+        let scratch = polylock::backend::scratch(&self.url)?;
+        (self.scratch_url, self.id) = (scratch.url(), scratch.id().into());
+        Ok(scratch)
+    }
+
+    /// Fits the run to the number of connections that the server has free.
+    pub(crate) fn limit(&mut self, scratch: &Scratch, free: Option<u32>) -> Result {
+        let is_sql = matches!(self.backend(), "mysql" | "postgres");
+        let pool = self.parsed()?.option("connections").map_or(Ok(Budget::USUAL_POOL), str::parse)?;
+        self.budget = Budget::new(free, is_sql.then_some(pool));
+        if is_sql {
+            self.scratch_url = scratch.url_with("connections", &self.budget.pool().to_string());
+        }
+        Ok(())
     }
 
     /// The backend: `redis`, `etcd`, …
@@ -73,50 +101,27 @@ impl Target {
         self.parsed().map_or_else(|_| "?".into(), |url| url.to_string())
     }
 
-    /// Returns the mark that identifies this run's data on the server.
-    pub(crate) fn mark(&self) -> &str {
-        &self.mark
-    }
-
-    /// Returns a lock name that is unique to this run.
+    /// Returns a lock name that is unique to this run, also for a contender that cannot use the namespace.
     pub(crate) fn name(&self, of: &str) -> String {
-        format!("{}-{of}", self.mark())
+        format!("polylock-bench-{}-{of}", self.id)
     }
 
-    /// Returns the URL for polylock. If unique names are not enough to isolate the run, the URL selects a
-    /// separate folder, node, prefix, table or schema.
-    pub(crate) fn ours(&self) -> String {
-        let (path, query) = self.url.split_once('?').map_or((&*self.url, None), |(p, q)| (p, Some(q)));
-        let (path, query) = match self.backend() {
-            "file" | "zookeeper" => {
-                (format!("{}/{}", path.trim_end_matches('/'), self.mark), query.map(str::to_owned))
-            }
-            "s3" => {
-                // The rights of the keys may end at the default prefix.
-                let has_prefix = self.authority().is_ok_and(|it| !it.path.trim_matches('/').is_empty());
-                let default = if has_prefix { "" } else { "/polylock" };
-                (format!("{}{default}/{}", path.trim_end_matches('/'), self.mark), query.map(str::to_owned))
-            }
-            backend @ ("mysql" | "postgres") => {
-                let key = if backend == "mysql" { "table=" } else { "schema=" };
-                let others = query.unwrap_or("").split('&').filter(|option| !option.starts_with(key));
-                let own = format!("{key}{}", self.table());
-                let options: Vec<_> = others.filter(|o| !o.is_empty()).chain([&*own]).collect();
-                (path.to_owned(), Some(options.join("&")))
-            }
-            _ => (path.to_owned(), query.map(str::to_owned)),
-        };
-        query.map_or_else(|| path.clone(), |query| format!("{path}?{query}"))
+    /// Returns the URL of the scratch namespace.
+    pub(crate) fn ours(&self) -> &str {
+        &self.scratch_url
     }
 
     /// The table or schema under which we lock in a database.
-    pub(crate) fn table(&self) -> String {
-        self.mark.replace('-', "_")
+    #[cfg(any(feature = "mysql", feature = "postgres"))]
+    pub(crate) fn table(&self) -> Result<String> {
+        let table =
+            self.backend_url()?.take_option(if self.backend() == "mysql" { "table" } else { "schema" });
+        table.ok_or_else(|| Failure::new("the scratch namespace has no tables"))
     }
 
     /// The URL of [`ours`](Self::ours) as its backend gets it, without the options that every backend has.
     pub(crate) fn backend_url(&self) -> Result<Url> {
-        let mut url = Url::parse(&self.ours())?;
+        let mut url = Url::parse(self.ours())?;
         url.take_core_options(polylock::Options::default())?;
         Ok(url)
     }
@@ -162,7 +167,7 @@ impl Target {
 
 impl fmt::Debug for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Target({}, {})", self.shown(), self.mark)
+        write!(f, "Target({}, {})", self.shown(), self.id)
     }
 }
 
@@ -171,7 +176,7 @@ mod tests {
     use super::*;
 
     fn target(url: &str) -> Target {
-        Target { url: url.into(), mark: "polylock-bench-0".into() }
+        Target { url: url.into(), ..Target::new("memory:").unwrap() }
     }
 
     #[test]
@@ -199,29 +204,9 @@ mod tests {
         assert!(Target::new("pigeon://h").is_err());
     }
 
-    #[cfg(feature = "file")]
-    #[test]
-    fn we_lock_in_a_folder_of_our_own() {
-        assert_eq!(target("file:///tmp/x/?ttl=1s").ours(), "file:///tmp/x/polylock-bench-0?ttl=1s");
-    }
-
     #[cfg(feature = "s3")]
     #[test]
-    fn we_lock_below_a_prefix_of_our_own() {
-        assert_eq!(
-            target("s3://k:a/b@bucket?skew=1s").ours(),
-            "s3://k:a/b@bucket/polylock/polylock-bench-0?skew=1s"
-        );
-        assert_eq!(target("s3://bucket/app/").ours(), "s3://bucket/app/polylock-bench-0");
+    fn the_keys_of_s3_are_redacted() {
         assert_eq!(target("s3://k:a/b@bucket?session_token=t0k3n").redact("a/b t0k3n"), "… …");
-    }
-
-    #[cfg(feature = "mysql")]
-    #[test]
-    fn we_lock_in_a_table_of_our_own() {
-        assert_eq!(
-            target("mysql://u@h/d?table=a&tls=verify").ours(),
-            "mysql://u@h/d?tls=verify&table=polylock_bench_0"
-        );
     }
 }

@@ -36,6 +36,8 @@ fn main() -> ExitCode {
         Trial::test("full::mariadb_is_measured_and_left_without_tables", mariadb),
         #[cfg(feature = "postgres")]
         Trial::test("full::postgres_is_measured_and_left_without_schemas", postgres),
+        #[cfg(feature = "postgres")]
+        Trial::test("postgres::a_run_leaves_half_of_the_free_connections", few_connections),
         #[cfg(feature = "kubernetes")]
         Trial::test("full::kubernetes::is_measured_briefly_and_keeps_only_the_leases_of_others", kubernetes),
         #[cfg(feature = "s3")]
@@ -234,6 +236,41 @@ fn postgres() -> Result<(), Failed> {
     Ok(())
 }
 
+#[cfg(feature = "postgres")]
+fn few_connections() -> Result<(), Failed> {
+    use lock_conformance::Server;
+
+    /// Once the benchmark has counted the free connections, an application takes half of them.
+    struct Application(lock_conformance::servers::Postgres);
+
+    impl lock_bench::Progress for Application {
+        fn begin(&self, _: &str, _: u64) {
+            self.0.sql("ALTER ROLE locks CONNECTION LIMIT 20").unwrap();
+        }
+
+        fn step(&self, _: &str) {}
+    }
+
+    let application = Application(lock_conformance::servers::Postgres::start(&[])?);
+    let server = &application.0;
+    server.sql("ALTER ROLE locks CONNECTION LIMIT 41")?;
+    let mut plan = quick(&format!("{}&connect_timeout=20s&request_timeout=10s", server.url(None)));
+    (plan.rounds, plan.workloads) = (1, [Workload::Throughput, Workload::HandoverBetween].into());
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let found = runtime.block_on(lock_bench::compare(&plan, &application, std::future::pending()));
+    assert_eq!(found.results.measurements.iter().filter(|it| is_measured(it)).count(), 3, "{found:?}");
+    let warnings = found.warnings.join("\n");
+    for words in ["processes\" was skipped", "connections=4 instead of 10", "a pool of 6", "40 free"] {
+        assert!(warnings.contains(words), "{words}: {warnings}");
+    }
+    assert_eq!(server.sql("SELECT nspname FROM pg_namespace WHERE nspname LIKE 'polylock%'")?, "");
+
+    server.sql("ALTER ROLE locks CONNECTION LIMIT 10")?;
+    let failures = lock_bench::broken(&run(&plan));
+    assert!(failures[0].contains("at least 6 connections are needed"), "{failures:?}");
+    Ok(())
+}
+
 /// Runs the workloads of a store of documents, and counts the requests of a pair through a link.
 #[cfg(any(feature = "kubernetes", feature = "s3"))]
 fn store(server: &impl lock_conformance::Server) -> Result<(), Failed> {
@@ -265,7 +302,7 @@ fn kubernetes() -> Result<(), Failed> {
     server.command(&["POST", &server.leases(), r#"{"metadata": {"name": "of-others"}}"#])?;
     store(&server)?;
     let left = server.command(&["GET", &server.leases()])?;
-    assert!(left.contains("of-others") && !left.contains("polylock-bench"), "{left}");
+    assert!(left.contains("of-others") && !left.contains("polylock-scratch"), "{left}");
     Ok(())
 }
 
@@ -277,7 +314,7 @@ fn s3() -> Result<(), Failed> {
     server.command(&["PUT", "suite/of-others", "text"])?;
     store(&server)?;
     let left = server.command(&["GET", "?list-type=2"])?;
-    assert!(left.contains("of-others") && !left.contains("polylock-bench"), "{left}");
+    assert!(left.contains("of-others") && !left.contains("polylock-scratch"), "{left}");
     Ok(())
 }
 

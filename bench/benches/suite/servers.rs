@@ -14,6 +14,9 @@ use lock_conformance::{
 
 use crate::{Part, Result};
 
+/// Enough that no workload is reduced.
+const CONNECTIONS: &str = "--max-connections=500";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Backend {
     Memory,
@@ -98,8 +101,10 @@ impl Backend {
             Self::RedisQuorum => Box::new(RedisQuorum::start(5, Redis::DURABLE)?),
             Self::Etcd => Box::new(Etcd::start()?),
             Self::Zookeeper => Box::new(ZooKeeper::start()?),
-            Self::Mariadb => Box::new(Mysql::mariadb(&[])?),
-            Self::Mysql => Box::new(Mysql::oracle(Mysql::find_oracle().ok_or("there is no mysqld")?, &[])?),
+            Self::Mariadb => Box::new(Mysql::mariadb(&[CONNECTIONS])?),
+            Self::Mysql => {
+                Box::new(Mysql::oracle(Mysql::find_oracle().ok_or("there is no mysqld")?, &[CONNECTIONS])?)
+            }
             Self::Postgres => Box::new(Postgres::start(&[])?),
             Self::Kubernetes => Box::new(Kubernetes::start()?),
             Self::S3 => Box::new(Minio::start()?),
@@ -116,6 +121,7 @@ impl Backend {
                 Box::new(ZooKeeper::start_with(1, "forceSync=yes\npreAllocSize=65536\n", &[])?)
             }
             Self::Mariadb => Box::new(Mysql::mariadb(&[
+                CONNECTIONS,
                 "--innodb-flush-log-at-trx-commit=1",
                 "--innodb-log-file-size=96M",
             ])?),

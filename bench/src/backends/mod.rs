@@ -59,7 +59,7 @@ const ALL: &[Backend] = &[
     #[cfg(feature = "kubernetes")]
     Backend {
         name: "kubernetes",
-        probe: |target| Box::pin(boxed(servers::kubernetes::probe::Kubernetes::connect(target))),
+        probe: |target| Box::pin(boxed(async { Ok(servers::kubernetes::probe::Kubernetes(target.clone())) })),
         drivers: &servers::kubernetes::drivers::ALL,
         usual_port: None,
     },

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 pub(crate) use external::ExternalClient;
 pub(crate) use ours::{Ours, Renewals, Watched, connect};
+use polylock::guarantees::Guarantees;
 
 use crate::{
     failure::Result,
@@ -41,6 +42,11 @@ pub(crate) trait Client: Send + Sync {
 
     /// A peer in another process, which measures itself.
     fn external(&self) -> Option<&ExternalClient> {
+        None
+    }
+
+    /// Returns what polylock guarantees on this server. Other contenders return `None`.
+    fn guarantees(&self) -> Option<Guarantees> {
         None
     }
 

@@ -34,7 +34,7 @@ impl Contender for Ours {
 
 /// Connects polylock to `target`. Settings in the URL override `options`.
 pub(crate) async fn connect(target: &Target, options: Options) -> Result<Locks> {
-    Ok(polylock::connect_with(&target.ours(), options).await?)
+    Ok(polylock::connect_with(target.ours(), options).await?)
 }
 
 struct Opened(Locks);
@@ -43,6 +43,10 @@ struct Opened(Locks);
 impl Client for Opened {
     fn lock(&self, name: &str) -> Result<Box<dyn Lock>> {
         Ok(Box::new(Handle { lock: self.0.lock(name)?, guard: None }))
+    }
+
+    fn guarantees(&self) -> Option<Guarantees> {
+        Some(self.0.guarantees())
     }
 
     async fn close(&self) {
@@ -82,7 +86,7 @@ pub(crate) struct Watched {
 impl Watched {
     /// Connects polylock to `target`, and records its leases in `renewals`.
     pub(crate) async fn connect(target: &Target, options: Options, renewals: Arc<Renewals>) -> Result<Locks> {
-        let mut url = Url::parse(&target.ours())?;
+        let mut url = Url::parse(target.ours())?;
         let options = url.take_core_options(options)?;
         let backend = (target.driver()?.connect)(url).await?;
         let watched = Self { backend, options: options.clone(), renewals };

@@ -7,6 +7,7 @@ use super::{
     page::{Column, Section, Table},
     plot::plots,
     row::Row,
+    summary::WARNINGS,
 };
 use crate::results::Kind;
 
@@ -19,10 +20,18 @@ pub(super) fn write(sections: &[Section]) -> String {
     );
     let links =
         sections.iter().map(|Section { title, .. }| format!("<a href=\"#{}\">{title}</a>\n", anchor(title)));
-    let _ = writeln!(out, "<nav>\n{}</nav>", links.collect::<String>());
+    let mut links = Some(links.collect::<String>());
     for section in sections {
+        // The summary and its warnings come before the links.
+        if let Some(links) = links.take_if(|_| section.conclusion.is_empty() && section.title != WARNINGS) {
+            let _ = writeln!(out, "<nav>\n{links}</nav>");
+        }
         let (title, text) = (section.title, section.text);
-        let _ = writeln!(out, "<section id=\"{}\">\n<h2>{title}</h2>\n<p>{text}</p>", anchor(title));
+        let _ = writeln!(out, "<section id=\"{}\">\n<h2>{title}</h2>", anchor(title));
+        if !section.conclusion.is_empty() {
+            let _ = writeln!(out, "<p class=\"conclusion\">{}</p>", xml(&section.conclusion));
+        }
+        let _ = writeln!(out, "<p>{text}</p>");
         let ours: Vec<_> = section.rows.iter().filter(|row| row.kind == Kind::Ours).collect();
         out.push_str(&plots(&ours, |row| &row.server));
         contests(&mut out, &section.rows);
@@ -54,9 +63,9 @@ fn table(out: &mut String, Table { columns, lines }: &Table) {
     let heads = columns.iter().map(|column| column.head.clone()).collect();
     for (tag, cells) in [("th", &heads)].into_iter().chain(lines.iter().map(|line| ("td", line))) {
         out.push_str("<tr>");
-        for (Column { is_number, .. }, cell) in columns.iter().zip(cells) {
+        for (Column { is_number, head }, cell) in columns.iter().zip(cells) {
             let class = if *is_number { " class=\"number\"" } else { "" };
-            let _ = write!(out, "<{tag}{class}>{}</{tag}>", xml(cell));
+            let _ = write!(out, "<{tag}{class} data-head=\"{}\">{}</{tag}>", xml(head), xml(cell));
         }
         out.push_str("</tr>\n");
     }

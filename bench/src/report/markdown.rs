@@ -16,8 +16,11 @@ settings. Before you rely on them, measure your own servers.
 
 pub(crate) fn write(sections: &[Section]) -> String {
     let mut out = INTRODUCTION.to_owned();
-    for Section { title, text, tables, .. } in sections {
+    for section @ Section { title, text, tables, .. } in sections {
         let _ = writeln!(out, "\n## {title}");
+        if !section.conclusion.is_empty() {
+            let _ = write!(out, "\n{}", section.wrapped_conclusion(escape::markdown));
+        }
         if !text.is_empty() {
             let _ = writeln!(out, "\n{text}");
         }

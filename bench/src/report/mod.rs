@@ -1,8 +1,10 @@
 //! Formats [`Results`] for a terminal, the documentation or a browser.
 //!
-//! `page` describes what a report contains, and `row` the figures of one measurement. Three writers print that.
+//! A report opens with the table of `summary` and the sentence of `conclusion`. `page` describes the other sections, and
+//! `row` the figures of one measurement. Three writers print them.
 
 pub(crate) mod cell;
+mod conclusion;
 pub(crate) mod escape;
 mod html;
 pub(crate) mod markdown;
@@ -11,26 +13,51 @@ pub(crate) mod page;
 mod plot;
 pub(crate) mod ratio;
 pub(crate) mod row;
+mod summary;
 pub(crate) mod terminal;
 
-use crate::results::Results;
 #[cfg(feature = "suite")]
 pub use crate::suite::page::{manual, suite_tables};
+use crate::{comparison::Comparison, results::Results};
 
 /// Plain text for a terminal of 100 columns.
 #[must_use]
 pub fn table(results: &Results) -> String {
-    terminal::write(&page::sections(results))
+    Comparison::from(results.clone()).table()
 }
 
 /// All tables, in Markdown.
 #[must_use]
 pub fn markdown(results: &Results) -> String {
-    markdown::write(&page::sections(results))
+    Comparison::from(results.clone()).markdown()
 }
 
 /// One file for a browser, with plots. It loads nothing.
 #[must_use]
 pub fn html(results: &Results) -> String {
-    html::write(&page::sections(results))
+    Comparison::from(results.clone()).html()
+}
+
+impl Comparison {
+    /// Like [`table()`], with the guarantees and the warnings.
+    #[must_use]
+    pub fn table(&self) -> String {
+        terminal::write(&self.sections())
+    }
+
+    /// Like [`markdown()`], with the guarantees and the warnings.
+    #[must_use]
+    pub fn markdown(&self) -> String {
+        markdown::write(&self.sections())
+    }
+
+    /// Like [`html()`], with the guarantees and the warnings.
+    #[must_use]
+    pub fn html(&self) -> String {
+        html::write(&self.sections())
+    }
+
+    fn sections(&self) -> Vec<page::Section> {
+        summary::sections(self).into_iter().chain(page::sections(&self.results)).collect()
+    }
 }

@@ -3,15 +3,36 @@
 use std::collections::BTreeMap;
 
 use super::row::{Row, figures, server};
-use crate::results::{Kind, Results, Workload};
+use crate::results::{Results, Workload};
 
 pub(crate) struct Section {
     pub(crate) title: &'static str,
+    /// A sentence derived from the data, which comes first. Most sections have none.
+    pub(crate) conclusion: String,
     /// In lines of at most 100 columns.
     pub(crate) text: &'static str,
     pub(crate) tables: Vec<Table>,
     /// The measurements that the tables are about, for plots.
     pub(crate) rows: Vec<Row>,
+}
+
+impl Section {
+    /// Creates a section that has only a table.
+    pub(crate) fn of_table(title: &'static str, table: Table) -> Self {
+        Self { title, conclusion: String::new(), text: "", tables: vec![table], rows: Vec::new() }
+    }
+
+    /// Breaks the conclusion into lines of at most 100 columns, each with a line end.
+    pub(crate) fn wrapped_conclusion(&self, escape: fn(&str) -> String) -> String {
+        let mut lines: Vec<String> = Vec::new();
+        for word in escape(&self.conclusion).split_whitespace() {
+            match lines.last_mut().filter(|line| line.len() + word.len() < 100) {
+                Some(line) => line.extend([" ", word]),
+                None => lines.push(word.into()),
+            }
+        }
+        lines.into_iter().map(|line| line + "\n").collect()
+    }
 }
 
 pub(crate) struct Table {
@@ -34,7 +55,7 @@ pub(crate) fn numbers(head: &str) -> Column {
     Column { head: head.to_owned(), is_number: true }
 }
 
-/// An overview, how to read the tables, each workload that the results have, and where it was measured.
+/// How to read the tables, each workload that the results have, and where it was measured.
 pub(crate) fn sections(results: &Results) -> Vec<Section> {
     let mut measurements: Vec<_> = results.measurements.iter().collect();
     measurements.sort_by_key(|it| (it.server, it.contender.kind, &it.contender.name));
@@ -42,57 +63,24 @@ pub(crate) fn sections(results: &Results) -> Vec<Section> {
     for measurement in measurements {
         workloads.entry(measurement.workload).or_default().push(Row::new(results, measurement));
     }
-    let mut sections = vec![overview(results, &workloads), how_to_read()];
+    let mut sections = vec![how_to_read()];
     sections.extend(workloads.into_iter().map(|(workload, rows)| section(workload, rows)));
     sections.extend([setting(results), servers(results)]);
     sections
 }
 
-/// Summarizes polylock on every server: one or two figures per workload, and the cost of a lock without
-/// polylock.
-fn overview(results: &Results, workloads: &BTreeMap<Workload, Vec<Row>>) -> Section {
-    const SHOWN: [(&str, Kind, Workload, &str, &str); 7] = [
-        ("lock and unlock, µs", Kind::Ours, Workload::Uncontended, "pair", "p50 µs"),
-        ("the same, cheapest, µs", Kind::Cheapest, Workload::Uncontended, "pair", "p50 µs"),
-        ("locks a second", Kind::Ours, Workload::Throughput, "pairs", "1/s"),
-        ("hand-over to another process, µs", Kind::Ours, Workload::HandoverBetween, "time", "p50 µs"),
-        ("shares of the waiters, % of an even one", Kind::Ours, Workload::HandoverBetween, "shares", "%"),
-        ("commands a second for 100 waiters", Kind::Ours, Workload::Waiting, "commands", "1/s"),
-        ("after a crash, from the lease's end, ms", Kind::Ours, Workload::Crash, "after lease", "p50 ms"),
-    ];
-    let shown: Vec<_> =
-        SHOWN.iter().filter(|(_, _, workload, ..)| workloads.contains_key(workload)).collect();
-    let line = |index| {
-        let mut cells = vec![server(results, index)];
-        for (_, kind, workload, figure, unit) in &shown {
-            let row = workloads[workload].iter().find(|row| row.server == cells[0] && row.kind == *kind);
-            cells.push(row.map(|row| row.text(figure, unit)).unwrap_or_default());
-        }
-        cells
-    };
-    Section {
-        title: "Overview",
-        text: if workloads.is_empty() {
-            "Nothing was measured."
-        } else {
-            {
-                "polylock on each server, and beside it the cheapest lock there. The difference is what a fencing\n\
-             token and a fair queue cost, and on a database the lease."
-            }
-        },
-        tables: vec![Table {
-            columns: [words("server")]
-                .into_iter()
-                .chain(shown.iter().map(|(head, ..)| numbers(head)))
-                .collect(),
-            lines: (0..results.servers.len()).map(line).collect(),
-        }],
-        rows: Vec::new(),
-    }
-}
-
 fn how_to_read() -> Section {
     let words = [
+        ("latency", "the median time to acquire and release a lock that nobody else wants"),
+        ("throughput", "how many locks 64 tasks of one process acquire and release per second"),
+        (
+            "hand-over",
+            "the median time from a release until the next waiter, in one of four processes, has the lock",
+        ),
+        (
+            "tie",
+            "two figures whose rounds overlap, or that differ by less than a third, as separate runs often do",
+        ),
         (
             "cheapest",
             "the cheapest requests that lock on this server, on the bare driver: without a fencing token, without a \
@@ -138,7 +126,7 @@ fn section(workload: Workload, rows: Vec<Row>) -> Section {
         lines: rows.iter().filter(|row| !row.note.is_empty()).map(note).collect(),
     };
     let tables = [measured, notes].into_iter().filter(|table| !table.lines.is_empty()).collect();
-    Section { title: workload.title(), text: meaning(workload), tables, rows }
+    Section { title: workload.title(), conclusion: String::new(), text: meaning(workload), tables, rows }
 }
 
 /// Explains what a workload does and what its results mean.
@@ -205,7 +193,7 @@ fn setting(results: &Results) -> Section {
 fn pairs(title: &'static str, pairs: Vec<(&str, String)>) -> Section {
     let lines = pairs.into_iter().map(|(word, meaning)| vec![word.to_owned(), meaning]).collect();
     let table = Table { columns: vec![words("what"), words("value")], lines };
-    Section { title, text: "", tables: vec![table], rows: Vec::new() }
+    Section::of_table(title, table)
 }
 
 fn servers(results: &Results) -> Section {
@@ -217,5 +205,5 @@ fn servers(results: &Results) -> Section {
         columns: ["server", "version", "a write survives", "servers", "URL"].map(words).into(),
         lines: results.servers.iter().enumerate().map(line).collect(),
     };
-    Section { title: "Servers", text: "", tables: vec![table], rows: Vec::new() }
+    Section::of_table("Servers", table)
 }

@@ -5,8 +5,7 @@ use std::fmt::Write as _;
 
 use super::{
     cell::Cell,
-    escape::xml,
-    number::number,
+    escape::{printable, xml},
     row::{Row, figures},
 };
 use crate::results::Kind;
@@ -14,6 +13,10 @@ use crate::results::Kind;
 const WIDTH: f64 = 400.0;
 /// The height of a row, including its text and the dots below it.
 const HEIGHT: usize = 44;
+/// The most steps between the labels of an axis.
+const STEPS: f64 = 6.0;
+/// How many characters of a label and its value fit beside each other.
+const CHARACTERS: usize = 48;
 
 /// A row in one plot.
 struct Line {
@@ -32,7 +35,7 @@ pub(super) fn plots(rows: &[&Row], label: fn(&Row) -> &String) -> String {
             let cells: Vec<&Cell> = row.cells.iter().filter(|cell| cell.figure == figure).collect();
             let texts: Vec<_> = cells.iter().map(|cell| cell.text.as_str()).collect();
             let values: Vec<_> = cells.iter().flat_map(|cell| cell.values.iter().copied()).collect();
-            let (label, text) = (xml(label(row)), texts.join(" / "));
+            let (label, text) = (printable(label(row)), texts.join(" / "));
             (!values.is_empty()).then_some(Line { label, kind: row.kind, text, values })
         };
         let lines: Vec<_> = rows.iter().filter_map(line).collect();
@@ -48,11 +51,11 @@ pub(super) fn plots(rows: &[&Row], label: fn(&Row) -> &String) -> String {
 
 fn plot(out: &mut String, figure: &str, lines: &[Line]) {
     let bottom = HEIGHT * lines.len();
-    let told: Vec<_> = lines.iter().map(|line| format!("{}: {}", line.label, line.text)).collect();
+    let told: Vec<_> = lines.iter().map(|line| format!("{}: {}", xml(&line.label), line.text)).collect();
     let (height, told) = (bottom + 18, told.join("; "));
     let _ = writeln!(
         out,
-        "<svg viewBox=\"-20 0 440 {height}\" role=\"img\" aria-label=\"{figure}\"><desc>{told}</desc>"
+        "<svg viewBox=\"-8 0 416 {height}\" role=\"img\" aria-label=\"{figure}\"><desc>{told}</desc>"
     );
 
     // A logarithmic scale cannot show zero, so such a value appears only in the text.
@@ -63,14 +66,27 @@ fn plot(out: &mut String, figure: &str, lines: &[Line]) {
     let first = all.iter().copied().reduce(f64::min).unwrap_or(0.0).floor();
     let last = all.iter().copied().reduce(f64::max).unwrap_or(0.0).ceil().max(first + 1.0);
     let x = |power: f64| (power - first) / (last - first) * WIDTH;
-    for power in first as i32..=last as i32 {
-        let (x, text) = (x(f64::from(power)), number(10_f64.powi(power)));
+    let step = ((last - first) / STEPS).ceil() as usize;
+    for power in (first as i32..=last as i32).step_by(step) {
+        let (x, y, text) = (x(f64::from(power)), bottom + 14, power_of_ten(power));
+        // A centred label at either end would be clipped.
+        let anchor = if x < 20.0 {
+            "start"
+        } else if x > WIDTH - 20.0 {
+            "end"
+        } else {
+            "middle"
+        };
         let _ = writeln!(out, "<path d=\"M{x:.0} 0V{bottom}\"/>");
-        let _ = writeln!(out, "<text class=\"scale\" x=\"{x:.0}\" y=\"{}\">{text}</text>", bottom + 14);
+        let _ = writeln!(
+            out,
+            "<text class=\"scale\" text-anchor=\"{anchor}\" x=\"{x:.0}\" y=\"{y}\">{text}</text>"
+        );
     }
 
     for (index, line) in lines.iter().enumerate() {
         let Line { label, text, .. } = line;
+        let label = xml(&shortened(label, CHARACTERS.saturating_sub(text.len())));
         let (top, middle) = (HEIGHT * index + 16, HEIGHT * index + 30);
         let _ = writeln!(out, "<text y=\"{top}\">{label}</text>");
         let _ = writeln!(out, "<text class=\"value\" x=\"{WIDTH}\" y=\"{top}\">{text}</text>");
@@ -85,6 +101,22 @@ fn plot(out: &mut String, figure: &str, lines: &[Line]) {
         out.push_str("</g>\n");
     }
     out.push_str("</svg>\n");
+}
+
+/// Formats a label of an axis in few characters: `0.01`, `100`, `10k`, `1M`.
+fn power_of_ten(power: i32) -> String {
+    match power {
+        -3..=-1 => format!("0.{}1", "0".repeat((-1 - power) as usize)),
+        0..=8 => format!("1{}{}", "0".repeat(power as usize % 3), ["", "k", "M"][power as usize / 3]),
+        _ => format!("1e{power}"),
+    }
+}
+
+fn shortened(label: &str, characters: usize) -> String {
+    if label.chars().count() <= characters {
+        return label.into();
+    }
+    label.chars().take(characters.saturating_sub(1)).chain(['…']).collect()
 }
 
 fn class(kind: Kind) -> &'static str {

@@ -13,8 +13,10 @@ const STYLE: TableStyle = TableStyle::new().header_separator(LineStyle::none().f
 
 pub(crate) fn write(sections: &[Section]) -> String {
     let mut out = String::new();
-    for Section { title, text, tables, .. } in sections {
-        let _ = writeln!(out, "{title}\n{text}");
+    for section @ Section { title, text, tables, .. } in sections {
+        let conclusion = section.wrapped_conclusion(printable);
+        let gap = if conclusion.is_empty() { "" } else { "\n" };
+        let _ = writeln!(out, "{title}\n{conclusion}{gap}{text}");
         for Table { columns, lines } in tables {
             let mut table = comfy_table::Table::new();
             table.load_style(STYLE).set_content_arrangement(ContentArrangement::Dynamic).set_width(100);

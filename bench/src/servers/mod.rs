@@ -23,7 +23,6 @@ pub(crate) mod login;
 pub(crate) mod none;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 mod pool;
-#[cfg(any(feature = "kubernetes", feature = "s3"))]
 mod store;
 #[cfg(any(feature = "etcd", feature = "redis", feature = "zookeeper"))]
 mod stream;

@@ -9,11 +9,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::{failure::Result, target::Target};
 
-/// As many as our backends have by default.
-pub(super) const CONNECTIONS: usize = 10;
-/// For locks that are bound to their connection: one for each that is held or waited for.
-pub(super) const UNBOUNDED: usize = 140;
-
 pub(super) type Dial<C> = fn(&Target) -> BoxFuture<'_, Result<C>>;
 
 /// Lends out a connection for one operation at a time, the most recently used one first.

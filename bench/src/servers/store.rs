@@ -1,4 +1,4 @@
-//! What Kubernetes and S3 have in common.
+//! Helpers for the servers that only polylock's own backend describes: Kubernetes, S3 and memcached.
 
 use crate::{failure::Result, results, target::Target};
 
@@ -17,6 +17,7 @@ pub(super) async fn describe(target: &Target, durability: &str) -> Result<result
 }
 
 /// The bare clients use the default provider of rustls, and panic if there is none.
+#[cfg(any(feature = "kubernetes", feature = "s3"))]
 pub(super) fn choose_cryptography() {
     // An error means that the program has chosen one.
     let _ = rustls::crypto::ring::default_provider().install_default();

@@ -40,5 +40,5 @@ pub async fn run(
     stop: impl Future<Output = ()> + Send,
 ) -> Results {
     let contenders = if setting == Setting::Local { contenders::on } else { contenders::rivals };
-    run_in(Scope { contenders, is_relayed: setting == Setting::Link }, plan, progress, stop).await
+    run_in(Scope { contenders, is_relayed: setting == Setting::Link }, plan, progress, stop).await.results
 }

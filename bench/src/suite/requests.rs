@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Link;
 use crate::{
-    backends::{self, contenders},
+    backends::contenders,
     failure::{Failure, Result},
     target::Target,
 };
@@ -21,8 +21,11 @@ const PAIRS: u32 = 20;
 ///
 /// The locks stay on the server.
 pub async fn requests_of_a_pair(url: &str, link: &mut Link) -> Result<BTreeMap<String, f64>> {
-    let target = Target::new(url)?;
-    count(&target, link).await.map_err(|failure| Failure::new(target.redact(failure.text())))
+    let mut target = Target::new(url)?;
+    let scratch = target.isolate()?;
+    let counts = count(&target, link).await;
+    scratch.remove().await?;
+    counts.map_err(|failure| Failure::new(target.redact(failure.text())))
 }
 
 async fn count(target: &Target, link: &mut Link) -> Result<BTreeMap<String, f64>> {
@@ -39,6 +42,5 @@ async fn count(target: &Target, link: &mut Link) -> Result<BTreeMap<String, f64>
         counts.insert(contender.identity().name, (link.requests()? - before) as f64 / f64::from(PAIRS));
         client.close().await;
     }
-    backends::probe(target).await?.clean_up().await?;
     Ok(counts)
 }

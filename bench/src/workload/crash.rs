@@ -3,7 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use polylock::{Options, backend::Moment, guarantees::Promise};
-use tokio::time::{sleep, timeout};
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 
 use super::{Harness, Outcomes};
 use crate::{
@@ -39,7 +42,9 @@ async fn turns(harness: &Harness<'_>) -> Result<Figures> {
         let mut holder = Child::start(harness.target, Instruction::HoldOne { ttl: TTL }).await?;
         holder.receive(TIMEOUT).await?.lease()?;
         let lock = locks.lock(harness.target.name("crash"))?;
-        let waiter = tokio::spawn(async move { (lock.acquire().await, Moment::now()) });
+        // The set aborts the waiter if the run is stopped. Otherwise it would take the lock after the cleanup.
+        let mut waiter = JoinSet::new();
+        waiter.spawn(async move { (lock.acquire().await, Moment::now()) });
         // Let the waiter start, and then kill between two renewals. A renewal in flight would extend the
         // lease by an unknown time.
         while locks.statistics().waiting == 0 {
@@ -52,9 +57,11 @@ async fn turns(harness: &Harness<'_>) -> Result<Figures> {
         }
         holder.kill().await?;
         let killed = Moment::now();
-        let (acquired, at) = timeout(TIMEOUT, waiter)
+        let (acquired, at) = timeout(TIMEOUT, waiter.join_next())
             .await
-            .map_err(|_| Failure::new(format!("no take-over within {TIMEOUT:?}")))??;
+            .ok()
+            .flatten()
+            .ok_or_else(|| Failure::new(format!("no take-over within {TIMEOUT:?}")))??;
         acquired?.release().await?;
         takeovers.push(Takeover {
             lease_left_ms: millis(lease.saturating_since(killed)),

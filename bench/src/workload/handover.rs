@@ -49,9 +49,9 @@ pub(crate) async fn between(harness: &Harness<'_>) -> Outcomes {
     let mut measured = Outcomes::new();
     let mut runners = Vec::new();
     for participant in &harness.participants {
-        match participant.client_for(Workload::HandoverBetween) {
-            Ok(_) => runners.push((&participant.identity, Ok(Vec::new()))),
-            Err(without) => measured.push((participant.identity.clone(), without.into())),
+        match participant.contender.lacks(Workload::HandoverBetween) {
+            None => runners.push((&participant.identity, Ok(Vec::new()))),
+            Some(why) => measured.push((participant.identity.clone(), Outcome::Absent(why.into()))),
         }
     }
     let total = (runners.len() * harness.plan.rounds) as u64;

@@ -176,8 +176,28 @@ impl Harness<'_> {
         }
     }
 
+    /// Returns a sentence for each part of the plan that the server has too few free connections for.
+    pub(crate) fn reductions(&self) -> Vec<String> {
+        let (budget, mut reductions, mut tasks) = (self.target.budget, Vec::new(), 1);
+        for &workload in &self.plan.workloads {
+            match (budget.refusal(workload), workload) {
+                (Some(why), _) => reductions.push(format!("{:?} was skipped: {why}", workload.title())),
+                (None, Workload::Throughput) => tasks = tasks.max(TASKS),
+                (None, Workload::HandoverWithin) => tasks = tasks.max(WAITERS),
+                (None, Workload::Waiting) => tasks = tasks.max(PARKED),
+                (None, _) => {}
+            }
+        }
+        reductions.extend(budget.reduction(tasks));
+        reductions.extend(budget.refusal_of_peers().filter(|_| self.plan.peers));
+        reductions
+    }
+
     /// Returns the outcomes to record if a workload does not run on this backend.
     pub(crate) fn left_out(&self, workload: Workload) -> Option<Outcomes> {
+        if let Some(why) = self.target.budget.refusal(workload) {
+            return Some(self.ours(Outcome::Absent(why)));
+        }
         let why = match (self.target.backend(), workload) {
             ("s3", Workload::HandoverBetween) => "waiters poll, so this would only measure `poll_interval`",
             (backend, Workload::Waiting | Workload::Holding | Workload::HoldingMany | Workload::Crash)

@@ -6,6 +6,7 @@ mod page;
 #[path = "../sample/mod.rs"]
 mod sample;
 mod suite;
+mod summary;
 mod tables;
 
 use lock_bench::results::{Figures, Kind, Measurement, Outcome, Results, Workload};

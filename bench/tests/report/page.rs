@@ -2,11 +2,11 @@
 
 use lock_bench::{
     report::{html, markdown, table},
-    results::Workload,
+    results::{Kind, Workload},
 };
 use roxmltree::{Document, Node};
 
-use crate::{elements, heading_depth, hostile, parsed, sample};
+use crate::{elements, heading_depth, hostile, measured, parsed, sample};
 
 #[test]
 fn the_page_loads_nothing_and_runs_nothing() {
@@ -109,5 +109,37 @@ fn plots_leave_their_colours_to_the_style_sheet_which_has_some_for_a_dark_screen
     let (light, dark) = style.split_once("prefers-color-scheme: dark").unwrap();
     for color in ["--paper:", "--text:", "--polylock:", "--raw:", "--cheapest:", "--peer:"] {
         assert!(light.contains(color) && dark.contains(color), "{color}");
+    }
+}
+
+#[test]
+fn the_labels_of_an_axis_fit_into_their_plot_and_do_not_overlap() {
+    let mut results = sample::results();
+    for (server, rate) in [(0, 0.000_02), (1, 9e9)] {
+        results.measurements.push(measured(
+            server,
+            Workload::Throughput,
+            Kind::Ours,
+            sample::throughput(rate, 1.0),
+        ));
+    }
+    let page = html(&results);
+    for plot in elements(&parsed(&page), "svg") {
+        let view: Vec<f64> =
+            plot.attribute("viewBox").unwrap().split(' ').map(|it| it.parse().unwrap()).collect();
+        let mut right = view[0];
+        for label in plot.children().filter(|node| node.attribute("class") == Some("scale")) {
+            // A digit of a wide font takes 8 units.
+            let width = 8.0 * label.text().unwrap().len() as f64;
+            let before = match label.attribute("text-anchor") {
+                Some("start") => 0.0,
+                Some("end") => width,
+                _ => width / 2.0,
+            };
+            let left = label.attribute("x").unwrap().parse::<f64>().unwrap() - before;
+            assert!(left >= right, "{label:?}");
+            right = left + width;
+        }
+        assert!(view[0] < right && right <= view[0] + view[2], "{plot:?}");
     }
 }

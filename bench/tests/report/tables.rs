@@ -114,7 +114,7 @@ fn nothing_is_said_about_what_was_not_measured() {
     let mut results = sample::results();
     results.measurements.retain(|measurement| measurement.workload == Workload::Waiting);
     let markdown = markdown(&results);
-    assert!(markdown.contains("\n| server | commands a second for 100 waiters |\n"), "{markdown}");
+    assert!(markdown.contains("\n| etcd | 3.5.21 | – | – | – | unknown |\n"), "{markdown}");
     for report in [table(&results), markdown, html(&results)] {
         for word in ["Uncontended lock", "Many locks", "Hand-over", "Crash of", "NaN"] {
             assert!(!report.contains(word), "{word}: {report}");
@@ -189,7 +189,7 @@ fn every_row_of_a_markdown_table_has_as_many_cells_as_its_head() {
             assert!(head.is_none_or(|head| head == cells && line.ends_with('|')), "{line}");
         }
         let tables = events(&markdown).filter(|event| matches!(event, Event::Start(Tag::Table(_)))).count();
-        // Each workload has a table, as do the overview, the glossary, the settings and the servers.
+        // Each workload has a table, as do the summary, the glossary, the settings and the servers.
         let workloads: BTreeSet<_> = results.measurements.iter().map(|it| it.workload).collect();
         assert!(tables >= workloads.len() + 4, "{tables} tables in {markdown}");
         let written = markdown.split("\n\n").filter(|block| block.starts_with('|')).count();

@@ -25,9 +25,12 @@ Beside our locks, \"cheapest\" sends the fewest requests that lock at all, witho
 what can be trusted is the ratio to the cheapest, and for hand-overs to the best other lock. Nothing else should run meanwhile, and the server should \
 be the one that will be used, as it will be configured: it is under full load for minutes.
 
-All that is made on a server is called polylock-bench- and something random, and removed at the end, also after \
-Ctrl-C, which stops and prints what was measured. In a database there are tables for that time, so its user must be \
-allowed to make them. On Kubernetes it needs the verbs update, list and delete on Leases, and on S3 permission to delete.
+The report opens with one table that compares your servers, and a conclusion. A difference within the noise is a tie.
+
+The benchmark uses at most half of the connections that a server reports as free, and warns you if that reduces a \
+workload. It locks under a temporary prefix, or in temporary tables, and removes them at the end. Ctrl-C also removes \
+them, and prints what was measured. Your user needs CREATE on a PostgreSQL database, CREATE and DROP on a MySQL database, \
+SCAN on Redis, the verbs update, list and delete on Kubernetes Leases, and permission to list and delete on S3.
 
 Exit codes:
   0      all was measured

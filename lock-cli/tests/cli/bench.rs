@@ -69,6 +69,7 @@ mod built {
         let shown = text(&output.stdout);
         assert!(shown.contains("polylock") && shown.contains("cheapest"), "{shown}");
         assert!(page.contains("<svg"), "no diagram");
+        assert!(page.contains("this build is not optimised") && page.contains("holder pause, partition"));
         for written in [shown, &record, &page] {
             assert!(!written.contains("s3cr3t"), "{written}");
         }

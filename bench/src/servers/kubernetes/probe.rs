@@ -1,21 +1,16 @@
 //! Kubernetes.
 
 use async_trait::async_trait;
-use futures_util::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::{
-    Config, ResourceExt,
-    api::{Api, DeleteParams, ListParams},
+    Config,
+    api::Api,
     config::{KubeConfigOptions, Kubeconfig},
 };
 
 use crate::{failure::Result, probe::Probe, results, servers::store, target::Target};
 
-pub(crate) struct Kubernetes {
-    leases: Api<Lease>,
-    described: results::Server,
-    mark: String,
-}
+pub(crate) struct Kubernetes(pub(crate) Target);
 
 /// Returns the Leases of the URL's cluster and namespace, through the connections of `kube` itself.
 pub(crate) async fn dial(target: &Target) -> Result<Api<Lease>> {
@@ -34,27 +29,10 @@ pub(crate) async fn dial(target: &Target) -> Result<Api<Lease>> {
     })
 }
 
-impl Kubernetes {
-    pub(crate) async fn connect(target: &Target) -> Result<Self> {
-        // The backend goes first, because its errors never repeat a part of the kubeconfig.
-        let described = store::describe(target, "that of its etcd").await?;
-        Ok(Self { leases: dial(target).await?, described, mark: target.mark().into() })
-    }
-}
-
 #[async_trait]
 impl Probe for Kubernetes {
     async fn describe(&mut self) -> Result<results::Server> {
-        Ok(self.described.clone())
-    }
-
-    async fn clean_up(&mut self) -> Result {
-        let Self { leases, mark, .. } = &*self;
-        let mut names: Vec<_> =
-            leases.list(&ListParams::default()).await?.iter().map(Lease::name_any).collect();
-        names.retain(|name| name.contains(mark));
-        let delete =
-            |name: String| async move { leases.delete(&name, &DeleteParams::default()).await.map(drop) };
-        Ok(stream::iter(names).map(delete).buffer_unordered(16).try_collect().await?)
+        // This runs before `dial`, whose errors could repeat a part of an invalid kubeconfig.
+        store::describe(&self.0, "that of its etcd").await
     }
 }

@@ -13,7 +13,7 @@ use crate::{
         driver::{Driver, LEASE, Locks, on_sql},
     },
     failure::{Failure, Result},
-    servers::pool::{CONNECTIONS, Lent, Pool, UNBOUNDED},
+    servers::pool::{Lent, Pool},
     target::Target,
 };
 
@@ -23,7 +23,8 @@ pub(crate) const ALL: [Driver; 2] =
 /// The statements that a lock costs that nobody waits for, prepared, in a pool like ours.
 async fn raw(target: &Target) -> Result<Arc<dyn Client>> {
     migrate(target).await?;
-    let (pool, table) = (Pool::new(target, CONNECTIONS, |target| Box::pin(dial(target))), target.table());
+    let (pool, table) =
+        (Pool::new(target, target.budget.pool(), |target| Box::pin(dial(target))), target.table()?);
     let of_table = |text: &str| text.trim_end().replace("`polylock`", &format!("`{table}`")).into();
     let acquire: Arc<str> = of_table(include_str!("raw/acquire.sql"));
     let release: Arc<str> = of_table(include_str!("raw/release.sql"));
@@ -93,7 +94,7 @@ impl Lock for RawLock {
 
 /// The server's own locks: no lease, no token, and gone with their connection.
 async fn get_lock(target: &Target) -> Result<Arc<dyn Client>> {
-    let pool = Pool::new(target, UNBOUNDED, |target| Box::pin(dial(target)));
+    let pool = Pool::new(target, target.budget.session_pool(), |target| Box::pin(dial(target)));
     Ok(Arc::new(Locks(move |name: &str| Ok(GetLock { pool: pool.clone(), name: name.into(), lent: None }))))
 }
 

@@ -34,8 +34,8 @@ fn options(target: &Target) -> Result<MysqlOptions> {
 
 /// Makes this run's tables.
 pub(crate) async fn migrate(target: &Target) -> Result {
-    // The migration also has the table of fences that all clients share, which `clean_up` must not drop.
-    let (all, table) = (options(target)?.migration(), target.table());
+    // The migration also has the table of fences that all clients share, which is outside the namespace.
+    let (all, table) = (options(target)?.migration(), target.table()?);
     let migration: String = all.split_inclusive(';').filter(|statement| statement.contains(&table)).collect();
     let mut connection = dial(target).await?;
     connection.execute(sqlx::raw_sql(AssertSqlSafe(migration))).await?;
@@ -109,15 +109,6 @@ impl Probe for Mysql {
             }
         }
         Some(commands)
-    }
-
-    async fn clean_up(&mut self) -> Result {
-        let table = self.target.table();
-        let text = format!(
-            "DROP TABLE IF EXISTS `{table}`, `{table}_queue`, `{table}_share`, `{table}_record`, `{table}_fence`"
-        );
-        self.connection.execute(sqlx::raw_sql(AssertSqlSafe(text))).await?;
-        Ok(())
     }
 }
 

@@ -16,7 +16,7 @@ use crate::{
         driver::{Driver, Locks, on_sql},
     },
     failure::{Failure, Result},
-    servers::pool::{CONNECTIONS, Lent, Pool, UNBOUNDED},
+    servers::pool::{Lent, Pool},
     target::Target,
 };
 
@@ -26,7 +26,8 @@ pub(crate) const ALL: [Driver; 2] =
 /// Sends the same prepared statements as an uncontended lock of ours, with a similar pool.
 async fn raw(target: &Target) -> Result<Arc<dyn Client>> {
     migrate(target).await?;
-    let (pool, schema) = (Pool::new(target, CONNECTIONS, |target| Box::pin(dial(target))), target.table());
+    let (pool, schema) =
+        (Pool::new(target, target.budget.pool(), |target| Box::pin(dial(target))), target.table()?);
     let [create, acquire, release] = [CREATE, ACQUIRE, RELEASE]
         .map(|text| Arc::<str>::from(text.replace("polylock.", &format!("{schema}."))));
     Ok(Arc::new(Locks(move |name: &str| {
@@ -83,7 +84,7 @@ impl Lock for RawLock {
 
 /// The server's own locks: no lease, no token, and gone with their connection.
 async fn advisory(target: &Target) -> Result<Arc<dyn Client>> {
-    let pool = Pool::new(target, UNBOUNDED, |target| Box::pin(dial(target)));
+    let pool = Pool::new(target, target.budget.session_pool(), |target| Box::pin(dial(target)));
     Ok(Arc::new(Locks(move |name: &str| {
         Ok(AdvisoryLock { pool: pool.clone(), lock: PgAdvisoryLock::new(name), held: None })
     })))

@@ -55,10 +55,4 @@ impl Probe for Postgres {
             topology: if standbys == "0" { "one server".into() } else { format!("{standbys} standbys") },
         })
     }
-
-    async fn clean_up(&mut self) -> Result {
-        let text = format!("DROP SCHEMA IF EXISTS {} CASCADE", self.target.table());
-        sqlx::raw_sql(AssertSqlSafe(text)).execute(&mut self.connection).await?;
-        Ok(())
-    }
 }

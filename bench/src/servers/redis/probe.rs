@@ -39,27 +39,6 @@ impl Redis {
     }
 }
 
-/// Deletes the keys with this mark. Returns `false` if there was none.
-async fn delete_keys(connection: &mut MultiplexedConnection, mark: &str) -> Result<bool> {
-    let (mut cursor, mut found) = (0_u64, false);
-    loop {
-        let mut scan = cmd("SCAN");
-        scan.arg(cursor).arg("MATCH").arg(format!("*{mark}*")).arg("COUNT").arg(1_000);
-        let (next, keys): (u64, Vec<String>) = scan.query_async(connection).await?;
-        if !keys.is_empty() {
-            // In a cluster, one command may delete keys of one slot only.
-            let mut unlink = redis::pipe();
-            keys.iter().for_each(|key| _ = unlink.cmd("UNLINK").arg(key).ignore());
-            unlink.exec_async(connection).await?;
-            found = true;
-        }
-        if next == 0 {
-            return Ok(found);
-        }
-        cursor = next;
-    }
-}
-
 /// Derives the topology from one primary's `INFO replication` and the number of primaries.
 fn topology(told: &str, primaries: usize) -> String {
     let replicas = told.lines().find_map(|line| line.strip_prefix("connected_slaves:")).map(str::trim);
@@ -77,7 +56,10 @@ fn topology(told: &str, primaries: usize) -> String {
 impl Probe for Redis {
     async fn describe(&mut self) -> Result<results::Server> {
         let about = self.info("server").await?;
-        let version = about.lines().find_map(|line| line.strip_prefix("redis_version:"));
+        let field = |name: &str| about.lines().find_map(|line| line.strip_prefix(name));
+        // Valkey also reports the version of Redis that it was forked from.
+        let valkey = field("valkey_version:").map(|version| format!("{version} (Valkey)"));
+        let version = valkey.as_deref().or_else(|| field("redis_version:"));
         let append = self.setting("appendonly").await;
         let durability = if append.ends_with("yes") {
             format!("{append}, {}", self.setting("appendfsync").await)
@@ -112,16 +94,5 @@ impl Probe for Redis {
             }
         }
         Some(commands)
-    }
-
-    /// Deletes the run's keys. Fencing counters outlive their locks, and a killed holder's lock stays for a
-    /// lease.
-    ///
-    /// Requests of a stopped run may still arrive, so this repeats until it finds no keys.
-    async fn clean_up(&mut self) -> Result {
-        for connection in &mut self.connections {
-            while delete_keys(connection, self.target.mark()).await? {}
-        }
-        Ok(())
     }
 }

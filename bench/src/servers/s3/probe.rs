@@ -3,9 +3,8 @@
 use std::{env, fs, sync::Arc};
 
 use async_trait::async_trait;
-use futures_util::{StreamExt, TryStreamExt};
 use object_store::{
-    Certificate, ClientOptions, ObjectStore, StaticCredentialProvider,
+    Certificate, ClientOptions, StaticCredentialProvider,
     aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, AwsCredential},
     path::Path,
 };
@@ -48,14 +47,5 @@ pub(crate) fn dial(target: &Target) -> Result<(AmazonS3, Path)> {
 impl Probe for S3 {
     async fn describe(&mut self) -> Result<results::Server> {
         store::describe(&self.0, "that of the store").await
-    }
-
-    /// Deletes all objects below the prefix of this run.
-    async fn clean_up(&mut self) -> Result {
-        let (store, prefix) = dial(&self.0)?;
-        let mark = self.0.mark().to_owned();
-        let keys = store.list(Some(&prefix)).map_ok(|object| object.location);
-        let own = keys.try_filter(move |key| std::future::ready(key.as_ref().contains(&mark)));
-        Ok(store.delete_stream(own.boxed()).map_ok(drop).try_collect().await?)
     }
 }

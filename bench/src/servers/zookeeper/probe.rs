@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures_util::{StreamExt, stream};
 use polylock::backend::{Address, zookeeper::ZookeeperOptions};
 use zookeeper_client::{Acls, Client, CreateMode, Error};
 
@@ -18,7 +17,6 @@ use crate::{
 const SESSION: Duration = Duration::from_secs(40);
 
 pub(crate) struct ZooKeeper {
-    client: Client,
     target: Target,
 }
 
@@ -31,9 +29,7 @@ pub(crate) async fn dial(target: &Target) -> Result<(Client, Acls<'static>)> {
 
 /// Returns the parent node of all of this run's data.
 pub(crate) fn base(target: &Target) -> Result<String> {
-    let root = target.authority()?.path;
-    let root = root.trim_end_matches('/');
-    Ok(if root.is_empty() { format!("/{}", target.mark()) } else { format!("/{root}/{}", target.mark()) })
+    Ok(format!("/{}", target.backend_url()?.authority()?.path))
 }
 
 /// Makes a node and those above it, if they are missing.
@@ -46,7 +42,9 @@ pub(crate) async fn make(client: &Client, path: &str, acls: Acls<'static>) -> Re
 
 impl ZooKeeper {
     pub(crate) async fn connect(target: &Target) -> Result<Self> {
-        Ok(Self { client: dial(target).await?.0, target: target.clone() })
+        // The four-letter commands are optional, so only a session shows that the servers can be reached.
+        dial(target).await?;
+        Ok(Self { target: target.clone() })
     }
 }
 
@@ -87,26 +85,6 @@ impl Probe for ZooKeeper {
         }
         commands.by_kind.insert("packets".into(), commands.total);
         Some(commands)
-    }
-
-    async fn clean_up(&mut self) -> Result {
-        let base = base(&self.target)?;
-        let folders = match self.client.list_children(&base).await {
-            Ok(children) => children,
-            Err(Error::NoNode) => return Ok(()),
-            Err(error) => return Err(error.into()),
-        };
-        let (client, base) = (&self.client, base.as_str());
-        let deleted = stream::iter(folders).map(|child| async move {
-            let path = format!("{base}/{child}");
-            for inner in client.list_children(&path).await.unwrap_or_default() {
-                let _ = client.delete(&format!("{path}/{inner}"), None).await;
-            }
-            // If this fails, deleting the base node below reports an error.
-            let _ = client.delete(&path, None).await;
-        });
-        deleted.buffer_unordered(256).collect::<Vec<()>>().await;
-        Ok(client.delete(base, None).await?)
     }
 }
 

@@ -100,7 +100,7 @@ pub(super) fn summary(all: &SuiteResults) -> Vec<Section> {
         ("Ratios of rates", comparison::rates(all)),
         ("Ratios of times", comparison::times(all)),
     ];
-    let section = |(title, table)| Section { title, text: "", tables: vec![table], rows: Vec::new() };
+    let section = |(title, table)| Section::of_table(title, table);
     tables.into_iter().filter(|(_, table)| !table.lines.is_empty()).map(section).collect()
 }
 

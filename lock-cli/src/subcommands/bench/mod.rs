@@ -21,17 +21,19 @@ pub(crate) fn bench(args: &Bench, verbose: u8) -> Result<u8, Failure> {
     plan.check().map_err(|failure| Failure::new(exit::BENCH_USAGE, failure.to_string()))?;
     // Before anything is measured: a run takes minutes.
     let outputs = Outputs::open(args)?;
-    if env!("POLYLOCK_OPT_LEVEL") == "0" {
-        exit::complain(
-            "this build is not optimised, so its figures are too low; build it with --release, as `cargo install` does",
-        );
-    }
+    build_warning().into_iter().for_each(exit::complain);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::internal("no runtime could be made", &error))?;
     let result = runtime.block_on(measure(&plan, verbose, outputs));
     // A driver that hangs must not hold up the exit.
     runtime.shutdown_timeout(Duration::from_millis(500));
     result
+}
+
+fn build_warning() -> Option<&'static str> {
+    (env!("POLYLOCK_OPT_LEVEL") == "0").then_some(
+        "this build is not optimised, so every server looks slower than it is; build it with --release, as `cargo install` does",
+    )
 }
 
 fn plan(args: &Bench) -> Result<Plan, Failure> {
@@ -52,10 +54,12 @@ async fn measure(plan: &Plan, verbose: u8, outputs: Outputs) -> Result<u8, Failu
     let progress: Box<dyn Progress> = if verbose == 0 { Box::new(Bar::new()) } else { Box::new(Silent) };
     let mut stopped = None;
     let stop = async { stopped = Some(signals.next().await) };
-    let results = lock_bench::run(plan, &*progress, stop).await;
+    let mut comparison = lock_bench::compare(plan, &*progress, stop).await;
     drop(progress);
-    outputs.write(&results)?;
-    let broken = lock_bench::broken(&results);
+    comparison.warnings.iter().for_each(|warning| exit::complain(warning));
+    comparison.warnings.splice(..0, build_warning().map(str::to_owned));
+    outputs.write(&comparison)?;
+    let broken = lock_bench::broken(&comparison.results);
     broken.iter().for_each(|what| exit::complain(what));
     let code = if broken.is_empty() { 0 } else { exit::BENCH_FAILURE };
     Ok(stopped.map_or(code, |signal| exit::signalled(signal.as_raw())))

@@ -4,7 +4,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use lock_bench::{report, results::Results};
+use lock_bench::Comparison;
 
 use crate::{
     args::Bench,
@@ -26,19 +26,19 @@ impl Outputs {
         Ok(Self { json: made(json)?, html: made(args.html.clone())?, json_to_stdout })
     }
 
-    pub(super) fn write(self, results: &Results) -> Result<(), Failure> {
+    pub(super) fn write(self, comparison: &Comparison) -> Result<(), Failure> {
         let failed = |what: &str, error: io::Error| {
             Failure::new(exit::BENCH_FAILURE, format!("{what} cannot be written: {error}"))
         };
-        let json =
-            serde_json::to_string_pretty(results).map_err(|error| failed("the results", error.into()))?;
-        let shown = if self.json_to_stdout { format!("{json}\n") } else { report::table(results) };
+        let json = serde_json::to_string_pretty(&comparison.results)
+            .map_err(|error| failed("the results", error.into()))?;
+        let shown = if self.json_to_stdout { format!("{json}\n") } else { comparison.table() };
         let mut out = io::stdout().lock();
         match out.write_all(shown.as_bytes()).and_then(|()| out.flush()) {
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => return Err(failed("stdout", error)),
             _ => {}
         }
-        for (target, text) in [(self.json, json), (self.html, report::html(results))] {
+        for (target, text) in [(self.json, json), (self.html, comparison.html())] {
             if let Some((path, mut file)) = target {
                 file.write_all(text.as_bytes())
                     .map_err(|error| failed(&path.display().to_string(), error))?;

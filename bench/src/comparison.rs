@@ -1,0 +1,23 @@
+use std::collections::BTreeMap;
+
+use polylock::guarantees::Guarantees;
+
+use crate::results::Results;
+
+/// The results of a run, with what else you need to know to choose between its servers.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Comparison {
+    /// The measurements.
+    pub results: Results,
+    /// What each server guarantees as it is configured, by its index in [`Results::servers`].
+    pub guarantees: BTreeMap<usize, Guarantees>,
+    /// Workloads that were reduced, data that was left on a server, and anything else that the report should warn about.
+    pub warnings: Vec<String>,
+}
+
+impl From<Results> for Comparison {
+    fn from(results: Results) -> Self {
+        Self { results, guarantees: BTreeMap::new(), warnings: Vec::new() }
+    }
+}

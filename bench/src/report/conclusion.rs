@@ -1,0 +1,115 @@
+//! Derives the sentence that says which server to use.
+
+use polylock::guarantees::{Guarantees, Scope};
+
+use super::number::median;
+
+/// Servers are measured one after another, and separate runs often differ by this factor.
+const NOISE: f64 = 4.0 / 3.0;
+
+/// What it means to lead in each of a candidate's costs.
+const LEADS: [&str; 3] = ["the lowest latency", "the highest throughput", "the fastest hand-over"];
+
+/// A server on which polylock has passed all its measurements.
+pub(super) struct Candidate {
+    pub(super) name: String,
+    /// Latency, throughput and hand-over, as far as they were measured.
+    pub(super) costs: [Option<Cost>; 3],
+    pub(super) guarantees: Option<Guarantees>,
+}
+
+/// A time per operation, with the range of its rounds.
+#[derive(Clone, Copy)]
+pub(super) struct Cost {
+    typical: f64,
+    best: f64,
+    worst: f64,
+}
+
+impl Cost {
+    /// `rounds` only gives the relative spread, so it can be in another unit than `typical`.
+    pub(super) fn new(typical: f64, rounds: Vec<f64>) -> Option<Self> {
+        let (best, worst) =
+            (rounds.iter().copied().reduce(f64::min)?, rounds.iter().copied().reduce(f64::max)?);
+        let scale = typical / median(rounds)?;
+        (scale.is_finite() && typical > 0.0).then_some(Self {
+            typical,
+            best: best * scale,
+            worst: worst * scale,
+        })
+    }
+
+    fn beats(self, other: Self) -> bool {
+        self.worst < other.best && self.typical * NOISE < other.typical
+    }
+}
+
+/// Returns the sentence without its full stop. It recommends a server only if no other one is better in any respect.
+pub(super) fn conclusion(candidates: &[Candidate], rounds: usize) -> String {
+    match candidates {
+        [] => return "No server can be recommended".into(),
+        [only] => return format!("There is no other server to compare {} with", only.name),
+        _ if rounds < 2 => {
+            return "One round cannot tell a difference from noise, so use --rounds 2 or more".into();
+        }
+        _ => {}
+    }
+    let everyone: Vec<_> = candidates.iter().map(|it| it.name.as_str()).collect();
+    let mut leads: Vec<(Vec<&str>, Vec<&str>)> = Vec::new();
+    let mut best = everyone.clone();
+    for (index, lead) in LEADS.into_iter().enumerate() {
+        let Some(leaders) = fastest(candidates, index) else { continue };
+        best.retain(|name| leaders.contains(name));
+        match leads.iter_mut().find(|(names, _)| *names == leaders) {
+            Some((_, all)) => all.push(lead),
+            None => leads.push((leaders, vec![lead])),
+        }
+    }
+    let mut clauses = Vec::new();
+    for (names, all) in &leads {
+        let verb = if names.len() == 1 { "has" } else { "tie for" };
+        clauses.push(format!("{} {verb} {}", list(names, "and"), list(all, "and")));
+    }
+    let safest = safest(candidates);
+    clauses.push(match safest.as_deref() {
+        None => "the servers' guarantees are unknown".into(),
+        Some([]) => "each lacks a guarantee that another has".into(),
+        Some(names) if names == everyone => "they survive the same faults".into(),
+        Some([name]) => format!("{name} has the strongest guarantees"),
+        Some(names) => format!("{} have the strongest guarantees", list(names, "and")),
+    });
+    best.retain(|name| safest.iter().flatten().any(|safe| safe == name));
+    let advice = match &best[..] {
+        _ if leads.is_empty() => "Speed was not compared".into(),
+        [] => "The choice depends on what you need".into(),
+        names => format!("Use {}", list(names, "or")),
+    };
+    format!("{advice}: {}", clauses.join("; "))
+}
+
+/// Returns the candidates that no other one clearly beats in a cost, or `None` unless at least two have that cost.
+fn fastest(candidates: &[Candidate], index: usize) -> Option<Vec<&str>> {
+    let costs: Vec<_> =
+        candidates.iter().filter_map(|it| Some((it.name.as_str(), it.costs[index]?))).collect();
+    let unbeaten = costs.iter().filter(|(_, own)| !costs.iter().any(|(_, other)| other.beats(*own)));
+    (costs.len() > 1).then(|| unbeaten.map(|(name, _)| *name).collect())
+}
+
+/// Returns the candidates with the widest scope that survive every fault that another of that scope survives.
+fn safest(candidates: &[Candidate]) -> Option<Vec<&str>> {
+    let mut all: Vec<_> =
+        candidates.iter().map(|it| Some((it.name.as_str(), it.guarantees?))).collect::<Option<_>>()?;
+    let widest: Scope = all.iter().map(|(_, it)| it.scope).max()?;
+    all.retain(|(_, it)| it.scope == widest);
+    let faults: Vec<_> = all.iter().flat_map(|(_, it)| it.exclusion.iter()).collect();
+    all.retain(|(_, it)| faults.iter().all(|fault| it.exclusion.contains(*fault)));
+    Some(all.into_iter().map(|(name, _)| name).collect())
+}
+
+/// Joins words as in `a, b and c`.
+pub(super) fn list(words: &[&str], conjunction: &str) -> String {
+    match words {
+        [first @ .., last] if !first.is_empty() => format!("{} {conjunction} {last}", first.join(", ")),
+        _ => words.concat(),
+    }
+}

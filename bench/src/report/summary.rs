@@ -1,0 +1,116 @@
+//! The opening of a report: one table that compares the servers, and the warnings of the run.
+
+use polylock::guarantees::{Guarantees, Scope};
+
+use super::{
+    conclusion::{Candidate, Cost, conclusion, list},
+    number::number,
+    page::{Section, Table, numbers, words},
+    row::server,
+};
+use crate::{
+    broken::{broken, unkept},
+    comparison::Comparison,
+    results::{Figures, Kind, Measurement, Outcome, Workload},
+};
+
+pub(super) const WARNINGS: &str = "Warnings";
+
+const TEXT: &str = "\
+A server \"survives\" the faults that cannot give a lock two holders, as it is configured. These are
+the backend's guarantees, which the benchmark does not test.";
+
+pub(super) fn sections(comparison: &Comparison) -> Vec<Section> {
+    let mut failures = broken(&comparison.results);
+    failures.sort();
+    let lines: Vec<_> = comparison.warnings.iter().cloned().chain(failures).map(|line| vec![line]).collect();
+    let mut sections = vec![summary(comparison)];
+    if !lines.is_empty() {
+        sections.push(Section::of_table(WARNINGS, Table { columns: vec![words("warning")], lines }));
+    }
+    sections
+}
+
+fn summary(Comparison { results, guarantees, .. }: &Comparison) -> Section {
+    let (mut lines, mut candidates, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+    for (index, described) in results.servers.iter().enumerate() {
+        let (name, guarantees) = (server(results, index), guarantees.get(&index).copied());
+        let ours =
+            || results.measurements.iter().filter(|it| it.server == index && it.contender.kind == Kind::Ours);
+        let figures = [Workload::Uncontended, Workload::Throughput, Workload::HandoverBetween]
+            .map(|workload| figure(ours().find(|it| it.workload == workload)));
+        let costs = figures.each_ref().map(|(_, cost)| *cost);
+        let [latency, throughput, handover] = figures.map(|(text, _)| text);
+        lines.push(vec![
+            name.clone(),
+            described.version.clone(),
+            latency,
+            throughput,
+            handover,
+            survived(guarantees),
+        ]);
+        if ours().any(has_failed) {
+            failed.push(name);
+        } else if ours().any(|it| matches!(it.outcome, Outcome::Measured(_))) {
+            candidates.push(Candidate { name, costs, guarantees });
+        }
+    }
+    let mut conclusion = if results.measurements.is_empty() {
+        "Nothing was measured".into()
+    } else {
+        conclusion(&candidates, results.settings.rounds)
+    };
+    if !failed.is_empty() {
+        let names: Vec<_> = failed.iter().map(String::as_str).collect();
+        conclusion += &format!(" (not counting {}, where a measurement failed)", list(&names, "and"));
+    }
+    conclusion.push('.');
+    let columns = vec![
+        words("server"),
+        words("version"),
+        numbers("latency\nµs"),
+        numbers("throughput\nlocks/s"),
+        numbers("hand-over\nµs"),
+        words("survives"),
+    ];
+    Section { conclusion, text: TEXT, ..Section::of_table("Summary", Table { columns, lines }) }
+}
+
+fn has_failed(measurement: &Measurement) -> bool {
+    match &measurement.outcome {
+        Outcome::Measured(figures) => unkept(figures, measurement).is_some(),
+        Outcome::Failed(_) => true,
+        Outcome::Absent(_) => false,
+    }
+}
+
+/// Returns the text of a cell, and the cost by which the server is ranked.
+fn figure(measurement: Option<&Measurement>) -> (String, Option<Cost>) {
+    let times = |rates: &[f64]| rates.iter().map(|rate| rate.recip()).collect();
+    match measurement.map(|it| &it.outcome) {
+        _ if measurement.is_some_and(has_failed) => ("failed".into(), None),
+        Some(Outcome::Measured(Figures::Uncontended { pair, rounds, .. })) => {
+            (number(pair.p50), Cost::new(pair.p50, rounds.clone()))
+        }
+        Some(Outcome::Measured(Figures::Throughput { pairs_per_second: rate, rounds, .. })) => {
+            (number(*rate), Cost::new(rate.recip(), times(rounds)))
+        }
+        Some(Outcome::Measured(Figures::Handover { time, rounds, .. })) if time.count > 0 => {
+            (number(time.p50), Cost::new(time.p50, times(rounds)))
+        }
+        Some(Outcome::Absent(_)) => ("skipped".into(), None),
+        _ => (number(None), None),
+    }
+}
+
+fn survived(guarantees: Option<Guarantees>) -> String {
+    let Some(Guarantees { scope, exclusion, .. }) = guarantees else { return "unknown".into() };
+    let faults: Vec<_> =
+        exclusion.iter().filter(|fault| scope.can_suffer(*fault)).map(|fault| fault.to_string()).collect();
+    let faults = if faults.is_empty() { "none".into() } else { faults.join(", ") };
+    match scope {
+        Scope::Process => faults + " (one process only)",
+        Scope::Machine => faults + " (one machine only)",
+        _ => faults,
+    }
+}
