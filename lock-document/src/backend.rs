@@ -16,6 +16,7 @@ use crate::{
     Document, Store, StoreOptions,
     clock::CallersClock,
     protocol::{Protocol, Stores, TRIES, parse, too_many_conflicts},
+    testing,
 };
 
 /// Locks in the documents of a [`Store`].
@@ -71,6 +72,7 @@ impl Backend for DocumentBackend {
     }
 
     async fn release(&self, claim: &Claim) -> Result<Release> {
+        testing::reveal(&self.0);
         self.0.release(claim).await
     }
 

@@ -12,6 +12,8 @@ mod protocol;
 mod renewals;
 mod snapshot;
 mod store;
+#[doc(hidden)]
+pub mod testing;
 
 pub use self::{
     backend::DocumentBackend,
