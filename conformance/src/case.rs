@@ -1,7 +1,7 @@
 use std::{future::Future, pin::Pin};
 
 pub(crate) use crate::failure::Failure;
-use crate::{Need, Test};
+use crate::{Need, Test, law::Law};
 
 /// One behaviour that a backend must show.
 #[derive(Clone, Copy)]
@@ -10,12 +10,20 @@ pub(crate) struct Case {
     pub(crate) name: &'static str,
     pub(crate) needs: &'static [Need],
     pub(crate) run: fn(Test) -> Running,
+    /// The law that the case checks, unless it is that of its group.
+    pub(crate) law: Option<Law>,
+}
+
+impl Case {
+    pub(crate) const fn checks(self, law: Law) -> Self {
+        Self { law: Some(law), ..self }
+    }
 }
 
 /// The future of a case.
 pub(crate) type Running = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
-/// The result of a case. Failed assertions panic, and unexpected errors are returned with `?`.
+/// The result of a case. Failed expectations unwind, and unexpected errors are returned with `?`.
 pub(crate) type Outcome = Result<(), Failure>;
 
 /// A case from an `async fn(Test) -> Outcome` and its needs: `case!(name)`, `case!(name, Need::Wire)`.
@@ -25,6 +33,7 @@ macro_rules! case {
             name: stringify!($run),
             needs: &[$($need),*],
             run: |test| Box::pin($run(test)),
+            law: None,
         }
     };
 }

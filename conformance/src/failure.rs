@@ -1,21 +1,34 @@
-use std::{error::Error, fmt, panic::Location};
+use std::{any::Any, error::Error, fmt, panic::Location};
+
+use tokio::task::JoinError;
 
 /// An error that a case did not expect, and the line that passed it on.
 pub(crate) struct Failure {
     text: String,
     at: &'static Location<'static>,
+    is_untested: bool,
 }
 
 impl Failure {
     /// Creates a failure with a custom message.
     #[track_caller]
     pub(crate) fn new(text: impl Into<String>) -> Self {
-        Self { text: text.into(), at: Location::caller() }
+        Self { text: text.into(), at: Location::caller(), is_untested: false }
+    }
+
+    /// Ends a case that cannot be decided. It is reported as not tested, with this reason.
+    #[track_caller]
+    pub(crate) fn untested(reason: &str) -> Self {
+        Self { is_untested: true, ..Self::new(reason) }
+    }
+
+    pub(crate) fn why_untested(&self) -> Option<&str> {
+        self.is_untested.then_some(&self.text)
     }
 
     /// Adds the value that was found instead to the message.
     pub(crate) fn but(mut self, found: &dyn fmt::Debug) -> Self {
-        self.text = format!("{}, not {found:?}", self.text);
+        self.text = format!("{}, but saw {found:?}", self.text);
         self
     }
 }
@@ -23,14 +36,22 @@ impl Failure {
 impl<E: Into<Box<dyn Error + Send + Sync>>> From<E> for Failure {
     #[track_caller]
     fn from(error: E) -> Self {
-        let error = error.into();
+        let error: Box<dyn Error + Send + Sync> = error.into();
+        let error: Box<dyn Error + Send + Sync> = match error.downcast::<JoinError>() {
+            Ok(task) if task.is_panic() => return Self::new(message_of(&*(*task).into_panic())),
+            Ok(task) => task,
+            Err(error) => error,
+        };
         let mut text = error.to_string();
+        if error.is::<lock_core::Error>() {
+            text.insert_str(0, "expected an answer, but saw an error: ");
+        }
         let mut cause = error.source();
         while let Some(error) = cause {
             text = format!("{text}: {error}");
             cause = error.source();
         }
-        Self { text, at: Location::caller() }
+        Self { text, at: Location::caller(), is_untested: false }
     }
 }
 
@@ -38,4 +59,10 @@ impl fmt::Debug for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} (at {})", self.text, self.at)
     }
+}
+
+/// Returns the text of a panic or of a failed expectation.
+pub(crate) fn message_of(panic: &(dyn Any + Send)) -> &str {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("the case panicked")
 }

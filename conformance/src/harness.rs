@@ -5,17 +5,18 @@ use std::{
     time::Duration,
 };
 
-use lock_core::backend::Mutex;
+use lock_core::{backend::Mutex, guarantees::Scope};
 
-use libtest_mimic::{Arguments, Failed, Trial};
-use tokio::runtime::Builder;
+use libtest_mimic::{Arguments, Completion, Failed, Trial};
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     Fixture, Need, Server, Test,
-    case::{Case, Failure, Outcome, Running},
+    case::Case,
     cases,
     history::History,
     logs, mutants,
+    play::{Verdict, explain, play},
     soak::{self, Settings},
 };
 
@@ -59,26 +60,15 @@ pub(crate) fn run(fixture: Arc<dyn Fixture>) -> ExitCode {
     if !arguments.list {
         let (name, tier) = (harness.fixture.name(), if full { "full" } else { "default" });
         eprintln!("{name}: {} of {} cases apply, {tier} tier", trials.len(), all.len());
-    }
-    let far = applicable.filter(|(group, case)| harness.runs_far(group, case));
-    trials.extend(far.map(|(group, case)| harness.trial(&format!("at_20_ms::{group}"), case, ROUND_TRIP)));
-    libtest_mimic::run(&arguments, trials).exit_code()
-}
-
-/// A case fails if it makes no progress for this long. There is no total limit, so slow machines can finish.
-const STUCK: Duration = Duration::from_secs(60);
-
-async fn while_it_gets_on(mut case: Running, history: &History, stuck: Duration) -> Outcome {
-    let mut steps = None;
-    loop {
-        match tokio::time::timeout(stuck, &mut case).await {
-            Ok(outcome) => return outcome,
-            Err(_) if steps == Some(history.steps()) => {
-                return Err(Failure::new(format!("the case made no progress for {stuck:?}")));
-            }
-            Err(_) => steps = Some(history.steps()),
+        if !Need::Wire.met_by(&*harness.fixture) && harness.fixture.guarantees().scope == Scope::Network {
+            eprintln!(
+                "{name}: the fixture does not offer Need::Wire, so the backend never sees a broken connection"
+            );
         }
     }
+    let far = applicable.filter(|(group, case)| harness.runs_far(group, case));
+    trials.extend(far.map(|(group, case)| harness.trial(group, case, ROUND_TRIP)));
+    libtest_mimic::run(&arguments, trials).exit_code()
 }
 
 /// Whether the fixture wants the case, and every need of the case is met.
@@ -134,37 +124,42 @@ impl Harness {
 
     fn trial(self: &Arc<Self>, group: &str, case: &Case, round_trip: Duration) -> Trial {
         let (harness, case) = (self.clone(), *case);
-        let name = format!("{group}::{}", case.name);
-        Trial::test(name.clone(), move || {
+        let distance = if round_trip.is_zero() { "" } else { "at_20_ms::" };
+        let (name, law) = (format!("{distance}{group}::{}", case.name), cases::law_of(group, &case));
+        Trial::ignorable_test(name.clone(), move || {
             // A case that has a server to itself may keep that busy, and with it the threads of links and renewals.
             let is_apart = case.needs.iter().any(|need| matches!(need, Need::OwnProcess | Need::OwnServer));
             if is_apart && !harness.exact {
                 return harness.play_in_child(&name);
             }
-            harness.play(&case, round_trip).map_err(|failure| Failed::from(format!("{failure:?}")))
+            match harness.play(&case, round_trip)? {
+                Verdict::Passed => Ok(Completion::Completed),
+                Verdict::Untested(reason) => Ok(Completion::ignored_with(reason)),
+                Verdict::Failed(failure) => Err(explain(law, &failure).into()),
+            }
         })
     }
 
-    fn play_in_child(&self, name: &str) -> Result<(), Failed> {
+    fn play_in_child(&self, name: &str) -> Result<Completion, Failed> {
         let mut child = Command::new(env::current_exe()?);
         let output = child.args(["--exact", name]).args(self.full.then_some("--full")).output()?;
         if output.status.success() {
-            return Ok(());
+            let text = String::from_utf8_lossy(&output.stdout);
+            let reason = text
+                .lines()
+                .find_map(|line| line.split_once("... ignored"))
+                .map(|(_, reason)| reason.trim_matches([' ', ',', '(', ')']));
+            return Ok(reason.map_or(Completion::Completed, Completion::ignored_with));
         }
         Err(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into())
     }
 
-    fn play(&self, case: &Case, round_trip: Duration) -> Result<(), Failure> {
+    fn play(&self, case: &Case, round_trip: Duration) -> io::Result<Verdict> {
         let alone = case.needs.iter().any(|need: &Need| need.disturbs_others());
         let server = if alone { self.fixture.serve()?.into() } else { self.shared_server()? };
         let history = Arc::new(History::default());
-        let test = Test::new(self.fixture.clone(), server, case.name, self.full, history.clone());
-        let test = test.at_distance(round_trip);
-        let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-        let ended = runtime.block_on(while_it_gets_on((case.run)(test), &history, STUCK));
-        runtime.shutdown_timeout(Duration::from_secs(1));
-        ended?;
-        history.check().map_err(Failure::new)
+        let test = Test::new(self.fixture.clone(), server, case.name, self.full, history);
+        Ok(play(case, test.at_distance(round_trip), &CancellationToken::new()))
     }
 
     fn shared_server(&self) -> io::Result<Arc<dyn Server>> {
@@ -175,26 +170,5 @@ impl Harness {
         let server: Arc<dyn Server> = self.fixture.serve()?.into();
         *shared = Some(server.clone());
         Ok(server)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn only_a_case_that_gets_on_may_take_long() {
-        let history = Arc::new(History::default());
-        let busy = history.clone();
-        let slow: Running = Box::pin(async move {
-            for _ in 0..100 {
-                tokio::time::sleep(STUCK / 2).await;
-                busy.step();
-            }
-            Ok(())
-        });
-        assert!(while_it_gets_on(slow, &history, STUCK).await.is_ok());
-        let hanging: Running = Box::pin(std::future::pending());
-        assert!(while_it_gets_on(hanging, &history, STUCK).await.is_err());
     }
 }

@@ -1,8 +1,12 @@
 #![doc = include_str!("../README.md")]
 
+#[macro_use]
+mod expect;
+
 mod case;
 mod cases;
 mod client;
+mod client_pool;
 mod distance;
 mod driver_fixture;
 mod failure;
@@ -12,14 +16,18 @@ mod harness;
 mod held;
 mod history;
 mod holder;
+mod law;
 mod link;
 pub mod logs;
 mod mutants;
+mod play;
 mod poll_times;
 mod process;
 mod raw_client;
+mod raw_store;
 mod register;
 pub mod relay;
+mod running;
 pub mod servers;
 mod soak;
 mod suite;
@@ -34,6 +42,7 @@ pub use fixture::{Fixture, Need, Server, ServerAction};
 #[doc(hidden)]
 pub use harness::runs_case;
 pub use mutants::{LAW_MUTANTS, LawMutant};
+pub use running::{Report, RunningServer};
 pub use suite::Suite;
 use test::Test;
 

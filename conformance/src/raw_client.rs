@@ -3,7 +3,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lock_core::backend::{Attempt, Backend, Busy, Claim, Grant, Release, Renewal};
+use lock_core::{
+    Name,
+    backend::{Attempt, Backend, Busy, Claim, Grant, Release, Renewal},
+};
 
 use crate::{Fixture, failure::Failure, history::History, link::Link};
 
@@ -19,6 +22,16 @@ pub(crate) struct RawClient {
 }
 
 impl RawClient {
+    /// Returns a second handle to this client, which works as long as the first one lives.
+    pub(crate) fn handle(&self) -> Self {
+        Self { backend: self.backend.clone(), link: self.link.handle(), history: self.history.clone() }
+    }
+
+    /// Reads a lock if the backend can. On a store without times, a lease only ends for a client that has seen it.
+    pub(crate) async fn look_at(&self, name: &Name) {
+        let _ = self.backend.status(name).await;
+    }
+
     /// Retries until the server answers, as core does. A connection may time out on a loaded machine.
     pub(crate) async fn answer<T, F>(&self, request: impl Fn() -> F) -> Result<T, Failure>
     where
@@ -41,7 +54,7 @@ impl RawClient {
         &'a self,
         claim: &Claim,
     ) -> impl Future<Output = Result<Grant, Failure>> + use<'a> {
-        let (claim, unexpected) = (claim.clone(), Failure::new("held was expected"));
+        let (claim, unexpected) = (claim.clone(), Failure::new("expected Held from `acquire`"));
         async move {
             let answer = self.answer(|| self.backend.acquire(&claim)).await?;
             self.history.step();
@@ -55,7 +68,7 @@ impl RawClient {
     /// Asks for a claim that must find the lock busy.
     #[track_caller]
     pub(crate) fn busy<'a>(&'a self, claim: &Claim) -> impl Future<Output = Result<Busy, Failure>> + use<'a> {
-        let (claim, unexpected) = (claim.clone(), Failure::new("busy was expected"));
+        let (claim, unexpected) = (claim.clone(), Failure::new("expected Busy from `acquire`"));
         async move {
             let answer = self.answer(|| self.backend.acquire(&claim)).await?;
             self.history.step();

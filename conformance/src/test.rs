@@ -16,12 +16,14 @@ use lock_core::{
 use crate::{
     Fixture, Server, ServerAction,
     client::Client,
+    client_pool::ClientPool,
     failure::Failure,
     history::History,
     holder::Holder,
     link::{Gate, Link},
     mutants,
     raw_client::{RawClient, SLACK, connect},
+    raw_store::RawStore,
 };
 
 /// What a case uses: a server, clients with links of their own, and names that no other case uses.
@@ -37,11 +39,13 @@ pub(crate) struct Test {
     /// The time of a round trip through each link.
     round_trip: Duration,
     names: AtomicU64,
+    long: Duration,
+    pool: Option<Arc<ClientPool>>,
     history: Arc<History>,
 }
 
 impl Test {
-    /// A lease that does not end within a case. A waiter that polls at a third of it does not poll either.
+    /// The default of [`long`](Self::long).
     pub(crate) const LONG: Duration = Duration::from_secs(240);
 
     pub(crate) fn new(
@@ -51,12 +55,36 @@ impl Test {
         full: bool,
         history: Arc<History>,
     ) -> Self {
-        Self { fixture, server, case, full, round_trip: Duration::ZERO, names: AtomicU64::new(0), history }
+        Self {
+            fixture,
+            server,
+            case,
+            full,
+            round_trip: Duration::ZERO,
+            names: AtomicU64::new(0),
+            long: Self::LONG,
+            pool: None,
+            history,
+        }
     }
 
     /// Puts all clients with a link at a distance from the server.
     pub(crate) fn at_distance(self, round_trip: Duration) -> Self {
         Self { round_trip, ..self }
+    }
+
+    /// Limits the number of connected backends and the length of leases, for a server that the suite has not started.
+    pub(crate) fn limited(self, backends: usize, long: Duration) -> Self {
+        Self { pool: Some(Arc::new(ClientPool::new(backends))), long, ..self }
+    }
+
+    pub(crate) fn pool(&self) -> Option<Arc<ClientPool>> {
+        self.pool.clone()
+    }
+
+    /// A lease that does not end within a case. A waiter that polls at a third of it does not poll either.
+    pub(crate) fn long(&self) -> Duration {
+        self.long
     }
 
     /// The ttl of every client and claim that does not say otherwise.
@@ -106,7 +134,7 @@ impl Test {
     /// A new client whose leases never expire within a case, so only a release frees its locks. Its request
     /// timeout allows for a slow server.
     pub(crate) async fn patient_client(&self) -> Result<Client, Failure> {
-        let options = self.options().with_ttl(Self::LONG).with_request_timeout(Duration::from_secs(5));
+        let options = self.options().with_ttl(self.long).with_request_timeout(Duration::from_secs(5));
         self.client_with(options).await
     }
 
@@ -127,9 +155,20 @@ impl Test {
     pub(crate) async fn raw_client(&self) -> Result<RawClient, Failure> {
         let link = self.server.wire().map_or_else(|| Ok(Link::without_wire()), Link::to)?;
         link.set_round_trip(self.round_trip);
-        let backend = connect(&*self.fixture, &self.server.url(link.address())).await?;
-        let backend = if link.address().is_some() { backend } else { Arc::new(Gate::new(backend, &link)) };
+        let url = self.server.url(link.address());
+        let connecting = connect(&*self.fixture, &url);
+        let backend: Arc<dyn Backend> = match &self.pool {
+            Some(pool) => pool.client(&link, connecting).await?,
+            None if link.address().is_some() => connecting.await?,
+            None => Arc::new(Gate::new(connecting.await?, &link)),
+        };
         Ok(RawClient { backend: mutants::wrap(backend), link, history: self.history.clone() })
+    }
+
+    /// The store behind a new client. If the backend has none, the case ends as not tested.
+    pub(crate) async fn store(&self) -> Result<RawStore, Failure> {
+        let store = RawStore::behind(self.raw_client().await?, &self.claim(&self.name())).await?;
+        store.ok_or_else(|| Failure::untested("the backend is not built on a `Store`"))
     }
 
     /// Connects without a link.
@@ -152,14 +191,14 @@ impl Test {
     /// A new claim with a lease of `of_ttl` times the ttl.
     pub(crate) fn claim_for(&self, name: &Name, of_ttl: f64) -> Claim {
         let mut claim = self.claim(name);
-        claim.lease = self.part(of_ttl);
+        claim.lease = self.part(of_ttl).min(self.long);
         claim
     }
 
     /// A new claim that only a release ends.
     pub(crate) fn long_claim(&self, name: &Name) -> Claim {
         let mut claim = self.claim(name);
-        claim.lease = Self::LONG;
+        claim.lease = self.long;
         claim
     }
 
@@ -170,7 +209,7 @@ impl Test {
 
     /// The same, with leases as long as a [`patient_client`](Self::patient_client)'s.
     pub(crate) async fn patient_holder(&self) -> Result<Holder, Failure> {
-        Holder::start(&self.server.url(None), Self::LONG, self.history.clone()).await
+        Holder::start(&self.server.url(None), self.long, self.history.clone()).await
     }
 
     /// The server.
@@ -228,7 +267,7 @@ impl Test {
         future: F,
     ) -> impl Future<Output = Result<F::Output, Failure>> {
         let limit = self.limit(of_ttl);
-        let late = Failure::new(format!("timed out after {limit:?} waiting for: {what}"));
+        let late = Failure::new(format!("expected {what}, but saw nothing for {limit:?}"));
         async move { tokio::time::timeout(limit, future).await.map_err(|_| late) }
     }
 }

@@ -54,7 +54,18 @@ impl Fixture for Stores {
 
     // The others are mostly about the engine and the connections, and run on the real stores.
     fn groups(&self) -> Option<&'static [&'static str]> {
-        Some(&["laws", "exclusion", "fencing", "records", "jobs", "inspection", "guarantees"])
+        Some(&[
+            "laws",
+            "deadlines",
+            "races",
+            "store_rules",
+            "exclusion",
+            "fencing",
+            "records",
+            "jobs",
+            "inspection",
+            "guarantees",
+        ])
     }
 
     fn serve(&self) -> io::Result<Box<dyn Server>> {

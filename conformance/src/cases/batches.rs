@@ -14,14 +14,15 @@ use crate::{
     case::{Case, Failure, Outcome, case},
     client::{Client, Waiting},
     held::Held,
+    law::Law,
     link::Direction,
 };
 
 pub(crate) const CASES: &[Case] = &[
     case!(busy_locks_in_a_batch_harm_no_free_one),
     case!(tasks_that_leave_a_batch_leave_nothing_and_harm_nobody),
-    case!(a_batch_that_arrives_late_takes_no_lock),
-    case!(a_batch_whose_reply_is_lost_is_repeated),
+    case!(a_batch_that_arrives_late_takes_no_lock).checks(Law::InOrder),
+    case!(a_batch_whose_reply_is_lost_is_repeated).checks(Law::Idempotent),
 ];
 
 /// More than a backend sends alone, and fewer than a new client lets be under way.
@@ -59,7 +60,7 @@ impl Scene {
     /// Checks that the server has these locks for their holders.
     async fn excludes(&self, held: &[Held]) -> Outcome {
         for held in held {
-            assert!(self.other.try_acquire(held.name()).await?.is_none(), "{} is held twice", held.name());
+            expect!(self.other.try_acquire(held.name()).await?.is_none(), "{} is held twice", held.name());
         }
         Ok(())
     }
@@ -159,7 +160,7 @@ fn release(held: Vec<Held>) -> impl Future<Output = Outcome> {
     let releases: JoinSet<_> = held.into_iter().map(Held::release).collect();
     async {
         for ended in releases.join_all().await {
-            assert_eq!(ended?, Ended::Released);
+            expect_eq!(ended?, Ended::Released);
         }
         Ok(())
     }
@@ -186,7 +187,7 @@ async fn busy_locks_in_a_batch_harm_no_free_one(test: Test) -> Outcome {
     let (free, busy) = halves(scene.start());
     let mut held = granted(&test, free).await?;
     scene.excludes(&held).await?;
-    assert!(busy.iter().all(|task| !task.is_finished()), "the wait for a busy lock has ended");
+    expect!(busy.iter().all(|task| !task.is_finished()), "the wait for a busy lock has ended");
     // These releases have a queue to serve.
     release(taken).await?;
     held.extend(granted(&test, busy).await?);

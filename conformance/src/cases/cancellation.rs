@@ -97,7 +97,7 @@ async fn a_wait_that_ran_out_is_passed_over(test: Test) -> Outcome {
     let third = Arc::new(test.patient_client().await?);
     let name = test.name();
     let held = holder.acquire(&name).await?;
-    assert!(second.acquire_within(&name, test.part(0.4)).await?.is_none());
+    expect!(second.acquire_within(&name, test.part(0.4)).await?.is_none());
     let waiting = third.waiting(&name).await;
     held.release().await?;
     let next = test.within(8.0, "the lock after a wait that ran out", waiting).await???;
@@ -176,11 +176,11 @@ async fn a_late_grant_of_a_lock_that_was_used_before_is_released(test: Test) -> 
         let (test, other) = (test.clone(), other.clone());
         runtime.spawn(async move {
             let (client, name) =
-                (test.client_with(Options::default().with_ttl(Test::LONG)).await?, test.name());
+                (test.client_with(Options::default().with_ttl(test.long())).await?, test.name());
             client.acquire(&name).await?.release().await?;
             client.link.delay(Direction::ToClient, DELAY);
             let given_up = client.try_acquire(&name).await;
-            assert!(given_up.is_err(), "{given_up:?}, although the request timeout is 2 s");
+            expect!(given_up.is_err(), "{given_up:?}, although the request timeout is 2 s");
             // A request that needs several round trips may get the lock only now.
             sleep(DELAY).await;
             drop(test.within(8.0, "a lock that nobody holds", other.acquire(&name)).await??);
@@ -199,10 +199,10 @@ async fn a_late_grant_of_the_first_request_of_a_client_is_released(test: Test) -
     const DELAY: Duration = Duration::from_secs(3);
     let (other, name) = (test.patient_client().await?, test.name());
     other.acquire(&name).await?.release().await?;
-    let client = test.client_with(Options::default().with_ttl(Test::LONG)).await?;
+    let client = test.client_with(Options::default().with_ttl(test.long())).await?;
     client.link.delay(Direction::ToClient, DELAY);
     let given_up = client.try_acquire(&name).await;
-    assert!(given_up.is_err(), "{given_up:?}, although the request timeout is 2 s");
+    expect!(given_up.is_err(), "{given_up:?}, although the request timeout is 2 s");
     // The second round trip starts only after the caller has given up.
     sleep(DELAY).await;
     drop(test.within(8.0, "a lock that nobody holds", other.acquire(&name)).await??);
@@ -218,8 +218,8 @@ async fn a_lost_reply_does_not_keep_the_client_from_asking_again(test: Test) -> 
         let cuts = client.link.cuts();
         client.link.lose_next_reply();
         let held = test.within(12.0, "the lock after a lost reply", client.acquire(&name)).await??;
-        assert!(client.link.cuts() > cuts, "no reply was lost");
-        assert!(held.seen());
+        expect!(client.link.cuts() > cuts, "no reply was lost");
+        expect!(held.seen());
         test.within(8.0, "the release", held.release()).await??;
     }
     Ok(())
@@ -279,14 +279,14 @@ async fn ends_in_time(test: &Test, client: &Client) -> Outcome {
         return Err("an answer from a server that is silent".into());
     };
     let took = Moment::now().saturating_since(began);
-    assert!(matches!(error.kind(), ErrorKind::Timeout | ErrorKind::Unavailable), "{error:?}");
-    assert!(error.is_transient());
-    assert!(took <= test.limit(2.0), "it took {took:?} with a timeout of {patience:?}");
+    expect!(matches!(error.kind(), ErrorKind::Timeout | ErrorKind::Unavailable), "{error:?}");
+    expect!(error.is_transient());
+    expect!(took <= test.limit(2.0), "it took {took:?} with a timeout of {patience:?}");
 
     let began = Moment::now();
-    assert!(client.try_acquire(&test.name()).await.is_err());
+    expect!(client.try_acquire(&test.name()).await.is_err());
     let took = Moment::now().saturating_since(began);
-    assert!(took <= test.limit(1.0), "a try took {took:?}");
+    expect!(took <= test.limit(1.0), "a try took {took:?}");
     Ok(())
 }
 
@@ -297,11 +297,11 @@ async fn a_wait_for_a_held_lock_ends_with_busy(test: Test) -> Outcome {
     let held = holder.acquire(&name).await?;
     for patience in [Duration::ZERO, test.part(0.3), test.part(1.5)] {
         let began = Moment::now();
-        assert!(client.acquire_within(&name, patience).await?.is_none());
+        expect!(client.acquire_within(&name, patience).await?.is_none());
         let took = Moment::now().saturating_since(began);
-        assert!(took >= patience, "gave up {:?} early", patience.saturating_sub(took));
-        assert!(took <= patience + test.limit(1.0), "it took {took:?} with a timeout of {patience:?}");
-        assert!(held.seen());
+        expect!(took >= patience, "gave up {:?} early", patience.saturating_sub(took));
+        expect!(took <= patience + test.limit(1.0), "it took {took:?} with a timeout of {patience:?}");
+        expect!(held.seen());
     }
     held.release().await?;
     Ok(())
@@ -313,7 +313,7 @@ async fn a_try_after_a_wait_asks_the_server(test: Test) -> Outcome {
     for _ in 0..test.rounds(20, 200) {
         let name = test.name();
         let held = holder.acquire(&name).await?;
-        assert!(client.acquire_within(&name, test.part(0.02)).await?.is_none());
+        expect!(client.acquire_within(&name, test.part(0.02)).await?.is_none());
         held.release().await?;
         let free = client.try_acquire(&name).await?.ok_or("busy, without asking the server")?;
         free.release().await?;

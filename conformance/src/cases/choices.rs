@@ -4,7 +4,7 @@ use lock_core::{Name, guarantees::Promise};
 use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::support::until;
+use super::support::{listed, until};
 use crate::{
     Need, Test,
     case::{Case, Outcome, case},
@@ -31,7 +31,7 @@ async fn each_choice_has_one_holder_and_every_waiter_gets_one(test: Test) -> Out
             for _ in 0..rounds {
                 let held = Held::new(any.acquire().await?, &client.history);
                 tokio::time::sleep(work).await;
-                assert!(held.seen());
+                expect!(held.seen());
                 held.release().await?;
             }
             drop(client);
@@ -54,7 +54,7 @@ async fn a_waiter_gets_the_one_of_many_choices_that_is_released(test: Test) -> O
     until(&test, "the waiter has asked for all", || waiter.locks.statistics().acquire.answers > 72).await?;
     held.swap_remove(17).release().await?;
     let guard = test.within(10.0, "the released lock", waiting).await???;
-    assert_eq!(guard.name(), &names[17]);
+    expect_eq!(guard.name(), &names[17]);
     Ok(())
 }
 
@@ -63,14 +63,14 @@ async fn a_waiter_leaves_nothing_but_its_choice(test: Test) -> Outcome {
         (names(&test, 3), test.patient_client().await?, test.patient_client().await?);
     let (all, any) = (holder.locks.lock_any(&names)?, waiter.locks.lock_any(&names)?);
     let held = [all.acquire().await?, all.acquire().await?, all.acquire().await?];
-    assert!(all.try_acquire().await?.is_none());
+    expect!(all.try_acquire().await?.is_none());
     let waiting = AbortOnDropHandle::new(tokio::spawn(async move { any.acquire().await }));
     until(&test, "the waiter waits for all", || waiter.locks.statistics().waiting == 3).await?;
     drop(held);
     let guard = test.within(10.0, "a released lock", waiting).await???;
     let prefix = guard.name().as_str().trim_end_matches(|c: char| c.is_ascii_digit());
     let given_back = async {
-        while holder.locks.names(prefix).await? != [guard.name().clone()] {
+        while listed(holder.locks.names(prefix).await)? != [guard.name().clone()] {
             test.pass(0.05).await;
         }
         Ok(())

@@ -28,9 +28,9 @@ async fn the_defaults_work_on_another_continent(test: Test) -> Outcome {
     let backend = test.connect(&test.server().url(Some(distance.address()))).await?;
     let (far, name) = (Locks::with_options(backend, Options::default())?, test.name());
     let guard = far.lock(name.as_str())?.try_acquire().await?.ok_or("a free lock is busy")?;
-    assert!(near.try_acquire(&name).await?.is_none());
-    assert_eq!(guard.release().await?, Ended::Released);
-    assert!(near.try_acquire(&name).await?.is_some());
+    expect!(near.try_acquire(&name).await?.is_none());
+    expect_eq!(guard.release().await?, Ended::Released);
+    expect!(near.try_acquire(&name).await?.is_some());
     Ok(())
 }
 
@@ -48,7 +48,7 @@ async fn a_server_that_takes_most_of_the_timeout_for_each_answer_works(test: Tes
     let name = test.name();
     hold_once(&test, &client, &name).await?;
     let again = client.try_acquire(&name).await?.ok_or("a released lock is busy")?;
-    assert_eq!(again.release().await?, Ended::Released);
+    expect_eq!(again.release().await?, Ended::Released);
     Ok(())
 }
 
@@ -60,19 +60,19 @@ async fn hold_once(test: &Test, client: &Client, name: &Name) -> Outcome {
         held.write_record("slow").await?;
     }
     until(test, "a renewal", || client.locks.statistics().renewals > renewals || !held.is_held()).await?;
-    assert_eq!(held.release().await?, Ended::Released);
+    expect_eq!(held.release().await?, Ended::Released);
     Ok(())
 }
 
 /// The server grants the lock, but the client has given up. Its release must arrive although answers stay late.
 async fn an_acquire_whose_answer_is_too_late_leaves_no_lock(test: Test) -> Outcome {
-    let client = test.client_with(Options::default().with_ttl(Test::LONG)).await?;
+    let client = test.client_with(Options::default().with_ttl(test.long())).await?;
     let (other, name) = (test.patient_client().await?, test.name());
     // What is sent only once, such as a script, must not be the request that is given up.
     client.acquire(&test.name()).await?.release().await?;
     client.link.delay(Direction::ToClient, Duration::from_secs(3));
     let given_up = client.try_acquire(&name).await;
-    assert!(given_up.is_err(), "{given_up:?}, although the request timeout is 2 s");
+    expect!(given_up.is_err(), "{given_up:?}, although the request timeout is 2 s");
     drop(test.within(8.0, "a lock that nobody holds", other.acquire(&name)).await??);
     Ok(())
 }

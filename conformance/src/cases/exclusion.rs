@@ -19,6 +19,7 @@ use crate::{
     Need, ServerAction, Test,
     case::{Case, Failure, Outcome, case},
     client::Client,
+    law::Law,
     soak::stalls::Stalls,
 };
 
@@ -33,8 +34,8 @@ pub(crate) const CASES: &[Case] = &[
     case!(processes_lose_no_update, Need::Processes),
     case!(a_second_acquire_by_the_holder_is_busy),
     case!(a_released_lock_is_free_at_once),
-    case!(a_release_takes_nothing_from_another_owner),
-    case!(a_busy_try_leaves_nothing_behind),
+    case!(a_release_takes_nothing_from_another_owner).checks(Law::Exact),
+    case!(a_busy_try_leaves_nothing_behind).checks(Law::Alive),
     case!(two_names_are_held_at_once),
     case!(
         a_killed_process_keeps_the_lock_for_its_lease,
@@ -62,10 +63,10 @@ pub(crate) const CASES: &[Case] = &[
 /// Holds the lock for a moment and checks that nobody else does.
 async fn enter(client: &Client, name: &lock_core::Name, inside: &AtomicUsize) -> Outcome {
     let held = client.acquire(name).await?;
-    assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two hold {name} at once");
+    expect_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two hold {name} at once");
     tokio::time::sleep(Duration::from_millis(1)).await;
-    assert!(held.seen());
-    assert_eq!(inside.fetch_sub(1, Ordering::SeqCst), 1, "two hold {name} at once");
+    expect!(held.seen());
+    expect_eq!(inside.fetch_sub(1, Ordering::SeqCst), 1, "two hold {name} at once");
     held.release().await?;
     Ok(())
 }
@@ -89,7 +90,7 @@ async fn contend(test: &Test, clients: u32, tasks: u32, rounds: u32) -> Outcome 
     while let Some(ended) = contenders.join_next().await {
         ended??;
     }
-    assert_eq!(test.history().len(), (clients * tasks * rounds) as usize);
+    expect_eq!(test.history().len(), (clients * tasks * rounds) as usize);
     Ok(())
 }
 
@@ -119,7 +120,7 @@ async fn one_of_twenty_clients_that_start_together_wins(test: Test) -> Outcome {
         }
         let winners = race.join_all().await.into_iter().filter_map(Result::transpose);
         let winners = winners.collect::<Result<Vec<_>, _>>()?;
-        assert!((fewest..=1).contains(&winners.len()), "{} winners in round {round}", winners.len());
+        expect_eq!(winners.len(), winners.len().clamp(fewest, 1), "the holders after race {round}");
         for (client, claim) in winners {
             client.answer(|| client.backend.release(&claim)).await?;
         }
@@ -159,7 +160,7 @@ async fn processes_lose_no_update(test: Test) -> Outcome {
             }
         }
     }
-    assert_eq!(std::fs::read_to_string(&file)?, (3 * times).to_string());
+    expect_eq!(std::fs::read_to_string(&file)?, (3 * times).to_string());
     Ok(())
 }
 
@@ -168,10 +169,10 @@ async fn a_second_acquire_by_the_holder_is_busy(test: Test) -> Outcome {
     let client = test.patient_client().await?;
     let name = test.name();
     let held = client.acquire(&name).await?;
-    assert!(client.try_acquire(&name).await?.is_none());
-    assert!(client.acquire_within(&name, test.part(0.6)).await?.is_none());
-    assert!(held.seen());
-    assert_eq!(held.release().await?, Ended::Released);
+    expect!(client.try_acquire(&name).await?.is_none());
+    expect!(client.acquire_within(&name, test.part(0.6)).await?.is_none());
+    expect!(held.seen());
+    expect_eq!(held.release().await?, Ended::Released);
     let again = client.try_acquire(&name).await?.ok_or("it is still busy")?;
     again.release().await?;
     Ok(())
@@ -184,9 +185,9 @@ async fn a_released_lock_is_free_at_once(test: Test) -> Outcome {
     for _ in 0..5 {
         let (claim, next) = (test.long_claim(&name), test.long_claim(&name));
         first.held(&claim).await?;
-        assert_eq!(first.release(&claim).await?, Release::Removed);
+        expect_eq!(first.release(&claim).await?, Release::Removed);
         second.held(&next).await?;
-        assert_eq!(second.release(&next).await?, Release::Removed);
+        expect_eq!(second.release(&next).await?, Release::Removed);
     }
     Ok(())
 }
@@ -200,12 +201,12 @@ async fn a_release_takes_nothing_from_another_owner(test: Test) -> Outcome {
     let token = test.within(6.0, "the end of the lease", second.held_eventually(&claim)).await??.token;
 
     for stale in [&expired, &test.claim(&name)] {
-        assert_eq!(first.release(stale).await?, Release::Absent);
+        expect_eq!(first.release(stale).await?, Release::Absent);
         first.busy(&test.claim(&name)).await?;
-        assert!(matches!(second.renew(&claim).await?, Renewal::Kept(_)));
-        assert_eq!(second.held(&claim).await?.token, token);
+        expect_match!(second.renew(&claim).await?, Renewal::Kept(_));
+        expect_eq!(second.held(&claim).await?.token, token);
     }
-    assert_eq!(second.release(&claim).await?, Release::Removed);
+    expect_eq!(second.release(&claim).await?, Release::Removed);
     Ok(())
 }
 
@@ -231,9 +232,9 @@ async fn two_names_are_held_at_once(test: Test) -> Outcome {
     let (one, other) = (test.name(), test.name());
     let held = first.acquire(&one).await?;
     let beside = second.try_acquire(&other).await?.ok_or("another name is busy")?;
-    assert!(held.seen() && beside.seen());
+    expect!(held.seen() && beside.seen());
     held.release().await?;
-    assert!(beside.seen());
+    expect!(beside.seen());
     beside.release().await?;
     Ok(())
 }
@@ -248,10 +249,10 @@ async fn a_killed_process_keeps_the_lock_for_its_lease(test: Test) -> Outcome {
     holder.kill()?;
     let killed = Moment::now();
     let next = client.acquire(&name).await?;
-    assert!(Moment::now() >= grip.at + grip.remaining, "taken over within the dead holder's validity");
+    expect!(Moment::now() >= grip.at + grip.remaining, "taken over within the dead holder's validity");
     let took = Moment::now().saturating_since(killed);
-    assert!(took <= test.takeover() + stalls.worst(), "the take-over took {took:?}");
-    assert!(next.fencing_token() > grip.token);
+    expect!(took <= test.takeover() + stalls.worst(), "the take-over took {took:?}");
+    expect_above!(next.fencing_token(), grip.token);
     next.release().await?;
     Ok(())
 }
@@ -264,7 +265,7 @@ async fn a_killed_process_gives_the_lock_up_at_once(test: Test) -> Outcome {
     let Attempt::Held(grant) = bare.backend.acquire(&test.claim(&name)).await? else {
         return Err("the lock of a process that is gone is still busy".into());
     };
-    assert!(grant.token > grip.token);
+    expect_above!(grant.token, grip.token);
     Ok(())
 }
 
@@ -276,17 +277,17 @@ async fn a_stopped_process_does_not_hold_when_it_goes_on(test: Test) -> Outcome 
     let grip = holder.acquire(&name).await?;
     holder.stop()?;
     let next = test.within(8.0, "the take-over", client.acquire(&name)).await??;
-    assert!(Moment::now() >= grip.at + grip.remaining, "taken over within the stopped holder's validity");
-    assert!(next.fencing_token() > grip.token);
+    expect!(Moment::now() >= grip.at + grip.remaining, "taken over within the stopped holder's validity");
+    expect_above!(next.fencing_token(), grip.token);
 
     holder.look()?;
     holder.resume()?;
     let look = holder.granted().await?;
-    assert!(!look.held && look.remaining.is_zero(), "{look:?}");
-    assert!(next.seen());
-    assert!(!holder.release().await?, "a stale release said that the lock was held");
-    assert!(next.seen());
-    assert!(client.try_acquire(&name).await?.is_none(), "the stale holder's release freed the lock");
+    expect!(!look.held && look.remaining.is_zero(), "{look:?}");
+    expect!(next.seen());
+    expect!(!holder.release().await?, "a stale release said that the lock was held");
+    expect!(next.seen());
+    expect!(client.try_acquire(&name).await?.is_none(), "the stale holder's release freed the lock");
     next.release().await?;
     Ok(())
 }
@@ -300,9 +301,9 @@ async fn a_lock_survives_a_server_restart(test: Test) -> Outcome {
     test.act(ServerAction::Start)?;
     let again = test.raw_client().await?;
     again.busy(&test.claim(&name)).await?;
-    assert!(matches!(again.renew(&claim).await?, Renewal::Kept(_)));
-    assert_eq!(again.held(&claim).await?.token, token);
-    assert_eq!(again.release(&claim).await?, Release::Removed);
+    expect_match!(again.renew(&claim).await?, Renewal::Kept(_));
+    expect_eq!(again.held(&claim).await?.token, token);
+    expect_eq!(again.release(&claim).await?, Release::Removed);
     Ok(())
 }
 
@@ -322,7 +323,7 @@ async fn restarted_lets_two_hold(test: &Test, start: ServerAction<'_>) -> Outcom
     test.act(ServerAction::Kill)?;
     test.act(start)?;
     test.raw_client().await?.held(&test.claim(&name)).await?;
-    assert!(Moment::now() < lease.end(), "the first lease is over");
+    expect!(Moment::now() < lease.end(), "the first lease is over");
     Ok(())
 }
 
@@ -332,7 +333,7 @@ async fn lost_data_lets_two_hold(test: Test) -> Outcome {
     let lease = bare.held(&test.long_claim(&name)).await?.lease;
     test.act(ServerAction::LoseData)?;
     bare.held(&test.claim(&name)).await?;
-    assert!(Moment::now() < lease.end(), "the first lease is over");
+    expect!(Moment::now() < lease.end(), "the first lease is over");
     Ok(())
 }
 
@@ -344,7 +345,7 @@ async fn a_lock_survives_a_step_of_the_servers_clock(test: Test) -> Outcome {
     for hours in [1, -2, 25] {
         test.act(ServerAction::StepClock(hours * 3600))?;
         bare.busy(&test.claim(&claim.name)).await?;
-        assert!(matches!(bare.renew(&claim).await?, Renewal::Kept(_)));
+        expect_match!(bare.renew(&claim).await?, Renewal::Kept(_));
     }
     Ok(())
 }
@@ -357,6 +358,6 @@ async fn a_step_of_the_servers_clock_lets_two_hold(test: Test) -> Outcome {
     let lease = bare.held(&test.long_claim(&name)).await?.lease;
     test.act(ServerAction::StepClock(3600))?;
     bare.held(&test.claim(&name)).await?;
-    assert!(Moment::now() < lease.end(), "the first lease is over");
+    expect!(Moment::now() < lease.end(), "the first lease is over");
     Ok(())
 }

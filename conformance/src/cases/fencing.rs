@@ -10,6 +10,7 @@ use super::support::{patient, patient_ttl, renewals_reach};
 use crate::{
     Need, ServerAction, Test,
     case::{Case, Failure, Outcome, case},
+    law::Law,
     raw_client::RawClient,
     register::Register,
 };
@@ -21,7 +22,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(tokens_grow_with_every_grant),
     case!(tokens_grow_through_expiry),
     case!(busy_tries_do_not_disturb_the_tokens),
-    case!(a_repeat_or_a_renewal_leaves_the_token_alone),
+    case!(a_repeat_or_a_renewal_leaves_the_token_alone).checks(Law::Idempotent),
     case!(the_guard_has_the_servers_token),
     case!(a_stale_holders_write_is_refused),
     case!(tokens_grow_through_a_crash, Need::Processes, Need::Promised(Promise::Fencing(Fault::HolderCrash))),
@@ -49,7 +50,7 @@ async fn grow(
     for _ in 0..times {
         let claim = test.claim(name);
         let token = bare.held(&claim).await?.token;
-        assert!(last.is_none_or(|last| token > last), "{token} after {last:?}");
+        expect_above!(Some(token), last);
         last = Some(token);
         bare.release(&claim).await?;
     }
@@ -63,7 +64,7 @@ async fn tokens_grow_with_every_grant(test: Test) -> Outcome {
     for _ in 0..test.rounds(5, 500) {
         for bare in [&second, &first] {
             let token = grow(bare, &test, &name, 2).await?;
-            assert!(token > last, "{token} after {last}");
+            expect_above!(token, last);
             last = token;
         }
     }
@@ -78,7 +79,7 @@ async fn tokens_grow_through_expiry(test: Test) -> Outcome {
     let first = bare.held(&expired).await?.token;
     let second = test.within(6.0, "the end of a lease", bare.held_eventually(&next)).await??.token;
     let third = test.within(6.0, "the end of a lease", bare.held_eventually(&expired)).await??.token;
-    assert!(first < second && second < third, "{first}, {second}, {third}");
+    expect!(first < second && second < third, "{first}, {second}, {third}");
     Ok(())
 }
 
@@ -90,9 +91,9 @@ async fn busy_tries_do_not_disturb_the_tokens(test: Test) -> Outcome {
     for _ in 0..10 {
         bare.busy(&test.claim(&name)).await?;
     }
-    assert_eq!(bare.held(&claim).await?.token, token);
+    expect_eq!(bare.held(&claim).await?.token, token);
     bare.release(&claim).await?;
-    assert!(bare.held(&test.claim(&name)).await?.token > token);
+    expect_above!(bare.held(&test.claim(&name)).await?.token, token);
     Ok(())
 }
 
@@ -102,11 +103,11 @@ async fn a_repeat_or_a_renewal_leaves_the_token_alone(test: Test) -> Outcome {
     let claim = test.long_claim(&name);
     let token = bare.held(&claim).await?.token;
     for _ in 0..100 {
-        assert!(matches!(bare.renew(&claim).await?, Renewal::Kept(_)));
-        assert_eq!(bare.held(&claim).await?.token, token);
+        expect_match!(bare.renew(&claim).await?, Renewal::Kept(_));
+        expect_eq!(bare.held(&claim).await?.token, token);
     }
     bare.release(&claim).await?;
-    assert!(bare.held(&test.claim(&name)).await?.token > token);
+    expect_above!(bare.held(&test.claim(&name)).await?.token, token);
     Ok(())
 }
 
@@ -117,12 +118,12 @@ async fn the_guard_has_the_servers_token(test: Test) -> Outcome {
     let held = client.acquire(&name).await?;
     // This sets the lease anew, so it must be as long as that of the client.
     let claim = Claim::new(name.clone(), held.owner(), patient_ttl(&test) + test.grace());
-    assert_eq!(bare.held(&claim).await?.token, held.fencing_token());
+    expect_eq!(bare.held(&claim).await?.token, held.fencing_token());
     let before = held.fencing_token();
     renewals_reach(&test, &client, 2).await?;
-    assert!(held.seen());
-    assert_eq!(held.fencing_token(), before);
-    assert_eq!(bare.held(&claim).await?.token, before);
+    expect!(held.seen());
+    expect_eq!(held.fencing_token(), before);
+    expect_eq!(bare.held(&claim).await?.token, before);
     Ok(())
 }
 
@@ -135,16 +136,16 @@ async fn a_stale_holders_write_is_refused(test: Test) -> Outcome {
     for round in 0..test.rounds(4, 300) as usize {
         let (client, next) = (&clients[round % 3], &clients[(round + 1) % 3]);
         let held = test.within(8.0, "the next grant", client.acquire(&name)).await??;
-        assert!(register.write(held.fencing_token()), "the holder's own write was refused");
+        expect!(register.write(held.fencing_token()), "the holder's own write was refused");
         if let Some(stale) = stale.replace(held.fencing_token()) {
-            assert!(!register.write(stale), "a stale write was accepted");
+            expect!(!register.write(stale), "a stale write was accepted");
         }
         client.link.blackhole(crate::link::Direction::Both);
         let after = test.within(8.0, "the take-over", next.acquire(&name)).await??;
-        assert!(register.write(after.fencing_token()), "the new holder's write was refused");
+        expect!(register.write(after.fencing_token()), "the new holder's write was refused");
         client.link.heal();
-        assert!(!register.write(held.fencing_token()), "a stale write was accepted");
-        assert!(!held.seen(), "a stale holder believes that it holds");
+        expect!(!register.write(held.fencing_token()), "a stale write was accepted");
+        expect!(!held.seen(), "a stale holder believes that it holds");
         after.release().await?;
     }
     Ok(())
@@ -159,7 +160,7 @@ async fn tokens_grow_through_a_crash(test: Test) -> Outcome {
         let grip = test.within(8.0, "the child's grant", holder.acquire(&name)).await??;
         holder.kill()?;
         let next = test.within(8.0, "the take-over", client.acquire(&name)).await??;
-        assert!(last < grip.token && grip.token < next.fencing_token());
+        expect!(last < grip.token && grip.token < next.fencing_token());
         last = next.fencing_token();
         next.release().await?;
     }
@@ -174,7 +175,7 @@ async fn tokens_grow_through_the_deletion_of_a_lock(test: Test) -> Outcome {
     let held = bare.held(&claim).await?.token;
     test.delete_key(&name)?;
     let next = bare.held(&test.claim(&name)).await?.token;
-    assert!(next > held, "{next} after {held}");
+    expect!(next > held, "{next} after {held}");
     Ok(())
 }
 
@@ -185,7 +186,7 @@ async fn tokens_grow_through_the_loss_of_all_data(test: Test) -> Outcome {
         let last = grow(&bare, &test, &name, 10).await?;
         test.act(ServerAction::LoseData)?;
         let next = grow(&bare, &test, &name, 1).await?;
-        assert!(next > last, "{next} after {last}");
+        expect!(next > last, "{next} after {last}");
     }
     Ok(())
 }
@@ -197,7 +198,7 @@ async fn tokens_start_again_when_all_data_is_lost(test: Test) -> Outcome {
     let last = grow(&bare, &test, &name, 10).await?;
     test.act(ServerAction::LoseData)?;
     let next = grow(&bare, &test, &name, 1).await?;
-    assert!(next <= last, "{next} after {last}: this could be promised");
+    expect!(next <= last, "{next} after {last}: this could be promised");
     Ok(())
 }
 
@@ -213,11 +214,11 @@ async fn tokens_grow_through_eviction_from_memcached(test: Test) -> Outcome {
     let mut filled = 0;
     while test.command(&[&((filled..filled + 10_000).map(filler).collect::<String>() + &look)])? != "EN" {
         filled += 10_000;
-        assert!(filled < 1_000_000, "the lock is never evicted");
+        expect!(filled < 1_000_000, "the lock is never evicted");
     }
     let next = bare.held(&test.claim(&name)).await?.token;
-    assert!(Moment::now() < first.lease.end(), "the lock has expired instead");
-    assert!(next > first.token, "{next} after {}", first.token);
+    expect!(Moment::now() < first.lease.end(), "the lock has expired instead");
+    expect!(next > first.token, "{next} after {}", first.token);
     Ok(())
 }
 
@@ -240,7 +241,7 @@ async fn restarted(test: &Test, start: ServerAction<'_>) -> Outcome {
     test.act(start)?;
     let began = Moment::now();
     let next = grow(&test.raw_client().await?, test, &name, 1).await?;
-    assert!(next > last, "{next} after {last}, {:?} after the start", Moment::now().saturating_since(began));
+    expect!(next > last, "{next} after {last}, {:?} after the start", Moment::now().saturating_since(began));
     Ok(())
 }
 
@@ -252,7 +253,7 @@ async fn tokens_grow_through_steps_of_the_servers_clock(test: Test) -> Outcome {
     for hours in [1, -24, 48, -1, -1000] {
         test.act(ServerAction::StepClock(hours * 3600))?;
         let next = grow(&bare, &test, &name, 3).await?;
-        assert!(next > last, "{next} after {last}, the clock moved by {hours} hours");
+        expect!(next > last, "{next} after {last}, the clock moved by {hours} hours");
         last = next;
     }
     Ok(())

@@ -30,8 +30,8 @@ fn every_promise() -> impl Iterator<Item = Promise> {
 /// The fixture's guarantees select the cases, so they must match what the backend reports for this server.
 async fn are_what_the_fixture_says(test: Test) -> Outcome {
     let expected = test.fixture().guarantees();
-    assert_eq!(test.raw_client().await?.backend.guarantees(), expected);
-    assert_eq!(test.client().await?.locks.guarantees(), expected);
+    expect_eq!(test.raw_client().await?.backend.guarantees(), expected);
+    expect_eq!(test.client().await?.locks.guarantees(), expected);
     Ok(())
 }
 
@@ -48,8 +48,8 @@ async fn what_is_not_promised_is_an_error_to_require(test: Test) -> Outcome {
         let Err(error) = locks.clone().require([promise]) else {
             return Err(Failure::new(format!("{promise} was met although it is not promised")));
         };
-        assert_eq!(error.kind(), ErrorKind::NotGuaranteed);
-        assert!(error.to_string().contains(&promise.to_string()), "{error}");
+        expect_eq!(error.kind(), ErrorKind::NotGuaranteed);
+        expect!(error.to_string().contains(&promise.to_string()), "{error}");
     }
     Ok(())
 }

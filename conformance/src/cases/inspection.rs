@@ -9,9 +9,11 @@ use lock_core::{
     state::LockStatus,
 };
 
+use super::support::listed;
 use crate::{
     Need, Test,
     case::{Case, Failure, Outcome, case},
+    law::Law,
 };
 
 const INSPECTION: Need = Need::Promised(Promise::Inspection);
@@ -22,31 +24,31 @@ pub(crate) const CASES: &[Case] = &[
     case!(the_names_of_taken_locks_are_listed, INSPECTION, Need::OwnServer),
     case!(an_evicted_holder_stops_before_the_next_one_starts, INSPECTION),
     case!(only_the_holder_can_be_evicted, INSPECTION),
-    case!(a_backend_without_inspection_says_so, Need::Absent(Promise::Inspection)),
+    case!(a_backend_without_inspection_says_so, Need::Absent(Promise::Inspection)).checks(Law::Declared),
 ];
 
 async fn the_status_names_the_holder(test: Test) -> Outcome {
     let (client, other) = (test.raw_client().await?, test.raw_client().await?);
     let claim = test.claim_for(&test.name(), 60.0).labelled("web-2:4711");
-    assert_eq!(other.backend.status(&claim.name).await?, LockStatus::default());
+    expect_eq!(other.backend.status(&claim.name).await?, LockStatus::default());
 
     let token = client.held(&claim).await?.token;
     let status = other.backend.status(&claim.name).await?;
-    let [holder] = &*status.holders else { return Err(Failure::new("one holder was expected").but(&status)) };
-    assert_eq!((&*holder.label, holder.owner, holder.token), ("web-2:4711", Some(claim.owner), Some(token)));
-    assert!(!holder.evicted && status.waiting.is_empty());
+    let [holder] = &*status.holders else { return Err(Failure::new("expected one holder").but(&status)) };
+    expect_eq!((&*holder.label, holder.owner, holder.token), ("web-2:4711", Some(claim.owner), Some(token)));
+    expect!(!holder.evicted && status.waiting.is_empty());
     if let Some(remaining) = holder.remaining {
         let most = claim.lease + test.fixture().guarantees().expiry_lag + Duration::from_secs(1);
-        assert!(remaining > claim.lease / 2 && remaining <= most, "{remaining:?} of {:?}", claim.lease);
+        expect!(remaining > claim.lease / 2 && remaining <= most, "{remaining:?} of {:?}", claim.lease);
     }
     if let Some(since) = holder.since {
         // Both clocks are this machine's.
         let held = since.elapsed().unwrap_or_else(|early| early.duration());
-        assert!(held < claim.lease, "held for {held:?}");
+        expect!(held < claim.lease, "held for {held:?}");
     }
 
     client.release(&claim).await?;
-    assert_eq!(other.backend.status(&claim.name).await?, LockStatus::default());
+    expect_eq!(other.backend.status(&claim.name).await?, LockStatus::default());
     Ok(())
 }
 
@@ -64,10 +66,10 @@ async fn the_status_lists_the_queue_in_order(test: Test) -> Outcome {
     }
     let status = client.backend.status(&name).await?;
     let labels: Vec<_> = status.holders.iter().chain(&status.waiting).map(|claim| &*claim.label).collect();
-    assert_eq!(labels, ["waiter:0", "waiter:1", "waiter:2", "waiter:3"]);
+    expect_eq!(labels, ["waiter:0", "waiter:1", "waiter:2", "waiter:3"]);
     let owners: Vec<_> = status.waiting.iter().map(|claim| claim.owner).collect();
-    assert_eq!(owners, claims[1..].iter().map(|claim| Some(claim.owner)).collect::<Vec<_>>());
-    assert!(status.waiting.iter().all(|claim| claim.token.is_none()));
+    expect_eq!(owners, claims[1..].iter().map(|claim| Some(claim.owner)).collect::<Vec<_>>());
+    expect!(status.waiting.iter().all(|claim| claim.token.is_none()));
     Ok(())
 }
 
@@ -85,9 +87,9 @@ async fn the_names_of_taken_locks_are_listed(test: Test) -> Outcome {
     let expected = |prefix: &str| -> BTreeSet<_> {
         names.into_iter().filter(|name| name.starts_with(prefix)).flat_map(Name::new).collect()
     };
-    for prefix in ["", "jobs/", "jobs/a", "jobs/ä%2F{", "jobs", "*", "nothing"] {
-        let listed: BTreeSet<_> = client.backend.names(prefix).await?.into_iter().collect();
-        assert_eq!(listed, expected(prefix), "{prefix}");
+    for prefix in ["", "jobs/", "jobs/a", "jobs/ä%2F{", "jobs", "*", "%", "j_bs", "JOBS", "nothing"] {
+        let listed: BTreeSet<_> = listed(client.backend.names(prefix).await)?.into_iter().collect();
+        expect_eq!(listed, expected(prefix), "{prefix}");
     }
     Ok(())
 }
@@ -99,17 +101,17 @@ async fn an_evicted_holder_stops_before_the_next_one_starts(test: Test) -> Outco
     let held = holder.acquire(&test.name()).await?;
     let lock = other.lock(held.name());
     let evicted: Vec<_> = lock.evict().await?.into_iter().map(|holder| holder.label).collect();
-    assert_eq!(evicted, ["evicted"]);
-    assert!(lock.status().await?.holders[0].evicted);
+    expect_eq!(evicted, ["evicted"]);
+    expect!(lock.status().await?.holders[0].evicted);
     // At the next renewal, after a third of the ttl.
     let ended = test.within(40.0, "the end of the evicted guard", held.ended()).await?;
-    assert_eq!(ended, Ended::Lost(Loss::Evicted));
-    assert!(other.try_acquire(held.name()).await?.is_none(), "it passed on while its guard lives");
+    expect_eq!(ended, Ended::Lost(Loss::Evicted));
+    expect!(other.try_acquire(held.name()).await?.is_none(), "it passed on while its guard lives");
     let waiting = other.start_waiting(held.name());
     drop(held);
     // Well before the lease ends.
     let next = test.within(15.0, "the lock, after the evicted guard was dropped", waiting).await???;
-    assert!(!lock.status().await?.holders[0].evicted);
+    expect!(!lock.status().await?.holders[0].evicted);
     next.release().await?;
     Ok(())
 }
@@ -118,20 +120,20 @@ async fn only_the_holder_can_be_evicted(test: Test) -> Outcome {
     let client = test.raw_client().await?;
     let name = test.name();
     let (holder, waiter) = (test.claim_for(&name, 60.0), test.claim_for(&name, 60.0).queued(true));
-    assert!(!client.backend.evict(&name, holder.owner).await?);
+    expect!(!client.backend.evict(&name, holder.owner).await?);
     client.held(&holder).await?;
     client.busy(&waiter).await?;
     for owner in [waiter.owner, Owner::random()?] {
-        assert!(!client.backend.evict(&name, owner).await?);
+        expect!(!client.backend.evict(&name, owner).await?);
     }
-    assert!(matches!(client.renew(&holder).await?, Renewal::Kept(_)));
-    assert!(client.backend.evict(&name, holder.owner).await?);
+    expect_match!(client.renew(&holder).await?, Renewal::Kept(_));
+    expect!(client.backend.evict(&name, holder.owner).await?);
     for _ in 0..2 {
-        assert_eq!(client.renew(&holder).await?, Renewal::Evicted);
+        expect_eq!(client.renew(&holder).await?, Renewal::Evicted);
     }
     client.release(&holder).await?;
     client.held_eventually(&waiter).await?;
-    assert!(matches!(client.renew(&waiter).await?, Renewal::Kept(_)), "the next holder is evicted, too");
+    expect_match!(client.renew(&waiter).await?, Renewal::Kept(_), "the next holder is evicted, too");
     Ok(())
 }
 
@@ -139,8 +141,8 @@ async fn a_backend_without_inspection_says_so(test: Test) -> Outcome {
     let client = test.client().await?;
     let held = client.acquire(&test.name()).await?;
     let lock = client.lock(held.name());
-    assert_eq!(lock.status().await.map_err(|error| error.kind()), Err(ErrorKind::Unsupported));
-    assert_eq!(client.locks.names("").await.map_err(|error| error.kind()), Err(ErrorKind::Unsupported));
-    assert!(held.is_held());
+    expect_eq!(lock.status().await.map_err(|error| error.kind()), Err(ErrorKind::Unsupported));
+    expect_eq!(client.locks.names("").await.map_err(|error| error.kind()), Err(ErrorKind::Unsupported));
+    expect!(held.is_held());
     Ok(())
 }

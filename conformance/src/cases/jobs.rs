@@ -62,7 +62,7 @@ async fn run(lock: &Lock, slot: &Slot) -> Result<bool, Failure> {
     match lock.once(slot).await? {
         Once::Due(job) => Ok(job.complete().await.map(|()| true)?),
         Once::Done(_) => Ok(false),
-        other => Err(Failure::new("due or done was expected").but(&other)),
+        other => Err(Failure::new("expected due or done").but(&other)),
     }
 }
 
@@ -97,14 +97,14 @@ async fn the_keys_of_a_lock_are_listed(test: Test) -> Outcome {
     let odd = ["", "a", "A", "a ", "a/", "%2F", "%25", ":", "..", "+!~", "{*?}", "'\"\\", "zookeeper", "ü😀"];
     keys[0].extend(odd.map(String::from).into_iter().chain(["k".repeat(255), "ü".repeat(127)]));
     keys[1].extend([String::new(), "k".repeat(255)]);
-    assert_eq!(client.answer(|| client.backend.record_keys(&first)).await?, [""; 0]);
+    expect_eq!(client.answer(|| client.backend.record_keys(&first)).await?, [""; 0]);
 
     for (name, keys) in names.iter().zip(&keys) {
         let claim = test.long_claim(name);
         let version = RecordVersion::new(client.held(&claim).await?.token, 1);
         for key in keys {
             let write = RecordWrite::new(&**key, &b"value"[..], version);
-            assert_eq!(
+            expect_eq!(
                 client.answer(|| client.backend.write_record(&claim, &write)).await?,
                 Written::Written
             );
@@ -116,7 +116,7 @@ async fn the_keys_of_a_lock_are_listed(test: Test) -> Outcome {
         let mut listed = other.answer(|| other.backend.record_keys(name)).await?;
         listed.sort();
         keys.sort();
-        assert_eq!(listed, keys, "{name}");
+        expect_eq!(listed, keys, "{name}");
     }
     Ok(())
 }
@@ -127,24 +127,24 @@ async fn tokens_are_above_a_raised_floor(test: Test) -> Outcome {
     let before = next_token(&test, &client, &name, Shares::ALL).await?;
     let floor = before.max(token_in(DAY)?) + 1000;
     if !raise(&client, &name, floor).await? {
-        assert!(!raises_tokens(&test), "it refuses the floor {floor}");
-        assert!(next_token(&test, &other, &name, Shares::ALL).await? > before);
+        expect!(!raises_tokens(&test), "it refuses the floor {floor}");
+        expect_above!(next_token(&test, &other, &name, Shares::ALL).await?, before);
         return Ok(());
     }
-    assert!(raise(&client, &name, before).await?);
+    expect!(raise(&client, &name, before).await?);
     let holder = test.long_claim(&name);
     let token = other.held(&holder).await?.token;
-    assert!(token.value() > floor, "{token} is not above {floor}");
+    expect!(token.value() > floor, "{token} is not above {floor}");
 
-    assert!(raise(&client, &name, token.value() + 1000).await?);
+    expect!(raise(&client, &name, token.value() + 1000).await?);
     client.busy(&test.long_claim(&name)).await?;
-    assert!(matches!(other.renew(&holder).await?, Renewal::Kept(_)));
-    assert_eq!(other.held(&holder).await?.token, token);
+    expect_match!(other.renew(&holder).await?, Renewal::Kept(_));
+    expect_eq!(other.held(&holder).await?.token, token);
     other.release(&holder).await?;
 
     let unused = test.name();
-    assert!(raise(&client, &unused, floor).await?);
-    assert!(next_token(&test, &other, &unused, Shares::ALL).await? > floor);
+    expect!(raise(&client, &unused, floor).await?);
+    expect_above!(next_token(&test, &other, &unused, Shares::ALL).await?, floor);
     Ok(())
 }
 
@@ -161,13 +161,13 @@ async fn a_high_floor_is_kept_or_refused(test: Test) -> Outcome {
         let is_raised = raise(&client, &name, floor).await?;
         if raises_tokens(&test) {
             // The counter of Redis would expire before its clock has passed the floor.
-            assert_eq!(is_raised, floor < 1 << 62 && guarantees.backend != "Redis", "{floor}");
+            expect_eq!(is_raised, floor < 1 << 62 && guarantees.backend != "Redis", "{floor}");
         }
         last = last.max(if is_raised { floor } else { 0 });
         let part = if guarantees.shares { Shares::ONE } else { Shares::ALL };
         for shares in [part, part, Shares::ALL, Shares::ALL] {
             let token = next_token(&test, &client, &name, shares).await?;
-            assert!(token > last, "{token} follows {last}");
+            expect!(token > last, "{token} follows {last}");
             last = token;
         }
     }
@@ -187,24 +187,24 @@ async fn a_copied_job_repeats_no_run(test: Test) -> Outcome {
         Slot::key("in/a b.csv")?,
     ];
     for slot in &slots[..2] {
-        assert!(run(&first, slot).await?);
+        expect!(run(&first, slot).await?);
     }
 
-    let there = first.copy_to(&client.locks, Test::LONG).await?.ok_or("a lock is busy")?;
-    assert!(there.target_token > there.source_token || !raises_tokens(&test), "{there:?}");
-    assert!(client.locks.jobs().await?.contains(&name));
+    let there = first.copy_to(&client.locks, test.long()).await?.ok_or("a lock is busy")?;
+    expect!(there.target_token > there.source_token || !raises_tokens(&test), "{there:?}");
+    expect!(client.locks.jobs().await?.contains(&name));
     for (number, slot) in slots.iter().enumerate() {
-        assert_eq!(run(&client.lock(&name), slot).await?, number >= 2, "{slot:?}");
+        expect_eq!(run(&client.lock(&name), slot).await?, number >= 2, "{slot:?}");
     }
-    let again = first.copy_to(&client.locks, Test::LONG).await?.ok_or("a lock is busy")?;
-    assert_eq!(again.records, 0);
+    let again = first.copy_to(&client.locks, test.long()).await?.ok_or("a lock is busy")?;
+    expect_eq!(again.records, 0);
 
-    let back = client.lock(&name).copy_to(&last, Test::LONG).await?.ok_or("a lock is busy")?;
-    assert!(back.target_token > back.source_token, "{back:?}");
+    let back = client.lock(&name).copy_to(&last, test.long()).await?.ok_or("a lock is busy")?;
+    expect!(back.target_token > back.source_token, "{back:?}");
     for slot in &slots {
-        assert!(!run(&last.lock(&name)?, slot).await?, "{slot:?}");
+        expect!(!run(&last.lock(&name)?, slot).await?, "{slot:?}");
     }
-    assert_eq!(last.lock(&name)?.history().await?.runs.len(), slots.len());
+    expect_eq!(last.lock(&name)?.history().await?.runs.len(), slots.len());
     Ok(())
 }
 
@@ -212,14 +212,14 @@ async fn a_copier_misses_no_run_that_follows_its_scan(test: Test) -> Outcome {
     let (client, target) = (test.patient_client().await?, Locks::new(Memory::new())?);
     let (names, before, after) = ([test.name(), test.name()], Slot::key("before")?, Slot::key("after")?);
     for name in &names {
-        assert!(run(&client.lock(name), &before).await?);
+        expect!(run(&client.lock(name), &before).await?);
     }
     let copier = client.locks.copier(&names).await?;
-    assert!(run(&client.lock(&names[1]), &after).await?);
+    expect!(run(&client.lock(&names[1]), &after).await?);
     for (name, is_due_after) in names.iter().zip([true, false]) {
-        copier.copy(name, &target, Test::LONG).await?.ok_or("a lock is busy")?;
-        assert!(!run(&target.lock(name)?, &before).await?);
-        assert_eq!(run(&target.lock(name)?, &after).await?, is_due_after);
+        copier.copy(name, &target, test.long()).await?.ok_or("a lock is busy")?;
+        expect!(!run(&target.lock(name)?, &before).await?);
+        expect_eq!(run(&target.lock(name)?, &after).await?, is_due_after);
     }
     Ok(())
 }
@@ -238,9 +238,9 @@ async fn a_job_is_paused_while_it_runs(test: Test) -> Outcome {
 
         let second = Slot::key("second")?;
         let skipped = job.once(&second).await?;
-        assert!(matches!(&skipped, Once::Skipped(Skip::Paused(found)) if *found == pause), "{skipped:?}");
-        assert_eq!(control.resume().await?, Some(pause));
-        assert!(run(&job, &second).await?);
+        expect!(matches!(&skipped, Once::Skipped(Skip::Paused(found)) if *found == pause), "{skipped:?}");
+        expect_eq!(control.resume().await?, Some(pause));
+        expect!(run(&job, &second).await?);
     }
     Ok(())
 }
@@ -260,23 +260,23 @@ async fn a_lock_with_many_records_still_works(test: Test) -> Outcome {
             }
         };
         let Some(written) = client.answer(request).await? else { break };
-        assert_eq!(written, Written::Written);
+        expect_eq!(written, Written::Written);
     }
-    assert!(matches!(client.renew(&claim).await?, Renewal::Kept(_)));
+    expect_match!(client.renew(&claim).await?, Renewal::Kept(_));
     client.release(&claim).await?;
-    assert!(next_token(&test, &client, &name, Shares::ALL).await? > version.token);
+    expect_above!(next_token(&test, &client, &name, Shares::ALL).await?, version.token);
     Ok(())
 }
 
 /// Keys, label and name have the greatest lengths.
 async fn a_job_has_a_key_for_each_day_of_a_year(test: Test) -> Outcome {
-    let options = test.options().with_ttl(Test::LONG).with_request_timeout(Duration::from_secs(10));
+    let options = test.options().with_ttl(test.long()).with_request_timeout(Duration::from_secs(10));
     let client = test.client_with(options.with_label("l".repeat(64))).await?;
     let lock = client.lock(&longest(&test.name(), 'a')?);
     for is_due in [true, false] {
         for day in 0..365 {
             let slot = Slot::key(format!("{day:0length$}", length = Slot::MAX_KEY_LEN))?;
-            assert_eq!(run(&lock, &slot).await?, is_due, "{day}");
+            expect_eq!(run(&lock, &slot).await?, is_due, "{day}");
             test.history().step();
         }
     }
@@ -292,7 +292,7 @@ async fn five_thousand_jobs_are_listed(test: Test) -> Outcome {
         let (client, part) = (client.clone(), part.to_vec());
         workers.spawn(async move {
             for name in part {
-                assert!(run(&client.lock(&name), &Slot::key("key")?).await?);
+                expect!(run(&client.lock(&name), &Slot::key("key")?).await?);
                 client.history.step();
             }
             Outcome::Ok(())
@@ -301,6 +301,6 @@ async fn five_thousand_jobs_are_listed(test: Test) -> Outcome {
     workers.join_all().await.into_iter().collect::<Outcome>()?;
     let listed: BTreeSet<_> = client.locks.jobs().await?.into_iter().collect();
     let missing = names.iter().filter(|name| !listed.contains(name)).count();
-    assert_eq!((missing, listed.len()), (0, names.len()));
+    expect_eq!((missing, listed.len()), (0, names.len()));
     Ok(())
 }

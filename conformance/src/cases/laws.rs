@@ -10,21 +10,24 @@ use lock_core::{
 use crate::{
     Need, Test,
     case::{Case, Failure, Outcome, case},
+    law::Law,
     poll_times::poll_times,
     raw_client::RawClient,
     soak::stalls::Stalls,
 };
 
 pub(crate) const CASES: &[Case] = &[
-    case!(named_by_the_caller),
-    case!(idempotent),
-    case!(never_waits_for_another_owner),
-    case!(a_release_after_a_busy_answer_is_notified, Need::Promised(Promise::Push)),
-    case!(a_release_before_the_subscription_is_seen, Need::Commands, Need::Promised(Promise::Push)),
-    case!(exact),
-    case!(droppable),
-    case!(honest),
-    case!(alive),
+    case!(named_by_the_caller).checks(Law::Named),
+    case!(idempotent).checks(Law::Idempotent),
+    case!(never_waits_for_another_owner).checks(Law::NeverWaits),
+    case!(a_busy_answer_takes_no_longer_than_a_grant).checks(Law::NeverWaits),
+    case!(a_release_after_a_busy_answer_is_notified, Need::Promised(Promise::Push)).checks(Law::NeverWaits),
+    case!(a_release_before_the_subscription_is_seen, Need::Commands, Need::Promised(Promise::Push))
+        .checks(Law::NeverWaits),
+    case!(exact).checks(Law::Exact),
+    case!(droppable).checks(Law::Droppable),
+    case!(honest).checks(Law::Honest),
+    case!(alive).checks(Law::Alive),
 ];
 
 /// Other clients find a claim by its name and owner, whichever request they send first.
@@ -38,10 +41,10 @@ async fn named_by_the_caller(test: Test) -> Outcome {
     let written_down = Claim::new(name.clone(), claim.owner, claim.lease);
     let (second, third, fourth) =
         (test.raw_client().await?, test.raw_client().await?, test.raw_client().await?);
-    assert_eq!(second.held(&written_down).await?.token, token);
-    assert!(matches!(third.renew(&written_down).await?, Renewal::Kept(_)));
-    assert_eq!(fourth.release(&written_down).await?, Release::Removed);
-    assert_eq!(first.renew(&claim).await?, Renewal::Lost);
+    expect_eq!(second.held(&written_down).await?.token, token);
+    expect_match!(third.renew(&written_down).await?, Renewal::Kept(_));
+    expect_eq!(fourth.release(&written_down).await?, Release::Removed);
+    expect_eq!(first.renew(&claim).await?, Renewal::Lost);
     first.held(&test.claim(&name)).await?;
     Ok(())
 }
@@ -53,18 +56,18 @@ async fn idempotent(test: Test) -> Outcome {
     let (claim, rival) = (test.claim_for(&name, 20.0), test.claim_for(&name, 20.0));
     let token = bare.held(&claim).await?.token;
     for _ in 0..3 {
-        assert_eq!(bare.held(&claim).await?.token, token);
+        expect_eq!(bare.held(&claim).await?.token, token);
         bare.busy(&rival).await?;
         bare.busy(&rival.clone().queued(true)).await?;
-        assert!(matches!(bare.renew(&claim).await?, Renewal::Kept(_)));
+        expect_match!(bare.renew(&claim).await?, Renewal::Kept(_));
     }
     bare.release(&rival).await?;
-    assert_eq!(bare.release(&claim).await?, Release::Removed);
+    expect_eq!(bare.release(&claim).await?, Release::Removed);
     for _ in 0..3 {
-        assert_eq!(bare.release(&claim).await?, Release::Absent);
-        assert_eq!(bare.renew(&claim).await?, Renewal::Lost);
+        expect_eq!(bare.release(&claim).await?, Release::Absent);
+        expect_eq!(bare.renew(&claim).await?, Renewal::Lost);
     }
-    assert!(bare.held(&rival).await?.token > token);
+    expect_above!(bare.held(&rival).await?.token, token);
     Ok(())
 }
 
@@ -79,7 +82,7 @@ async fn never_waits_for_another_owner(test: Test) -> Outcome {
         let busy = test.within(3.0, "busy, from a lock that is held for twice as long", bare.busy(&rival));
         let busy = busy.await??;
         let bound = claim.lease + test.fixture().guarantees().expiry_lag;
-        assert!(busy.retry_within <= bound, "{:?} > {bound:?}", busy.retry_within);
+        expect!(busy.retry_within <= bound, "{:?} > {bound:?}", busy.retry_within);
         // Dropping the notification must be harmless, whether or not it was polled.
         if let Some(wake) = busy.notification {
             let _ = poll_times(wake, 1).await;
@@ -88,6 +91,29 @@ async fn never_waits_for_another_owner(test: Test) -> Outcome {
     test.within(3.0, "an answer for the holder", bare.renew(&claim)).await??;
     test.within(3.0, "the release", bare.release(&claim)).await??;
     bare.held(&rival).await?;
+    Ok(())
+}
+
+/// Finds a backend that waits for a while before it gives up. Only the fastest answer counts, so a stall does no harm.
+async fn a_busy_answer_takes_no_longer_than_a_grant(test: Test) -> Outcome {
+    let bare = test.raw_client().await?;
+    for queue in [false, true] {
+        let (mut slowest_grant, mut fastest_busy) = (Duration::ZERO, Duration::MAX);
+        for _ in 0..5 {
+            let (name, start) = (test.name(), Moment::now());
+            bare.held(&test.long_claim(&name)).await?;
+            let granted = Moment::now();
+            bare.busy(&test.long_claim(&name).queued(queue)).await?;
+            slowest_grant = slowest_grant.max(granted.saturating_since(start));
+            fastest_busy = fastest_busy.min(Moment::now().saturating_since(granted));
+        }
+        // Joining a queue can take several round trips.
+        let bound = 10 * slowest_grant + Duration::from_millis(200);
+        if fastest_busy > bound {
+            return Err(Failure::new(format!("expected the fastest Busy to take at most {bound:?}"))
+                .but(&fastest_busy));
+        }
+    }
     Ok(())
 }
 
@@ -132,22 +158,22 @@ async fn exact(test: Test) -> Outcome {
     let bare = test.raw_client().await?;
     let name = test.name();
     let (claim, stranger) = (test.claim_for(&name, 20.0), test.claim_for(&name, 20.0));
-    assert_eq!(bare.release(&claim).await?, Release::Absent);
-    assert_eq!(bare.renew(&claim).await?, Renewal::Lost);
+    expect_eq!(bare.release(&claim).await?, Release::Absent);
+    expect_eq!(bare.renew(&claim).await?, Renewal::Lost);
 
     let token = bare.held(&claim).await?.token;
-    assert_eq!(bare.renew(&stranger).await?, Renewal::Lost);
-    assert_eq!(bare.release(&stranger).await?, Release::Absent);
+    expect_eq!(bare.renew(&stranger).await?, Renewal::Lost);
+    expect_eq!(bare.release(&stranger).await?, Release::Absent);
     bare.busy(&stranger).await?;
-    assert_eq!(bare.release(&stranger).await?, Release::Absent, "a try that was busy left its claim behind");
+    expect_eq!(bare.release(&stranger).await?, Release::Absent, "a try that was busy left its claim behind");
     // The same owner under another name is another claim.
     let elsewhere = Claim::new(test.name(), claim.owner, claim.lease);
-    assert_eq!(bare.release(&elsewhere).await?, Release::Absent);
-    assert_eq!(bare.renew(&elsewhere).await?, Renewal::Lost);
+    expect_eq!(bare.release(&elsewhere).await?, Release::Absent);
+    expect_eq!(bare.renew(&elsewhere).await?, Renewal::Lost);
 
-    assert_eq!(bare.held(&claim).await?.token, token);
-    assert_eq!(bare.release(&claim).await?, Release::Removed);
-    assert_eq!(bare.release(&claim).await?, Release::Absent);
+    expect_eq!(bare.held(&claim).await?.token, token);
+    expect_eq!(bare.release(&claim).await?, Release::Removed);
+    expect_eq!(bare.release(&claim).await?, Release::Absent);
     Ok(())
 }
 
@@ -174,12 +200,13 @@ async fn droppable(test: Test) -> Outcome {
     test.pass(0.2).await;
     for (dropped, claim) in abandoned {
         let asked = Moment::now().saturating_since(dropped);
-        other.held_eventually(&test.claim_for(&claim.name, 20.0)).await?;
+        let free = other.held_eventually(&test.claim_for(&claim.name, 20.0));
+        test.within(4.0, "the end of an abandoned claim", free).await??;
         let after = Moment::now().saturating_since(dropped);
         // The names are checked one after another, and on a busy machine the requests above may have taken
         // longer than a takeover.
         let bound = test.takeover().max(asked) + test.part(1.0) + stalls.worst();
-        assert!(after < bound, "an abandoned claim was kept for {after:?}, more than {bound:?}");
+        expect!(after < bound, "an abandoned claim was kept for {after:?}, more than {bound:?}");
     }
     Ok(())
 }
@@ -219,12 +246,12 @@ async fn honest(test: Test) -> Outcome {
         }
     };
     test.within(20.0, "answers, once the link has healed", back).await?;
-    assert_eq!(bare.held(&claim).await?.token, token, "nothing was asked of the server meanwhile");
+    expect_eq!(bare.held(&claim).await?.token, token, "nothing was asked of the server meanwhile");
 
     bare.link.lose_next_reply();
     if let Ok(attempt) = bare.backend.acquire(&new).await {
         // The backend may have retried, in which case the answer comes from the server.
-        assert!(matches!(attempt, Attempt::Held(_)), "{attempt:?}");
+        expect!(matches!(attempt, Attempt::Held(_)), "{attempt:?}");
     }
     test.within(20.0, "answers, after a reply was lost", async {
         while bare.backend.renew(&claim).await.is_err() {
@@ -242,7 +269,9 @@ async fn says_nothing<T: std::fmt::Debug>(
     request: impl Future<Output = lock_core::Result<T>>,
 ) -> Outcome {
     match tokio::time::timeout(test.part(0.5), request).await {
-        Ok(Ok(word)) => Err(Failure::new(format!("{word:?}, without a reply from the server"))),
+        Ok(Ok(word)) => {
+            Err(Failure::new(format!("expected an error while the server is unreachable, but saw {word:?}")))
+        }
         Ok(Err(_)) | Err(_) => Ok(()),
     }
 }

@@ -11,16 +11,17 @@ use crate::{
     Need, ServerAction, Test,
     case::{Case, Failure, Outcome, case},
     held::Held,
+    law::Law,
     link::Direction,
     poll_times::poll_times,
 };
 
 pub(crate) const CASES: &[Case] = &[
-    case!(a_lease_counts_from_before_its_request),
-    case!(a_renewal_counts_from_the_request_that_proves_it),
-    case!(a_renewal_never_creates),
-    case!(a_renewal_of_what_another_owner_holds_says_lost),
-    case!(a_short_lease_ends_on_time_beside_a_long_one),
+    case!(a_lease_counts_from_before_its_request).checks(Law::Alive),
+    case!(a_renewal_counts_from_the_request_that_proves_it).checks(Law::Alive),
+    case!(a_renewal_never_creates).checks(Law::Exact),
+    case!(a_renewal_of_what_another_owner_holds_says_lost).checks(Law::Exact),
+    case!(a_short_lease_ends_on_time_beside_a_long_one).checks(Law::Alive),
     case!(the_loss_is_told_before_a_waiter_holds),
     case!(the_loss_is_told_at_the_deadline_though_the_renewal_hangs),
     case!(the_loss_is_told_though_the_server_is_stopped, Need::ServerProcess),
@@ -44,7 +45,7 @@ fn deadline(held: &Held) -> Moment {
 /// begins too late, if the server keeps every lock a little longer.
 fn assert_began_before_its_reply(lease: Lease, delay: Duration) {
     let too_late = (lease.since + delay).saturating_since(Moment::now());
-    assert!(too_late.is_zero(), "the lease begins at least {too_late:?} after the server has answered");
+    expect!(too_late.is_zero(), "the lease begins at least {too_late:?} after the server has answered");
 }
 
 /// Nobody gets the lock before the end of the lease, however late its reply came.
@@ -57,7 +58,7 @@ async fn a_lease_counts_from_before_its_request(test: Test) -> Outcome {
         assert_began_before_its_reply(lease, test.part(late));
         second.held_eventually(&test.claim(&name)).await?;
         let early = lease.end().saturating_since(Moment::now());
-        assert!(early.is_zero(), "taken over {early:?} before the end of the lease");
+        expect!(early.is_zero(), "taken over {early:?} before the end of the lease");
         first.link.heal();
     }
     Ok(())
@@ -82,7 +83,7 @@ async fn a_renewal_counts_from_the_request_that_proves_it(test: Test) -> Outcome
         }
         second.held_eventually(&test.claim(&name)).await?;
         let early = lease.end().saturating_since(Moment::now());
-        assert!(early.is_zero(), "taken over {early:?} before the end of the lease");
+        expect!(early.is_zero(), "taken over {early:?} before the end of the lease");
         first.link.heal();
     }
     Ok(())
@@ -100,12 +101,12 @@ async fn a_renewal_never_creates(test: Test) -> Outcome {
     // Only a grant to another owner proves that the claim has expired. That grant is then released.
     let probe = test.claim(&expired.name);
     second.held_eventually(&probe).await?;
-    assert!(Moment::now() >= end);
+    expect!(Moment::now() >= end);
     second.release(&probe).await?;
 
     for claim in [&never, &released, &expired] {
-        assert_eq!(first.renew(claim).await?, Renewal::Lost);
-        assert_eq!(first.release(claim).await?, Release::Absent);
+        expect_eq!(first.renew(claim).await?, Renewal::Lost);
+        expect_eq!(first.release(claim).await?, Release::Absent);
         second.held(&test.claim(&claim.name)).await?;
     }
     Ok(())
@@ -118,9 +119,9 @@ async fn a_renewal_of_what_another_owner_holds_says_lost(test: Test) -> Outcome 
     first.held(&stale).await?;
     let token = test.within(6.0, "the end of the lease", second.held_eventually(&claim)).await??.token;
     for stranger in [&stale, &test.claim(&name)] {
-        assert_eq!(first.renew(stranger).await?, Renewal::Lost);
+        expect_eq!(first.renew(stranger).await?, Renewal::Lost);
     }
-    assert_eq!(second.held(&claim).await?.token, token);
+    expect_eq!(second.held(&claim).await?.token, token);
     Ok(())
 }
 
@@ -144,18 +145,18 @@ async fn the_loss_is_told_before_a_waiter_holds(test: Test) -> Outcome {
     holder.link.blackhole(Direction::Both);
     let next = test.within(8.0, "the take-over", waiter.acquire(&name)).await??;
     // The guard must report the loss from the current time, even if its timer has not fired yet.
-    assert_eq!(
+    expect_eq!(
         poll_times(held.ended(), 1).await,
         Some(Ended::Lost(Loss::Expired)),
         "another client holds before the loss is reported"
     );
-    assert_eq!(test.within(8.0, "the loss", told).await??, Ended::Lost(Loss::Expired));
-    assert!(!held.seen() && held.cancellation().is_cancelled());
-    assert!(next.fencing_token() > held.fencing_token());
-    assert_eq!(held.ensure(Duration::ZERO).map_err(|error| error.kind()), Err(ErrorKind::Lost));
+    expect_eq!(test.within(8.0, "the loss", told).await??, Ended::Lost(Loss::Expired));
+    expect!(!held.seen() && held.cancellation().is_cancelled());
+    expect_above!(next.fencing_token(), held.fencing_token());
+    expect_eq!(held.ensure(Duration::ZERO).map_err(|error| error.kind()), Err(ErrorKind::Lost));
     holder.link.heal();
-    assert!(matches!(held.release().await?, Ended::Lost(Loss::Expired)));
-    assert!(next.seen(), "the stale release freed the next one's lock");
+    expect_match!(held.release().await?, Ended::Lost(Loss::Expired));
+    expect!(next.seen(), "the stale release freed the next one's lock");
     Ok(())
 }
 
@@ -189,15 +190,15 @@ async fn told_in_time(test: &Test, held: &Held) -> Outcome {
         Moment::now()
     };
     let ((loss, told), timer) = test.within(8.0, "the loss", async { tokio::join!(told, timer) }).await?;
-    assert_eq!(loss, Ended::Lost(Loss::Expired));
-    assert!(
+    expect_eq!(loss, Ended::Lost(Loss::Expired));
+    expect!(
         told >= deadline - Duration::from_millis(1),
         "given up {:?} early",
         deadline.saturating_since(told)
     );
     let late = told.saturating_since(timer);
-    assert!(late <= test.part(2.0), "told {late:?} late");
-    assert!(!held.is_held() && held.remaining().is_zero());
+    expect!(late <= test.part(2.0), "told {late:?} late");
+    expect!(!held.is_held() && held.remaining().is_zero());
     test.within(4.0, "the cancellation", held.cancellation().cancelled()).await?;
     Ok(())
 }
@@ -212,7 +213,7 @@ async fn a_grant_whose_reply_is_late_is_no_longer_than_its_lease(test: Test) -> 
     // A renewal is due already. Its reply must not arrive before this.
     let (left, ttl) = (held.remaining(), test.ttl());
     client.link.heal();
-    assert!(left <= ttl - late, "{left:?} left after a reply that was {late:?} late, of {ttl:?}");
+    expect!(left <= ttl - late, "{left:?} left after a reply that was {late:?} late, of {ttl:?}");
     Ok(())
 }
 
@@ -226,14 +227,14 @@ async fn a_late_renewal_revives_nothing(test: Test) -> Outcome {
         test.pass(0.3).await;
         let deadline = deadline(&held);
         tokio::time::sleep((deadline + test.part(after)).saturating_since(Moment::now())).await;
-        assert!(!held.seen());
+        expect!(!held.seen());
         client.link.heal();
         let until = Moment::now() + test.part(0.5);
         while Moment::now() < until {
-            assert!(!held.is_held() && held.remaining().is_zero(), "a late renewal made it held again");
+            expect!(!held.is_held() && held.remaining().is_zero(), "a late renewal made it held again");
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
-        assert_eq!(held.ended().await, Ended::Lost(Loss::Expired));
+        expect_eq!(held.ended().await, Ended::Lost(Loss::Expired));
     }
     Ok(())
 }
@@ -256,7 +257,7 @@ async fn after_a_stall_nobody_holds_before_deadline_and_grace(test: Test) -> Out
     let (next, ()) = test.within(8.0, "the take-over", async { tokio::join!(next, heal) }).await?;
     let (granted, next) = next?;
     let early = (deadline + test.grace()).saturating_since(granted);
-    assert!(early.is_zero(), "taken over {early:?} before deadline and grace");
+    expect!(early.is_zero(), "taken over {early:?} before deadline and grace");
     next.release().await?;
     drop(held);
     Ok(())
@@ -264,7 +265,7 @@ async fn after_a_stall_nobody_holds_before_deadline_and_grace(test: Test) -> Out
 
 /// A dropped guard says that the work has stopped: nobody has to wait for the grace.
 async fn after_a_stall_a_dropped_guard_frees_the_lock_before_that(test: Test) -> Outcome {
-    let grace = Test::LONG;
+    let grace = test.long();
     let holder = test.client_with(test.options().with_grace(grace)).await?;
     let waiter = test.steady_client().await?;
     let name = test.name();
@@ -273,10 +274,10 @@ async fn after_a_stall_a_dropped_guard_frees_the_lock_before_that(test: Test) ->
     let deadline = deadline(&held);
     held.ended().await;
     holder.link.heal();
-    assert!(waiter.try_acquire(&name).await?.is_none(), "free although the guard lives");
+    expect!(waiter.try_acquire(&name).await?.is_none(), "free although the guard lives");
     drop(held);
     let next = test.within(6.0, "the hand-over after the drop", waiter.acquire(&name)).await??;
-    assert!(Moment::now() < deadline + grace, "only the lease's end freed it");
+    expect!(Moment::now() < deadline + grace, "only the lease's end freed it");
     next.release().await?;
     Ok(())
 }
@@ -291,7 +292,7 @@ async fn a_lock_that_passed_on_does_not_come_back(test: Test) -> Outcome {
     next.release().await?;
     holder.link.heal();
     test.pass(1.0).await;
-    assert!(!held.seen());
+    expect!(!held.seen());
     let again = other.try_acquire(&name).await?.ok_or("a late renewal took the lock again")?;
     again.release().await?;
     Ok(())
@@ -304,10 +305,10 @@ async fn a_deleted_lock_is_noticed_and_not_made_again(test: Test) -> Outcome {
     test.delete_key(&name)?;
     // The next renewal detects the loss, before the lease ends.
     let loss = test.within(8.0, "the loss", held.ended()).await?;
-    assert_eq!(loss, Ended::Lost(Loss::Revoked));
-    assert!(!held.is_held() && held.cancellation().is_cancelled());
+    expect_eq!(loss, Ended::Lost(Loss::Revoked));
+    expect!(!held.is_held() && held.cancellation().is_cancelled());
     other.held(&test.claim(&name)).await?;
-    assert!(matches!(held.release().await?, Ended::Lost(Loss::Revoked)));
+    expect_match!(held.release().await?, Ended::Lost(Loss::Revoked));
     Ok(())
 }
 
@@ -315,15 +316,15 @@ async fn work_is_stopped_before_another_holds(test: Test) -> Outcome {
     let (holder, waiter) = (test.client().await?, test.client().await?);
     let name = test.name();
     let held = holder.acquire(&name).await?;
-    assert_eq!(held.run(async { 42 }).await, Ok(42));
+    expect_eq!(held.run(async { 42 }).await, Ok(42));
     holder.link.blackhole(Direction::Both);
     let work = async { (held.run(pending::<()>()).await, Moment::now()) };
     let next = async { (waiter.acquire(&name).await, Moment::now()) };
     let ((worked, stopped), (next, granted)) =
         // Poll in this order, because both may be ready at once on a busy machine.
         test.within(8.0, "the take-over", async { tokio::join!(biased; work, next) }).await?;
-    assert_eq!(worked, Err(Loss::Expired));
-    assert!(stopped <= granted, "the work went on for {:?}", stopped.saturating_since(granted));
+    expect_eq!(worked, Err(Loss::Expired));
+    expect!(stopped <= granted, "the work went on for {:?}", stopped.saturating_since(granted));
     next?.release().await?;
     Ok(())
 }
@@ -331,15 +332,15 @@ async fn work_is_stopped_before_another_holds(test: Test) -> Outcome {
 /// `max_hold` ends a lock whose renewals work, and the next one gets it when the guard is dropped.
 async fn a_hung_task_holds_no_longer_than_allowed(test: Test) -> Outcome {
     let longest = test.part(1.5);
-    let options = test.options().with_ttl(Test::LONG).with_max_hold(longest);
+    let options = test.options().with_ttl(test.long()).with_max_hold(longest);
     let holder = test.client_with(options).await?;
     let waiter = test.client().await?;
     let name = test.name();
     let began = Moment::now();
     let held = holder.acquire(&name).await?;
     let loss = test.within(8.0, "the end of the longest hold", held.ended()).await?;
-    assert_eq!(loss, Ended::Lost(Loss::MaxHold));
-    assert!(Moment::now() >= began + longest && !held.seen());
+    expect_eq!(loss, Ended::Lost(Loss::MaxHold));
+    expect!(Moment::now() >= began + longest && !held.seen());
     drop(held);
     let next = test.within(8.0, "the take-over", waiter.acquire(&name)).await??;
     next.release().await?;
@@ -355,6 +356,6 @@ async fn a_stopped_process_knows_its_loss_first_thing(test: Test) -> Outcome {
     holder.look()?;
     holder.resume()?;
     let look = holder.granted().await?;
-    assert!(!look.held && look.remaining.is_zero(), "{look:?}");
+    expect!(!look.held && look.remaining.is_zero(), "{look:?}");
     Ok(())
 }

@@ -4,6 +4,7 @@
 mod batches;
 mod cancellation;
 mod choices;
+mod deadlines;
 mod distance;
 mod exclusion;
 mod fencing;
@@ -15,6 +16,7 @@ mod loss;
 mod names;
 mod overload;
 mod passwords;
+mod races;
 mod reconnect;
 mod records;
 mod recovery;
@@ -24,16 +26,20 @@ mod renewal;
 mod runtime;
 mod shares;
 mod stale_reads;
+mod store_rules;
 mod stores;
 mod support;
 mod takeover;
 mod ttl;
 mod waiting;
 
-use crate::case::Case;
+use crate::{case::Case, law::Law};
 
 pub(crate) const GROUPS: &[(&str, &[Case])] = &[
     ("laws", laws::CASES),
+    ("deadlines", deadlines::CASES),
+    ("races", races::CASES),
+    ("store_rules", store_rules::CASES),
     ("exclusion", exclusion::CASES),
     ("fencing", fencing::CASES),
     ("loss", loss::CASES),
@@ -66,6 +72,27 @@ pub(crate) fn all() -> impl Iterator<Item = (&'static str, Case)> {
     GROUPS.iter().flat_map(|(group, cases)| cases.iter().map(|case| (*group, *case)))
 }
 
+/// Returns the law that a case of this group checks.
+pub(crate) fn law_of(group: &str, case: &Case) -> Law {
+    case.law.unwrap_or(match group {
+        "exclusion" | "stores" | "takeover" => Law::Exclusion,
+        "fencing" => Law::Fencing,
+        "names" => Law::Named,
+        "races" | "batches" => Law::Exact,
+        "cancellation" => Law::Droppable,
+        "deadlines" | "ttl" => Law::Alive,
+        "records" => Law::Beside,
+        "store_rules" => Law::Conditional,
+        "waiting" | "choices" => Law::Waiting,
+        "shares" => Law::Shares,
+        "inspection" => Law::Inspection,
+        "jobs" => Law::Jobs,
+        "loss" | "release" | "renewal" | "runtime" => Law::Guards,
+        "guarantees" => Law::Declared,
+        _ => Law::Recovery,
+    })
+}
+
 /// Returns `true` if one of `names` chooses the group. The deprecated name `file` chooses `stores` and `takeover`.
 pub(crate) fn is_among(group: &str, names: &[&str]) -> bool {
     names.contains(&group) || matches!(group, "stores" | "takeover") && names.contains(&"file")
@@ -75,7 +102,20 @@ pub(crate) fn is_among(group: &str, names: &[&str]) -> bool {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::all;
+    use super::*;
+    use crate::LAW_MUTANTS;
+
+    #[test]
+    fn every_law_and_rule_has_a_case_that_catches_a_mutant() {
+        let law_of_case = |name: &str| {
+            let found = all().find(|(group, case)| name == format!("{group}::{}", case.name));
+            found.map_or_else(|| panic!("there is no case {name}"), |(group, case)| law_of(group, &case))
+        };
+        let broken: BTreeSet<_> = LAW_MUTANTS.iter().map(|mutant| law_of_case(mutant.case)).collect();
+        for law in Law::ALL.iter().filter(|law| **law <= Law::Stamps) {
+            assert!(broken.contains(law), "no mutant breaks {}", law.title());
+        }
+    }
 
     #[test]
     fn no_two_cases_have_the_same_name() {

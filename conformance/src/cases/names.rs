@@ -155,25 +155,27 @@ async fn what_is_no_name_is_refused_before_anything_is_sent(test: Test) -> Outco
     for name in bad {
         let told = client.locks.lock(name);
         let Err(error) = told else { return Err(format!("{name:?} was taken").into()) };
-        assert_eq!(error.kind(), ErrorKind::InvalidInput, "{name:?}");
+        expect_eq!(error.kind(), ErrorKind::InvalidInput, "{name:?}");
     }
-    assert_eq!(client.link.requests().total, sent);
+    expect_eq!(client.link.requests().total, sent);
     Ok(())
 }
 
 /// One client holds all the names, and another finds each of them busy.
 async fn names_that_look_alike_are_held_at_the_same_time(test: Test) -> Outcome {
-    let options = patient(&test).with_ttl(Test::LONG);
+    let options = patient(&test).with_ttl(test.long());
     let (client, rival) = (test.client_with(options).await?, test.raw_client().await?);
     for _ in 0..test.rounds(1, 2) {
         let mut held = Vec::new();
         for name in names() {
             let lock = client.try_acquire(&name).await?;
-            held.push(lock.ok_or_else(|| format!("{name:?} is confused with another name"))?);
+            held.push(lock.ok_or_else(|| {
+                format!("expected {name:?} to be free while similar names are held, but saw it busy")
+            })?);
         }
         for held in &held {
             rival.busy(&test.claim(held.name())).await?;
-            assert!(held.seen(), "{:?}", held.name());
+            expect!(held.seen(), "{:?}", held.name());
         }
         for held in held {
             held.release().await?;
@@ -190,7 +192,7 @@ async fn a_release_of_one_name_frees_no_other(test: Test) -> Outcome {
         tokens.push(bare.held(claim).await?.token);
     }
     for (released, claim) in claims.iter().enumerate() {
-        assert_eq!(bare.release(claim).await?, Release::Removed, "{:?}", claim.name);
+        expect_eq!(bare.release(claim).await?, Release::Removed, "{:?}", claim.name);
         // Check the next name and a distant one.
         for other in [released + 1, released + claims.len() / 2].into_iter().filter(|i| *i < claims.len()) {
             bare.busy(&test.claim(&claims[other].name)).await?;
@@ -198,13 +200,13 @@ async fn a_release_of_one_name_frees_no_other(test: Test) -> Outcome {
     }
     for (claim, token) in claims.iter().zip(tokens) {
         let next = test.long_claim(&claim.name);
-        assert!(bare.held(&next).await?.token > token, "{:?}", claim.name);
+        expect!(bare.held(&next).await?.token > token, "{:?}", claim.name);
     }
     Ok(())
 }
 
 async fn a_waiter_is_woken_whatever_the_name(test: Test) -> Outcome {
-    let options = patient(&test).with_ttl(Test::LONG);
+    let options = patient(&test).with_ttl(test.long());
     let (holder, waiter) = (test.raw_client().await?, Arc::new(test.client_with(options).await?));
     let claims: Vec<_> = names().iter().map(|name| test.long_claim(name)).collect();
     let mut waiting = JoinSet::new();
@@ -222,24 +224,24 @@ async fn a_waiter_is_woken_whatever_the_name(test: Test) -> Outcome {
     for claim in &claims {
         holder.release(claim).await?;
         let woken = test.within(6.0, "the notification", waiting.join_next()).await?;
-        assert_eq!(woken.ok_or("nobody waits")???, claim.name);
+        expect_eq!(woken.ok_or("nobody waits")???, claim.name);
     }
     Ok(())
 }
 
 /// A lock is independent of the names below it, whether they are held, released or waited for.
 async fn a_name_below_another_is_no_contender(test: Test) -> Outcome {
-    let options = patient(&test).with_ttl(Test::LONG);
+    let options = patient(&test).with_ttl(test.long());
     let (first, second) = (test.client_with(options.clone()).await?, test.client_with(options).await?);
     let name = |name: &str| Name::new(name).unwrap_or_else(|error| panic!("{error}"));
     let (above, below) = (name("x"), name("x/0"));
     first.acquire(&below).await?.release().await?;
     let held = test.within(4.0, "the name above", second.acquire(&above)).await??;
     let under = test.within(4.0, "the name below", first.acquire(&below)).await??;
-    assert!(held.seen() && under.seen());
+    expect!(held.seen() && under.seen());
     held.release().await?;
-    assert!(under.seen());
-    assert!(second.try_acquire(&below).await?.is_none());
+    expect!(under.seen());
+    expect!(second.try_acquire(&below).await?.is_none());
     under.release().await?;
     Ok(())
 }

@@ -41,7 +41,7 @@ async fn a_burst_of_locks_that_are_kept_loses_none(test: Test) -> Outcome {
         // No lock is certain to survive if the machine stalls for longer than a renewal may take.
         stood_still |= stalls.worst() > ttl / 6;
         let statistics = client.locks.statistics();
-        assert!(stood_still || statistics.lost == 0, "{statistics:?}");
+        expect!(stood_still || statistics.lost == 0, "{statistics:?}");
     }
     Ok(())
 }
@@ -61,14 +61,14 @@ async fn dropped_waits_do_not_pile_up(test: Test) -> Outcome {
         tasks.spawn(async move {
             let mut most = 0;
             for _ in 0..rounds {
-                assert!(timeout(Duration::from_millis(2), lock.acquire()).await.is_err(), "it is busy");
+                expect!(timeout(Duration::from_millis(2), lock.acquire()).await.is_err(), "it is busy");
                 most = locks.statistics().releasing.max(most);
             }
             most
         });
     }
     let most = tasks.join_all().await.into_iter().max().unwrap_or(0);
-    assert!((1..=10 * NAMES).contains(&most), "{most} releases were pending");
+    expect!((1..=10 * NAMES).contains(&most), "{most} releases were pending");
     client.link.set_round_trip(Duration::ZERO);
     for held in held {
         let name = held.name().clone();

@@ -22,6 +22,6 @@ async fn a_changed_password_file_is_used_without_a_restart(test: Test) -> Outcom
     renewals_reach(&test, &client, client.locks.statistics().renewals + 2).await?;
     let other = client.acquire_within(&test.name(), test.limit(12.0)).await?;
     drop(other.ok_or("busy, although nobody has ever held it")?);
-    assert_eq!(held.release().await?, Ended::Released);
+    expect_eq!(held.release().await?, Ended::Released);
     Ok(())
 }

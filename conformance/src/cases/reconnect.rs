@@ -107,19 +107,19 @@ async fn every_step_ends_in_time(test: &Test, outage: Outage) -> Outcome {
     let in_time = |what: &str, took: Duration, patience: f64| {
         // The last request may start just before the timeout, and can take one ttl.
         let bound = test.limit(patience + 1.0);
-        assert!(took <= bound, "{what} took {took:?}, more than {bound:?}");
+        expect!(took <= bound, "{what} took {took:?}, more than {bound:?}");
     };
-    assert!(acquired.0.is_err(), "{acquired:?}, without a reply from the server");
+    expect!(acquired.0.is_err(), "{acquired:?}, without a reply from the server");
     in_time("the acquire", acquired.1, 1.0);
-    assert!(tried_too.0.is_err(), "{tried_too:?}, without a reply from the server");
+    expect!(tried_too.0.is_err(), "{tried_too:?}, without a reply from the server");
     in_time("the try", tried_too.1, 0.0);
-    assert_eq!(loss, Ended::Lost(Loss::Expired));
+    expect_eq!(loss, Ended::Lost(Loss::Expired));
     in_time("the loss", lost, 1.0);
     // On a busy machine its lease may be over already, which the client knows by itself.
-    assert!(!matches!(given_back.0, Ok(Ended::Released)), "released, without a reply from the server");
+    expect!(!matches!(given_back.0, Ok(Ended::Released)), "released, without a reply from the server");
     in_time("the release", given_back.1, 0.0);
     let (waiting, took) = waiting?;
-    assert!(!matches!(waiting, Ok(Some(_))), "{waiting:?}, without a reply from the server");
+    expect!(!matches!(waiting, Ok(Some(_))), "{waiting:?}, without a reply from the server");
     in_time("the wait", took, 2.0);
 
     outage.end(test, &client)?;
@@ -148,7 +148,7 @@ async fn a_waiter_goes_on_after_the_server_was_stopped(test: Test) -> Outcome {
         asked.await;
         test.act(ServerAction::Stop)?;
         test.pass(2.0).await;
-        assert!(!held.seen(), "held, although no renewal was answered for two ttls");
+        expect!(!held.seen(), "held, although no renewal was answered for two ttls");
         test.act(ServerAction::Continue)?;
         Outcome::Ok(())
     };
@@ -167,7 +167,7 @@ async fn a_waiter_goes_on_after_its_own_link_was_silent(test: Test) -> Outcome {
     let silence = async {
         asked.await;
         waiter.link.blackhole(Direction::Both);
-        assert_eq!(held.release().await?, Ended::Released);
+        expect_eq!(held.release().await?, Ended::Released);
         test.pass(1.5).await;
         waiter.link.heal();
         Outcome::Ok(())
@@ -194,8 +194,8 @@ async fn holder_and_waiter_outlive_a_server_restart(test: Test) -> Outcome {
         test.act(ServerAction::Kill)?;
         test.act(ServerAction::Start)?;
         renewals_reach(&test, &holder, holder.locks.statistics().renewals + 1).await?;
-        assert!(held.seen());
-        assert_eq!(held.release().await?, Ended::Released);
+        expect!(held.seen());
+        expect_eq!(held.release().await?, Ended::Released);
         Outcome::Ok(())
     };
     let (waited, restarted) = join!(waiter.acquire_within(&name, test.limit(24.0)), restart);
@@ -212,11 +212,11 @@ async fn a_server_that_comes_back_empty_tells_its_holders(test: Test) -> Outcome
     test.act(ServerAction::Kill)?;
     test.act(ServerAction::StartEmpty)?;
     let loss = test.within(5.0, "the server's report of the loss", held.ended()).await?;
-    assert_eq!(loss, Ended::Lost(Loss::Revoked));
+    expect_eq!(loss, Ended::Lost(Loss::Revoked));
     // Use a raw client, which the history ignores: the token may be smaller if fencing does not survive data
     // loss.
     test.raw_client().await?.held(&test.claim(&name)).await?;
-    assert_eq!(held.release().await?, Ended::Lost(Loss::Revoked));
+    expect_eq!(held.release().await?, Ended::Lost(Loss::Revoked));
     Ok(())
 }
 
@@ -242,10 +242,10 @@ async fn short_breaks_of_the_link_cost_no_lock(test: Test) -> Outcome {
         let before = holder.locks.statistics().renewals;
         let renewed = || holder.locks.statistics().renewals > before || !held.is_held();
         until(&test, "a renewal after the break", renewed).await?;
-        assert!(held.seen(), "lost in round {round}");
-        assert!(rival.try_acquire(&name).await?.is_none(), "passed on in round {round}");
+        expect!(held.seen(), "lost in round {round}");
+        expect!(rival.try_acquire(&name).await?.is_none(), "passed on in round {round}");
     }
-    assert_eq!(held.release().await?, Ended::Released);
+    expect_eq!(held.release().await?, Ended::Released);
     Ok(())
 }
 
@@ -259,10 +259,10 @@ async fn connections_that_the_server_breaks_cost_no_lock(test: Test) -> Outcome 
         for round in 0..test.rounds(10, 100) {
             test.act(ServerAction::KillClients)?;
             test.pass(0.5).await;
-            assert!(held.seen(), "lost in round {round}");
+            expect!(held.seen(), "lost in round {round}");
         }
-        assert!(holder.link.requests().connections > 1, "no connection was broken");
-        assert_eq!(held.release().await?, Ended::Released);
+        expect!(holder.link.requests().connections > 1, "no connection was broken");
+        expect_eq!(held.release().await?, Ended::Released);
         Outcome::Ok(())
     };
     let (waited, broken) = join!(waiter.acquire_within(&name, test.limit(60.0)), breaks);
@@ -306,17 +306,17 @@ async fn attempts_are_few_while_nothing_can_be_reached(test: Test) -> Outcome {
             waiting.spawn(async move { lock.acquire_within(patience).await });
         }
         while let Some(waited) = waiting.join_next().await {
-            assert!(waited?.is_err());
+            expect!(waited?.is_err());
         }
         let (after, cpu, took) =
             (client.link.requests(), cpu_time()? - cpu, Moment::now().saturating_since(began));
-        assert!(guards.iter().all(|guard| !guard.is_held()));
+        expect!(guards.iter().all(|guard| !guard.is_held()));
         let (requests, connections) = (after.total - before.total, after.connections - before.connections);
-        assert!(requests + connections > 0, "nobody tried");
+        expect!(requests + connections > 0, "nobody tried");
         let seconds = took.as_secs_f64();
-        assert!(requests as f64 <= 200.0 * seconds.max(2.0), "{requests} requests in {took:?}");
-        assert!(connections as f64 <= 50.0 * seconds.max(2.0), "{connections} connections in {took:?}");
-        assert!(cpu < took / 5, "{cpu:?} of processor time in {took:?}");
+        expect!(requests as f64 <= 200.0 * seconds.max(2.0), "{requests} requests in {took:?}");
+        expect!(connections as f64 <= 50.0 * seconds.max(2.0), "{connections} connections in {took:?}");
+        expect!(cpu < took / 5, "{cpu:?} of processor time in {took:?}");
         Ok(())
     })
     .await

@@ -8,37 +8,36 @@ use lock_core::{
     state::{Record, RecordVersion},
 };
 
+use super::support::write;
 use crate::{
     Need, ServerAction, Test,
     case::{Case, Failure, Outcome, case},
+    law::Law,
     raw_client::RawClient,
 };
 
 const RECORDS: Need = Need::Promised(Promise::Records);
 
 pub(crate) const CASES: &[Case] = &[
-    case!(only_the_holder_writes_a_record, RECORDS),
-    case!(a_write_can_be_repeated_but_replaces_nothing_newer, RECORDS),
-    case!(a_write_can_require_a_version, RECORDS),
+    case!(only_the_holder_writes_a_record, RECORDS).checks(Law::OnlyHolder),
+    case!(a_write_can_be_repeated_but_replaces_nothing_newer, RECORDS).checks(Law::Versions),
+    case!(a_write_can_require_a_version, RECORDS).checks(Law::Versions),
     case!(a_record_does_not_disturb_the_lock_or_its_queue, RECORDS),
     case!(records_of_names_and_keys_that_look_alike_are_separate, RECORDS),
-    case!(a_write_notifies_those_who_watch_the_record, RECORDS, Need::Promised(Promise::RecordPush)),
-    case!(a_backend_that_cannot_notify_says_so, RECORDS, Need::Absent(Promise::RecordPush)),
+    case!(a_write_notifies_those_who_watch_the_record, RECORDS, Need::Promised(Promise::RecordPush))
+        .checks(Law::Watched),
+    case!(a_backend_that_cannot_notify_says_so, RECORDS, Need::Absent(Promise::RecordPush))
+        .checks(Law::Declared),
     case!(followers_learn_who_leads, RECORDS),
-    case!(a_guard_writes_its_record_although_the_link_fails, RECORDS),
+    case!(a_guard_writes_its_record_although_the_link_fails, RECORDS).checks(Law::Versions),
     case!(
         a_record_survives_a_server_restart,
         RECORDS,
         Need::ServerProcess,
         Need::Promised(Promise::Exclusion(Fault::ServerRestart))
     ),
-    case!(a_backend_without_records_says_so, Need::Absent(Promise::Records)),
+    case!(a_backend_without_records_says_so, Need::Absent(Promise::Records)).checks(Law::Declared),
 ];
-
-/// A write as the guard with this token sends it.
-fn write(token: FencingToken, write: u32, value: &str) -> RecordWrite {
-    RecordWrite::new("", value.as_bytes(), RecordVersion::new(token, write))
-}
 
 async fn read(client: &RawClient, name: &Name) -> Result<Option<(String, bool)>, Failure> {
     let record = client.backend.read_record(name, "").await?;
@@ -50,7 +49,7 @@ async fn only_the_holder_writes_a_record(test: Test) -> Outcome {
     let (first, second) = (test.raw_client().await?, test.raw_client().await?);
     let name = test.name();
     let [holder, waiter, stranger] = [(); 3].map(|()| test.claim_for(&name, 60.0));
-    assert_eq!(read(&first, &name).await?, None);
+    expect_eq!(read(&first, &name).await?, None);
 
     let token = first.held(&holder).await?.token;
     second.busy(&waiter.clone().queued(true)).await?;
@@ -58,29 +57,29 @@ async fn only_the_holder_writes_a_record(test: Test) -> Outcome {
         for claim in [&waiter, &stranger] {
             for token in [token.value(), token.value() + 1].map(FencingToken::new) {
                 let answer = client.backend.write_record(claim, &write(token, 1, "not the holder")).await?;
-                assert_eq!(answer, Written::NotHeld);
+                expect_eq!(answer, Written::NotHeld);
             }
         }
     }
     let other_token = FencingToken::new(token.value() + 1);
     let answer = first.backend.write_record(&holder, &write(other_token, 1, "another token")).await?;
-    assert_eq!(answer, Written::NotHeld);
-    assert_eq!(read(&second, &name).await?, None);
+    expect_eq!(answer, Written::NotHeld);
+    expect_eq!(read(&second, &name).await?, None);
 
     // Another client can write for the holder, because only the claim counts.
     let answer = second.backend.write_record(&holder, &write(token, 1, "the holder")).await?;
-    assert_eq!(answer, Written::Written);
-    assert_eq!(read(&first, &name).await?, Some(("the holder".into(), true)));
+    expect_eq!(answer, Written::Written);
+    expect_eq!(read(&first, &name).await?, Some(("the holder".into(), true)));
 
     first.release(&holder).await?;
     let next = second.held_eventually(&waiter.clone().queued(true)).await?.token;
-    assert_eq!(read(&first, &name).await?, Some(("the holder".into(), false)));
+    expect_eq!(read(&first, &name).await?, Some(("the holder".into(), false)));
     let late = first.backend.write_record(&holder, &write(token, 2, "a late holder")).await?;
-    assert_eq!(late, Written::NotHeld);
-    assert_eq!(second.backend.write_record(&waiter, &write(next, 1, "the next")).await?, Written::Written);
+    expect_eq!(late, Written::NotHeld);
+    expect_eq!(second.backend.write_record(&waiter, &write(next, 1, "the next")).await?, Written::Written);
     let record = first.backend.read_record(&name, "").await?.ok_or("the record is gone")?;
-    assert_eq!((record.value, record.version), (b"the next".to_vec(), RecordVersion::new(next, 1)));
-    assert!(record.writer_holds && record.version > RecordVersion::new(token, 2));
+    expect_eq!((record.value, record.version), (b"the next".to_vec(), RecordVersion::new(next, 1)));
+    expect!(record.writer_holds && record.version > RecordVersion::new(token, 2));
     Ok(())
 }
 
@@ -89,18 +88,19 @@ async fn a_write_can_be_repeated_but_replaces_nothing_newer(test: Test) -> Outco
     let client = test.raw_client().await?;
     let claim = test.claim_for(&test.name(), 60.0);
     let token = client.held(&claim).await?.token;
-    let (first, second) = (write(token, 1, "first"), write(token, 2, "second"));
+    // As text, these two versions would have the opposite order.
+    let (first, second) = (write(token, 9, "first"), write(token, 10, "second"));
     client.link.lose_next_reply();
     // It may have been repeated by the driver.
     let _ = client.backend.write_record(&claim, &first).await;
-    assert_eq!(written(&client, &claim, &first).await?, Written::Written);
-    assert_eq!(
+    expect_eq!(written(&client, &claim, &first).await?, Written::Written);
+    expect_eq!(
         written(&client, &claim, &first.clone().expecting(RecordVersion::NONE)).await?,
         Written::Written
     );
-    assert_eq!(written(&client, &claim, &second).await?, Written::Written);
-    assert_eq!(written(&client, &claim, &first).await?, Written::Changed);
-    assert_eq!(read(&client, &claim.name).await?, Some(("second".into(), true)));
+    expect_eq!(written(&client, &claim, &second).await?, Written::Written);
+    expect_eq!(written(&client, &claim, &first).await?, Written::Changed);
+    expect_eq!(read(&client, &claim.name).await?, Some(("second".into(), true)));
     Ok(())
 }
 
@@ -128,9 +128,9 @@ async fn a_write_can_require_a_version(test: Test) -> Outcome {
         (5, third, Written::Written),
     ] {
         let write = write(token, number, &number.to_string()).expecting(expected);
-        assert_eq!(client.backend.write_record(&claim, &write).await?, answer, "write {number}");
+        expect_eq!(client.backend.write_record(&claim, &write).await?, answer, "write {number}");
     }
-    assert_eq!(read(&client, &claim.name).await?, Some(("5".into(), true)));
+    expect_eq!(read(&client, &claim.name).await?, Some(("5".into(), true)));
     Ok(())
 }
 
@@ -144,11 +144,11 @@ async fn a_record_does_not_disturb_the_lock_or_its_queue(test: Test) -> Outcome 
         let next = test.claim_for(&name, 60.0);
         let token = client.held(&claim).await?.token;
         let found = client.backend.read_record(&name, "").await?;
-        assert_eq!(found.map(|record| record.version).unwrap_or_default(), last);
+        expect_eq!(found.map(|record| record.version).unwrap_or_default(), last);
         client.busy(&next.clone().queued(true)).await?;
         let write = write(token, 1, &round.to_string());
-        assert_eq!(client.backend.write_record(&claim, &write).await?, Written::Written);
-        assert!(write.version > last, "a version repeats");
+        expect_eq!(client.backend.write_record(&claim, &write).await?, Written::Written);
+        expect!(write.version > last, "a version repeats");
         last = write.version;
         client.release(&claim).await?;
         client.held_eventually(&next.clone().queued(true)).await?;
@@ -171,21 +171,21 @@ async fn records_of_names_and_keys_that_look_alike_are_separate(test: Test) -> O
             let value = [format!("{name} {key}").as_bytes(), b"\0\n\xff"].concat();
             let write = RecordWrite::new(key, &*value, RecordVersion::new(token, 1));
             let answer = client.backend.write_record(&claim, &write).await?;
-            assert_eq!(answer, Written::Written, "{name} {key}");
+            expect_eq!(answer, Written::Written, "{name} {key}");
             written.push((name.clone(), key.to_owned(), value));
         }
         // The longest value, and then the shortest.
         for (number, value) in [(2, vec![0xff; Record::MAX_LEN]), (3, Vec::new())] {
             let write = RecordWrite::new("length", &*value, RecordVersion::new(token, number));
-            assert_eq!(client.backend.write_record(&claim, &write).await?, Written::Written);
+            expect_eq!(client.backend.write_record(&claim, &write).await?, Written::Written);
             let found = client.backend.read_record(&name, "length").await?;
-            assert_eq!(found.map(|record| record.value), Some(value));
+            expect_eq!(found.map(|record| record.value), Some(value));
         }
         client.release(&claim).await?;
     }
     for (name, key, value) in written {
         let found = client.backend.read_record(&name, &key).await?;
-        assert_eq!(found.map(|record| record.value), Some(value), "{name} {key}");
+        expect_eq!(found.map(|record| record.value), Some(value), "{name} {key}");
     }
     Ok(())
 }
@@ -197,7 +197,7 @@ async fn a_write_notifies_those_who_watch_the_record(test: Test) -> Outcome {
     let token = leader.held(&claim).await?.token;
     for number in 1..=3 {
         let written = leader.backend.write_record(&claim, &write(token, 2 * number, "")).await?;
-        assert_eq!(written, Written::Written);
+        expect_eq!(written, Written::Written);
         // Two followers in one process, of which one is dropped.
         let watch = async || follower.backend.watch_record(&claim.name, "").await;
         let (first, second) = (watch().await?, watch().await?);
@@ -213,8 +213,8 @@ async fn a_backend_that_cannot_notify_says_so(test: Test) -> Outcome {
     let client = test.raw_client().await?;
     let claim = test.long_claim(&test.name());
     let token = client.held(&claim).await?.token;
-    assert_eq!(client.backend.write_record(&claim, &write(token, 1, "")).await?, Written::Written);
-    assert!(client.backend.watch_record(&claim.name, "").await?.is_none());
+    expect_eq!(client.backend.write_record(&claim, &write(token, 1, "")).await?, Written::Written);
+    expect!(client.backend.watch_record(&claim.name, "").await?.is_none());
     Ok(())
 }
 
@@ -224,7 +224,7 @@ async fn followers_learn_who_leads(test: Test) -> Outcome {
         [test.patient_client().await?, test.patient_client().await?, test.patient_client().await?];
     let name = test.name();
     let mut observer = Election::new(follower.lock(&name)).observe();
-    assert_eq!(observer.next().await?, None);
+    expect_eq!(observer.next().await?, None);
     let mut last = None;
     for (client, address) in [(&first, "first"), (&second, "second"), (&first, "third")] {
         let campaign = async {
@@ -243,8 +243,8 @@ async fn followers_learn_who_leads(test: Test) -> Outcome {
         };
         let (leader, leadership) = tokio::join!(test.within(0.0, address, new_leader), campaign);
         let (leader, leadership) = (leader??, leadership?);
-        assert_eq!(leader.token, leadership.fencing_token());
-        assert!(last < Some(leader.token));
+        expect_eq!(leader.token, leadership.fencing_token());
+        expect!(last < Some(leader.token));
         last = Some(leader.token);
         leadership.resign().await?;
     }
@@ -263,10 +263,10 @@ async fn a_guard_writes_its_record_although_the_link_fails(test: Test) -> Outcom
         client.link.heal();
     });
     let second = second?;
-    assert_eq!(held.replace_record(first, "third").await?, None);
+    expect_eq!(held.replace_record(first, "third").await?, None);
     let record = reader.lock(held.name()).read_record().await?.ok_or("there is no record")?;
-    assert_eq!((&*record.value, record.version), (&b"second"[..], second));
-    assert!(second > first);
+    expect_eq!((&*record.value, record.version), (&b"second"[..], second));
+    expect!(second > first);
     Ok(())
 }
 
@@ -281,7 +281,7 @@ async fn a_record_survives_a_server_restart(test: Test) -> Outcome {
     client.held(&test.claim(&test.name())).await?;
     test.act(ServerAction::Kill)?;
     test.act(ServerAction::Start)?;
-    assert_eq!(read(&test.raw_client().await?, &name).await?, Some(("kept".into(), false)));
+    expect_eq!(read(&test.raw_client().await?, &name).await?, Some(("kept".into(), false)));
     Ok(())
 }
 
@@ -289,9 +289,9 @@ async fn a_backend_without_records_says_so(test: Test) -> Outcome {
     let client = test.client().await?;
     let held = client.acquire(&test.name()).await?;
     let unsupported = lock_core::ErrorKind::Unsupported;
-    assert_eq!(held.write_record("x").await.map_err(|error| error.kind()), Err(unsupported));
+    expect_eq!(held.write_record("x").await.map_err(|error| error.kind()), Err(unsupported));
     let read = client.lock(held.name()).read_record().await;
-    assert_eq!(read.map_err(|error| error.kind()), Err(unsupported));
-    assert!(held.is_held());
+    expect_eq!(read.map_err(|error| error.kind()), Err(unsupported));
+    expect!(held.is_held());
     Ok(())
 }

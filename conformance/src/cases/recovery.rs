@@ -17,6 +17,7 @@ use crate::{
     case::{Case, Failure, Outcome, case},
     client::Client,
     held::Held,
+    law::Law,
     link::Direction,
     soak::stalls::Stalls,
 };
@@ -26,7 +27,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(an_outage_shorter_than_the_lease_costs_no_lock, Need::OwnProcess),
     case!(tries_during_an_outage_need_no_release),
     case!(tries_on_a_silent_server_open_few_connections, Need::Wire, Need::OwnProcess),
-    case!(a_request_that_arrives_late_takes_no_lock),
+    case!(a_request_that_arrives_late_takes_no_lock).checks(Law::InOrder),
 ];
 
 const HELD: usize = 20;
@@ -42,7 +43,7 @@ async fn hold(test: &Test, client: &Client) -> Result<Vec<Held>, Failure> {
 #[track_caller]
 fn all_held(held: &[Held], client: &Client, when: &str) {
     let left = held.iter().filter(|held| held.seen()).count();
-    assert_eq!(left, HELD, "held {when}; {:?}", client.locks.statistics());
+    expect_eq!(left, HELD, "held {when}; {:?}", client.locks.statistics());
 }
 
 /// Thousands of tasks want a lock each. They get it, and the locks that the process holds are renewed
@@ -133,17 +134,17 @@ async fn served_after(client: &Client, name: &Name, over: &AtomicBool) -> bool {
 /// Once the client knows that it has no connection, it sends no claims. So it has none to release afterwards.
 async fn tries_during_an_outage_need_no_release(test: Test) -> Outcome {
     const TRIES: usize = 20;
-    let client = test.client_with(test.options().with_ttl(Test::LONG)).await?;
+    let client = test.client_with(test.options().with_ttl(test.long())).await?;
     client.link.down();
     for _ in 0..4 {
         let locks = (0..TRIES).map(|_| client.lock(&test.name()));
         let tries: JoinSet<_> = locks.map(|lock| async move { lock.try_acquire().await }).collect();
         let answers = tries.join_all().await;
-        assert!(answers.iter().all(Result::is_err), "{answers:?}, without a connection");
+        expect!(answers.iter().all(Result::is_err), "{answers:?}, without a connection");
     }
     // The first tries may be sent before the client notices that its connections are closed.
     let statistics = client.locks.statistics();
-    assert!(statistics.releasing <= 2 * TRIES, "{statistics:?}");
+    expect!(statistics.releasing <= 2 * TRIES, "{statistics:?}");
     Ok(())
 }
 
@@ -167,7 +168,7 @@ async fn tries_on_a_silent_server_open_few_connections(test: Test) -> Outcome {
     }
     tries.join_all().await;
     let opened = client.link.requests().connections - before;
-    assert!(opened <= TRIES / 4, "{TRIES} tries opened {opened} connections");
+    expect!(opened <= TRIES / 4, "{TRIES} tries opened {opened} connections");
     Ok(())
 }
 
@@ -180,7 +181,7 @@ async fn a_request_that_arrives_late_takes_no_lock(test: Test) -> Outcome {
         drop(client.acquire(&test.name()).await?);
         client.link.blackhole(Direction::ToServer);
         let given_up = client.acquire_within(&name, test.part(0.5 + f64::from(round % 3))).await;
-        assert!(given_up.is_err(), "{given_up:?}, without a reply from the server");
+        expect!(given_up.is_err(), "{given_up:?}, without a reply from the server");
         client.link.heal_late(test.part(2.0));
         drop(test.within(6.0, "a lock that nobody holds", other.acquire(&name)).await??);
         test.pass(2.5).await;

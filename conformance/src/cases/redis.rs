@@ -73,15 +73,15 @@ async fn scripts_that_are_flushed_before_a_request_run_again(test: Test) -> Outc
         flush()?;
         let token = bare.held(&claim).await?.token;
         flush()?;
-        assert_eq!(bare.held(&claim).await?.token, token);
+        expect_eq!(bare.held(&claim).await?.token, token);
         flush()?;
-        assert!(matches!(bare.renew(&claim).await?, Renewal::Kept(_)));
+        expect_match!(bare.renew(&claim).await?, Renewal::Kept(_));
         flush()?;
-        assert_eq!(bare.renew(&rival).await?, Renewal::Lost);
+        expect_eq!(bare.renew(&rival).await?, Renewal::Lost);
         flush()?;
-        assert_eq!(bare.release(&claim).await?, Release::Removed);
+        expect_eq!(bare.release(&claim).await?, Release::Removed);
         flush()?;
-        assert_eq!(bare.release(&claim).await?, Release::Absent);
+        expect_eq!(bare.release(&claim).await?, Release::Absent);
     }
     Ok(())
 }
@@ -94,14 +94,14 @@ async fn a_server_that_is_read_only_for_a_while_costs_no_lock(test: Test) -> Out
     test.command(&["REPLICAOF", "127.0.0.1", "1"])?;
     let failures = client.locks.statistics().renewal_failures;
     let refused = client.try_acquire(&other).await.err().ok_or("a replica granted a lock")?;
-    assert!(refused.is_transient(), "{refused}");
+    expect!(refused.is_transient(), "{refused}");
     until(&test, "a renewal", || client.locks.statistics().renewal_failures > failures).await?;
-    assert!(held.seen(), "lost by a refusal, before its time");
+    expect!(held.seen(), "lost by a refusal, before its time");
     test.command(&["REPLICAOF", "NO", "ONE"])?;
     let again = client.acquire_within(&other, test.limit(12.0)).await?;
     drop(again.ok_or("busy, although nobody has ever held it")?);
-    assert!(held.seen());
-    assert_eq!(held.release().await?, Ended::Released);
+    expect!(held.seen());
+    expect_eq!(held.release().await?, Ended::Released);
     Ok(())
 }
 
@@ -111,11 +111,11 @@ async fn a_full_server_refuses_new_locks_and_keeps_the_old_ones(test: Test) -> O
     let (held, dropped) = (client.acquire(&name).await?, client.acquire(&other).await?);
     test.command(&["CONFIG", "SET", "maxmemory", "1"])?;
     let refused = client.try_acquire(&test.name()).await.err().ok_or("a full server granted a lock")?;
-    assert!(refused.is_transient(), "{refused}");
-    assert!(refused.to_string().contains("memory"), "{refused}");
+    expect!(refused.is_transient(), "{refused}");
+    expect!(refused.to_string().contains("memory"), "{refused}");
     renewals_reach(&test, &client, client.locks.statistics().renewals + 4).await?;
-    assert!(held.seen() && dropped.seen(), "a full server lost a lock");
-    assert_eq!(held.release().await?, Ended::Released);
+    expect!(held.seen() && dropped.seen(), "a full server lost a lock");
+    expect_eq!(held.release().await?, Ended::Released);
     drop(dropped);
     test.command(&["CONFIG", "SET", "maxmemory", "0"])?;
     for name in [name, other] {
@@ -135,10 +135,10 @@ async fn eviction_lets_two_hold_and_tokens_grow(test: Test) -> Outcome {
     // There is no room for this key under any policy, so the server evicts all that it can.
     let _ = test.command(&["SET", "filler", "x"]);
     test.command(&["CONFIG", "SET", "maxmemory", "0"])?;
-    assert_eq!(test.command(&["KEYS", "*"])?.trim(), "", "the counter of tokens is not evicted");
+    expect_eq!(test.command(&["KEYS", "*"])?.trim(), "", "the counter of tokens is not evicted");
     let next = bare.held(&test.claim(&name)).await?.token;
-    assert!(Moment::now() < first.lease.end(), "the first lease is over");
-    assert!(next > first.token, "{next} after {}", first.token);
+    expect!(Moment::now() < first.lease.end(), "the first lease is over");
+    expect!(next > first.token, "{next} after {}", first.token);
     Ok(())
 }
 
@@ -147,7 +147,7 @@ async fn without_channels_clients_lock_and_wait(test: Test) -> Outcome {
     let (one, two) = (link(&test)?, link(&test)?);
     let url = user(&test, &one, "no-channels", "~* resetchannels +@all")?;
     // The leases are so long that only polling finds the release in time.
-    let options = test.options().with_ttl(Test::LONG);
+    let options = test.options().with_ttl(test.long());
     let holder = Locks::with_options(test.connect(&url).await?, options.clone())?;
     let url = self::url(&test, &two, &format!("no-channels:{SECRET}"));
     let waiter = Locks::with_options(test.connect(&url).await?, options)?;
@@ -155,15 +155,15 @@ async fn without_channels_clients_lock_and_wait(test: Test) -> Outcome {
     let name = test.name();
     let guard = holder.lock(name.as_str())?.acquire().await?;
     let lock = waiter.lock(name.as_str())?;
-    assert!(lock.try_acquire().await?.is_none());
+    expect!(lock.try_acquire().await?.is_none());
     let asked = two.requests().total;
     let release = async {
         two.sent(|requests| requests.total > asked).await;
         guard.release().await
     };
     let (waited, released) = join!(lock.acquire_within(test.limit(10.0)), release);
-    assert_eq!(released?, Ended::Released);
-    assert_eq!(
+    expect_eq!(released?, Ended::Released);
+    expect_eq!(
         waited?.ok_or("the waiter was not notified and did not poll")?.release().await?,
         Ended::Released
     );
@@ -187,8 +187,8 @@ async fn idle_connections_may_be_closed_by_the_server(test: Test) -> Outcome {
         let closed = tokio::time::timeout(Duration::from_secs(20), closed);
         closed.await.map_err(|_| "the idle connection was not closed, or nobody noticed")?;
         tokio::time::sleep(Duration::from_secs(test.rounds(0, 60).into())).await;
-        assert!(held.seen());
-        assert_eq!(held.release().await?, Ended::Released);
+        expect!(held.seen());
+        expect_eq!(held.release().await?, Ended::Released);
         Outcome::Ok(())
     };
     let (waited, kept) = join!(waiter.acquire_within(&name, Duration::from_secs(120)), hold);
@@ -217,8 +217,8 @@ async fn a_crash_storm_leaves_the_fencing_counters_and_nothing_else(test: Test) 
         expected.push(format!("{}:fence", test.key(name)?));
     }
     expected.sort_unstable();
-    assert_eq!(keys, expected);
-    assert_eq!(test.command(&["PUBSUB", "CHANNELS"])?, "");
+    expect_eq!(keys, expected);
+    expect_eq!(test.command(&["PUBSUB", "CHANNELS"])?, "");
     Ok(())
 }
 
@@ -228,8 +228,8 @@ async fn a_wrong_password_is_denied_at_once(test: Test) -> Outcome {
     let wrong = url(&test, &link, "denied:wrong");
     let denied = test.within(4.0, "an answer", test.connect(&wrong)).await?;
     let error = denied.err().ok_or("the wrong password was accepted")?;
-    assert_eq!((error.kind(), error.is_transient()), (ErrorKind::Denied, false), "{error}");
-    assert!(link.requests().connections <= 2, "asked again and again: {:?}", link.requests());
+    expect_eq!((error.kind(), error.is_transient()), (ErrorKind::Denied, false), "{error}");
+    expect!(link.requests().connections <= 2, "asked again and again: {:?}", link.requests());
     Ok(())
 }
 
@@ -255,11 +255,11 @@ async fn a_password_that_changes_is_denied_and_not_tried_again_and_again(test: T
         }
     };
     let error = test.within(6.0, "an answer", denied).await?.err().ok_or("the old password works")?;
-    assert_eq!(error.kind(), ErrorKind::Denied, "{error}");
-    assert_eq!(test.within(4.0, "the end of the lease", guard.ended()).await?, Ended::Lost(Loss::Expired));
+    expect_eq!(error.kind(), ErrorKind::Denied, "{error}");
+    expect_eq!(test.within(4.0, "the end of the lease", guard.ended()).await?, Ended::Lost(Loss::Expired));
     test.pass(1.0).await;
     let tried = link.requests().connections - connections;
-    assert!(tried <= 10, "{tried} connections with a password that is refused");
+    expect!(tried <= 10, "{tried} connections with a password that is refused");
     Ok(())
 }
 
@@ -293,13 +293,13 @@ async fn a_password_is_never_shown(test: Test) -> Outcome {
         errors(&mut shown, test.connect(&format!("{good}{bad}")).await.err());
     }
 
-    assert!(shown.len() >= 10, "{shown:?}");
+    expect!(shown.len() >= 10, "{shown:?}");
     for text in &shown {
-        assert!(!text.contains(SECRET), "{text}");
+        expect!(!text.contains(SECRET), "{text}");
     }
     let text = log.text();
-    assert!(!text.is_empty(), "nothing was logged");
-    assert!(!text.contains(SECRET), "the password is in the log");
+    expect!(!text.is_empty(), "nothing was logged");
+    expect!(!text.contains(SECRET), "the password is in the log");
     Ok(())
 }
 

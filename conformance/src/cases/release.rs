@@ -12,14 +12,15 @@ use crate::{
     Need, Test,
     case::{Case, Failure, Outcome, case},
     client::Client,
+    law::Law,
     link::Direction,
     poll_times::poll_times,
     raw_client::RawClient,
 };
 
 pub(crate) const CASES: &[Case] = &[
-    case!(a_stale_guard_does_nothing_to_the_next_owner),
-    case!(verbs_on_a_claim_that_is_gone_say_so),
+    case!(a_stale_guard_does_nothing_to_the_next_owner).checks(Law::Exact),
+    case!(verbs_on_a_claim_that_is_gone_say_so).checks(Law::Exact),
     case!(a_release_says_what_became_of_the_lock),
     case!(a_release_without_a_server_is_an_error_and_is_made_up_for),
     case!(a_release_whose_reply_was_lost_is_asked_again),
@@ -32,7 +33,7 @@ pub(crate) const CASES: &[Case] = &[
 
 /// Options whose lease is so long that only a release can free the lock within a case.
 fn long(test: &Test) -> Options {
-    patient(test).with_ttl(Test::LONG)
+    patient(test).with_ttl(test.long())
 }
 
 /// Waits until the client's link works again after a fault.
@@ -50,7 +51,7 @@ async fn answers(test: &Test, client: &Client) -> Outcome {
 async fn freed(test: &Test, rival: &RawClient, name: &lock_core::Name) -> Outcome {
     let claim = test.long_claim(name);
     test.within(6.0, "a free lock", rival.held_eventually(&claim)).await??;
-    assert_eq!(rival.release(&claim).await?, Release::Removed);
+    expect_eq!(rival.release(&claim).await?, Release::Removed);
     Ok(())
 }
 
@@ -63,16 +64,16 @@ async fn a_stale_guard_does_nothing_to_the_next_owner(test: Test) -> Outcome {
     let stale = client.acquire(&name).await?;
     client.link.blackhole(Direction::Both);
     let held = test.within(8.0, "the take-over", next.acquire(&name)).await??;
-    assert!(!stale.seen());
+    expect!(!stale.seen());
 
     client.link.heal();
     answers(&test, &client).await?;
-    assert!(held.seen());
+    expect!(held.seen());
     third.busy(&test.claim(&name)).await?;
-    assert_eq!(stale.release().await?, Ended::Lost(Loss::Expired));
-    assert!(held.seen());
+    expect_eq!(stale.release().await?, Ended::Lost(Loss::Expired));
+    expect!(held.seen());
     third.busy(&test.claim(&name)).await?;
-    assert_eq!(held.release().await?, Ended::Released);
+    expect_eq!(held.release().await?, Ended::Released);
     Ok(())
 }
 
@@ -86,10 +87,11 @@ async fn verbs_on_a_claim_that_is_gone_say_so(test: Test) -> Outcome {
     let mut gone = vec![("taken and released", released.clone()), ("taken", taken.clone())];
     for claim in [&expired, &taken, &released] {
         bare.held(claim).await?;
+        bare.look_at(&claim.name).await;
     }
     test.within(6.0, "the take-over", other.held_eventually(&owner)).await??;
     test.within(6.0, "the take-over", other.held_eventually(&guest)).await??;
-    assert_eq!(other.release(&guest).await?, Release::Removed);
+    expect_eq!(other.release(&guest).await?, Release::Removed);
     // Its lease began before the two that are over now.
     tokio::time::sleep(test.fixture().guarantees().expiry_lag).await;
     gone.push(("expired", expired));
@@ -101,12 +103,12 @@ async fn verbs_on_a_claim_that_is_gone_say_so(test: Test) -> Outcome {
     }
 
     for (how, claim) in gone {
-        assert_eq!(bare.renew(&claim).await?, Renewal::Lost, "{how}");
-        assert_eq!(bare.release(&claim).await?, Release::Absent, "{how}");
-        assert_eq!(bare.renew(&claim).await?, Renewal::Lost, "{how}, released");
+        expect_eq!(bare.renew(&claim).await?, Renewal::Lost, "{how}");
+        expect_eq!(bare.release(&claim).await?, Release::Absent, "{how}");
+        expect_eq!(bare.renew(&claim).await?, Renewal::Lost, "{how}, released");
         if how == "taken" {
             bare.busy(&test.claim(&claim.name)).await?;
-            assert!(matches!(other.renew(&owner).await?, Renewal::Kept(_)));
+            expect_match!(other.renew(&owner).await?, Renewal::Kept(_));
         } else {
             other.held(&test.claim(&claim.name)).await?;
         }
@@ -117,7 +119,7 @@ async fn verbs_on_a_claim_that_is_gone_say_so(test: Test) -> Outcome {
 async fn a_release_says_what_became_of_the_lock(test: Test) -> Outcome {
     let client = test.client_with(patient(&test)).await?;
     let name = test.name();
-    assert_eq!(client.acquire(&name).await?.release().await?, Ended::Released);
+    expect_eq!(client.acquire(&name).await?.release().await?, Ended::Released);
 
     if test.fixture().offers().contains(&Need::DeleteRecord) {
         let deleted = test.name();
@@ -125,7 +127,7 @@ async fn a_release_says_what_became_of_the_lock(test: Test) -> Outcome {
         test.delete_key(&deleted)?;
         // No renewal has noticed the loss, so the release reports it.
         let is_noticed = !Need::RecreatesKeys.met_by(test.fixture());
-        assert_eq!(
+        expect_eq!(
             held.release().await?,
             if is_noticed { Ended::Lost(Loss::Revoked) } else { Ended::Released }
         );
@@ -133,19 +135,19 @@ async fn a_release_says_what_became_of_the_lock(test: Test) -> Outcome {
 
     let held = client.acquire(&name).await?;
     client.link.blackhole(Direction::Both);
-    assert_eq!(test.within(4.0, "the loss", held.ended()).await?, Ended::Lost(Loss::Expired));
+    expect_eq!(test.within(4.0, "the loss", held.ended()).await?, Ended::Lost(Loss::Expired));
     client.link.heal();
     answers(&test, &client).await?;
-    assert_eq!(held.release().await?, Ended::Lost(Loss::Expired));
+    expect_eq!(held.release().await?, Ended::Lost(Loss::Expired));
 
     let held = client.acquire(&name).await?;
     let closing = client.locks.close(test.part(10.0));
     let (left, told) = tokio::join!(closing, async {
-        assert_eq!(held.ended().await, Ended::Lost(Loss::Closed));
+        expect_eq!(held.ended().await, Ended::Lost(Loss::Closed));
         held.release().await
     });
-    assert_eq!(left, []);
-    assert_eq!(told?, Ended::Lost(Loss::Closed));
+    expect_eq!(left, []);
+    expect_eq!(told?, Ended::Lost(Loss::Closed));
     test.raw_client().await?.held(&test.claim(&name)).await?;
     Ok(())
 }
@@ -157,13 +159,13 @@ async fn a_release_without_a_server_is_an_error_and_is_made_up_for(test: Test) -
     client.link.down();
     let told = test.within(8.0, "an answer to the release", held.release()).await?;
     let Err(error) = told else { return Err(Failure::new(format!("{told:?}, without a server"))) };
-    assert!(matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Timeout), "{error:?}");
-    assert!(error.is_transient(), "{error:?}");
+    expect!(matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Timeout), "{error:?}");
+    expect!(error.is_transient(), "{error:?}");
     rival.busy(&test.claim(&name)).await?;
 
     client.link.heal();
     test.within(10.0, "the release", rival.held_eventually(&test.claim(&name))).await??;
-    assert_eq!(client.locks.statistics().abandoned, 0);
+    expect_eq!(client.locks.statistics().abandoned, 0);
     Ok(())
 }
 
@@ -175,8 +177,8 @@ async fn a_release_whose_reply_was_lost_is_asked_again(test: Test) -> Outcome {
         let held = client.acquire(&name).await?;
         let cuts = client.link.cuts();
         client.link.lose_next_reply();
-        assert_eq!(test.within(8.0, "an answer", held.release()).await??, Ended::Released);
-        assert!(client.link.cuts() > cuts, "no reply was lost");
+        expect_eq!(test.within(8.0, "an answer", held.release()).await??, Ended::Released);
+        expect!(client.link.cuts() > cuts, "no reply was lost");
         rival.held(&test.claim(&name)).await?;
     }
     Ok(())
@@ -196,12 +198,12 @@ async fn a_lock_is_released_once(test: Test) -> Outcome {
         if dropped {
             drop(held);
         } else {
-            assert_eq!(held.release().await?, Ended::Released);
+            expect_eq!(held.release().await?, Ended::Released);
         }
         freed(&test, &rival, &name).await?;
         test.pass(0.3).await;
-        assert_eq!(client.link.requests().total - sent, 1, "dropped: {dropped}");
-        assert_eq!(client.locks.statistics().release.requests - called, 1, "dropped: {dropped}");
+        expect_eq!(client.link.requests().total - sent, 1, "dropped: {dropped}");
+        expect_eq!(client.locks.statistics().release.requests - called, 1, "dropped: {dropped}");
     }
     Ok(())
 }
@@ -223,11 +225,11 @@ async fn an_aborted_release_frees_the_lock_all_the_same(test: Test) -> Outcome {
         let held = client.acquire(&name).await?;
         let patience = Duration::from_micros(u64::from(round * 73 % 3000));
         if let Ok(told) = tokio::time::timeout(patience, held.release()).await {
-            assert_eq!(told?, Ended::Released);
+            expect_eq!(told?, Ended::Released);
         }
         freed(&test, &rival, &name).await?;
     }
-    assert_eq!(client.locks.statistics().abandoned, 0);
+    expect_eq!(client.locks.statistics().abandoned, 0);
     Ok(())
 }
 
@@ -242,20 +244,20 @@ async fn closing_releases_the_clients_own_locks_and_no_others(test: Test) -> Out
     until(&test, "the waiter", || client.locks.statistics().waiting == 1).await?;
 
     let left = test.within(6.0, "the close", client.locks.close(Duration::ZERO)).await?;
-    assert_eq!(left, []);
+    expect_eq!(left, []);
     for held in held {
-        assert!(!held.seen());
-        assert_eq!(held.ended().await, Ended::Lost(Loss::Closed));
+        expect!(!held.seen());
+        expect_eq!(held.ended().await, Ended::Lost(Loss::Closed));
         bare.held(&test.claim(held.name())).await?;
     }
     let told = test.within(2.0, "the end of the wait", waiting).await??;
-    assert_eq!(told.map(drop).map_err(|error| error.kind()), Err(ErrorKind::Closed));
+    expect_eq!(told.map(drop).map_err(|error| error.kind()), Err(ErrorKind::Closed));
     let told = client.try_acquire(&mine).await;
-    assert_eq!(told.map(drop).map_err(|error| error.kind()), Err(ErrorKind::Closed));
+    expect_eq!(told.map(drop).map_err(|error| error.kind()), Err(ErrorKind::Closed));
 
-    assert!(beside.seen());
+    expect!(beside.seen());
     bare.busy(&test.claim(&theirs)).await?;
-    assert_eq!(beside.release().await?, Ended::Released);
+    expect_eq!(beside.release().await?, Ended::Released);
     Ok(())
 }
 
@@ -266,20 +268,20 @@ async fn one_lock_value_serves_many_tasks(test: Test) -> Outcome {
     let lock = client.lock(&name);
     let stale = lock.acquire().await?;
     client.link.blackhole(Direction::Both);
-    assert_eq!(test.within(4.0, "the loss", stale.ended()).await?, Ended::Lost(Loss::Expired));
+    expect_eq!(test.within(4.0, "the loss", stale.ended()).await?, Ended::Lost(Loss::Expired));
     client.link.heal();
     answers(&test, &client).await?;
     let next =
         test.within(8.0, "the next hold", tokio::spawn(async move { lock.acquire().await })).await???;
-    assert!(next.fencing_token() > stale.fencing_token());
+    expect_above!(next.fencing_token(), stale.fencing_token());
 
     let answered = client.locks.statistics().release.answers;
     drop(stale);
     until(&test, "the stale release", || client.locks.statistics().release.answers > answered).await?;
     test.pass(0.5).await;
-    assert!(next.is_held());
+    expect!(next.is_held());
     rival.busy(&test.claim(&name)).await?;
-    assert_eq!(next.release().await?, Ended::Released);
+    expect_eq!(next.release().await?, Ended::Released);
     Ok(())
 }
 
@@ -292,12 +294,12 @@ async fn a_guard_can_end_on_any_thread(test: Test) -> Outcome {
         },
         |guard| {
             let runtime = tokio::runtime::Builder::new_current_thread().build()?;
-            assert_eq!(runtime.block_on(guard.release())?, Ended::Released);
+            expect_eq!(runtime.block_on(guard.release())?, Ended::Released);
             Ok(())
         },
     ];
     // With a long grace period, only the release can free the lock.
-    let client = test.client_with(patient(&test).with_grace(Test::LONG)).await?;
+    let client = test.client_with(patient(&test).with_grace(test.long())).await?;
     let (rival, name, hold) = (test.raw_client().await?, test.name(), test.part(2.5));
     for end in ends {
         let guard = client.acquire(&name).await?.into_guard();
@@ -309,7 +311,7 @@ async fn a_guard_can_end_on_any_thread(test: Test) -> Outcome {
             .join()
         });
         let (held, ended) = thread.await?.map_err(|_| Failure::new("the thread panicked"))?;
-        assert!(held, "lost on another thread");
+        expect!(held, "lost on another thread");
         ended?;
         freed(&test, &rival, &name).await?;
     }

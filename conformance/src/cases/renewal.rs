@@ -12,6 +12,7 @@ use super::support::{held_throughout, patient, renewals_reach, until};
 use crate::{
     Need, Test,
     case::{Case, Outcome, case},
+    law::Law,
     link::Direction,
 };
 
@@ -24,7 +25,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_link_cut_time_and_again_is_no_loss),
     case!(a_lock_had_after_a_long_wait_has_nearly_a_full_lease),
     case!(the_loss_of_one_lock_leaves_the_others_renewed, Need::DeleteRecord),
-    case!(every_renewal_gives_a_whole_lease),
+    case!(every_renewal_gives_a_whole_lease).checks(Law::Alive),
 ];
 
 async fn a_held_lock_is_renewed_until_its_release(test: Test) -> Outcome {
@@ -34,11 +35,11 @@ async fn a_held_lock_is_renewed_until_its_release(test: Test) -> Outcome {
     for _ in 0..12 {
         held_throughout(&test, &held, 0.25).await?;
         rival.busy(&test.claim(&name)).await?;
-        assert!(held.remaining() <= held.ttl());
+        expect!(held.remaining() <= held.ttl());
     }
     let renewals = client.locks.statistics().renewals;
-    assert!(renewals >= 6, "{renewals} renewals in three ttls");
-    assert_eq!(held.release().await?, Ended::Released);
+    expect!(renewals >= 6, "{renewals} renewals in three ttls");
+    expect_eq!(held.release().await?, Ended::Released);
     rival.held(&test.claim(&name)).await?;
     Ok(())
 }
@@ -66,22 +67,22 @@ async fn race(test: Arc<Test>) -> Outcome {
         // The link delays it. A request on the link would prove nothing: it may open a second connection.
         until(&test, "a renewal that is under way", || renewals() > before).await?;
         if round % 2 == 0 {
-            assert_eq!(held.release().await?, Ended::Released);
+            expect_eq!(held.release().await?, Ended::Released);
         } else {
             drop(held);
         }
         let next = test.long_claim(&name);
         test.within(3.0, "the release", other.held_eventually(&next)).await??;
         test.pass(0.04).await;
-        assert!(matches!(other.renew(&next).await?, Renewal::Kept(_)));
-        assert_eq!(other.release(&next).await?, Release::Removed);
+        expect_match!(other.renew(&next).await?, Renewal::Kept(_));
+        expect_eq!(other.release(&next).await?, Release::Removed);
     }
     let before = client.locks.statistics();
     test.pass(0.5).await;
     other.held(&test.claim(&name)).await?;
     let after = client.locks.statistics();
-    assert_eq!(after.renew.requests, before.renew.requests, "it was renewed after its release");
-    assert_eq!(after.lost, 0);
+    expect_eq!(after.renew.requests, before.renew.requests, "it was renewed after its release");
+    expect_eq!(after.lost, 0);
     Ok(())
 }
 
@@ -91,14 +92,14 @@ async fn a_lock_taken_again_after_a_loss_is_renewed(test: Test) -> Outcome {
     // Keep this out of the history, because deleting the key may reset the token.
     let lost = client.lock(&name).acquire().await?;
     test.delete_key(&name)?;
-    assert_eq!(test.within(2.0, "the loss", lost.ended()).await?, Ended::Lost(Loss::Revoked));
+    expect_eq!(test.within(2.0, "the loss", lost.ended()).await?, Ended::Lost(Loss::Revoked));
 
     let again = client.acquire(&name).await?;
     held_throughout(&test, &again, 1.5).await?;
     drop(lost);
     held_throughout(&test, &again, 0.5).await?;
     rival.busy(&test.claim(&name)).await?;
-    assert_eq!(again.release().await?, Ended::Released);
+    expect_eq!(again.release().await?, Ended::Released);
     Ok(())
 }
 
@@ -113,18 +114,18 @@ async fn one_renewal_is_under_way_at_a_time(test: Test) -> Outcome {
     let before = client.locks.statistics().renewals;
     let until = Moment::now() + test.limit(40.0);
     loop {
-        assert!(held.seen(), "lost, although each renewal is confirmed in time");
+        expect!(held.seen(), "lost, although each renewal is confirmed in time");
         let statistics = client.locks.statistics();
         let given_up = statistics.renewal_failures.saturating_sub(statistics.renew.errors);
         let ended = statistics.renew.answers + given_up;
-        assert!(statistics.renew.requests <= ended + 1, "renewals overlap: {statistics:?}");
+        expect!(statistics.renew.requests <= ended + 1, "renewals overlap: {statistics:?}");
         if statistics.renewals >= before + 3 {
             break;
         }
-        assert!(Moment::now() < until, "three renewals took too long: {statistics:?}");
+        expect!(Moment::now() < until, "three renewals took too long: {statistics:?}");
         test.pass(0.005).await;
     }
-    assert_eq!(client.locks.statistics().lost, 0);
+    expect_eq!(client.locks.statistics().lost, 0);
     Ok(())
 }
 
@@ -153,9 +154,9 @@ async fn cut(test: &Test, rounds: u64, times: u64) -> Outcome {
         held_throughout(test, &held, 1.0).await?;
     }
     let statistics = client.locks.statistics();
-    assert!(statistics.renewal_failures >= rounds, "no renewal failed: {statistics:?}");
-    assert_eq!(statistics.lost, 0);
-    assert_eq!(held.release().await?, Ended::Released);
+    expect!(statistics.renewal_failures >= rounds, "no renewal failed: {statistics:?}");
+    expect_eq!(statistics.lost, 0);
+    expect_eq!(held.release().await?, Ended::Released);
     Ok(())
 }
 
@@ -172,7 +173,7 @@ async fn a_lock_had_after_a_long_wait_has_nearly_a_full_lease(test: Test) -> Out
     let next = next?;
     // A promoted waiter may have only half of its lease left, and then renews immediately.
     let left = next.remaining();
-    assert!(left > next.ttl().mul_f64(0.1), "only {left:?} of {:?} are left", next.ttl());
+    expect!(left > next.ttl().mul_f64(0.1), "only {left:?} of {:?} are left", next.ttl());
     let renewed = async {
         while next.remaining() < next.ttl().mul_f64(0.8) {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -180,7 +181,7 @@ async fn a_lock_had_after_a_long_wait_has_nearly_a_full_lease(test: Test) -> Out
     };
     test.within(8.0, "nearly a full lease", renewed).await?;
     held_throughout(&test, &next, 1.2).await?;
-    assert_eq!(next.release().await?, Ended::Released);
+    expect_eq!(next.release().await?, Ended::Released);
     Ok(())
 }
 
@@ -189,10 +190,10 @@ async fn the_loss_of_one_lock_leaves_the_others_renewed(test: Test) -> Outcome {
     let (one, other) = (test.name(), test.name());
     let (lost, kept) = (client.acquire(&one).await?, client.acquire(&other).await?);
     test.delete_key(&one)?;
-    assert_eq!(test.within(2.0, "the loss", lost.ended()).await?, Ended::Lost(Loss::Revoked));
+    expect_eq!(test.within(2.0, "the loss", lost.ended()).await?, Ended::Lost(Loss::Revoked));
     held_throughout(&test, &kept, 2.0).await?;
-    assert_eq!(lost.release().await?, Ended::Lost(Loss::Revoked));
-    assert_eq!(kept.release().await?, Ended::Released);
+    expect_eq!(lost.release().await?, Ended::Lost(Loss::Revoked));
+    expect_eq!(kept.release().await?, Ended::Released);
     Ok(())
 }
 
@@ -202,14 +203,16 @@ async fn every_renewal_gives_a_whole_lease(test: Test) -> Outcome {
     let claim = test.claim_for(&test.name(), 4.0);
     let mut end = bare.held(&claim).await?.lease.end();
     for _ in 0..100 {
-        let Renewal::Kept(lease) = bare.renew(&claim).await? else { return Err("lost".into()) };
-        assert!(lease.length >= claim.lease, "{:?} of {:?}", lease.length, claim.lease);
-        assert!(lease.since <= Moment::now(), "a lease from the future");
-        assert!(lease.end() >= end, "a renewal has shortened the lease");
+        let Renewal::Kept(lease) = bare.renew(&claim).await? else {
+            return Err("expected Kept from `renew`, but saw Lost".into());
+        };
+        expect!(lease.length >= claim.lease, "{:?} of {:?}", lease.length, claim.lease);
+        expect!(lease.since <= Moment::now(), "a lease from the future");
+        expect!(lease.end() >= end, "a renewal has shortened the lease");
         end = lease.end();
     }
     rival.busy(&test.claim(&claim.name)).await?;
-    assert_eq!(bare.release(&claim).await?, Release::Removed);
+    expect_eq!(bare.release(&claim).await?, Release::Removed);
     rival.held(&test.claim(&claim.name)).await?;
     Ok(())
 }

@@ -72,7 +72,7 @@ async fn a_guard_may_be_dropped_anywhere(test: Test) -> Outcome {
     for (place, drop_in) in places {
         let name = test.name();
         let guard = client.acquire(&name).await?.into_guard();
-        assert!(drop_in(guard).is_ok(), "a panic in {place}");
+        expect!(drop_in(guard).is_ok(), "a panic in {place}");
         test.within(4.0, place, other.acquire(&name)).await??;
     }
     Ok(())
@@ -94,7 +94,7 @@ async fn a_panic_that_drops_the_guard_frees_the_lock(test: Test) -> Outcome {
             "a task" => tokio::spawn(async move { unwind(guard) }).await.is_err(),
             _ => catch_unwind(AssertUnwindSafe(|| unwind(guard))).is_err(),
         };
-        assert!(unwound);
+        expect!(unwound);
         test.within(4.0, place, other.acquire(&name)).await??;
     }
     Ok(())
@@ -122,7 +122,7 @@ async fn a_guard_outlives_its_runtime(test: Test) -> Outcome {
     }
     for (before, client, guard, name, release) in orphans {
         renewals_reach(&test, &client, before + 1).await?;
-        assert!(guard.is_held(), "{:?}", client.locks.statistics());
+        expect!(guard.is_held(), "{:?}", client.locks.statistics());
         if release {
             // Without the connection of that runtime it may be unknown whether this released it.
             _ = test.within(4.0, "an answer without a runtime", guard.release()).await?;
@@ -142,7 +142,7 @@ async fn a_blocked_runtime_keeps_its_locks(test: Test) -> Outcome {
     let (client, guard) = acquire_on(&runtime, &test, &name)?;
     // Nobody drives that runtime now.
     renewals_reach(&test, &client, 3).await?;
-    assert!(guard.is_held() && other.try_acquire(&name).await?.is_none());
+    expect!(guard.is_held() && other.try_acquire(&name).await?.is_none());
     drop(guard);
     drop(test.within(8.0, "a free lock", other.acquire(&name)).await??);
     block_in_place(|| drop(runtime));
@@ -210,7 +210,7 @@ async fn a_task_that_blocks_its_thread_costs_no_other_its_lock(test: Test) -> Ou
     }
     let renewed = Moment::now() + ttl.mul_f64(1.2);
     while Moment::now() < renewed {
-        assert!(
+        expect!(
             held.is_held(),
             "lost while other tasks blocked their threads: {:?}",
             client.locks.statistics()
@@ -231,16 +231,16 @@ async fn a_current_thread_runtime_is_enough(test: Test) -> Outcome {
         let name = test.name();
         let held = client.acquire(&name).await?;
         renewals_reach(&test, &client, 2).await?;
-        assert!(held.seen());
+        expect!(held.seen());
         let asked = next_request(&other);
         let release = async {
             asked.await;
             held.release().await
         };
         let (next, released) = tokio::join!(other.acquire_within(&name, test.limit(8.0)), release);
-        assert_eq!(released?, Ended::Released);
+        expect_eq!(released?, Ended::Released);
         drop(next?.ok_or("it was not handed over")?);
-        assert!(client.locks.close(test.part(2.0)).await.is_empty());
+        expect!(client.locks.close(test.part(2.0)).await.is_empty());
         Ok(())
     })
     .await
@@ -259,9 +259,9 @@ async fn locks_lost_in_the_background_do_no_harm(test: Test) -> Outcome {
     client.link.blackhole(Direction::Both);
     for guard in &guards {
         let loss = test.within(4.0, "the loss", guard.ended()).await?;
-        assert_eq!(loss, Ended::Lost(Loss::Expired));
+        expect_eq!(loss, Ended::Lost(Loss::Expired));
     }
-    assert_eq!((client.locks.statistics().lost, client.locks.statistics().held), (100, 0));
+    expect_eq!((client.locks.statistics().lost, client.locks.statistics().held), (100, 0));
     client.link.heal();
     drop(guards);
     let again = client.acquire_within(&test.name(), test.limit(8.0)).await?;
@@ -281,7 +281,7 @@ async fn connecting_and_closing_leaves_nothing_behind(test: Test) -> Outcome {
         match number % 3 {
             0 => {
                 drop(held);
-                assert!(client.locks.close(Test::LONG).await.is_empty());
+                expect!(client.locks.close(test.long()).await.is_empty());
             }
             1 => _ = held.release().await?,
             _ => drop(held),

@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 use crate::{
     Need, Test,
     case::{Case, Outcome, case},
+    law::Law,
 };
 
 const SHARES: Need = Need::Promised(Promise::Shares);
@@ -32,7 +33,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(each_holder_is_shown_and_evicted_alone, SHARES, Need::Promised(Promise::Inspection)),
     case!(a_semaphore_lets_as_many_work_as_it_has_permits, SHARES),
     case!(tasks_of_one_client_share_a_lock, SHARES),
-    case!(a_backend_without_shared_locks_says_so, Need::Absent(Promise::Shares)),
+    case!(a_backend_without_shared_locks_says_so, Need::Absent(Promise::Shares)).checks(Law::Declared),
 ];
 
 fn reader(test: &Test, name: &Name) -> Claim {
@@ -55,18 +56,18 @@ async fn readers_hold_together_and_a_writer_alone(test: Test) -> Outcome {
     let mut last = 0;
     for (client, claim) in [&one, &other, &one].into_iter().zip(&readers) {
         let token = client.held(claim).await?.token.value();
-        assert!(token > last, "a later reader has the token {token}, and the one before {last}");
-        assert_eq!(client.held(claim).await?.token.value(), token);
+        expect!(token > last, "a later reader has the token {token}, and the one before {last}");
+        expect_eq!(client.held(claim).await?.token.value(), token);
         last = token;
     }
     let writer = test.long_claim(&name);
     for left in &readers {
         other.busy(&writer).await?;
-        assert!(matches!(one.renew(left).await?, Renewal::Kept(_)));
-        assert_eq!(one.release(left).await?, Release::Removed);
-        assert_eq!((one.release(left).await?, one.renew(left).await?), (Release::Absent, Renewal::Lost));
+        expect_match!(one.renew(left).await?, Renewal::Kept(_));
+        expect_eq!(one.release(left).await?, Release::Removed);
+        expect_eq!((one.release(left).await?, one.renew(left).await?), (Release::Absent, Renewal::Lost));
     }
-    assert!(other.held(&writer).await?.token.value() > last);
+    expect_above!(other.held(&writer).await?.token.value(), last);
     one.busy(&test.long_claim(&name).sharing(Shares::ONE)).await?;
     Ok(())
 }
@@ -92,7 +93,7 @@ async fn a_waiting_writer_is_not_overtaken(test: Test) -> Outcome {
     client.release(&writer).await?;
     // All readers get it with this one release.
     for claim in &late {
-        assert!(client.held_eventually(claim).await?.token > token);
+        expect_above!(client.held_eventually(claim).await?.token, token);
     }
     client.busy(&test.long_claim(&name)).await?;
     Ok(())
@@ -127,7 +128,7 @@ async fn readers_behind_a_writer_that_gives_up_get_the_lock(test: Test) -> Outco
     // The lock stays shared by the first reader.
     drop(writer);
     let second = test.within(10.0, "the reader behind the writer", behind).await???;
-    assert!(first.is_held() && second.is_held());
+    expect!(first.is_held() && second.is_held());
     Ok(())
 }
 
@@ -163,8 +164,8 @@ async fn the_share_of_a_dead_holder_is_free_after_its_lease(test: Test) -> Outco
     client.busy(&writer).await?;
     // A waiting writer is not notified of the expiry, because the other reader keeps the lock.
     tokio::time::sleep(test.takeover()).await;
-    assert_eq!(client.renew(&dead).await?, Renewal::Lost);
-    assert!(matches!(client.renew(&alive).await?, Renewal::Kept(_)));
+    expect_eq!(client.renew(&dead).await?, Renewal::Lost);
+    expect_match!(client.renew(&alive).await?, Renewal::Kept(_));
     client.busy(&writer).await?;
     client.release(&alive).await?;
     client.held_eventually(&writer).await?;
@@ -181,10 +182,10 @@ async fn each_holder_is_shown_and_evicted_alone(test: Test) -> Outcome {
     let waiting = writer(&test, &name).labelled("writer:0");
     client.busy(&waiting).await?;
 
-    assert!(client.backend.evict(&name, readers[1].owner).await?);
-    assert!(!client.backend.evict(&name, waiting.owner).await?);
-    assert!(matches!(client.renew(&readers[0]).await?, Renewal::Kept(_)));
-    assert_eq!(client.renew(&readers[1]).await?, Renewal::Evicted);
+    expect!(client.backend.evict(&name, readers[1].owner).await?);
+    expect!(!client.backend.evict(&name, waiting.owner).await?);
+    expect_match!(client.renew(&readers[0]).await?, Renewal::Kept(_));
+    expect_eq!(client.renew(&readers[1]).await?, Renewal::Evicted);
 
     let status = client.backend.status(&name).await?;
     let mut holders: Vec<_> = status
@@ -197,9 +198,9 @@ async fn each_holder_is_shown_and_evicted_alone(test: Test) -> Outcome {
         let claim = &readers[number];
         (&*claim.label, Some(claim.owner), Shares::ONE, true, evicted)
     });
-    assert_eq!(holders, expected);
+    expect_eq!(holders, expected);
     let waiters: Vec<_> = status.waiting.iter().map(|waiter| (&*waiter.label, waiter.shares)).collect();
-    assert_eq!(waiters, [("writer:0", Shares::ALL)]);
+    expect_eq!(waiters, [("writer:0", Shares::ALL)]);
     Ok(())
 }
 
@@ -219,7 +220,7 @@ async fn a_semaphore_lets_as_many_work_as_it_has_permits(test: Test) -> Outcome 
                     let permit = semaphore.acquire().await?;
                     client.history.step();
                     let now = working.fetch_add(1, Ordering::SeqCst) + 1;
-                    assert!(now <= PERMITS, "{now} work with {PERMITS} permits");
+                    expect!(now <= PERMITS, "{now} work with {PERMITS} permits");
                     tokio::time::sleep(Duration::from_millis(2)).await;
                     working.fetch_sub(1, Ordering::SeqCst);
                     permit.release().await?;
@@ -237,7 +238,7 @@ async fn a_semaphore_lets_as_many_work_as_it_has_permits(test: Test) -> Outcome 
     for _ in 0..PERMITS {
         all.push(test.within(10.0, "a free permit", semaphore.acquire()).await??);
     }
-    assert!(semaphore.try_acquire().await?.is_none());
+    expect!(semaphore.try_acquire().await?.is_none());
     Ok(())
 }
 
@@ -255,13 +256,13 @@ async fn tasks_of_one_client_share_a_lock(test: Test) -> Outcome {
     while let Some(guard) = readers.join_next().await {
         guards.push(guard??.ok_or("a reader found the lock busy")?);
     }
-    assert!(lock.try_acquire().await?.is_none());
+    expect!(lock.try_acquire().await?.is_none());
     let error = guards[0].write_record("x").await.map_err(|error| error.kind());
-    assert_eq!(error, Err(ErrorKind::InvalidInput));
-    assert!(guards.iter().all(lock_core::Guard::is_held));
+    expect_eq!(error, Err(ErrorKind::InvalidInput));
+    expect!(guards.iter().all(lock_core::Guard::is_held));
     guards.clear();
     let writer = test.within(10.0, "the lock, after all readers have left", lock.acquire()).await??;
-    assert!(reader.try_acquire().await?.is_none());
+    expect!(reader.try_acquire().await?.is_none());
     writer.release().await?;
     Ok(())
 }
@@ -270,9 +271,9 @@ async fn a_backend_without_shared_locks_says_so(test: Test) -> Outcome {
     let client = test.patient_client().await?;
     let name = test.name();
     let refused = |answer: lock_core::Result<_>| answer.map(drop).map_err(|error| error.kind());
-    assert_eq!(refused(client.lock(&name).shared().acquire().await), Err(ErrorKind::Unsupported));
+    expect_eq!(refused(client.lock(&name).shared().acquire().await), Err(ErrorKind::Unsupported));
     let semaphore = client.locks.semaphore(name.as_str(), 2)?;
-    assert_eq!(semaphore.try_acquire().await.map(drop).map_err(|e| e.kind()), Err(ErrorKind::Unsupported));
+    expect_eq!(semaphore.try_acquire().await.map(drop).map_err(|e| e.kind()), Err(ErrorKind::Unsupported));
     client.acquire(&name).await?.release().await?;
     Ok(())
 }

@@ -26,15 +26,15 @@ pub(super) async fn a_stale_read_repeats_no_job(test: Test) -> Outcome {
     // The replica lacks either all records, or only the mark.
     for missing in ["", "once"] {
         let primary = test.raw_client().await?;
-        let options = test.options().with_ttl(Test::LONG).with_request_timeout(Test::LONG / 8);
+        let options = test.options().with_ttl(test.long()).with_request_timeout(test.long() / 8);
         let locks = Locks::with_options(Lagging { primary: primary.backend.clone(), missing }, options)?;
         match locks.lock(&name)?.acquire().await?.begin(&slot).await {
             Err(error) if error.kind() == ErrorKind::Unavailable => {}
-            other => return Err(Failure::new("the stale read should have been noticed").but(&other)),
+            other => return Err(Failure::new("expected the stale read to be noticed").but(&other)),
         }
-        locks.close(Test::LONG).await;
-        assert!(matches!(lock.once(&slot).await?, Once::Done(_)));
-        assert_eq!(lock.history().await?, history);
+        locks.close(test.long()).await;
+        expect!(matches!(lock.once(&slot).await?, Once::Done(_)));
+        expect_eq!(lock.history().await?, history);
     }
     Ok(())
 }

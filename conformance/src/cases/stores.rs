@@ -12,11 +12,12 @@ use crate::{
     Need, Test,
     case::{Case, Outcome, case},
     client::Client,
+    law::Law,
 };
 
 pub(crate) const CASES: &[Case] = &[
     case!(locks_that_are_held_for_no_time_never_overlap, Need::OwnProcess),
-    case!(two_stores_share_no_lock),
+    case!(two_stores_share_no_lock).checks(Law::Named),
 ];
 
 /// Takes the lock `times` times without waiting, and frees it by dropping or releasing the guard.
@@ -27,9 +28,9 @@ async fn snatch(client: &Client, name: &Name, inside: &AtomicUsize, times: u32) 
             tokio::task::yield_now().await;
             continue;
         };
-        assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two hold {name} at once");
-        assert!(held.seen());
-        assert_eq!(inside.fetch_sub(1, Ordering::SeqCst), 1, "two hold {name} at once");
+        expect_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two hold {name} at once");
+        expect!(held.seen());
+        expect_eq!(inside.fetch_sub(1, Ordering::SeqCst), 1, "two hold {name} at once");
         taken += 1;
         if taken % 2 == 0 {
             drop(held);
@@ -62,7 +63,7 @@ async fn locks_that_are_held_for_no_time_never_overlap(test: Test) -> Outcome {
     while let Some(ended) = clients.join_next().await {
         ended??;
     }
-    assert_eq!(test.history().len(), 3 * times as usize);
+    expect_eq!(test.history().len(), 3 * times as usize);
     Ok(())
 }
 
@@ -71,15 +72,15 @@ async fn two_stores_share_no_lock(test: Test) -> Outcome {
     let (here, there) = (test.patient_client().await?, test.patient_client().await?);
     let name = test.name();
     let held = here.acquire(&name).await?;
-    assert!(there.try_acquire(&name).await?.is_none(), "two clients of one store do not contend");
+    expect!(there.try_acquire(&name).await?.is_none(), "two clients of one store do not contend");
 
     let elsewhere = tokio::task::block_in_place(|| test.fixture().serve())?;
     let backend = test.connect(&elsewhere.url(None)).await?;
-    let locks = Locks::with_options(backend, test.options().with_ttl(Test::LONG))?;
+    let locks = Locks::with_options(backend, test.options().with_ttl(test.long()))?;
     let beside = locks.lock(name.as_str())?.try_acquire().await?.ok_or("two stores share a lock")?;
-    assert!(held.seen() && beside.is_held());
-    assert_eq!(beside.release().await?, Ended::Released);
-    assert!(there.try_acquire(&name).await?.is_none(), "a release in one store freed the lock in another");
+    expect!(held.seen() && beside.is_held());
+    expect_eq!(beside.release().await?, Ended::Released);
+    expect!(there.try_acquire(&name).await?.is_none(), "a release in one store freed the lock in another");
     held.release().await?;
     Ok(())
 }

@@ -1,8 +1,12 @@
 //! What the cases of several groups need.
 
-use std::{io, panic::resume_unwind, thread, time::Duration};
+use std::{io, panic::resume_unwind, pin::pin, thread, time::Duration};
 
-use lock_core::{Options, backend::Moment};
+use lock_core::{
+    ErrorKind, FencingToken, Name, Options,
+    backend::{Moment, RecordWrite},
+    state::RecordVersion,
+};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::{
     runtime::{Builder, Runtime},
@@ -14,6 +18,7 @@ use crate::{
     case::{Failure, Outcome},
     client::Client,
     held::Held,
+    poll_times::poll_times,
     soak::stalls::Stalls,
 };
 
@@ -31,7 +36,7 @@ pub(super) async fn until(test: &Test, what: &str, condition: impl Fn() -> bool 
 pub(super) async fn renewals_reach(test: &Test, client: &Client, count: u64) -> Outcome {
     let (statistics, stalls) = (|| client.locks.statistics(), Stalls::start());
     until(test, "renewals", || statistics().renewals >= count || statistics().lost > 0).await?;
-    assert!(statistics().lost == 0, "lost a lock; longest stall {:?}, {:?}", stalls.worst(), statistics());
+    expect!(statistics().lost == 0, "lost a lock; longest stall {:?}, {:?}", stalls.worst(), statistics());
     Ok(())
 }
 
@@ -85,4 +90,40 @@ pub(super) fn current_thread() -> io::Result<Runtime> {
 /// How long this thread has been running on a processor.
 pub(super) fn cpu_time() -> io::Result<Duration> {
     clock_gettime(ClockId::ThreadCPUTime).try_into().map_err(io::Error::other)
+}
+
+/// A write as the guard with this token sends it.
+pub(super) fn write(token: FencingToken, write: u32, value: &str) -> RecordWrite {
+    RecordWrite::new("", value.as_bytes(), RecordVersion::new(token, write))
+}
+
+/// At how many of its `await`s a request is paused or dropped.
+pub(super) const MOST_POLLS: usize = 12;
+
+/// Polls `paused` so many times, runs `between`, and then completes both. Returns `None`, without running `between`, if
+/// `paused` needs no more polls than that.
+pub(super) async fn interleave<A: Send, B: Send>(
+    paused: impl Future<Output = A> + Send,
+    polls: usize,
+    between: impl Future<Output = B> + Send,
+) -> Option<(A, B)> {
+    let (mut paused, mut between) = (pin!(paused), pin!(between));
+    if poll_times(&mut paused, polls).await.is_some() {
+        return None;
+    }
+    // The paused request may hold something that the other one needs, such as a row lock.
+    Some(match tokio::time::timeout(Duration::from_millis(300), &mut between).await {
+        Ok(output) => (paused.await, output),
+        Err(_) => tokio::join!(paused, between),
+    })
+}
+
+/// Unwraps a list of locks. A store need not support lists, and the case then ends as not tested.
+pub(super) fn listed(names: lock_core::Result<Vec<Name>>) -> Result<Vec<Name>, Failure> {
+    match names {
+        Err(error) if error.kind() == ErrorKind::Unsupported => {
+            Err(Failure::untested("the backend cannot list its locks"))
+        }
+        names => Ok(names?),
+    }
 }

@@ -28,7 +28,7 @@ pub(crate) const CASES: &[Case] = &[
 
 /// A holder whose lease would last far longer than the case.
 async fn lasting_holder(test: &Test) -> Result<Holder, crate::case::Failure> {
-    Holder::start(&test.server().url(None), Test::LONG, test.history().clone()).await
+    Holder::start(&test.server().url(None), test.long(), test.history().clone()).await
 }
 
 async fn a_killed_process_wakes_its_waiters_at_once(test: Test) -> Outcome {
@@ -42,7 +42,7 @@ async fn a_killed_process_wakes_its_waiters_at_once(test: Test) -> Outcome {
         test.pass(1.0).await;
         holder.kill()?;
         let next = test.within(4.0, "the lock of a process that is gone", waiting).await???;
-        assert!(Moment::now() < grip.at + grip.remaining);
+        expect!(Moment::now() < grip.at + grip.remaining);
         drop(next);
     }
     Ok(())
@@ -56,11 +56,11 @@ async fn a_killed_process_passes_its_lock_on_at_once(test: Test) -> Outcome {
     two.ask(&name)?;
     one.kill()?;
     let next = test.within(8.0, "the waiting process", two.granted()).await??;
-    assert!(next.at < grip.at + grip.remaining && next.token > grip.token);
-    assert!(client.try_acquire(&name).await?.is_none());
+    expect!(next.at < grip.at + grip.remaining && next.token > grip.token);
+    expect!(client.try_acquire(&name).await?.is_none());
     two.kill()?;
     let last = client.try_acquire(&name).await?.ok_or("the lock of a process that is gone is busy")?;
-    assert!(last.fencing_token() > next.token);
+    expect_above!(last.fencing_token(), next.token);
     Ok(())
 }
 
@@ -77,8 +77,8 @@ async fn a_stopped_process_is_passed_over_when_its_lease_ends(test: Test) -> Out
     let _next =
         client.acquire_within(&name, patience).await?.ok_or("it still waits for a stopped process")?;
     let (now, until) = (Moment::now(), grip.at + grip.remaining);
-    assert!(now >= until, "{:?} before the stopped process stops holding", until.saturating_since(now));
+    expect!(now >= until, "{:?} before the stopped process stops holding", until.saturating_since(now));
     let took = now.saturating_since(stopped);
-    assert!(took <= test.takeover() + stalls.worst(), "the take-over took {took:?}");
+    expect!(took <= test.takeover() + stalls.worst(), "the take-over took {took:?}");
     Ok(())
 }

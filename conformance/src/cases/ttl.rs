@@ -12,18 +12,19 @@ use super::support::{held_throughout, patient};
 use crate::{
     Need, Test,
     case::{Case, Outcome, case},
+    law::Law,
     soak::stalls::Stalls,
 };
 
 pub(crate) const CASES: &[Case] = &[
-    case!(options_that_cannot_work_are_refused),
+    case!(options_that_cannot_work_are_refused).checks(Law::Guards),
     case!(a_lease_of_any_length_is_refused_or_kept),
     case!(a_lease_too_short_to_use_ends_by_itself),
     case!(every_key_has_an_expiry, Need::Commands, Need::DeleteRecord),
     case!(a_lease_ends_no_sooner_than_it_says_and_soon_after),
     case!(fractions_of_a_millisecond_are_rounded_up),
-    case!(renewals_are_timed_by_the_effective_ttl),
-    case!(a_wait_may_last_longer_than_the_ttl),
+    case!(renewals_are_timed_by_the_effective_ttl).checks(Law::Guards),
+    case!(a_wait_may_last_longer_than_the_ttl).checks(Law::Guards),
     case!(a_short_lease_runs_out_while_a_long_one_lives),
 ];
 
@@ -53,28 +54,34 @@ async fn options_that_cannot_work_are_refused(test: Test) -> Outcome {
     for options in bad {
         let told = Locks::with_options(bare.backend.clone(), options.clone());
         let Err(error) = told else { return Err(format!("{options:?} were taken").into()) };
-        assert_eq!(error.kind(), ErrorKind::InvalidInput, "{options:?}");
+        expect_eq!(error.kind(), ErrorKind::InvalidInput, "{options:?}");
     }
-    assert_eq!(bare.link.requests().total, sent);
+    expect_eq!(bare.link.requests().total, sent);
     Ok(())
 }
 
 /// The backend returns an error, or a lease of at least that length that can be renewed and released.
 async fn a_lease_of_any_length_is_refused_or_kept(test: Test) -> Outcome {
     let (bare, rival) = (test.raw_client().await?, test.raw_client().await?);
+    // A backend may ask waiters to poll, but an overflow must not make them poll faster.
+    let ordinary = test.long_claim(&test.name());
+    bare.held(&ordinary).await?;
+    let soonest = test.lease().min(rival.busy(&test.claim(&ordinary.name)).await?.retry_within / 4);
     for lease in LONGEST {
         let mut claim = test.claim(&test.name());
         claim.lease = lease;
         let before = Moment::now();
         let Ok(attempt) = bare.backend.acquire(&claim).await else { continue };
         let Attempt::Held(grant) = attempt else { return Err(format!("{attempt:?}").into()) };
-        assert!(grant.lease.since >= before);
-        assert!(grant.lease.length >= lease.min(LONGEST[0]), "{:?} of {lease:?}", grant.lease.length);
-        let Renewal::Kept(renewed) = bare.renew(&claim).await? else { return Err("lost".into()) };
-        assert!(renewed.length >= lease.min(LONGEST[0]), "{:?} of {lease:?}", renewed.length);
+        expect!(grant.lease.since >= before);
+        expect!(grant.lease.length >= lease.min(LONGEST[0]), "{:?} of {lease:?}", grant.lease.length);
+        let Renewal::Kept(renewed) = bare.renew(&claim).await? else {
+            return Err(format!("expected Kept for a lease of {lease:?}, but saw Lost").into());
+        };
+        expect!(renewed.length >= lease.min(LONGEST[0]), "{:?} of {lease:?}", renewed.length);
         let busy = rival.busy(&test.claim(&claim.name)).await?;
-        assert!(busy.retry_within > test.lease(), "asked to come back after {:?}", busy.retry_within);
-        assert_eq!(bare.release(&claim).await?, Release::Removed);
+        expect!(busy.retry_within >= soonest, "asked to come back after {:?}", busy.retry_within);
+        expect_eq!(bare.release(&claim).await?, Release::Removed);
         rival.held(&test.claim(&claim.name)).await?;
     }
     Ok(())
@@ -88,7 +95,7 @@ async fn a_lease_too_short_to_use_ends_by_itself(test: Test) -> Outcome {
         let mut claim = test.claim(&test.name());
         claim.lease = lease;
         if let Ok(Attempt::Held(grant)) = bare.backend.acquire(&claim).await {
-            assert!(grant.lease.length >= lease, "{:?} of {lease:?}", grant.lease.length);
+            expect!(grant.lease.length >= lease, "{:?} of {lease:?}", grant.lease.length);
         }
         let next = test.claim(&claim.name);
         test.within(3.0, "the end of the lease", rival.held_eventually(&next)).await??;
@@ -97,7 +104,7 @@ async fn a_lease_too_short_to_use_ends_by_itself(test: Test) -> Outcome {
         bare.held(&claim).await?;
         claim.lease = lease;
         if let Ok(Renewal::Kept(renewed)) = bare.backend.renew(&claim).await {
-            assert!(renewed.length >= lease, "{:?} of {lease:?}", renewed.length);
+            expect!(renewed.length >= lease, "{:?} of {lease:?}", renewed.length);
         }
         let next = test.claim(&claim.name);
         test.within(5.0, "the end of the lease", rival.held_eventually(&next)).await??;
@@ -122,10 +129,10 @@ async fn every_key_has_an_expiry(test: Test) -> Outcome {
         let renewed = left(&claim.name)?;
         assert_ne!(renewed, -1, "renewed for {lease:?}");
         if lease > test.ttl() {
-            assert!(granted > 0 && renewed > 0, "{granted} and {renewed} of {lease:?}");
+            expect!(granted > 0 && renewed > 0, "{granted} and {renewed} of {lease:?}");
         }
         let most = i64::try_from(lease.as_millis()).unwrap_or(i64::MAX).saturating_add(1);
-        assert!(granted <= most && renewed <= most, "{granted} and {renewed} of {lease:?}");
+        expect!(granted <= most && renewed <= most, "{granted} and {renewed} of {lease:?}");
     }
     Ok(())
 }
@@ -145,12 +152,12 @@ async fn a_lease_ends_no_sooner_than_it_says_and_soon_after(test: Test) -> Outco
             let next = test.long_claim(&claim.name);
             rival.held_eventually(&next).await?;
             let taken = Moment::now();
-            assert!(taken >= lease.end(), "taken {:?} too soon", lease.end().saturating_since(taken));
+            expect!(taken >= lease.end(), "taken {:?} too soon", lease.end().saturating_since(taken));
             // The server may count from when it granted.
             let lag = test.fixture().guarantees().expiry_lag + stalls.worst();
             let latest = granted + lease.length + lag + test.part(2.0);
-            assert!(taken <= latest, "taken {:?} too late", taken.saturating_since(latest));
-            assert_eq!(bare.renew(&claim).await?, Renewal::Lost);
+            expect!(taken <= latest, "taken {:?} too late", taken.saturating_since(latest));
+            expect_eq!(bare.renew(&claim).await?, Renewal::Lost);
             Outcome::Ok(())
         });
     }
@@ -165,17 +172,19 @@ async fn fractions_of_a_millisecond_are_rounded_up(test: Test) -> Outcome {
     let bare = test.raw_client().await?;
     let mut claim = test.claim(&test.name());
     claim.lease += fraction;
-    assert!(bare.held(&claim).await?.lease.length >= claim.lease);
-    let Renewal::Kept(renewed) = bare.renew(&claim).await? else { return Err("lost".into()) };
-    assert!(renewed.length >= claim.lease);
+    expect!(bare.held(&claim).await?.lease.length >= claim.lease);
+    let Renewal::Kept(renewed) = bare.renew(&claim).await? else {
+        return Err("expected Kept from `renew`, but saw Lost".into());
+    };
+    expect!(renewed.length >= claim.lease);
 
     let ttl = test.part(1.5) + fraction;
     let client = test.client_with(patient(&test).with_ttl(ttl)).await?;
     let held = client.acquire(&test.name()).await?;
     // Subtract the default drift and margin, as core does.
-    assert!(held.ttl() >= ttl.mul_f64(0.99) - Duration::from_millis(3), "{:?} of {ttl:?}", held.ttl());
+    expect!(held.ttl() >= ttl.mul_f64(0.99) - Duration::from_millis(3), "{:?} of {ttl:?}", held.ttl());
     held_throughout(&test, &held, 2.0).await?;
-    assert_eq!(held.release().await?, Ended::Released);
+    expect_eq!(held.release().await?, Ended::Released);
     Ok(())
 }
 
@@ -186,15 +195,15 @@ async fn renewals_are_timed_by_the_effective_ttl(test: Test) -> Outcome {
     let held = client.acquire(&test.name()).await?;
     let begun = Moment::now();
     held_throughout(&test, &held, 3.0).await?;
-    assert!(held.remaining() <= held.ttl());
+    expect!(held.remaining() <= held.ttl());
     let statistics = client.locks.statistics();
     // One that failed is repeated at once.
     let renewals = statistics.renew.requests - statistics.renewal_failures;
     let thirds = Moment::now().saturating_since(begun).as_secs_f64() / held.ttl().as_secs_f64() * 3.0;
     // A renewal is at most 10% early, and one more may be in flight. A loaded machine only delays them.
     let most = thirds / 0.9 + 1.0;
-    assert!(renewals as f64 <= most, "{renewals} renewals in {thirds} thirds");
-    assert!(renewals >= 6, "{renewals} renewals in {thirds} thirds");
+    expect!(renewals as f64 <= most, "{renewals} renewals in {thirds} thirds");
+    expect!(renewals >= 6, "{renewals} renewals in {thirds} thirds");
     Ok(())
 }
 
@@ -205,10 +214,10 @@ async fn a_wait_may_last_longer_than_the_ttl(test: Test) -> Outcome {
     let begun = Moment::now();
     let patience = test.part(2.5);
     let told = waiter.acquire_within(&name, patience).await?;
-    assert!(told.is_none(), "it was held all the time");
+    expect!(told.is_none(), "it was held all the time");
     let waited = Moment::now().saturating_since(begun);
-    assert!(waited >= patience, "gave up after {waited:?} of {patience:?}");
-    assert!(waited <= patience + test.limit(1.0), "gave up after {waited:?} of {patience:?}");
+    expect!(waited >= patience, "gave up after {waited:?} of {patience:?}");
+    expect!(waited <= patience + test.limit(1.0), "gave up after {waited:?} of {patience:?}");
 
     let patience = test.limit(20.0);
     let (next, released) = tokio::join!(waiter.acquire_within(&name, patience), async {
@@ -218,7 +227,7 @@ async fn a_wait_may_last_longer_than_the_ttl(test: Test) -> Outcome {
     });
     released?;
     let next = next?.ok_or("gave up before the timeout")?;
-    assert!(next.seen());
+    expect!(next.seen());
     next.release().await?;
     Ok(())
 }
@@ -232,6 +241,6 @@ async fn a_short_lease_runs_out_while_a_long_one_lives(test: Test) -> Outcome {
     let bound = 0.3 + 6.0 + test.fixture().guarantees().expiry_lag.as_secs_f64() / test.ttl().as_secs_f64();
     test.within(bound, "the end of the short lease", client.acquire(&short.name)).await??.release().await?;
     bare.busy(&test.claim(&long.name)).await?;
-    assert_eq!(bare.release(&long).await?, Release::Removed);
+    expect_eq!(bare.release(&long).await?, Release::Removed);
     Ok(())
 }

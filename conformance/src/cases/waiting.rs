@@ -23,13 +23,15 @@ use crate::{
     case::{Case, Failure, Outcome, case},
     client::Client,
     held::Held,
+    law::Law,
     link::Direction,
     raw_client::RawClient,
 };
 
 pub(crate) const CASES: &[Case] = &[
-    case!(a_release_wakes_a_waiter, Need::Promised(Promise::Push)),
-    case!(a_release_before_the_waiter_listens_wakes_it, Need::Promised(Promise::Push)),
+    case!(a_release_wakes_a_waiter, Need::Promised(Promise::Push)).checks(Law::NeverWaits),
+    case!(a_release_before_the_waiter_listens_wakes_it, Need::Promised(Promise::Push))
+        .checks(Law::NeverWaits),
     case!(a_missed_wake_costs_one_poll_at_most, Need::DeleteRecord),
     case!(one_subscription_serves_all_names, Need::OwnServer, Need::Commands),
     case!(waiters_that_gave_up_do_not_wake_later_ones, Need::Promised(Promise::Push), Need::OwnProcess),
@@ -43,7 +45,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(an_aborted_waiter_does_not_hold_up_the_others),
     case!(clients_are_served_in_the_order_of_their_claims, Need::Promised(Promise::Fifo)),
     case!(a_hand_over_wakes_few_of_many_clients, Need::Promised(Promise::Fifo), Need::OwnProcess),
-    case!(a_claim_whose_lease_is_over_is_passed_over, Need::Promised(Promise::Fifo)),
+    case!(a_claim_whose_lease_is_over_is_passed_over, Need::Promised(Promise::Fifo)).checks(Law::Alive),
     case!(
         a_hand_over_keeps_the_lease_of_who_waited,
         Need::Promised(Promise::Fifo),
@@ -53,7 +55,7 @@ pub(crate) const CASES: &[Case] = &[
 
 /// Returns options with which only a notification, not expiry or polling, can end a wait within a case.
 fn long(test: &Test) -> Options {
-    patient(test).with_ttl(Test::LONG)
+    patient(test).with_ttl(test.long())
 }
 
 /// Starts a waiter. Returns once the server has answered that the lock is busy, so the waiter is subscribed.
@@ -95,7 +97,7 @@ async fn a_release_wakes_a_waiter(test: Test) -> Outcome {
     for _ in 0..test.rounds(20, 500) {
         let claim = blocked(&test, &holder).await?;
         wait(&test, &waiter, &claim.name, &mut waiting).await?;
-        assert_eq!(holder.release(&claim).await?, Release::Removed);
+        expect_eq!(holder.release(&claim).await?, Release::Removed);
         woken(&test, "the notification", &mut waiting).await?.release().await?;
     }
     Ok(())
@@ -117,7 +119,7 @@ async fn a_release_before_the_waiter_listens_wakes_it(test: Test) -> Outcome {
         for (number, claim) in (0_u32..).zip(&claims) {
             let at = begun + test.part(0.03) * number;
             tokio::time::sleep(at.saturating_since(Moment::now())).await;
-            assert_eq!(holder.release(claim).await?, Release::Removed);
+            expect_eq!(holder.release(claim).await?, Release::Removed);
         }
         while !waiting.is_empty() {
             woken(&test, "the notification", &mut waiting).await?;
@@ -154,7 +156,7 @@ async fn one_subscription_serves_all_names(test: Test) -> Outcome {
         let hasty = start(&waiter, &test.name(), &mut waiting);
         tokio::time::sleep(Duration::from_micros(u64::from(number * 37 % 500))).await;
         hasty.abort();
-        assert!(channels()? <= 1, "more than one channel for one connection");
+        expect!(channels()? <= 1, "more than one channel for one connection");
     }
     let mut released = Vec::new();
     for (number, (claim, handle, impatient)) in claims.into_iter().enumerate() {
@@ -180,7 +182,7 @@ async fn one_subscription_serves_all_names(test: Test) -> Outcome {
         Outcome::Ok(())
     };
     test.within(4.0, "all of them, free again", free).await??;
-    assert!(channels()? <= 1);
+    expect!(channels()? <= 1);
     Ok(())
 }
 
@@ -211,7 +213,7 @@ async fn waiters_that_gave_up_do_not_wake_later_ones(test: Test) -> Outcome {
     wait(&test, &waiter, &name, &mut waiting).await?;
     test.pass(2.0).await;
     let sent = waiter.link.requests().total - sent;
-    assert!(sent < 8, "{sent} requests for one wait");
+    expect!(sent < 8, "{sent} requests for one wait");
     holder.release(&claim).await?;
     woken(&test, "the notification", &mut waiting).await?;
     Ok(())
@@ -238,9 +240,9 @@ async fn a_hundred_waiters_cost_what_one_costs(test: Test) -> Outcome {
     let (sent, ran) = (sent() - sent_before, commands(&test)? - ran_before);
     let most = u64::from(2 * seconds);
     let statistics = [holder.locks.statistics(), waiter.locks.statistics()];
-    assert!(sent < most && ran < most, "{sent} requests and {ran} commands in {seconds} s: {statistics:?}");
+    expect!(sent < most && ran < most, "{sent} requests and {ran} commands in {seconds} s: {statistics:?}");
     let asked = waiter.link.requests().total - asked_before;
-    assert!(asked < most + 8, "{asked} requests for a hundred waiters");
+    expect!(asked < most + 8, "{asked} requests for a hundred waiters");
 
     held.release().await?;
     woken(&test, "the notification", &mut waiting).await?.release().await?;
@@ -262,7 +264,7 @@ async fn a_waiting_client_asks_three_times_in_a_ttl(test: Test) -> Outcome {
     tokio::time::sleep(ttl * 2).await;
     let (sent, span) = (waiter.link.requests().total - before, Moment::now().saturating_since(since));
     let most = 3.0 * span.div_duration_f64(ttl) + 3.0;
-    assert!(sent > 0 && sent as f64 <= most, "{sent} requests in {span:?}");
+    expect!(sent > 0 && sent as f64 <= most, "{sent} requests in {span:?}");
     held.release().await?;
     woken(&test, "the notification", &mut waiting).await?.release().await?;
     Ok(())
@@ -291,7 +293,7 @@ async fn tasks_of_one_client_are_served_in_order(test: Test) -> Outcome {
             let mut acquired = pin!(client.acquire(&name));
             // The first poll joins the queue.
             let at_once = poll_fn(|context| Poll::Ready(acquired.as_mut().poll(context).is_ready())).await;
-            assert!(!at_once, "two hold it at once");
+            expect!(!at_once, "two hold it at once");
             let _ = in_line.send(());
             let held = acquired.await?;
             order.lock().push((number, held.fencing_token()));
@@ -306,9 +308,9 @@ async fn tasks_of_one_client_are_served_in_order(test: Test) -> Outcome {
         ended.ok_or("nobody waits")???;
     }
     let order = order.lock();
-    assert_eq!(order.len(), 20);
+    expect_eq!(order.len(), 20);
     let in_order = order.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 < pair[1].1);
-    assert!(in_order, "{order:?}");
+    expect!(in_order, "{order:?}");
     Ok(())
 }
 
@@ -340,10 +342,10 @@ async fn an_aborted_waiter_does_not_hold_up_the_others(test: Test) -> Outcome {
                     held?.release().await?;
                     got_it += 1;
                 }
-                Err(aborted) => assert!(aborted.is_cancelled(), "{aborted}"),
+                Err(aborted) => expect!(aborted.is_cancelled(), "{aborted}"),
             }
         }
-        assert!(got_it >= 2, "{got_it} of the two that waited on got the lock");
+        expect!(got_it >= 2, "{got_it} of the two that waited on got the lock");
     }
     Ok(())
 }
@@ -384,7 +386,7 @@ async fn clients_are_served_in_the_order_of_their_claims(test: Test) -> Outcome 
     // The results may arrive out of order. The tokens give the order of the grants.
     order.sort_by_key(|(_, token)| *token);
     let order: Vec<_> = order.into_iter().map(|(number, _)| number).collect();
-    assert_eq!(order, (0..12).collect::<Vec<_>>());
+    expect_eq!(order, (0..12).collect::<Vec<_>>());
     Ok(())
 }
 
@@ -399,7 +401,7 @@ async fn a_hand_over_wakes_few_of_many_clients(test: Test) -> Outcome {
         served??;
     }
     let each = (sent() - before) / 30;
-    assert!(each <= 10, "{each} requests for each hand-over");
+    expect!(each <= 10, "{each} requests for each hand-over");
     Ok(())
 }
 
@@ -430,9 +432,9 @@ async fn a_hand_over_keeps_the_lease_of_who_waited(test: Test) -> Outcome {
         Some(grant) => grant.lease,
         None => waiter.held(&waiting).await?.lease,
     };
-    assert!(lease.length >= waiting.lease, "{lease:?}");
+    expect!(lease.length >= waiting.lease, "{lease:?}");
     holder.held_eventually(&test.claim(&claim.name)).await?;
     let early = lease.end().saturating_since(Moment::now());
-    assert!(early.is_zero(), "it was lost {early:?} before its lease was over");
+    expect!(early.is_zero(), "it was lost {early:?} before its lease was over");
     Ok(())
 }

@@ -23,6 +23,7 @@ use super::{
 pub(crate) struct Gate {
     backend: Arc<dyn Backend>,
     link: Arc<Shared>,
+    owns_backend: bool,
 }
 
 type Call<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
@@ -30,7 +31,12 @@ type Call<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
 impl Gate {
     /// Puts the link's faults in front of the backend.
     pub(crate) fn new(backend: Arc<dyn Backend>, link: &Link) -> Self {
-        Self { backend, link: link.shared.clone() }
+        Self { backend, link: link.shared.clone(), owns_backend: true }
+    }
+
+    /// Creates a gate that never closes its backend, because other clients use it too.
+    pub(crate) fn shared(backend: Arc<dyn Backend>, link: &Link) -> Self {
+        Self { owns_backend: false, ..Self::new(backend, link) }
     }
 
     async fn pass<T: Send + 'static>(&self, word: &'static str, name: &Name, call: Call<T>) -> Result<T> {
@@ -197,7 +203,9 @@ impl Backend for Gate {
     }
 
     async fn close(&self) {
-        self.backend.close().await;
+        if self.owns_backend {
+            self.backend.close().await;
+        }
     }
 }
 

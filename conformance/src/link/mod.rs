@@ -49,6 +49,11 @@ impl Link {
         Self { shared: Arc::default(), address: None, _proxy: None }
     }
 
+    /// Returns a second handle to this link, which does not keep its proxy running.
+    pub(crate) fn handle(&self) -> Self {
+        Self { shared: self.shared.clone(), address: self.address, _proxy: None }
+    }
+
     /// Returns the address of the proxy, if there is one.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         self.address

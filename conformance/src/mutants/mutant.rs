@@ -21,29 +21,45 @@ use tokio_util::sync::CancellationToken;
 /// What a mutant does wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
+    ArrivesLate,
+    ChecksThenFrees,
+    ChecksThenTakes,
     DropLivesOn,
     ErrorForAbsent,
+    FoldsCase,
     ForgetsFollowers,
     HeldAlthoughBusy,
+    Hesitates,
     HidesEviction,
+    IgnoresExpected,
+    KeepsTooLong,
     KeptAlthoughLost,
+    LateSubscription,
+    OverstatesLease,
+    RecordExpires,
     RefusesRepeatedWrite,
     ReleasedForAbsent,
     ReleasesAnyone,
     ReleasesOwnOnly,
+    RenewAdds,
     RenewCreates,
     RenewExtendsNothing,
+    RenewsAnyone,
+    RepeatAdds,
     RepeatExtendsNothing,
+    Requeues,
     SinceJoining,
     SinceReply,
     SwallowsRelease,
     TokenInflates,
     TokenRepeats,
     TryStays,
-    LateSubscription,
     Waits,
     WordForError,
+    WriteExtends,
+    WriteReleases,
     WritesForAnyone,
+    WritesOwnOnly,
 }
 
 /// A correct backend with one added fault.
@@ -62,11 +78,33 @@ struct Server {
     granted: HashMap<Name, (Claim, FencingToken)>,
     /// The last lease that was proved, by owner.
     leases: HashMap<Owner, Lease>,
+    /// Until when a lock is said to be busy, whatever the real server says, and for whom.
+    overdue: HashMap<Name, (Owner, Moment)>,
 }
 
 fn server() -> MutexGuard<'static, Server> {
     static SERVER: LazyLock<Mutex<Server>> = LazyLock::new(Mutex::default);
     SERVER.lock()
+}
+
+/// Returns the claim to which the lock was last granted.
+fn last_holder(name: &Name) -> Option<Claim> {
+    server().granted.get(name).map(|(holder, _)| holder.clone())
+}
+
+/// Moves the deadline of a claim back by `time`. Not every backend could be asked for a longer lease instead.
+fn prolong(claim: &Claim, time: Duration) {
+    let mut server = server();
+    let (_, deadline) =
+        server.overdue.entry(claim.name.clone()).or_insert_with(|| (claim.owner, Moment::now()));
+    *deadline = *deadline + time;
+}
+
+fn is_kept_from(claim: &Claim) -> bool {
+    server()
+        .overdue
+        .get(&claim.name)
+        .is_some_and(|(owner, deadline)| *owner != claim.owner && Moment::now() < *deadline)
 }
 
 /// When a slow reply would come.
@@ -88,6 +126,9 @@ impl Mutant {
         let first = self.first_token(claim, grant.token);
         match self.fault {
             Fault::SinceReply => grant.lease.since = late(claim),
+            Fault::OverstatesLease => grant.lease.length *= 10,
+            Fault::KeepsTooLong => prolong(claim, 10 * claim.lease),
+            Fault::RepeatAdds => prolong(claim, claim.lease),
             Fault::TokenRepeats => grant.token = first.unwrap_or(grant.token),
             Fault::TokenInflates if first.is_some() => {
                 grant.token = FencingToken::new(grant.token.value() + 1)
@@ -117,6 +158,36 @@ impl Mutant {
         server().leases.get(&claim.owner).map(|lease| Lease::new(Moment::now(), lease.length))
     }
 
+    /// Causes the faults that precede the request of an acquire. Returns the claim to send.
+    async fn before_acquire(&self, claim: &Claim) -> Result<Claim> {
+        let mut claim = claim.clone();
+        match self.fault {
+            Fault::FoldsCase => claim.name = Name::new(claim.name.as_str().to_ascii_lowercase())?,
+            Fault::Requeues if claim.queue => _ = self.backend.release(&claim).await?,
+            Fault::ChecksThenTakes => self.overlook_next_holder(&claim.name).await?,
+            Fault::ArrivesLate => {
+                let (backend, claim) = (self.backend.clone(), claim.clone());
+                let _ = tokio::spawn(async move {
+                    tokio::time::sleep(Duration::from_millis(200)).await;
+                    backend.acquire(&claim).await
+                })
+                .await;
+            }
+            _ => {}
+        }
+        Ok(claim)
+    }
+
+    /// Imitates a check that is followed by an unconditional write: whoever gets the lock in between loses it.
+    async fn overlook_next_holder(&self, name: &Name) -> Result<()> {
+        let checked = last_holder(name).map(|holder| holder.owner);
+        tokio::task::yield_now().await;
+        if let Some(holder) = last_holder(name).filter(|holder| Some(holder.owner) != checked) {
+            self.backend.release(&holder).await?;
+        }
+        Ok(())
+    }
+
     async fn busy(&self, claim: &Claim, busy: Busy) -> Result<Attempt> {
         match self.fault {
             Fault::HeldAlthoughBusy => {
@@ -133,6 +204,7 @@ impl Mutant {
                     .map(|_| Box::pin(std::future::pending()) as lock_core::backend::Notification);
                 return Ok(Attempt::Busy(Busy::new(wake, busy.retry_within)));
             }
+            Fault::Hesitates => tokio::time::sleep(Duration::from_secs(5)).await,
             Fault::Waits => {
                 let mut busy = busy;
                 loop {
@@ -182,6 +254,10 @@ impl Backend for Mutant {
     }
 
     async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
+        if is_kept_from(claim) {
+            return Ok(Attempt::Busy(Busy::new(None, claim.lease)));
+        }
+        let claim = &self.before_acquire(claim).await?;
         if self.fault == Fault::RepeatExtendsNothing
             && let Some(lease) = self.pretended(claim)
         {
@@ -211,6 +287,12 @@ impl Backend for Mutant {
 
     async fn renew(&self, claim: &Claim) -> Result<Renewal> {
         let joining = Moment::now();
+        if let Some(holder) = last_holder(&claim.name)
+            && (self.fault == Fault::RenewAdds
+                || self.fault == Fault::RenewsAnyone && holder.owner != claim.owner)
+        {
+            prolong(&holder, claim.lease);
+        }
         if matches!(self.fault, Fault::RenewExtendsNothing | Fault::SinceJoining)
             && let Some(proved) = self.pretended(claim)
         {
@@ -247,6 +329,10 @@ impl Backend for Mutant {
     }
 
     async fn release(&self, claim: &Claim) -> Result<Release> {
+        server().overdue.retain(|_, (owner, _)| *owner != claim.owner);
+        if self.fault == Fault::ChecksThenFrees {
+            self.overlook_next_holder(&claim.name).await?;
+        }
         if self.fault == Fault::SwallowsRelease {
             return Ok(Release::Removed);
         }
@@ -258,20 +344,18 @@ impl Backend for Mutant {
             Ok(Release::Absent) if self.fault == Fault::ErrorForAbsent => {
                 Err(Error::new(ErrorKind::Internal, "there is no such claim"))
             }
-            Ok(Release::Absent) if self.fault == Fault::ReleasesAnyone => {
-                let holder = server().granted.get(&claim.name).map(|(holder, _)| holder.clone());
-                match holder {
-                    Some(holder) => self.backend.release(&holder).await,
-                    None => Ok(Release::Absent),
-                }
-            }
+            Ok(Release::Absent) if self.fault == Fault::ReleasesAnyone => match last_holder(&claim.name) {
+                Some(holder) => self.backend.release(&holder).await,
+                None => Ok(Release::Absent),
+            },
             Err(_) if self.fault == Fault::WordForError => Ok(Release::Absent),
             other => other,
         }
     }
 
     async fn read_record(&self, name: &Name, key: &str) -> Result<Option<Record>> {
-        self.backend.read_record(name, key).await
+        let record = self.backend.read_record(name, key).await?;
+        Ok(record.filter(|record| record.writer_holds || self.fault != Fault::RecordExpires))
     }
 
     async fn watch_record(&self, name: &Name, key: &str) -> Result<Option<RecordNotification>> {
@@ -289,7 +373,17 @@ impl Backend for Mutant {
         {
             return Ok(Written::Changed);
         }
-        match self.backend.write_record(claim, write).await {
+        let mut write = write.clone();
+        match self.fault {
+            Fault::IgnoresExpected => write.expected = None,
+            Fault::WriteExtends => prolong(claim, claim.lease),
+            Fault::WritesOwnOnly if !self.own().contains(&claim.owner) => return Ok(Written::NotHeld),
+            _ => {}
+        }
+        match self.backend.write_record(claim, &write).await {
+            Ok(written) if self.fault == Fault::WriteReleases => {
+                self.backend.release(claim).await.map(|_| written)
+            }
             Ok(Written::NotHeld) if self.fault == Fault::WritesForAnyone => Ok(Written::Written),
             other => other,
         }

@@ -1,0 +1,292 @@
+//! Which requests move the end of a lease, by how much, and what remains of a claim afterwards.
+//!
+//! A lease has ended too early if a rival's grant *arrives* before its end, and too late if requests that were *sent* after
+//! its end find the lock busy. A slow client can cause neither.
+
+use std::time::Duration;
+
+use lock_core::{
+    ErrorKind, FencingToken, Name,
+    backend::{Attempt, Claim, Grant, Lease, Moment, Release, Renewal, Written},
+    guarantees::Promise,
+    state::LockStatus,
+};
+use tokio::time::sleep;
+
+use super::support::write;
+use crate::{
+    Need, Test,
+    case::{Case, Failure, Outcome, case},
+    law::Law,
+    raw_client::RawClient,
+    raw_store::RawStore,
+    soak::stalls::Stalls,
+};
+
+const RECORDS: Need = Need::Promised(Promise::Records);
+const INSPECTION: Need = Need::Promised(Promise::Inspection);
+
+pub(crate) const CASES: &[Case] = &[
+    case!(a_grant_inherits_no_deadline_from_the_last_holder),
+    case!(renewals_restart_the_lease_and_do_not_add_up),
+    case!(repeated_acquires_restart_the_lease_and_do_not_add_up),
+    case!(a_waiter_that_asks_again_keeps_its_place, Need::Promised(Promise::Fifo)),
+    case!(requests_of_other_claims_move_no_deadline).checks(Law::Exact),
+    case!(an_owner_whose_lease_has_ended_gets_a_larger_token).checks(Law::Idempotent),
+    case!(an_owner_whose_lease_has_ended_writes_no_record, RECORDS).checks(Law::OnlyHolder),
+    case!(a_record_moves_no_deadline_and_outlives_it, RECORDS).checks(Law::Beside),
+    case!(an_eviction_moves_no_deadline, INSPECTION).checks(Law::Inspection),
+    case!(an_owner_whose_lease_has_ended_is_not_shown, INSPECTION).checks(Law::Inspection),
+];
+
+/// If so many requests each added a lease, the sum would exceed the expiry lag of any server.
+const REPEATS: u32 = 10;
+
+/// Returns a claim whose lease outlasts a few requests, and is not a whole number of seconds.
+fn short_claim(test: &Test, name: &Name) -> Claim {
+    let mut claim = test.claim(name);
+    claim.lease = claim.lease.max(Duration::from_millis(1700));
+    claim
+}
+
+/// Returns how long a lock may stay taken after its lease. A server that ends leases with a timer is later under load.
+fn allowance(test: &Test) -> Duration {
+    let lag = test.fixture().guarantees().expiry_lag;
+    lag + (3 * lag).min(Duration::from_secs(3)) + Duration::from_millis(200)
+}
+
+/// Ends the case without a verdict if the lease has run out before the case was done with it.
+fn still_running(lease: Lease) -> Outcome {
+    if Moment::now() < lease.end() {
+        return Ok(());
+    }
+    Err(Failure::untested("the machine or the server stalled until a lease had ended"))
+}
+
+/// A held lock whose lease a case observes.
+struct Scene {
+    test: Test,
+    holder: RawClient,
+    rival: RawClient,
+    claim: Claim,
+    token: FencingToken,
+    lease: Lease,
+    /// When the request that began the lease had been answered.
+    answered: Moment,
+}
+
+impl Scene {
+    async fn new(test: Test) -> Result<Self, Failure> {
+        let (holder, rival) = (test.raw_client().await?, test.raw_client().await?);
+        // The lock was used before, and both clients have opened their connections.
+        let earlier = test.long_claim(&test.name());
+        for client in [&rival, &holder] {
+            client.held(&earlier).await?;
+        }
+        holder.answer(|| holder.backend.release(&earlier)).await?;
+        let claim = short_claim(&test, &earlier.name);
+        let Grant { token, lease, .. } = holder.held(&claim).await?;
+        Ok(Self { test, holder, rival, claim, token, lease, answered: Moment::now() })
+    }
+
+    fn restart(&mut self, lease: Lease) {
+        (self.lease, self.answered) = (lease, Moment::now());
+    }
+
+    /// Sleeps until a third of the lease is over, so that a request which restarts it makes a difference.
+    async fn pass_a_third(&self) {
+        sleep((self.lease.since + self.lease.length / 3).saturating_since(Moment::now())).await;
+    }
+
+    /// Returns `true` for a store without times. Its leases count from when a client first sees the document.
+    async fn counts_from_first_look(&self) -> Result<bool, Failure> {
+        let unused = self.test.claim(&self.claim.name);
+        let Some(store) = RawStore::behind(self.rival.handle(), &unused).await? else { return Ok(false) };
+        Ok(store.read(&unused.name).await?.is_some_and(|found| found.stamp.and(found.now).is_none()))
+    }
+
+    /// Lets the rival take the lock over, and checks that this is possible neither too early nor too late.
+    async fn ends_on_time(&mut self) -> Outcome {
+        let (next, length) = (short_claim(&self.test, &self.claim.name), self.lease.length);
+        let mut counted_from = (!self.counts_from_first_look().await?).then_some(self.answered);
+        let (stalls, mut was_overdue) = (Stalls::start(), false);
+        loop {
+            let sent = Moment::now();
+            if let Attempt::Held(grant) = self.rival.answer(|| self.rival.backend.acquire(&next)).await? {
+                let after = Moment::now().saturating_since(self.lease.since);
+                if after < length {
+                    return Err(Failure::new(format!(
+                        "expected the lock to stay taken for its lease of {length:?}, but saw a rival get it after {after:?}"
+                    )));
+                }
+                (self.claim, self.token) = (next, grant.token);
+                self.restart(grant.lease);
+                return Ok(());
+            }
+            let after = sent.saturating_since(*counted_from.get_or_insert_with(Moment::now));
+            if was_overdue {
+                return Err(Failure::new(format!(
+                    "expected the lock to be free after its lease of {length:?}, but saw it busy after {after:?}"
+                )));
+            }
+            // One more request follows, in case this one was needed to wake up a stalled server.
+            was_overdue = after > length + allowance(&self.test) + stalls.worst();
+            sleep(length / 25).await;
+        }
+    }
+
+    /// Waits until the lease has ended, without another claim taking its place.
+    async fn expire(&self) {
+        self.holder.look_at(&self.claim.name).await;
+        let stalls = Stalls::start();
+        sleep(self.lease.length + allowance(&self.test)).await;
+        sleep(stalls.worst()).await;
+    }
+
+    async fn write(&self, number: u32, value: &str) -> Result<Written, Failure> {
+        let write = write(self.token, number, value);
+        self.holder.answer(|| self.holder.backend.write_record(&self.claim, &write)).await
+    }
+
+    async fn write_in_time(&self, value: &str) -> Outcome {
+        let written = self.write(1, value).await?;
+        still_running(self.lease)?;
+        expect_eq!(written, Written::Written);
+        Ok(())
+    }
+
+    /// Checks that the record has this value, and that its writer is not said to hold the lock.
+    async fn has_left_record(&self, value: &str) -> Outcome {
+        let record = self.holder.answer(|| self.holder.backend.read_record(&self.claim.name, "")).await?;
+        let record = record.ok_or("expected the record to outlive the lease, but saw none")?;
+        expect_eq!(String::from_utf8_lossy(&record.value), value);
+        expect_eq!(record.writer_holds, false, "after the end of the writer's lease");
+        Ok(())
+    }
+}
+
+/// The first grant follows a long lease that was released, and the second follows one that has expired.
+async fn a_grant_inherits_no_deadline_from_the_last_holder(test: Test) -> Outcome {
+    let mut scene = Scene::new(test).await?;
+    scene.ends_on_time().await?;
+    scene.ends_on_time().await
+}
+
+async fn renewals_restart_the_lease_and_do_not_add_up(test: Test) -> Outcome {
+    let mut scene = Scene::new(test).await?;
+    scene.pass_a_third().await;
+    for _ in 0..REPEATS {
+        let renewal = scene.holder.renew(&scene.claim).await?;
+        let Renewal::Kept(lease) = renewal else {
+            still_running(scene.lease)?;
+            return Err(Failure::new("expected Kept for a renewal within the lease").but(&renewal));
+        };
+        scene.restart(lease);
+    }
+    scene.ends_on_time().await
+}
+
+async fn repeated_acquires_restart_the_lease_and_do_not_add_up(test: Test) -> Outcome {
+    let mut scene = Scene::new(test).await?;
+    scene.pass_a_third().await;
+    for _ in 0..REPEATS {
+        let grant = scene.holder.held(&scene.claim).await?;
+        scene.restart(grant.lease);
+    }
+    scene.ends_on_time().await
+}
+
+/// The first waiter asks for longer than its lease, and is still ahead of the second and of a single try.
+async fn a_waiter_that_asks_again_keeps_its_place(test: Test) -> Outcome {
+    let (client, name) = (test.raw_client().await?, test.name());
+    let [holder, second, newcomer] = [false, true, false].map(|queue| test.long_claim(&name).queued(queue));
+    let first = short_claim(&test, &name).queued(true);
+    client.held(&holder).await?;
+    let mut place = Lease::new(Moment::now(), first.lease);
+    let end = place.end() + test.fixture().guarantees().expiry_lag + first.lease / 4;
+    client.busy(&first).await?;
+    while Moment::now() < end {
+        client.busy(&second).await?;
+        sleep(first.lease / 8).await;
+        let renewed = Lease::new(Moment::now(), first.lease);
+        client.busy(&first).await?;
+        still_running(std::mem::replace(&mut place, renewed))?;
+    }
+    client.release(&holder).await?;
+    let single_try = client.answer(|| client.backend.acquire(&newcomer)).await?;
+    let first_waiter = client.answer(|| client.backend.acquire(&first)).await?;
+    still_running(place)?;
+    expect_match!(single_try, Attempt::Busy(_), "two claims were waiting");
+    expect_match!(first_waiter, Attempt::Held(_), "the lock was released");
+    Ok(())
+}
+
+/// Other owners send requests with a long and a short lease, and the holder's client renews another lock.
+async fn requests_of_other_claims_move_no_deadline(test: Test) -> Outcome {
+    let mut scene = Scene::new(test).await?;
+    let Scene { test, holder, claim, .. } = &scene;
+    for stranger in [test.claim_for(&claim.name, 0.2), test.long_claim(&claim.name)] {
+        expect_eq!(holder.renew(&stranger).await?, Renewal::Lost);
+        expect_eq!(holder.answer(|| holder.backend.release(&stranger)).await?, Release::Absent);
+    }
+    let waiter = test.long_claim(&claim.name).queued(true);
+    holder.answer(|| holder.backend.acquire(&waiter)).await?;
+    holder.answer(|| holder.backend.release(&waiter)).await?;
+    let beside = test.long_claim(&test.name());
+    holder.held(&beside).await?;
+    holder.renew(&beside).await?;
+    scene.ends_on_time().await
+}
+
+async fn an_owner_whose_lease_has_ended_gets_a_larger_token(test: Test) -> Outcome {
+    let scene = Scene::new(test).await?;
+    scene.expire().await;
+    let grant = scene.holder.held(&scene.claim).await?;
+    expect_above!(grant.token, scene.token, "the same owner acquired the lock after its lease had ended");
+    Ok(())
+}
+
+async fn an_owner_whose_lease_has_ended_writes_no_record(test: Test) -> Outcome {
+    let scene = Scene::new(test).await?;
+    scene.write_in_time("in time").await?;
+    scene.expire().await;
+    expect_eq!(scene.write(2, "too late").await?, Written::NotHeld, "after the end of the lease");
+    scene.has_left_record("in time").await
+}
+
+/// The write carries a long lease, which a backend must ignore.
+async fn a_record_moves_no_deadline_and_outlives_it(test: Test) -> Outcome {
+    let mut scene = Scene::new(test).await?;
+    scene.pass_a_third().await;
+    scene.claim.lease = scene.test.long();
+    scene.write_in_time("kept").await?;
+    scene.ends_on_time().await?;
+    scene.has_left_record("kept").await
+}
+
+async fn an_eviction_moves_no_deadline(test: Test) -> Outcome {
+    let mut scene = Scene::new(test).await?;
+    scene.pass_a_third().await;
+    let Scene { rival, claim, .. } = &scene;
+    let evicted = rival.answer(|| rival.backend.evict(&claim.name, claim.owner)).await?;
+    still_running(scene.lease)?;
+    expect_eq!(evicted, true);
+    scene.ends_on_time().await?;
+    let renewal = scene.rival.renew(&scene.claim).await?;
+    still_running(scene.lease)?;
+    expect_match!(renewal, Renewal::Kept(_), "the previous holder was evicted");
+    Ok(())
+}
+
+async fn an_owner_whose_lease_has_ended_is_not_shown(test: Test) -> Outcome {
+    let scene = Scene::new(test).await?;
+    scene.expire().await;
+    let Scene { holder, claim: Claim { name, owner, .. }, .. } = &scene;
+    match holder.backend.names(name.as_str()).await {
+        Err(error) if error.kind() == ErrorKind::Unsupported => {}
+        names => expect_eq!(names?, Vec::<Name>::new()),
+    }
+    expect_eq!(holder.answer(|| holder.backend.status(name)).await?, LockStatus::default());
+    expect_eq!(holder.answer(|| holder.backend.evict(name, *owner)).await?, false);
+    Ok(())
+}

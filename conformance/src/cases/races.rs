@@ -1,0 +1,219 @@
+//! Requests that overlap. One request is paused at each of its `await`s in turn while another client acts, so a backend
+//! that checks in one step and writes in the next fails every time.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use lock_core::{
+    FencingToken,
+    backend::{Attempt, Claim, Release, Renewal, Written},
+    guarantees::Promise,
+};
+use tokio::task::JoinSet;
+
+use super::support::{MOST_POLLS, interleave, write};
+use crate::{
+    Need, Test,
+    case::{Case, Failure, Outcome, case},
+    law::Law,
+    poll_times::poll_times,
+    raw_client::RawClient,
+};
+
+pub(crate) const CASES: &[Case] = &[
+    case!(one_of_two_interleaved_acquires_wins).checks(Law::Exclusion),
+    case!(racing_clients_never_take_each_others_lock).checks(Law::Exclusion),
+    case!(a_paused_acquire_gets_a_token_above_those_granted_meanwhile).checks(Law::Fencing),
+    case!(a_paused_renewal_leaves_the_next_holder_alone),
+    case!(a_paused_release_leaves_the_next_holder_alone),
+    case!(simultaneous_requests_for_many_locks_get_their_own_answers),
+    case!(a_paused_write_replaces_no_record_of_the_next_holder, Need::Promised(Promise::Records))
+        .checks(Law::OnlyHolder),
+    case!(a_dropped_acquire_has_no_effect_after_its_release).checks(Law::InOrder),
+];
+
+/// Returns a claim for a lock that was held and released before.
+async fn on_used_lock(test: &Test, client: &RawClient) -> Result<Claim, Failure> {
+    let earlier = test.long_claim(&test.name());
+    client.held(&earlier).await?;
+    client.answer(|| client.backend.release(&earlier)).await?;
+    Ok(test.long_claim(&earlier.name))
+}
+
+/// Passes the lock on. The release by another client stands in for the end of the lease.
+async fn pass_on(client: &RawClient, from: &Claim, to: &Claim) -> Result<FencingToken, Failure> {
+    client.answer(|| client.backend.release(from)).await?;
+    Ok(client.held_eventually(to).await?.token)
+}
+
+async fn one_of_two_interleaved_acquires_wins(test: Test) -> Outcome {
+    let (first, second) = (test.raw_client().await?, test.raw_client().await?);
+    for is_used in [true, false] {
+        for polls in 1..=MOST_POLLS {
+            let one =
+                if is_used { on_used_lock(&test, &first).await? } else { test.long_claim(&test.name()) };
+            let other = test.long_claim(&one.name);
+            let paused = first.answer(|| first.backend.acquire(&one));
+            let both = interleave(paused, polls, second.answer(|| second.backend.acquire(&other)));
+            let Some((paused, between)) = both.await else { break };
+            if let Attempt::Held(_) = between? {
+                expect_match!(paused?, Attempt::Busy(_), "another client acquired the lock meanwhile");
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Steps without an `await` between them cannot be paused, so two threads race as often as they can for a second.
+async fn racing_clients_never_take_each_others_lock(test: Test) -> Outcome {
+    let clients = [test.raw_client().await?, test.raw_client().await?];
+    let (name, test, mut racers) = (test.name(), Arc::new(test), JoinSet::new());
+    for client in clients {
+        let (test, name) = (test.clone(), name.clone());
+        racers.spawn(async move {
+            let start = Instant::now();
+            while start.elapsed() < Duration::from_secs(1) {
+                let claim = test.long_claim(&name);
+                if let Attempt::Held(_) = client.answer(|| client.backend.acquire(&claim)).await? {
+                    expect_match!(
+                        client.renew(&claim).await?,
+                        Renewal::Kept(_),
+                        "right after a grant in a race"
+                    );
+                    client.answer(|| client.backend.release(&claim)).await?;
+                }
+            }
+            Outcome::Ok(())
+        });
+    }
+    racers.join_all().await.into_iter().collect()
+}
+
+async fn a_paused_acquire_gets_a_token_above_those_granted_meanwhile(test: Test) -> Outcome {
+    let (first, second) = (test.raw_client().await?, test.raw_client().await?);
+    for polls in 1..=MOST_POLLS {
+        let one = on_used_lock(&test, &first).await?;
+        let other = test.long_claim(&one.name);
+        let short_hold = async {
+            let attempt = second.answer(|| second.backend.acquire(&other)).await?;
+            second.answer(|| second.backend.release(&other)).await.map(|_| attempt)
+        };
+        let both = interleave(first.answer(|| first.backend.acquire(&one)), polls, short_hold);
+        let Some((paused, between)) = both.await else { break };
+        if let (Attempt::Held(later), Attempt::Held(earlier)) = (paused?, between?) {
+            expect_above!(later.token, earlier.token, "another client held and released the lock meanwhile");
+        }
+    }
+    Ok(())
+}
+
+/// The renewal asks for a short lease, so the next holder loses its lock if the renewal reaches it.
+async fn a_paused_renewal_leaves_the_next_holder_alone(test: Test) -> Outcome {
+    let (first, second) = (test.raw_client().await?, test.raw_client().await?);
+    let mut successors = Vec::new();
+    for polls in 1..=MOST_POLLS {
+        let claim = test.claim(&test.name());
+        let next = test.long_claim(&claim.name);
+        first.held(&claim).await?;
+        let both = interleave(first.renew(&claim), polls, pass_on(&second, &claim, &next));
+        let Some((renewal, passed)) = both.await else { break };
+        renewal.and(passed)?;
+        successors.push(next);
+    }
+    tokio::time::sleep(test.lease() + test.grace()).await;
+    for next in successors {
+        expect_match!(
+            second.renew(&next).await?,
+            Renewal::Kept(_),
+            "after a late renewal by the previous holder"
+        );
+    }
+    Ok(())
+}
+
+async fn a_paused_release_leaves_the_next_holder_alone(test: Test) -> Outcome {
+    let (first, second) = (test.raw_client().await?, test.raw_client().await?);
+    for polls in 1..=MOST_POLLS {
+        let claim = test.long_claim(&test.name());
+        let next = test.long_claim(&claim.name);
+        first.held(&claim).await?;
+        let paused = first.answer(|| first.backend.release(&claim));
+        let Some((release, passed)) = interleave(paused, polls, pass_on(&second, &claim, &next)).await else {
+            break;
+        };
+        release.and(passed)?;
+        expect_match!(
+            second.renew(&next).await?,
+            Renewal::Kept(_),
+            "after a late release by the previous holder"
+        );
+        second.busy(&test.long_claim(&claim.name)).await?;
+    }
+    Ok(())
+}
+
+/// A backend may send these in batches, which use other statements than single requests.
+async fn simultaneous_requests_for_many_locks_get_their_own_answers(test: Test) -> Outcome {
+    let (client, mut locks) = (Arc::new(test.raw_client().await?), JoinSet::new());
+    for _ in 0..12 {
+        let (client, name) = (client.clone(), test.name());
+        let [claim, rival] = [(); 2].map(|()| test.long_claim(&name));
+        locks.spawn(async move {
+            // Only the first request of a claim is fresh. The next one decides if this one has failed.
+            let _ = client.backend.acquire(&claim.clone().fresh(true)).await;
+            let token = client.held(&claim).await?.token;
+            expect_match!(
+                client.backend.acquire(&rival.clone().fresh(true)).await,
+                Ok(Attempt::Busy(_)) | Err(_)
+            );
+            expect_eq!(client.renew(&rival).await?, Renewal::Lost);
+            expect_eq!(client.answer(|| client.backend.release(&rival)).await?, Release::Absent);
+            expect_match!(client.renew(&claim).await?, Renewal::Kept(_));
+            client.answer(|| client.backend.release(&claim)).await?;
+            expect_above!(client.held(&rival).await?.token, token);
+            Outcome::Ok(())
+        });
+    }
+    locks.join_all().await.into_iter().collect()
+}
+
+async fn a_paused_write_replaces_no_record_of_the_next_holder(test: Test) -> Outcome {
+    let (first, second) = (test.raw_client().await?, test.raw_client().await?);
+    for polls in 1..=MOST_POLLS {
+        let claim = test.long_claim(&test.name());
+        let next = test.long_claim(&claim.name);
+        let late = write(first.held(&claim).await?.token, 1, "the previous holder");
+        let takeover = async {
+            let newer = write(pass_on(&second, &claim, &next).await?, 1, "the next holder");
+            second.answer(|| second.backend.write_record(&next, &newer)).await
+        };
+        let both = interleave(first.answer(|| first.backend.write_record(&claim, &late)), polls, takeover);
+        let Some((paused, between)) = both.await else { break };
+        expect_eq!(paused.and(between)?, Written::Written);
+        let record = second.answer(|| second.backend.read_record(&claim.name, "")).await?;
+        let value = record.map(|record| String::from_utf8_lossy(&record.value).into_owned());
+        expect_eq!(value.as_deref(), Some("the next holder"));
+    }
+    Ok(())
+}
+
+async fn a_dropped_acquire_has_no_effect_after_its_release(test: Test) -> Outcome {
+    let (client, mut names) = (test.raw_client().await?, Vec::new());
+    for polls in 1..=MOST_POLLS {
+        let claim = test.long_claim(&test.name());
+        let answer = poll_times(client.backend.acquire(&claim), polls).await;
+        client.answer(|| client.backend.release(&claim)).await?;
+        names.push(claim.name);
+        if answer.is_some() {
+            break;
+        }
+    }
+    // Whatever is still in flight arrives meanwhile.
+    test.pass(1.0).await;
+    for name in names {
+        client.held(&test.claim(&name)).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,67 @@
+//! Assertions for cases. Unlike those of the standard library, they say which value was expected and which was seen.
+
+use std::panic::{Location, resume_unwind};
+
+/// Fails the case unless the condition holds. The optional message says what was seen.
+macro_rules! expect {
+    ($condition:expr $(, $($message:tt)*)?) => {{
+        let holds: bool = $condition;
+        if !holds {
+            $crate::expect::fail(concat!("`", stringify!($condition), "` to be true"), "false", &context!($($($message)*)?));
+        }
+    }};
+}
+
+/// Fails the case unless the first value, which was seen, equals the second.
+macro_rules! expect_eq {
+    ($seen:expr, $expected:expr $(, $($message:tt)*)?) => {
+        compare!($seen, PartialEq::eq, "", $expected, $($($message)*)?)
+    };
+}
+
+/// Fails the case unless the first value, which was seen, is greater than the second.
+macro_rules! expect_above {
+    ($seen:expr, $bound:expr $(, $($message:tt)*)?) => {
+        compare!($seen, PartialOrd::gt, "more than ", $bound, $($($message)*)?)
+    };
+}
+
+/// Fails the case unless the value matches the pattern.
+macro_rules! expect_match {
+    ($seen:expr, $pattern:pat $(, $($message:tt)*)?) => {
+        match $seen {
+            $pattern => {}
+            seen => $crate::expect::fail(
+                concat!("`", stringify!($seen), "` to be ", stringify!($pattern)),
+                &format!("{seen:?}"),
+                &context!($($($message)*)?),
+            ),
+        }
+    };
+}
+
+macro_rules! compare {
+    ($seen:expr, $relation:path, $words:literal, $expected:expr, $($message:tt)*) => {
+        match (&$seen, &$expected) {
+            (seen, expected) => {
+                if !$relation(seen, expected) {
+                    let expected = format!("`{}` to be {}{expected:?}", stringify!($seen), $words);
+                    $crate::expect::fail(&expected, &format!("{seen:?}"), &context!($($message)*));
+                }
+            }
+        }
+    };
+}
+
+macro_rules! context {
+    () => { String::new() };
+    ($($message:tt)+) => { format!("{}: ", format_args!($($message)+)) };
+}
+
+/// Unwinds without calling the panic hook, because the failure belongs in the report and is no crash.
+#[track_caller]
+pub(crate) fn fail(expected: &str, seen: &str, context: &str) -> ! {
+    let text = format!("{context}expected {expected}, but saw {seen} (at {})", Location::caller());
+    tracing::error!("{text}");
+    resume_unwind(Box::new(text))
+}

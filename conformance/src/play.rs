@@ -1,0 +1,103 @@
+//! Runs one case on a runtime of its own.
+
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    time::Duration,
+};
+
+use tokio::runtime::Builder;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    Test,
+    case::{Case, Failure, Outcome, Running},
+    failure::message_of,
+    history::History,
+    law::Law,
+};
+
+/// The result of a case.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Passed,
+    /// Says what was expected and what was seen.
+    Failed(String),
+    /// Says why the case could not be decided.
+    Untested(String),
+}
+
+impl Verdict {
+    pub(crate) fn stopped() -> Self {
+        Self::Untested("the run was stopped".into())
+    }
+}
+
+/// Runs the case until it ends or `stop` is cancelled, and checks its history.
+pub(crate) fn play(case: &Case, test: Test, stop: &CancellationToken) -> Verdict {
+    let runtime = match Builder::new_multi_thread().worker_threads(2).enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => return Verdict::Failed(format!("cannot start a runtime: {error}")),
+    };
+    let (history, pool) = (test.history().clone(), test.pool());
+    let running = stop.run_until_cancelled(while_it_gets_on((case.run)(test), &history, STUCK));
+    let ended = catch_unwind(AssertUnwindSafe(|| runtime.block_on(running)));
+    if let Some(pool) = pool {
+        runtime.block_on(pool.close());
+    }
+    runtime.shutdown_timeout(Duration::from_secs(1));
+    match ended {
+        Ok(Some(Ok(()))) => history.check().map_or_else(Verdict::Failed, |()| Verdict::Passed),
+        Ok(Some(Err(failure))) => match failure.why_untested() {
+            Some(reason) => Verdict::Untested(reason.into()),
+            None => Verdict::Failed(format!("{failure:?}")),
+        },
+        Ok(None) => Verdict::stopped(),
+        Err(panic) => Verdict::Failed(message_of(&*panic).into()),
+    }
+}
+
+/// Puts the law in front of the text of a failure.
+pub(crate) fn explain(law: Law, failure: &str) -> String {
+    format!("{}: {}\n{failure}", law.title(), law.statement())
+}
+
+/// A case fails if it makes no progress for this long. There is no total limit, so slow machines can finish.
+const STUCK: Duration = Duration::from_secs(60);
+
+async fn while_it_gets_on(mut case: Running, history: &History, stuck: Duration) -> Outcome {
+    let mut steps = None;
+    loop {
+        match tokio::time::timeout(stuck, &mut case).await {
+            Ok(outcome) => return outcome,
+            Err(_) if steps == Some(history.steps()) => {
+                return Err(Failure::new(format!(
+                    "expected an answer or a free lock, but saw no progress for {stuck:?}"
+                )));
+            }
+            Err(_) => steps = Some(history.steps()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_case_that_gets_on_may_take_long() {
+        let history = Arc::new(History::default());
+        let busy = history.clone();
+        let slow: Running = Box::pin(async move {
+            for _ in 0..100 {
+                tokio::time::sleep(STUCK / 2).await;
+                busy.step();
+            }
+            Ok(())
+        });
+        assert!(while_it_gets_on(slow, &history, STUCK).await.is_ok());
+        let hanging: Running = Box::pin(std::future::pending());
+        assert!(while_it_gets_on(hanging, &history, STUCK).await.is_err());
+    }
+}

@@ -1,0 +1,96 @@
+//! Decides how many cases fit into the connections that the server can spare.
+
+use std::fmt;
+
+use lock_core::{
+    Error, ErrorKind, Result,
+    backend::{Driver, Scratch},
+};
+
+/// Two backends are enough for a race. Further clients of a case share them.
+pub(super) const BACKENDS_PER_CASE: usize = 2;
+
+const DEFAULT_CONNECTIONS: u32 = 48;
+const MOST_CASES_AT_ONCE: u32 = 6;
+
+/// The smallest pool that the SQL backends accept.
+const POOL: u32 = 2;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Budget {
+    pub(super) cases_at_once: u32,
+    connections: u32,
+}
+
+impl Budget {
+    /// `free` is what the server reports, and `chosen` is the user's limit.
+    pub(super) fn new(driver: &Driver, free: Option<u32>, chosen: Option<u32>) -> Result<Self> {
+        // An SQL client has three pools with a spare connection each, and up to two connections for notifications. Other
+        // clients have two connections, and a few more for sessions or simultaneous HTTP requests.
+        let per_case = BACKENDS_PER_CASE as u32 * if has_pools(driver) { 3 * (POOL + 1) + 2 } else { 4 };
+        let needs = format!("the suite needs room for {per_case} connections");
+        if let Some(chosen) = chosen.filter(|chosen| *chosen < per_case) {
+            return Err(Error::invalid_input(format!("{needs}, but its limit is {chosen}")));
+        }
+        let free = free.unwrap_or(u32::MAX);
+        let allowed = chosen.map_or_else(|| DEFAULT_CONNECTIONS.min(free / 2), |chosen| chosen.min(free));
+        if allowed < per_case {
+            let advice = if free < per_case {
+                ""
+            } else {
+                "; it uses more than half of them only if you set its limit with --connections or `with_connections`"
+            };
+            return Err(Error::new(
+                ErrorKind::Unavailable,
+                format!("{needs}, and the server has {free} free{advice}"),
+            ));
+        }
+        let cases_at_once = (allowed / per_case).min(MOST_CASES_AT_ONCE);
+        Ok(Self { cases_at_once, connections: cases_at_once * per_case })
+    }
+}
+
+impl fmt::Display for Budget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "running cases {} at a time to fit into {} connections",
+            self.cases_at_once, self.connections
+        )
+    }
+}
+
+/// Returns the URL of a namespace for clients that keep to the budget.
+pub(super) fn url_of(scratch: &Scratch) -> String {
+    if has_pools(scratch.driver()) {
+        scratch.url_with("connections", &POOL.to_string())
+    } else {
+        scratch.url()
+    }
+}
+
+fn has_pools(driver: &Driver) -> bool {
+    matches!(driver.name, "mysql" | "postgres")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn half_of_the_free_connections_stay_free_unless_the_user_allows_more() {
+        let postgres = Driver { name: "postgres", ..lock_core::memory::DRIVER };
+        for (free, chosen, expected) in [
+            (Some(97), None, Ok(44)),
+            (Some(44), None, Ok(22)),
+            (Some(43), None, Err(ErrorKind::Unavailable)),
+            (Some(43), Some(500), Ok(22)),
+            (Some(21), Some(500), Err(ErrorKind::Unavailable)),
+            (None, None, Ok(44)),
+            (None, Some(0), Err(ErrorKind::InvalidInput)),
+        ] {
+            let budget = Budget::new(&postgres, free, chosen).map_err(|error| error.kind());
+            assert_eq!(budget.map(|budget| budget.connections), expected, "{free:?}, {chosen:?}");
+        }
+    }
+}

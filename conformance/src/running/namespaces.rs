@@ -1,0 +1,93 @@
+//! The scratch namespaces that take the place of the suite's own servers.
+
+use std::{net::SocketAddr, time::Duration};
+
+use lock_core::{
+    Options, Result,
+    backend::{Backend, Driver, Mutex, Scratch, Url},
+};
+use tokio::time::timeout;
+
+use super::budget;
+use crate::Server;
+
+/// Remembers every namespace of a run, so that all are removed at its end.
+pub(super) struct Namespaces<'a> {
+    url: &'a str,
+    choose: fn(&str) -> Result<Scratch>,
+    progress: &'a (dyn Fn(&str) + Sync),
+    created: Mutex<Vec<Scratch>>,
+}
+
+impl<'a> Namespaces<'a> {
+    pub(super) fn new(
+        url: &'a str,
+        choose: fn(&str) -> Result<Scratch>,
+        progress: &'a (dyn Fn(&str) + Sync),
+    ) -> Self {
+        Self { url, choose, progress, created: Mutex::default() }
+    }
+
+    /// Creates a namespace by connecting to it. Do not cancel this, or tables could appear after their removal.
+    pub(super) async fn create(&self) -> Result<Namespace> {
+        let namespace = Namespace((self.choose)(self.url)?);
+        self.created.lock().push(namespace.0.clone());
+        // If the process is killed, this line tells the user what to delete.
+        (self.progress)(&format!("using {}", namespace.0));
+        namespace.visit().await?;
+        Ok(namespace)
+    }
+
+    /// Returns notes on what this kind of server cannot remove, and the errors of the removals that have failed.
+    pub(super) async fn remove_all(&self) -> (Vec<String>, Vec<String>) {
+        let created = std::mem::take(&mut *self.created.lock());
+        let (mut notes, mut errors) = (Vec::new(), Vec::new());
+        for scratch in created {
+            match scratch.remove().await {
+                Ok(note) => notes.extend(note),
+                Err(error) => errors.push(error.to_string()),
+            }
+        }
+        notes.dedup();
+        (notes, errors)
+    }
+}
+
+/// To a case, a namespace is a server that supports no action and no command.
+#[derive(Clone, Debug)]
+pub(super) struct Namespace(Scratch);
+
+impl Namespace {
+    pub(super) fn driver(&self) -> &'static Driver {
+        self.0.driver()
+    }
+
+    /// Connects and disconnects. It makes a second attempt in case the machine was busy.
+    pub(super) async fn visit(&self) -> Result<()> {
+        let url = self.url(None);
+        let backend = match connect(self.driver(), &url).await {
+            Err(error) if error.is_transient() => connect(self.driver(), &url).await?,
+            connected => connected?,
+        };
+        close(&*backend).await;
+        Ok(())
+    }
+}
+
+impl Server for Namespace {
+    fn url(&self, _link: Option<SocketAddr>) -> String {
+        budget::url_of(&self.0)
+    }
+}
+
+/// Connects without the URL's options for the engine, such as `ttl`, because each case sets its own.
+pub(super) async fn connect(driver: &Driver, url: &str) -> Result<Box<dyn Backend>> {
+    let mut url = Url::parse(url)?;
+    url.take_core_options(Options::default())?;
+    (driver.connect)(url).await
+}
+
+pub(super) async fn close(backend: &dyn Backend) {
+    // Dropping the backend also ends its connections, though not gracefully.
+    let _ = timeout(Duration::from_secs(2), backend.close()).await;
+}

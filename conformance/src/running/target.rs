@@ -1,0 +1,106 @@
+//! Derives a fixture from what a running server says and does.
+
+use std::{
+    io,
+    ops::RangeInclusive,
+    time::{Duration, Instant},
+};
+
+use async_trait::async_trait;
+use lock_core::{
+    Error, ErrorKind, Name, Result,
+    backend::{Backend, Claim, Owner, Url},
+    guarantees::Guarantees,
+};
+use lock_document::testing::find_store;
+use tokio::time::timeout;
+
+use super::namespaces::{Namespace, close, connect};
+use crate::{Fixture, Need, Server, Test, raw_client::SLACK};
+
+/// The ttls with which the cases work.
+pub(super) const TTLS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(5);
+
+/// With the grace, this is a lease of one second, the shortest that several servers have.
+const TTL: Duration = Duration::from_millis(900);
+
+/// With the grace, this fits the default `max_lease` of a Redis quorum.
+const LONG_ON_A_QUORUM: Duration = Duration::from_secs(50);
+
+const QUORUM: &str = "redis-quorum";
+
+#[derive(Debug)]
+pub(super) struct Target {
+    /// The product and its version.
+    pub(super) title: String,
+    /// The namespace of all cases that need none of their own.
+    pub(super) shared: Namespace,
+    pub(super) ttl: Duration,
+    pub(super) long_lease: Duration,
+    pub(super) has_store: bool,
+    name: &'static str,
+    guarantees: Guarantees,
+}
+
+impl Target {
+    pub(super) async fn examine(shared: Namespace, ttl: Option<Duration>) -> Result<Self> {
+        let backend = connect(shared.driver(), &shared.url(None)).await?;
+        let examined = timeout(SLACK, Self::ask(&*backend, shared, ttl)).await;
+        close(&*backend).await;
+        examined.map_err(|_| {
+            Error::new(ErrorKind::Timeout, format!("the server did not answer within {SLACK:?}"))
+        })?
+    }
+
+    async fn ask(backend: &dyn Backend, shared: Namespace, ttl: Option<Duration>) -> Result<Self> {
+        let is_quorum = Url::parse(&shared.url(None))?.scheme().ends_with("-quorum");
+        let (name, long_lease) =
+            if is_quorum { (QUORUM, LONG_ON_A_QUORUM) } else { (shared.driver().name, Test::LONG) };
+        let claim =
+            || Ok::<_, Error>(Claim::new(Name::new("probe")?, Owner::random()?, long_lease.mul_f64(1.1)));
+        // If locks do not work at all, one error says more than a failure of every case.
+        let mut times = [Duration::ZERO; 5];
+        for time in &mut times {
+            let (claim, start) = (claim()?, Instant::now());
+            backend.acquire(&claim).await?;
+            backend.release(&claim).await?;
+            *time = start.elapsed();
+        }
+        times.sort();
+        let has_store = find_store(backend, &claim()?).await?.is_some();
+        // Each request of a store takes several round trips.
+        let shortest = if has_store { 2 * TTL } else { TTL };
+        let ttl = ttl.unwrap_or_else(|| (15 * times[2]).clamp(shortest, *TTLS.end()));
+        let guarantees = backend.guarantees();
+        let title = backend.server_info().await?.version.unwrap_or_else(|| guarantees.backend.into());
+        Ok(Self { title, shared, ttl, long_lease, has_store, name, guarantees })
+    }
+}
+
+#[async_trait]
+impl Fixture for Target {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn guarantees(&self) -> Guarantees {
+        self.guarantees
+    }
+
+    /// The S3 backend recognises MinIO by the same name, and works around its handling of missing objects.
+    fn offers(&self) -> &'static [Need] {
+        if self.title.starts_with("MinIO") { &[Need::RecreatesKeys] } else { &[] }
+    }
+
+    fn ttl(&self) -> Duration {
+        self.ttl
+    }
+
+    fn serve(&self) -> io::Result<Box<dyn Server>> {
+        Err(io::Error::new(io::ErrorKind::Unsupported, "the suite cannot start another server of this kind"))
+    }
+
+    async fn connect(&self, url: &str) -> Result<Box<dyn Backend>> {
+        connect(self.shared.driver(), url).await
+    }
+}
