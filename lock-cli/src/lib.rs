@@ -27,7 +27,9 @@ use output::{
     exit::{Exit, Failure},
     stderr,
 };
-use subcommands::{bench, check, copy, cron, forget, guarantees, jobs, pause, reset, run, show, status};
+use subcommands::{
+    bench, check, conformance, copy, cron, forget, guarantees, jobs, pause, reset, run, show, status,
+};
 
 /// How long the last messages may hold up the exit when nobody reads them.
 const LAST_WORDS: Duration = Duration::from_secs(1);
@@ -74,6 +76,7 @@ fn act(args: Args) -> Result<Exit, Failure> {
         Action::Release(what) => return status::release(&what),
         Action::Guarantees(what) => guarantees::guarantees(&what),
         Action::Check(what) => return check::check(&what),
+        Action::Conformance(what) => return conformance::conformance(&what),
         Action::Key(what) => show::key(&what),
         Action::Schema(server) => show::schema(&server),
         Action::Bench(what) => bench::bench(&what, args.verbose),

@@ -7,6 +7,7 @@ mod bench;
 pub(crate) mod bench;
 mod check;
 mod choices;
+mod conformance;
 mod flock;
 mod jobs;
 mod run;
@@ -28,6 +29,7 @@ pub(crate) use self::{
     bench::Bench,
     check::Check,
     choices::Choices,
+    conformance::Conformance,
     jobs::{Copy, Cron, Forget, LineOptions, Pause, Resume},
     run::Run,
     server::UrlArgument,
@@ -70,6 +72,8 @@ pub(crate) enum Action {
     Release(Release),
     /// Test whether locks work on a server, and suggest fixes
     Check(Check),
+    /// Run the conformance suite on a server that you already run
+    Conformance(Conformance),
     /// Show what a server guarantees, or what each backend does
     Guarantees(Guarantees),
     /// Show the key, file or row of a lock, without asking the server

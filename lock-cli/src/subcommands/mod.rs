@@ -6,6 +6,8 @@ pub(crate) mod bench;
 #[path = "bench/absent.rs"]
 pub(crate) mod bench;
 pub(crate) mod check;
+#[cfg_attr(not(feature = "conformance"), path = "conformance/absent.rs")]
+pub(crate) mod conformance;
 pub(crate) mod copy;
 pub(crate) mod cron;
 pub(crate) mod forget;

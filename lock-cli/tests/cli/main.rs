@@ -8,6 +8,8 @@ mod backends;
 mod backups;
 mod bench;
 mod check;
+#[cfg(feature = "conformance")]
+mod conformance;
 mod copy;
 mod cron;
 mod death;

@@ -171,7 +171,7 @@ fn has_secret(url: &str) -> bool {
 }
 
 /// The URL in a file.
-#[cfg(feature = "bench")]
+#[cfg(any(feature = "bench", feature = "conformance"))]
 pub(crate) fn read(path: &Path) -> Result<String, Failure> {
     url_file::read(path).map(|(url, _)| url)
 }

@@ -1,0 +1,40 @@
+//! The arguments of `polylock conformance`.
+
+use std::{path::PathBuf, time::Duration};
+
+use super::duration;
+
+#[derive(Debug, clap::Args)]
+#[cfg_attr(
+    not(feature = "conformance"),
+    allow(dead_code, reason = "this build only says how to add the suite")
+)]
+#[command(after_long_help = "\
+The suite tests each law that polylock relies on, and reports it as passed, failed or not tested. It takes a few \
+minutes. For a quick test of your settings and permissions, use `polylock check`.
+
+The suite works under a unique prefix or in tables of its own, and removes them at the end, even after a failure or \
+Ctrl-C. It never restarts, flushes or reconfigures the server. It needs a build with the feature `conformance`.
+
+Exit codes: 0 if the server passed; 1 if a case or the cleanup failed; 64 if an argument is invalid or the server is not \
+supported; 69 if the server cannot be reached, refuses the user or has too few free connections.")]
+pub(crate) struct Conformance {
+    /// URL of the server; other users can read arguments, so put a URL with a password into a file
+    #[arg(required_unless_present = "url_file", conflicts_with = "url_file")]
+    pub(crate) url: Option<String>,
+    /// File that contains the URL
+    #[arg(long, value_name = "PATH")]
+    pub(crate) url_file: Option<PathBuf>,
+    /// Also write the report to this file as JUnit XML
+    #[arg(long, value_name = "PATH")]
+    pub(crate) junit: Option<PathBuf>,
+    /// Run only the cases whose name contains this text, such as laws::idempotent
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) only: Option<String>,
+    /// How many connections the suite may use [default: half of those that are free, at most 48]
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) connections: Option<u32>,
+    /// The ttl of the cases, from 100ms to 5s [default: 900ms, or more on a slow server]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub(crate) ttl: Option<Duration>,
+}
