@@ -1,6 +1,6 @@
 //! Derives the sentence that says which server to use.
 
-use polylock::guarantees::{Guarantees, Scope};
+use polylock::guarantees::{Fault, Guarantees, Scope};
 
 use super::number::median;
 
@@ -102,8 +102,14 @@ fn safest(candidates: &[Candidate]) -> Option<Vec<&str>> {
     let widest: Scope = all.iter().map(|(_, it)| it.scope).max()?;
     all.retain(|(_, it)| it.scope == widest);
     let faults: Vec<_> = all.iter().flat_map(|(_, it)| it.exclusion.iter()).collect();
-    all.retain(|(_, it)| faults.iter().all(|fault| it.exclusion.contains(*fault)));
+    all.retain(|(_, it)| faults.iter().all(|fault| !falls_short(it, *fault)));
     Some(all.into_iter().map(|(name, _)| name).collect())
+}
+
+/// Whether a fault counts against a server. Only caches evict data, so the other servers need no promise about that.
+fn falls_short(guarantees: &Guarantees, fault: Fault) -> bool {
+    let is_cache = ["Redis", "memcached"].iter().any(|cache| guarantees.backend.contains(cache));
+    !guarantees.exclusion.contains(fault) && (fault != Fault::Eviction || is_cache)
 }
 
 /// Joins words as in `a, b and c`.

@@ -96,3 +96,11 @@ fn a_server_that_failed_or_had_two_holders_is_never_recommended() {
         assert!(comparison.markdown().contains("| 100,000 | failed |"));
     }
 }
+
+#[test]
+fn eviction_counts_only_against_a_server_that_evicts() {
+    let mut servers = comparison([(100.0, &[Fault::Eviction]), (500.0, &[ServerRestart])]);
+    assert_says(&servers, "etcd has the strongest guarantees");
+    servers.guarantees.get_mut(&1).unwrap().backend = "memcached";
+    assert_says(&servers, "each lacks a guarantee");
+}
