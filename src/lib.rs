@@ -118,6 +118,7 @@ mod deprecated;
 
 #[doc(hidden)]
 pub use deprecated::*;
+use lock_core::memory::Memory;
 pub use lock_core::{
     Ended, Error, ErrorKind, FencingToken, Guard, Lock, Locks, Loss, Name, Options, Result, events,
     guarantees, recipes, state, statistics,
@@ -237,6 +238,10 @@ pub async fn connect_with(url: &str, options: Options) -> Result<Locks> {
     let driver = backend::driver_for(url)?;
     let mut url = backend::Url::parse(url)?;
     let options = url.take_core_options(options)?;
+    // The driver would hide the store's type, which `Locks` needs in order to follow paused time.
+    if backend::is_memory(&url) {
+        return Locks::with_options(Memory::from_url(&url)?, options);
+    }
     let backend = (driver.connect)(url).await?;
     Locks::with_options(backend, options)
 }

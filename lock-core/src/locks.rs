@@ -1,4 +1,4 @@
-use std::{fmt, sync::Arc, time::Duration};
+use std::{any::Any, fmt, sync::Arc, time::Duration};
 
 use tokio::runtime::Handle;
 
@@ -8,6 +8,7 @@ use crate::{
     engine::{Engine, Observer, Settings},
     events::Event,
     guarantees::{Guarantees, Promise},
+    memory::Memory,
     statistics::Statistics,
 };
 
@@ -52,11 +53,18 @@ impl Locks {
 
     /// Uses a backend with these options.
     ///
+    /// If the backend is a [`Memory`] store and a test has paused Tokio's time, the locks follow that time.
+    ///
     /// # Errors
     ///
     /// As [`new`](Self::new), and [`ErrorKind::InvalidInput`] if an option is out of range.
-    pub fn with_options(backend: impl Backend, options: Options) -> Result<Self> {
+    pub fn with_options(mut backend: impl Backend, options: Options) -> Result<Self> {
         current_runtime()?;
+        if let Some(clock) =
+            (&mut backend as &mut dyn Any).downcast_mut().and_then(Memory::follow_paused_time)
+        {
+            return Self::with_clock(backend, options, clock);
+        }
         let thread = BackgroundThread::shared()?;
         let background = thread.runtime().clone();
         let clock = {

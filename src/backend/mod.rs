@@ -175,6 +175,8 @@ pub use lock_s3 as s3;
 #[cfg_attr(docsrs, doc(cfg(feature = "document")))]
 pub use lock_document as document;
 
+pub(crate) use self::registry::is_memory;
+
 /// The backends of this build, in the order of their features in `Cargo.toml`. Those that were [registered](register)
 /// are not among them.
 ///

@@ -54,6 +54,11 @@ pub(super) fn is_registered(driver: &Driver) -> bool {
     REGISTERED.lock().iter().any(|other| std::ptr::eq(*other, driver))
 }
 
+/// Returns `true` if the URL names a store in memory, and no registered driver has taken over its scheme.
+pub(crate) fn is_memory(url: &Url) -> bool {
+    url.scheme() == "memory" && !REGISTERED.lock().iter().any(|driver| driver.schemes.contains(&"memory"))
+}
+
 fn available() -> Vec<&'static Driver> {
     REGISTERED.lock().iter().copied().chain(drivers()).collect()
 }

@@ -13,7 +13,7 @@ use tracing::warn;
 use super::Requests;
 use crate::{
     Error, ErrorKind, Name, Result,
-    backend::Moment,
+    backend::{BackgroundThread, Clock, Moment},
     events::{Event, EventKind},
 };
 
@@ -79,6 +79,8 @@ impl Observer {
 
     /// Waits a moment until the observer has seen the events so far.
     pub(crate) async fn flush(&self) {
+        // The observer's thread needs real time, which a paused clock would skip.
+        let Ok(clock) = BackgroundThread::shared() else { return };
         let (mark, reached) = oneshot::channel();
         let flushed = async {
             drop(self.messages.send(Message::Mark(mark)).await);
@@ -86,7 +88,7 @@ impl Observer {
         };
         tokio::select! {
             () = flushed => {}
-            () = self.requests.sleep(LAST_EVENTS) => warn!("the observer has not seen the last events"),
+            () = clock.sleep_until(clock.now() + LAST_EVENTS) => warn!("the observer has not seen the last events"),
         }
     }
 }

@@ -4,9 +4,13 @@
 //! that name, so a test can open it several times, like several instances of a program. [`Memory::revoke`]
 //! makes a guard lose its lock.
 //!
+//! If you open a store while Tokio's time is paused, as in `#[tokio::test(start_paused = true)]`, its leases, timeouts
+//! and schedules follow that time. The locks then work only until the test's runtime shuts down.
+//!
 //! This is also the shortest complete [`Backend`]: it has leases, a queue, and a release that hands the lock
 //! to the next in the queue.
 
+mod expiry;
 mod records;
 mod scratch;
 mod store;
@@ -20,12 +24,15 @@ use std::{
 use async_trait::async_trait;
 
 pub use self::scratch::scratch;
-use self::store::Store;
+use self::{
+    expiry::{Expiry, PausedTime},
+    store::Store,
+};
 use crate::{
     FencingToken, Name, Result,
     backend::{
         Attempt, Backend, Claim, Clock, Driver, Moment, Mutex, Owner, RecordNotification, RecordWrite,
-        Release, Renewal, Url, Written,
+        Release, Renewal, Url, Written, connecting,
     },
     guarantees::{Fairness, Guarantees, Scope, Wakeup},
     state::{LockStatus, Record},
@@ -38,13 +45,7 @@ pub const DRIVER: Driver = Driver {
     example: "memory:",
     guarantees,
     remedies: &[],
-    connect: |url| {
-        Box::pin(async move {
-            let store = store_name(&url)?;
-            let memory = if store.is_empty() { Memory::new() } else { Memory::named(store) };
-            Ok(Box::new(memory) as Box<dyn Backend>)
-        })
-    },
+    connect: |url| connecting(async move { Memory::from_url(&url) }),
     key: |url, name| {
         store_name(url)?;
         Ok(format!("{name} (in the memory of one process)"))
@@ -76,6 +77,8 @@ static NAMED: Mutex<Option<HashMap<String, Weak<Mutex<Store>>>>> = Mutex::new(No
 pub struct Memory {
     store: Arc<Mutex<Store>>,
     clock: Option<Arc<dyn Clock>>,
+    /// Set for a client that was opened on paused time.
+    paused: Option<PausedTime>,
 }
 
 impl Memory {
@@ -96,13 +99,23 @@ impl Memory {
             named.insert(name.into(), Arc::downgrade(&store));
             store
         });
-        Self { store, clock: None }
+        Self { store, clock: None, paused: None }
+    }
+
+    /// Returns a new store for `memory:`, or the [named](Self::named) one for `memory:NAME`.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the URL has an option.
+    pub fn from_url(url: &Url) -> Result<Self> {
+        let name = store_name(url)?;
+        Ok(if name.is_empty() { Self::new() } else { Self::named(name) })
     }
 
     /// Makes an empty store that uses the same clock as its [`Locks`](crate::Locks).
     #[must_use]
     pub fn with_clock(clock: Arc<dyn Clock>) -> Self {
-        Self { store: Arc::default(), clock: Some(clock) }
+        Self { store: Arc::default(), clock: Some(clock), paused: None }
     }
 
     /// How many locks are held or waited for.
@@ -115,6 +128,16 @@ impl Memory {
     pub fn revoke(&self, name: &Name) -> bool {
         let now = self.now();
         self.store.lock().revoke(name, now)
+    }
+
+    /// Makes this client follow the current runtime's time if that is paused, and returns the clock to use with it.
+    pub(crate) fn follow_paused_time(&mut self) -> Option<Arc<dyn Clock>> {
+        self.paused = PausedTime::current();
+        Some(Arc::new(self.paused.as_ref()?.clock.clone()))
+    }
+
+    fn expiry(&self, claim: &Claim, now: Moment) -> Expiry {
+        Expiry::after(claim.lease, now, self.paused.as_ref())
     }
 
     fn now(&self) -> Moment {
@@ -130,12 +153,12 @@ impl Backend for Memory {
 
     async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
         let now = self.now();
-        Ok(self.store.lock().acquire(claim, now))
+        Ok(self.store.lock().acquire(claim, self.expiry(claim, now), now))
     }
 
     async fn renew(&self, claim: &Claim) -> Result<Renewal> {
         let now = self.now();
-        Ok(self.store.lock().renew(claim, now))
+        Ok(self.store.lock().renew(claim, self.expiry(claim, now), now))
     }
 
     async fn release(&self, claim: &Claim) -> Result<Release> {

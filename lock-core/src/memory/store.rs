@@ -5,7 +5,7 @@ use std::{
 
 use tokio::sync::oneshot;
 
-use super::records::Records;
+use super::{expiry::Expiry, records::Records};
 use crate::{
     FencingToken, Name,
     backend::{
@@ -40,7 +40,7 @@ struct Slot {
 struct Holder {
     claim: Claim,
     token: FencingToken,
-    until: Moment,
+    expiry: Expiry,
     since: SystemTime,
     evicted: bool,
 }
@@ -49,43 +49,41 @@ struct Holder {
 struct Waiting {
     claim: Claim,
     since: SystemTime,
-    lease: Lease,
+    expiry: Expiry,
     notify: oneshot::Sender<Option<Grant>>,
 }
 
 impl Store {
-    pub(super) fn acquire(&mut self, claim: &Claim, now: Moment) -> Attempt {
-        let lease = Lease::new(now, claim.lease);
+    pub(super) fn acquire(&mut self, claim: &Claim, expiry: Expiry, now: Moment) -> Attempt {
+        let lease = expiry.lease;
         let Self { slots, tokens, .. } = self;
         let slot = slots.entry(claim.name.clone()).or_default();
         slot.settle(now, tokens);
         if let Some(holder) = slot.holder(claim.owner) {
-            holder.until = lease.end();
+            holder.expiry = expiry;
             return Attempt::Held(tokens.grant(holder.token, lease));
         }
         if slot.queue.is_empty() && claim.shares.count() <= slot.free() {
             let token = tokens.next();
-            slot.holders.push(Holder::new(claim.clone(), token, lease));
+            slot.holders.push(Holder::new(claim.clone(), token, expiry));
             return Attempt::Held(tokens.grant(token, lease));
         }
-        let first_end = slot.holders.iter().map(|holder| holder.until).min().unwrap_or(now);
-        let left = first_end.saturating_since(now);
+        let left = slot.holders.iter().map(|holder| holder.expiry.remaining(now)).min().unwrap_or_default();
         if !claim.queue {
             return Attempt::Busy(Busy::new(None, left));
         }
-        let notified = slot.enqueue(claim, lease);
+        let notified = slot.enqueue(claim, expiry);
         let notification = Box::pin(async move { notified.await.unwrap_or_default() });
         Attempt::Busy(Busy::new(Some(notification), left.min(claim.lease / 2)))
     }
 
-    pub(super) fn renew(&mut self, claim: &Claim, now: Moment) -> Renewal {
+    pub(super) fn renew(&mut self, claim: &Claim, expiry: Expiry, now: Moment) -> Renewal {
         let holder = self.slots.get_mut(&claim.name).and_then(|slot| slot.holder(claim.owner));
-        match holder.filter(|holder| holder.until > now) {
+        match holder.filter(|holder| holder.expiry.is_after(now)) {
             Some(holder) if holder.evicted => Renewal::Evicted,
             Some(holder) => {
-                let lease = Lease::new(now, claim.lease);
-                holder.until = lease.end();
-                Renewal::Kept(lease)
+                holder.expiry = expiry;
+                Renewal::Kept(holder.expiry.lease)
             }
             None => Renewal::Lost,
         }
@@ -111,7 +109,7 @@ impl Store {
 
     pub(super) fn revoke(&mut self, name: &Name, now: Moment) -> bool {
         let Some(slot) = self.slots.get_mut(name) else { return false };
-        let held = std::mem::take(&mut slot.holders).iter().any(|holder| holder.until > now);
+        let held = std::mem::take(&mut slot.holders).iter().any(|holder| holder.expiry.is_after(now));
         slot.settle(now, &mut self.tokens);
         if slot.holders.is_empty() {
             self.slots.remove(name);
@@ -154,14 +152,14 @@ impl Store {
         let Some(slot) = self.settled(name, now) else { return LockStatus::default() };
         let holders = slot.holders.iter().map(|holder| {
             let mut status = claim_status(&holder.claim, holder.since);
-            status.remaining = Some(holder.until.saturating_since(now));
+            status.remaining = Some(holder.expiry.remaining(now));
             status.token = Some(holder.token);
             status.evicted = holder.evicted;
             status
         });
         let waiting = slot.queue.iter().map(|waiting| {
             let mut status = claim_status(&waiting.claim, waiting.since);
-            status.remaining = Some(waiting.lease.end().saturating_since(now));
+            status.remaining = Some(waiting.expiry.remaining(now));
             status
         });
         LockStatus::new(holders, waiting.collect())
@@ -196,8 +194,8 @@ fn claim_status(claim: &Claim, since: SystemTime) -> ClaimStatus {
 }
 
 impl Holder {
-    fn new(claim: Claim, token: FencingToken, lease: Lease) -> Self {
-        Self { claim, token, until: lease.end(), since: SystemTime::now(), evicted: false }
+    fn new(claim: Claim, token: FencingToken, expiry: Expiry) -> Self {
+        Self { claim, token, expiry, since: SystemTime::now(), evicted: false }
     }
 }
 
@@ -214,15 +212,15 @@ impl Slot {
 
     /// Removes all claims whose lease has ended, and hands free shares to the first claims in the queue.
     fn settle(&mut self, now: Moment, tokens: &mut Tokens) {
-        self.queue.retain(|waiting| waiting.lease.end() > now);
-        self.holders.retain(|holder| holder.until > now);
+        self.queue.retain(|waiting| waiting.expiry.is_after(now));
+        self.holders.retain(|holder| holder.expiry.is_after(now));
         let (mut free, holders) = (self.free(), self.holders.len());
         while let Some(first) = self.queue.pop_front_if(|first| first.claim.shares.count() <= free) {
             free -= first.claim.shares.count();
-            let token = tokens.next();
-            self.holders.push(Holder::new(first.claim, token, first.lease));
+            let (token, lease) = (tokens.next(), first.expiry.lease);
+            self.holders.push(Holder::new(first.claim, token, first.expiry));
             // If nobody listens, the next `acquire` of the claim returns the same.
-            let _ = first.notify.send(Some(tokens.grant(token, first.lease)));
+            let _ = first.notify.send(Some(tokens.grant(token, lease)));
         }
         if self.holders.len() == holders {
             return;
@@ -234,13 +232,13 @@ impl Slot {
     }
 
     /// Adds the claim to the queue, or keeps its place. Its earlier notification resolves.
-    fn enqueue(&mut self, claim: &Claim, lease: Lease) -> oneshot::Receiver<Option<Grant>> {
+    fn enqueue(&mut self, claim: &Claim, expiry: Expiry) -> oneshot::Receiver<Option<Grant>> {
         let (notify, notified) = oneshot::channel();
         match self.queue.iter_mut().find(|waiting| waiting.claim.owner == claim.owner) {
-            Some(waiting) => (waiting.lease, waiting.notify) = (lease, notify),
+            Some(waiting) => (waiting.expiry, waiting.notify) = (expiry, notify),
             None => {
                 let since = SystemTime::now();
-                self.queue.push_back(Waiting { claim: claim.clone(), since, lease, notify });
+                self.queue.push_back(Waiting { claim: claim.clone(), since, expiry, notify });
             }
         }
         notified

@@ -17,6 +17,7 @@ mod names;
 mod notifications;
 mod observer;
 mod overload;
+mod paused_time;
 mod recipes;
 mod shutdown;
 mod support;

@@ -6,6 +6,7 @@ use std::{fmt, future::Future, pin::Pin, time::SystemTime};
 
 pub use moment::Moment;
 pub use paused::PausedClock;
+pub(crate) use paused::{is_time_paused, time_of_day};
 pub use system::SystemClock;
 
 /// A clock with timers. polylock uses the [`SystemClock`], except in tests with paused time.

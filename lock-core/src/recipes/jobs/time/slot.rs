@@ -4,7 +4,7 @@ use std::{
 };
 
 use super::wall_time::{WallTime, millis};
-use crate::{Error, Name, Result};
+use crate::{Error, Name, Result, backend::time_of_day};
 
 /// What a job must run once for: an hour, a day, or a key such as a version or the name of a file.
 ///
@@ -95,7 +95,7 @@ impl Slot {
     /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the period is shorter than a second or
     /// longer than 31 days.
     pub fn every(period: Duration) -> Result<Self> {
-        Self::period_at(period, WallTime::from(SystemTime::now()), Self::tolerance(period))
+        Self::period_at(period, WallTime::from(time_of_day()), Self::tolerance(period))
     }
 
     /// The period that contains `now`, or begins at most `early` after it.
@@ -200,7 +200,7 @@ impl Slot {
     /// Whoever still waits for the lock then gives up, so that slow jobs do not pile up.
     #[must_use]
     pub fn time_left_to_start(&self) -> Option<Duration> {
-        self.time_left_at(WallTime::from(SystemTime::now()))
+        self.time_left_at(WallTime::from(time_of_day()))
     }
 
     pub(crate) fn time_left_at(&self, now: WallTime) -> Option<Duration> {

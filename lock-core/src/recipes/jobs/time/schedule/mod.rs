@@ -15,7 +15,7 @@ use super::{
     slot::{Origin, Part, Slot},
     wall_time::WallTime,
 };
-use crate::{Error, Result};
+use crate::{Error, Result, backend::time_of_day};
 
 const DAY: Duration = Duration::from_hours(24);
 const WEEK: Duration = Duration::from_hours(7 * 24);
@@ -149,7 +149,7 @@ impl Schedule {
     ///
     /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the time zone of the machine cannot be loaded.
     pub fn slot(&self) -> Result<Slot> {
-        self.slot_at(SystemTime::now())
+        self.slot_at(time_of_day())
     }
 
     /// The slot of a job that a timer starts at this time.

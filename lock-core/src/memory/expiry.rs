@@ -1,0 +1,58 @@
+//! When a claim expires, in a store whose clients may follow different times.
+
+use std::time::Duration;
+
+use tokio::{runtime::Handle, sync::watch};
+
+use crate::backend::{Clock, Lease, Moment, PausedClock, is_time_paused};
+
+/// A lease, and the time in which it is measured.
+///
+/// Tests can share a store although each has its own paused time. So a claim expires by the time of the client that
+/// made it, and a test that skips an hour does not end the leases of the others.
+#[derive(Clone)]
+pub(super) struct Expiry {
+    pub(super) lease: Lease,
+    /// `None` if the client follows the store's clock.
+    paused: Option<PausedTime>,
+}
+
+/// The time of a runtime that a test has paused.
+#[derive(Clone)]
+pub(super) struct PausedTime {
+    pub(super) clock: PausedClock,
+    /// This channel closes when the runtime shuts down.
+    running: watch::Receiver<()>,
+}
+
+impl Expiry {
+    /// Starts a lease. `now` is the time of the store's clock.
+    pub(super) fn after(length: Duration, now: Moment, paused: Option<&PausedTime>) -> Self {
+        let since = paused.map_or(now, |paused| paused.clock.now());
+        Self { lease: Lease::new(since, length), paused: paused.cloned() }
+    }
+
+    /// Returns what is left of the lease. `now` is the time of the store's clock.
+    pub(super) fn remaining(&self, now: Moment) -> Duration {
+        match &self.paused {
+            None => self.lease.end().saturating_since(now),
+            // The test has ended, so its time stands still and nothing will release the claim.
+            Some(paused) if paused.running.has_changed().is_err() => Duration::ZERO,
+            Some(paused) => self.lease.end().saturating_since(paused.clock.now()),
+        }
+    }
+
+    pub(super) fn is_after(&self, now: Moment) -> bool {
+        !self.remaining(now).is_zero()
+    }
+}
+
+impl PausedTime {
+    /// Returns `None` unless the time of the current runtime is paused.
+    pub(super) fn current() -> Option<Self> {
+        let runtime = Handle::try_current().ok().filter(|_| is_time_paused())?;
+        let (sender, running) = watch::channel(());
+        runtime.spawn(async move { sender.closed().await });
+        Some(Self { clock: PausedClock::new(), running })
+    }
+}

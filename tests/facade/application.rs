@@ -1,0 +1,20 @@
+//! What an ordinary application and its tests do with the library.
+
+use std::time::Duration;
+
+use polylock::{Ended, Loss, Result, backend::memory::Memory};
+use tokio::time::{Instant, sleep};
+
+const MINUTE: Duration = Duration::from_mins(1);
+
+#[tokio::test(start_paused = true)]
+async fn memory_follows_paused_time() -> Result<()> {
+    let guard = polylock::connect("memory:paused").await?.lock("a")?.acquire().await?;
+    let (other, began) = (polylock::connect("memory:paused").await?.lock("a")?, Instant::now());
+    sleep(MINUTE).await;
+    assert!(other.acquire_within(MINUTE).await?.is_none());
+    assert_eq!(began.elapsed().as_secs(), 120);
+    assert!(Memory::named("paused").revoke(guard.name()));
+    assert_eq!(guard.ended().await, Ended::Lost(Loss::Revoked));
+    Ok(())
+}
