@@ -174,15 +174,18 @@ impl Guard {
     /// # Cancel safety
     ///
     /// Dropping the returned future drops `work`. The lock stays held.
-    pub async fn run<F: Future>(&self, work: F) -> Result<F::Output, Loss> {
-        let mut work = pin!(work);
-        let mut ended = pin!(self.ended());
-        poll_fn(|context| match ended.as_mut().poll(context) {
-            Poll::Ready(Ended::Lost(loss)) => Poll::Ready(Err(loss)),
-            // The guard is borrowed here, so nobody can release it.
-            Poll::Ready(Ended::Released) | Poll::Pending => work.as_mut().poll(context).map(Ok),
-        })
-        .await
+    pub fn run<F: Future>(&self, work: F) -> impl Future<Output = Result<F::Output, Loss>> {
+        // An `async fn` would reserve room for `work` twice, and each wrapper around it would double that again.
+        let mut work = Box::pin(work);
+        async move {
+            let mut ended = pin!(self.ended());
+            poll_fn(|context| match ended.as_mut().poll(context) {
+                Poll::Ready(Ended::Lost(loss)) => Poll::Ready(Err(loss)),
+                // The guard is borrowed here, so nobody can release it.
+                Poll::Ready(Ended::Released) | Poll::Pending => work.as_mut().poll(context).map(Ok),
+            })
+            .await
+        }
     }
 
     /// Writes the record of the lock: a small value that stays on the server when the lock is released.

@@ -1,6 +1,6 @@
 use std::{
     future::{Future, poll_fn},
-    pin::pin,
+    pin::{Pin, pin},
     sync::Arc,
     task::{Context, Wake, Waker},
     time::Duration,
@@ -122,10 +122,15 @@ impl GuardSet {
     /// # Cancel safety
     ///
     /// Dropping the returned future drops `work`. The locks stay held.
-    pub async fn run<F: Future + Send>(&self, work: F) -> Result<F::Output, Loss>
+    pub fn run<F: Future + Send>(&self, work: F) -> impl Future<Output = Result<F::Output, Loss>>
     where
         F::Output: Send,
     {
+        // An `async fn` would reserve room for `work` twice.
+        self.run_boxed(Box::pin(work))
+    }
+
+    async fn run_boxed<F: Future>(&self, mut work: Pin<Box<F>>) -> Result<F::Output, Loss> {
         // All guards wake one token, so that a poll of the work does not have to look at each of them.
         let any = Arc::new(CancelOnWake::default());
         let waker = Waker::from(any.clone());
@@ -134,7 +139,7 @@ impl GuardSet {
         for end in &mut ends {
             let _ = end.as_mut().poll(&mut Context::from_waker(&waker));
         }
-        let (mut work, mut any_ended) = (pin!(work), pin!(any.0.cancelled()));
+        let mut any_ended = pin!(any.0.cancelled());
         let mut valid_until = self.valid_until()?;
         let clock = &self.guards[0].lock.requests.clock;
         poll_fn(|context| {

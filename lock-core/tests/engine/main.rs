@@ -6,12 +6,15 @@ mod batches;
 mod cancellation;
 mod capacity;
 mod close;
+mod future_sizes;
 #[cfg(feature = "schedule")]
 mod job_life;
 mod jobs;
 mod late_answers;
 mod lifecycle;
 mod logging;
+#[cfg(feature = "schedule")]
+mod loops;
 mod loss;
 mod names;
 mod notifications;

@@ -1,4 +1,13 @@
-use std::{convert::Infallible, fmt, future::pending, time::SystemTime};
+use std::{
+    any::Any,
+    convert::Infallible,
+    fmt,
+    future::{pending, poll_fn},
+    panic::{AssertUnwindSafe, catch_unwind},
+    pin::{Pin, pin},
+    task::Poll,
+    time::SystemTime,
+};
 
 use tokio_util::sync::CancellationToken;
 use tracing::error;
@@ -21,12 +30,17 @@ pub struct Attempt {
 impl Lock {
     /// Does `work` at each time of a schedule, on one of the replicas that call this, until `stop` resolves.
     ///
-    /// If the work returns an error or its replica dies, another replica takes over. Each tries once for each time,
+    /// If the work returns an error or panics, or its replica dies, another replica takes over. Each tries once for each time,
     /// unless the schedule has [retries](Schedule::with_retry_after).
     /// If all of them have missed times, the latest one is caught up. A new job waits for its next time, and so does
     /// one whose schedule was changed.
     ///
     /// The work is dropped if the lock is lost. When `stop` resolves, work that has begun is finished first.
+    /// A run that hangs keeps the lock and blocks all later runs, unless you limit it with
+    /// [`max_hold`](crate::Options::max_hold).
+    ///
+    /// The closure can borrow from its surroundings, even in a spawned task. If it is an `async move` closure or changes
+    /// a variable, use [`repeat_mut`](Self::repeat_mut).
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -44,45 +58,80 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// As [`Ticker::next_job`]. Other errors, those of the work included, are logged with
-    /// `tracing`, and the job goes on with its next time. A server that does not answer is asked again.
+    /// Returns an error if the locks are closed, or if the server refuses the job at startup, for example because of a
+    /// wrong password. Later errors, and the errors and panics of the work, are logged with `tracing`, and the job
+    /// continues. It waits out an outage of any length.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future drops the work, and releases the lock in the background. Another replica takes over.
-    pub async fn repeat<F, E>(
+    pub fn repeat<F, E>(
         &self,
         schedule: &Schedule,
         stop: impl Future<Output = impl Sized> + Send,
         mut work: impl FnMut(Attempt) -> F + Send,
-    ) -> Result<()>
+    ) -> impl Future<Output = Result<()>> + Send
     where
         F: Future<Output = Result<(), E>> + Send,
         E: fmt::Display,
     {
-        let (mut ticker, stopped) = (self.ticker(schedule), CancellationToken::new());
-        let stop = async {
-            drop(stop.await);
-            stopped.cancel();
-            pending::<Infallible>().await
-        };
-        let repeat = async {
+        // This cannot call `repeat_mut`, because Rust could not prove that the future is `Send`.
+        with_stop(stop, move |stopped| async move {
+            let mut ticker = self.ticker(schedule);
             while let Some(job) = ticker.next_job(&stopped).await? {
-                let (scheduled, number) = (job.slot().start.system_time(), job.attempts());
-                let work = work(Attempt { scheduled, number, fencing_token: job.fencing_token() });
-                if let Err(error) = run(job, async { work.await.map_err(|error| error.to_string()) }).await {
-                    error!(target: MESSAGES, name = %self.name(), %error, "could not record the end of the job");
-                }
-                // Lets `stop` resolve before another run begins.
-                tokio::task::yield_now().await;
+                let attempt = Attempt::of(&job);
+                run(job, Box::pin(async { work(attempt).await.map_err(|error| error.to_string()) })).await;
             }
             Ok(())
-        };
-        tokio::select! {
-            biased;
-            never = stop => match never {},
-            ended = repeat => ended,
-        }
+        })
+    }
+
+    /// Like [`repeat`](Self::repeat), but for an async closure that owns or changes its state.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let lock = lock_core::Locks::new(lock_core::memory::Memory::new())?.lock("report")?;
+    /// # let schedule = lock_core::recipes::Schedule::cron("0 9 * * *")?;
+    /// # let (shutdown, pool) = (async {}, String::new());
+    /// let mut runs = 0;
+    /// let work = async move |_| {
+    ///     runs += 1;
+    ///     send_report(&pool, runs).await
+    /// };
+    /// let reports = tokio::spawn(async move { lock.repeat_mut(&schedule, shutdown, work).await });
+    /// # Ok(reports.await??)
+    /// # }
+    /// # async fn send_report(_: &str, _: u32) -> std::io::Result<()> { Ok(()) }
+    /// ```
+    ///
+    /// In a spawned task, the closure must own everything that it uses. If it captures a reference, the compiler reports
+    /// that the "implementation of `Send` is not general enough".
+    ///
+    /// The state belongs to this replica, so it does not reflect the runs of other replicas. After a panic or a lost
+    /// lock, the next run finds the state as the interrupted one left it.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`repeat`](Self::repeat).
+    ///
+    /// # Cancel safety
+    ///
+    /// The same as for [`repeat`](Self::repeat).
+    pub fn repeat_mut<E: fmt::Display>(
+        &self,
+        schedule: &Schedule,
+        stop: impl Future<Output = impl Sized>,
+        mut work: impl AsyncFnMut(Attempt) -> Result<(), E>,
+    ) -> impl Future<Output = Result<()>> {
+        with_stop(stop, move |stopped| async move {
+            let mut ticker = self.ticker(schedule);
+            while let Some(job) = ticker.next_job(&stopped).await? {
+                let attempt = Attempt::of(&job);
+                run(job, Box::pin(async { work(attempt).await.map_err(|error| error.to_string()) })).await;
+            }
+            Ok(())
+        })
     }
 
     /// The timer of [`repeat`](Self::repeat), for a loop of your own.
@@ -92,13 +141,72 @@ impl Lock {
     }
 }
 
-async fn run(mut job: Job, work: impl Future<Output = Result<(), String>> + Send) -> Result<()> {
+impl Attempt {
+    fn of(job: &Job) -> Self {
+        Self {
+            scheduled: job.slot().start.system_time(),
+            number: job.attempts(),
+            fencing_token: job.fencing_token(),
+        }
+    }
+}
+
+/// Runs `repeat` with a token that is cancelled when `stop` resolves.
+fn with_stop<F: Future>(
+    stop: impl Future,
+    repeat: impl FnOnce(CancellationToken) -> F,
+) -> impl Future<Output = F::Output> {
+    let stopped = CancellationToken::new();
+    // Without the boxes, the returned future would reserve room for each of these more than once.
+    let (stop, repeat) = (Box::pin(stop), Box::pin(repeat(stopped.clone())));
+    async move {
+        let stop = async {
+            drop(stop.await);
+            stopped.cancel();
+            pending::<Infallible>().await
+        };
+        tokio::select! {
+            biased;
+            never = stop => match never {},
+            ended = repeat => ended,
+        }
+    }
+}
+
+/// Makes one attempt, and records how it ended.
+async fn run(mut job: Job, work: Pin<Box<impl Future<Output = Result<(), String>>>>) {
     drop(job.take_wait_for_list());
-    let (outcome, error) = match job.run(work).await {
-        Ok(Ok(())) => return job.complete().await,
-        Ok(Err(error)) => (Outcome::Failed(None), error),
-        Err(loss) => (Outcome::Lost, format!("the lock was lost: {loss}")),
+    let name = job.name().clone();
+    let failure = match catch_panic(job.run(work)).await {
+        Ok(Ok(Ok(()))) => None,
+        Ok(Ok(Err(error))) | Err(error) => Some((Outcome::Failed(None), error)),
+        Ok(Err(loss)) => Some((Outcome::Lost, format!("the lock was lost: {loss}"))),
     };
-    error!(target: MESSAGES, name = %job.name(), error, "the job has failed");
-    job.fail(outcome).await.map(drop)
+    let recorded = match failure {
+        None => job.complete().await,
+        Some((outcome, error)) => {
+            error!(target: MESSAGES, %name, error, "the job has failed");
+            job.fail(outcome).await.map(drop)
+        }
+    };
+    if let Err(error) = recorded {
+        error!(target: MESSAGES, %name, %error, "could not record the end of the job");
+    }
+    // Lets `stop` resolve before another run begins.
+    tokio::task::yield_now().await;
+}
+
+/// Turns a panic of `work` into an error message.
+async fn catch_panic<F: Future>(work: F) -> Result<F::Output, String> {
+    let mut work = pin!(work);
+    poll_fn(|context| match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context))) {
+        Ok(poll) => poll.map(Ok),
+        Err(panic) => Poll::Ready(Err(format!("the work panicked: {}", panic_message(&*panic)))),
+    })
+    .await
+}
+
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    formatted.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }
