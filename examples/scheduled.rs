@@ -27,7 +27,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 async fn replica(url: &str, label: &str) -> Result<(), Box<dyn Error>> {
     // Without `max_hold`, a report that hangs would block all later ones.
     let options = Options::default().with_label(label).with_max_hold(Duration::from_mins(10));
-    let lock = polylock::connect_with(url, options).await?.lock("report")?;
+    let lock = polylock::connect_lazy_with(url, options)?.lock("report")?;
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     println!("{label} serves http://{}/runs", listener.local_addr()?);
     let routes = Router::new().route("/runs", get(runs)).with_state(lock.clone());

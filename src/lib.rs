@@ -182,7 +182,8 @@ mod documents {}
 /// Connects to a server by URL, such as `redis://127.0.0.1?ttl=10s` or `file:///var/lib/locks`.
 ///
 /// Every URL can set the [`Options`]. The documentation of each [backend] lists the options of its own.
-/// [`backend::register`] adds the schemes of another backend.
+/// [`backend::register`] adds the schemes of another backend. If your program must be able to start while the server is
+/// down, use [`connect_lazy`].
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -235,13 +236,62 @@ pub async fn connect(url: &str) -> Result<Locks> {
 ///
 /// Dropping the future closes the connection.
 pub async fn connect_with(url: &str, options: Options) -> Result<Locks> {
-    let driver = backend::driver_for(url)?;
-    let mut url = backend::Url::parse(url)?;
-    let options = url.take_core_options(options)?;
+    let (driver, url, options) = resolve(url, options)?;
     // The driver would hide the store's type, which `Locks` needs in order to follow paused time.
     if backend::is_memory(&url) {
         return Locks::with_options(Memory::from_url(&url)?, options);
     }
     let backend = (driver.connect)(url).await?;
     Locks::with_options(backend, options)
+}
+
+/// Returns locks that connect at their first request, so that a service can start while its server is down.
+///
+/// Until the server is reachable, requests behave as they do during any other outage: [`Lock::acquire`] retries for the
+/// length of a lease, and [`Lock::try_acquire`] returns a [transient](Error::is_transient) error. A wrong password
+/// shows only when you make a request. Call [`Locks::ensure_connected`] before you use [`Locks::require`].
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> polylock::Result<()> {
+/// # let url = "memory:";
+/// let locks = polylock::connect_lazy(url)?; // sends nothing
+/// let guard = locks.lock("orders/42")?.acquire().await?; // connects
+/// guard.release().await?;
+/// # Ok(())
+/// # }
+/// ```
+///
+/// # Errors
+///
+/// - [`ErrorKind::InvalidInput`]: the URL is not valid, or no backend has this scheme.
+/// - [`ErrorKind::Unsupported`]: the Cargo feature of the backend is off. The text names it.
+/// - [`ErrorKind::NoRuntime`]: this was called outside a Tokio runtime.
+pub fn connect_lazy(url: &str) -> Result<Locks> {
+    connect_lazy_with(url, Options::default())
+}
+
+/// Like [`connect_lazy`], but with your own default options. An option in the URL overrides `options`.
+///
+/// # Errors
+///
+/// The same as for [`connect_lazy`], and [`ErrorKind::InvalidInput`] if an option is out of range.
+pub fn connect_lazy_with(url: &str, options: Options) -> Result<Locks> {
+    let (driver, url, options) = resolve(url, options)?;
+    if backend::is_memory(&url) {
+        return Locks::with_options(Memory::from_url(&url)?, options);
+    }
+    // `key` parses the backend's options without connecting, so a mistake in the URL is reported at startup.
+    match (driver.key)(&url, &Name::new("polylock")?) {
+        Err(error) if error.kind() == ErrorKind::InvalidInput => Err(error),
+        _ => Locks::lazy(move || (driver.connect)(url.clone()), options),
+    }
+}
+
+/// Finds the driver of a URL, and moves the options that all backends share from the URL into `options`.
+fn resolve(url: &str, options: Options) -> Result<(&'static backend::Driver, backend::Url, Options)> {
+    let driver = backend::driver_for(url)?;
+    let mut url = backend::Url::parse(url)?;
+    let options = url.take_core_options(options)?;
+    Ok((driver, url, options))
 }

@@ -2,6 +2,8 @@
 
 use std::{fmt, time::Duration};
 
+use crate::{Error, ErrorKind, Result};
+
 /// What a backend guarantees, with the server configured as it is.
 ///
 /// [`Locks::require`](crate::Locks::require) checks it at the start of a program. The conformance suite tests
@@ -59,6 +61,19 @@ impl Guarantees {
             inspection: false,
             shares: false,
         }
+    }
+
+    /// Returns an error if the backend has no shared locks.
+    pub(crate) fn check_shares(&self) -> Result<()> {
+        if self.shares {
+            return Ok(());
+        }
+        let text = format!(
+            "{} has no shared locks and no semaphores, which need a queue so that writers get their turn; \
+             files, Redis, PostgreSQL, MySQL, etcd and ZooKeeper have them",
+            self.backend
+        );
+        Err(Error::new(ErrorKind::Unsupported, text))
     }
 
     /// Returns `true` if this is guaranteed.

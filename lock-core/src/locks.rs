@@ -4,8 +4,10 @@ use tokio::runtime::Handle;
 
 use crate::{
     Error, ErrorKind, Lock, Name, Options, Result,
-    backend::{Backend, BackgroundThread, Clock, ServerInfo, Shares, SystemClock, boxed, current_runtime},
-    engine::{Engine, Observer, Settings},
+    backend::{
+        Backend, BackgroundThread, Clock, Connecting, ServerInfo, Shares, SystemClock, current_runtime,
+    },
+    engine::{Engine, LazyBackend, Observer, Settings},
     events::Event,
     guarantees::{Guarantees, Promise},
     memory::Memory,
@@ -75,6 +77,19 @@ impl Locks {
         Self::open(backend, options, Arc::new(clock), &background, Some(thread))
     }
 
+    /// Returns locks that call `connect` at their first request, so that a program can start while its server is down.
+    ///
+    /// Concurrent requests share one attempt to connect. If it fails, they handle its error as they would the server's,
+    /// and the next request calls `connect` again. An attempt continues after its request has timed out, so `connect`
+    /// needs a timeout of its own. If you have a URL, use `polylock::connect_lazy`.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`with_options`](Self::with_options).
+    pub fn lazy(connect: impl Fn() -> Connecting + Send + Sync + 'static, options: Options) -> Result<Self> {
+        Self::with_options(LazyBackend::new(connect, current_runtime()?), options)
+    }
+
     /// Uses a backend with another clock, for tests with paused time.
     ///
     /// Everything runs on the current runtime: there is no background thread.
@@ -94,7 +109,7 @@ impl Locks {
         thread: Option<Arc<BackgroundThread>>,
     ) -> Result<Self> {
         let settings = Settings::new(options)?;
-        let engine = Engine::new(boxed(backend), &settings, clock, background, thread)?;
+        let engine = Engine::new(backend, &settings, clock, background, thread)?;
         Ok(Self { engine: Arc::new(engine), settings: Arc::new(settings) })
     }
 
@@ -227,7 +242,29 @@ impl Locks {
         self.engine.server_info().await
     }
 
+    /// Makes one attempt to connect if the locks were opened [lazily](Self::lazy) and have never connected.
+    ///
+    /// You only need this before [`guarantees`](Self::guarantees) and [`require`](Self::require), because requests
+    /// connect by themselves. After the first success it returns immediately, so it is not a health check.
+    ///
+    /// # Errors
+    ///
+    /// Returns the error of the attempt, or [`ErrorKind::Closed`] if the locks were closed.
+    ///
+    /// # Cancel safety
+    ///
+    /// If you drop the future, the attempt continues in the background.
+    pub async fn ensure_connected(&self) -> Result<()> {
+        self.engine.check_open()?;
+        match &self.engine.lazy {
+            Some(lazy) => lazy.backend().await.map(drop),
+            None => Ok(()),
+        }
+    }
+
     /// What the backend guarantees, as its server is configured.
+    ///
+    /// Locks that were opened lazily guarantee nothing until they have [connected](Self::ensure_connected).
     #[must_use]
     pub fn guarantees(&self) -> Guarantees {
         self.engine.guarantees()
@@ -249,8 +286,13 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::NotGuaranteed`]. The text names every missing promise.
+    /// [`ErrorKind::NotGuaranteed`]. The text names every missing promise. Locks that were opened lazily also return
+    /// this error until they have [connected](Self::ensure_connected).
     pub fn require(self, promises: impl IntoIterator<Item = Promise>) -> Result<Self> {
+        if !self.engine.has_connected() {
+            let text = "the server's guarantees are unknown before the first connection; call `ensure_connected` first";
+            return Err(Error::new(ErrorKind::NotGuaranteed, text));
+        }
         let guarantees = self.guarantees();
         let missing: Vec<String> = promises
             .into_iter()

@@ -5,7 +5,7 @@ use std::{
 
 use polylock::{
     Error, ErrorKind, Name, Options,
-    backend::{Backend, Driver, Mutex, SharedAttempt, Url, memory::Memory},
+    backend::{Backend, Driver, LazyConnection, Mutex, SharedAttempt, Url, memory::Memory},
 };
 use pyo3::prelude::*;
 use tokio::time::timeout;
@@ -32,7 +32,7 @@ pub(crate) struct Session {
     observer: Option<u64>,
     /// The number of the [test](crate::testing) that it belongs to.
     pub(crate) test: Option<u64>,
-    connection: Mutex<Option<SharedAttempt<polylock::Locks>>>,
+    connection: LazyConnection<polylock::Locks>,
     pub(crate) closed: CancellationToken,
     /// Has a token for each guard.
     pub(crate) guards: TaskTracker,
@@ -70,7 +70,7 @@ impl Session {
             options,
             observer,
             test,
-            connection: Mutex::default(),
+            connection: LazyConnection::default(),
             closed: CancellationToken::new(),
             guards: TaskTracker::new(),
             runner: Runner::current()?,
@@ -101,17 +101,12 @@ impl Session {
 
     /// Connects, unless that is done or under way. After a failure, the next call tries again.
     pub(crate) async fn locks(&self) -> polylock::Result<polylock::Locks> {
-        let attempt = {
-            let mut connection = self.connection.lock();
-            connection.take_if(|attempt| attempt.look(|outcome| matches!(outcome, Some(Err(_)))));
-            connection.get_or_insert_with(|| self.connect()).clone()
-        };
-        attempt.wait().await
+        self.connection.get_or_connect(|| self.connect()).await
     }
 
     /// Returns the locks if they are connected.
     pub(crate) fn connected(&self) -> Option<polylock::Locks> {
-        self.connection.lock().as_ref()?.outcome()?.ok()
+        self.connection.get()
     }
 
     /// The call returns the names whose release was not confirmed.

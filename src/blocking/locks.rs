@@ -79,6 +79,15 @@ impl Locks {
         self.block_on(self.locks.server_info())
     }
 
+    /// Makes one attempt to connect if the locks have never connected. See [`crate::Locks::ensure_connected`].
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`crate::Locks::ensure_connected`].
+    pub fn ensure_connected(&self) -> Result<()> {
+        self.block_on(self.locks.ensure_connected())
+    }
+
     /// What the backend guarantees, as its server is configured. See [`crate::Locks::guarantees`].
     #[must_use]
     pub fn guarantees(&self) -> Guarantees {

@@ -56,3 +56,21 @@ pub fn connect(url: &str) -> Result<Locks> {
 pub fn connect_with(url: &str, options: Options) -> Result<Locks> {
     Locks::open(crate::connect_with(url, options))
 }
+
+/// Returns locks that connect at their first request. See [`crate::connect_lazy`].
+///
+/// # Errors
+///
+/// The same as for [`crate::connect_lazy`].
+pub fn connect_lazy(url: &str) -> Result<Locks> {
+    connect_lazy_with(url, Options::default())
+}
+
+/// Like [`connect_lazy`], but with your own default options. See [`crate::connect_lazy_with`].
+///
+/// # Errors
+///
+/// The same as for [`crate::connect_lazy_with`].
+pub fn connect_lazy_with(url: &str, options: Options) -> Result<Locks> {
+    Locks::open(async { crate::connect_lazy_with(url, options) })
+}

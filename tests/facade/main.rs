@@ -11,6 +11,7 @@ mod exit;
 // The tables have every backend.
 #[cfg(feature = "kubernetes")]
 mod generated_docs;
+mod lazy;
 mod links;
 mod locked;
 #[cfg(feature = "metrics")]

@@ -55,6 +55,7 @@ pub use self::{
         batches::{Batch, Batched, Batches, Turn},
         connections::Connections,
         hints::Hints,
+        lazy_connection::LazyConnection,
         list_progress::locks_examined,
         pending_releases::{PendingRelease, PendingReleases},
         round_trips::round_trip_done,

@@ -77,15 +77,10 @@ impl Engine {
 
     /// Refuses to share a lock on a backend that would grant all of it.
     fn check_shares(&self, name: &Name, shares: Shares) -> Result<()> {
-        if shares == Shares::ALL || self.guarantees().shares {
+        if shares == Shares::ALL || !self.has_connected() {
             return Ok(());
         }
-        let backend = self.guarantees().backend;
-        let text = format!(
-            "{backend} has no shared locks and no semaphores, which need a queue so that writers get their turn; \
-             files, Redis, PostgreSQL, MySQL, etcd and ZooKeeper have them"
-        );
-        Err(Error::new(ErrorKind::Unsupported, text).during("acquiring", name))
+        self.guarantees().check_shares().map_err(|error| error.during("acquiring", name))
     }
 
     /// Sends the first request in the caller's task, so that it needs no other task and no change of

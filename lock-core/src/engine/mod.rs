@@ -12,6 +12,7 @@ mod counters;
 mod delivery;
 mod flow;
 mod held_lock;
+mod lazy;
 mod local_queue;
 mod names;
 mod observer;
@@ -22,7 +23,7 @@ mod settings;
 mod shutdown;
 mod waiting;
 
-use std::{sync::Arc, time::Duration};
+use std::{any::Any, sync::Arc, time::Duration};
 
 use tokio::{runtime::Handle, sync::watch};
 use tokio_util::task::TaskTracker;
@@ -30,13 +31,14 @@ use tokio_util::task::TaskTracker;
 use self::{cleanup::Cleanup, flow::Flow, local_queue::LocalQueues, renewal::Renewals};
 pub(crate) use self::{
     held_lock::{HeldLock, LockState},
+    lazy::LazyBackend,
     observer::{Observer, Stopwatch},
     requests::Requests,
     settings::Settings,
 };
 use crate::{
     Error, ErrorKind, Name, Result,
-    backend::{Backend, BackgroundThread, Clock, Moment, ServerInfo, current_runtime},
+    backend::{Backend, BackgroundThread, Clock, Moment, ServerInfo, boxed, current_runtime},
     guarantees::Guarantees,
     statistics::Statistics,
 };
@@ -45,6 +47,8 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Engine {
     pub(crate) requests: Arc<Requests>,
+    /// The backend of `requests`, if it connects at its first request.
+    pub(crate) lazy: Option<LazyBackend>,
     queues: Arc<LocalQueues>,
     cleanup: Arc<Cleanup>,
     renewals: Renewals,
@@ -63,21 +67,23 @@ type Closing = watch::Sender<Option<Moment>>;
 impl Engine {
     /// Renews and releases on the runtime `background`. It belongs to `thread`, if there is one.
     pub(crate) fn new(
-        backend: Box<dyn Backend>,
+        backend: impl Backend,
         settings: &Settings,
         clock: Arc<dyn Clock>,
         background: &Handle,
         thread: Option<Arc<BackgroundThread>>,
     ) -> Result<Self> {
         let application = current_runtime()?;
+        let lazy = (&backend as &dyn Any).downcast_ref::<LazyBackend>().cloned();
         let flow = Flow::new(clock.clone(), settings.request_timeout, settings.renewal_timeout());
-        let requests = Arc::new(Requests::new(backend, flow, settings.request_timeout, clock, thread));
+        let requests = Arc::new(Requests::new(boxed(backend), flow, settings.request_timeout, clock, thread));
         let tasks = TaskTracker::new();
         Ok(Self {
             queues: Arc::new(LocalQueues::new(settings.options.max_waiters)),
             cleanup: Cleanup::start(requests.clone(), tasks.clone(), application.clone(), background),
             renewals: Renewals::new(tasks.clone(), background),
             requests,
+            lazy,
             application,
             background: background.clone(),
             tasks,
@@ -96,6 +102,11 @@ impl Engine {
             info = self.requests.backend().server_info() => info,
             () = timeout => Err(Error::new(ErrorKind::Timeout, "the server did not describe itself in time")),
         }
+    }
+
+    /// Returns `false` until a lazy backend has connected for the first time.
+    pub(crate) fn has_connected(&self) -> bool {
+        self.lazy.as_ref().is_none_or(LazyBackend::has_connected)
     }
 
     pub(crate) fn guarantees(&self) -> Guarantees {

@@ -11,6 +11,7 @@ mod future_sizes;
 mod job_life;
 mod jobs;
 mod late_answers;
+mod lazy;
 mod lifecycle;
 mod logging;
 #[cfg(feature = "schedule")]

@@ -6,6 +6,7 @@ pub(super) mod batches;
 pub(super) mod connections;
 pub(super) mod forward;
 pub(super) mod hints;
+pub(super) mod lazy_connection;
 pub(super) mod list_progress;
 pub(super) mod pending_releases;
 pub(super) mod round_trips;

@@ -36,6 +36,13 @@ where
         look(self.0.borrow().as_ref())
     }
 
+    /// Returns `true` if the attempt returned an error, or its task ended without an outcome.
+    pub(super) fn has_failed(&self) -> bool {
+        // This is read first, because a successful task stores its outcome and then ends.
+        let has_ended = self.0.has_changed().is_err();
+        self.look(|outcome| outcome.map_or(has_ended, Result::is_err))
+    }
+
     /// Waits for the outcome.
     ///
     /// # Errors
