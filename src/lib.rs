@@ -156,6 +156,9 @@ pub use lock_core::{
 /// If the returned value or error is not known to be `Send`, such as a `Box<dyn Error>`, the function does not wait, so that
 /// its future can still be spawned. The lock is released in the background then.
 ///
+/// The attribute also works on methods under `#[async_trait]`. There, the name cannot use a variable from a parameter's
+/// pattern, such as the `id` of `Path(id): Path<u64>`.
+///
 /// A function that calls another one with the same lock waits for ever.
 ///
 /// A function that is not `async`, or an invalid argument, is an error at compile time:

@@ -1,11 +1,13 @@
 #![doc = include_str!("../README.md")]
 
+mod boxed;
+
 use std::time::Duration;
 
 use proc_macro2::{Span, TokenStream};
 use quote::{quote, quote_spanned};
 use syn::{
-    Error, Expr, Ident, ItemFn, LitStr, Result, ReturnType, Token,
+    Block, Error, Expr, Ident, ItemFn, LitStr, Result, ReturnType, Token, Type,
     parse::{Parse, ParseStream},
     parse_quote,
 };
@@ -60,15 +62,33 @@ fn duration(input: ParseStream<'_>) -> Result<Duration> {
 }
 
 fn expand(attribute: TokenStream, function: TokenStream) -> Result<TokenStream> {
-    let Arguments { name, ttl, wait, locks, guard } = syn::parse2(attribute)?;
+    let arguments = syn::parse2(attribute)?;
     let ItemFn { attrs, vis, sig, block, .. } = syn::parse2(function)?;
-    if sig.asyncness.is_none() {
-        return Err(Error::new_spanned(sig.fn_token, "only an async function can wait for a lock"));
-    }
-    let ReturnType::Type(_, output) = &sig.output else {
+    let (output, block) = match &sig.output {
+        ReturnType::Type(_, output) if sig.asyncness.is_some() => (Some(&**output), &*block),
+        ReturnType::Default if sig.asyncness.is_some() => (None, &*block),
+        returned => match boxed::output(returned).zip(boxed::body(&block)) {
+            Some((output, block)) => (Some(output), block),
+            None => {
+                return Err(Error::new_spanned(sig.fn_token, "only an async function can wait for a lock"));
+            }
+        },
+    };
+    // `#[async_trait]` writes `()` for a function that returns nothing.
+    let Some(output) = output.filter(|output| !matches!(output, Type::Tuple(_))) else {
         let text = "the function must return a `Result`, because the lock can be lost";
         return Err(Error::new_spanned(&sig.ident, text));
     };
+    let body = under_lock(arguments, output, block);
+    Ok(match sig.asyncness {
+        Some(_) => quote!(#(#attrs)* #vis #sig #body),
+        None => quote!(#(#attrs)* #vis #sig { ::std::boxed::Box::pin(async move #body) }),
+    })
+}
+
+/// Returns a block that runs `block` while it holds the lock.
+fn under_lock(arguments: Arguments, output: &Type, block: &Block) -> TokenStream {
+    let Arguments { name, ttl, wait, locks, guard } = arguments;
     let hidden = Span::mixed_site();
     let ttl = ttl.map(|ttl| {
         let ttl = constant(ttl);
@@ -84,8 +104,8 @@ fn expand(attribute: TokenStream, function: TokenStream) -> Result<TokenStream> 
     // The function's own variables may have the same names: those of the attribute are not visible in its body.
     let guard = guard.map(|guard| quote_spanned!(hidden=> let #guard = held;));
     let (ok, err) = (quote!(::std::result::Result::Ok), quote!(::std::result::Result::Err));
-    Ok(quote_spanned! {hidden=>
-        #(#attrs)* #vis #sig {
+    quote_spanned! {hidden=>
+        {
             let lock = (#locks).lock(::std::format!(#name))?#ttl;
             let guard = #acquire;
             let held = &guard;
@@ -119,7 +139,7 @@ fn expand(attribute: TokenStream, function: TokenStream) -> Result<TokenStream> 
                 #err(error) => #err(error.into_inner()),
             }
         }
-    })
+    }
 }
 
 /// A duration as an expression.
@@ -163,6 +183,23 @@ mod tests {
                     async fn charge(locks: &Locks) {}
                 ),
                 "must return a `Result`",
+            ),
+            (
+                quote!(
+                    fn charge(&self) -> Pin<Box<dyn Future<Output = ()>>> {
+                        Box::pin(async move {})
+                    }
+                ),
+                "must return a `Result`",
+            ),
+            (
+                quote!(
+                    fn charge(&self) -> Pin<Box<dyn Future<Output = Result<()>>>> {
+                        would_run_without_the_lock();
+                        Box::pin(async move { Ok(()) })
+                    }
+                ),
+                "only an async function",
             ),
         ] {
             let error = expand(quote!("a"), function).unwrap_err().to_string();

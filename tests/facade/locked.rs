@@ -117,3 +117,51 @@ async fn a_function_whose_result_is_not_send_can_be_spawned() {
     });
     task.await.unwrap();
 }
+
+#[async_trait::async_trait]
+trait Checkout: Sync {
+    fn locks(&self) -> &Locks;
+
+    async fn pay(&mut self, id: String, amount: &str) -> Result<u64, Box<dyn std::error::Error>>;
+
+    #[polylock::locked("orders/{id}", wait = "1ms", locks = self.locks())]
+    async fn cancel(&self, id: u64) -> Result<&str> {
+        Ok("cancelled")
+    }
+}
+
+#[async_trait::async_trait]
+impl Checkout for Shop {
+    fn locks(&self) -> &Locks {
+        &self.locks
+    }
+
+    #[polylock::locked("orders/{id}", locks = self.locks, guard = order)]
+    async fn pay(&mut self, id: String, amount: &str) -> Result<u64, Box<dyn std::error::Error>> {
+        assert_eq!(order.name().as_str(), format!("orders/{id}"));
+        assert!(self.cancel(42).await.unwrap_err().is_busy());
+        Ok(amount.parse()?)
+    }
+}
+
+#[tokio::test]
+async fn a_method_of_an_async_trait_runs_under_its_lock() {
+    let shop: &mut dyn Checkout = &mut Shop { locks: polylock::connect("memory:").await.unwrap() };
+    assert_eq!(shop.pay("42".into(), "7").await.unwrap(), 7);
+    assert_eq!(shop.cancel(42).await.unwrap(), "cancelled");
+    assert!(shop.pay("42".into(), "seven").await.is_err());
+}
+
+#[polylock::locked("buffer")]
+async fn with_buffer<const SIZE: usize>(locks: &Locks) -> Result<()> {
+    let buffer = [0_u8; SIZE];
+    tokio::task::yield_now().await;
+    std::hint::black_box(&buffer);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_attribute_adds_a_constant_to_the_size_of_the_future() {
+    let locks = polylock::connect("memory:").await.unwrap();
+    assert!(size_of_val(&with_buffer::<100_000>(&locks)) <= size_of_val(&with_buffer::<0>(&locks)) + 100_000);
+}

@@ -1,0 +1,36 @@
+//! Recognises an async method that `#[async_trait]` has already rewritten to return a boxed future.
+
+use syn::{Block, Expr, GenericArgument, Path, PathArguments, ReturnType, Stmt, Type, TypeParamBound};
+
+/// Returns the `T` of `-> Pin<Box<dyn Future<Output = T>>>`.
+pub(crate) fn output(returned: &ReturnType) -> Option<&Type> {
+    let ReturnType::Type(_, pinned) = returned else { return None };
+    let Type::TraitObject(future) = inside("Box", inside("Pin", pinned)?)? else { return None };
+    future.bounds.iter().find_map(|bound| match bound {
+        TypeParamBound::Trait(bound) => first_argument("Future", &bound.path),
+        _ => None,
+    })
+}
+
+/// Returns the inner block of `{ Box::pin(async move { … }) }`.
+pub(crate) fn body(block: &Block) -> Option<&Block> {
+    let [Stmt::Expr(Expr::Call(call), None)] = block.stmts.as_slice() else { return None };
+    let (Expr::Path(function), Expr::Async(future)) = (&*call.func, call.args.first()?) else { return None };
+    (function.path.segments.last()?.ident == "pin").then_some(&future.block)
+}
+
+fn inside<'a>(name: &str, wrapper: &'a Type) -> Option<&'a Type> {
+    let Type::Path(wrapper) = wrapper else { return None };
+    first_argument(name, &wrapper.path)
+}
+
+/// Returns the `T` of `name<T>` or `name<Output = T>`.
+fn first_argument<'a>(name: &str, path: &'a Path) -> Option<&'a Type> {
+    let last = path.segments.last().filter(|last| last.ident == name)?;
+    let PathArguments::AngleBracketed(arguments) = &last.arguments else { return None };
+    match arguments.args.first()? {
+        GenericArgument::Type(argument) => Some(argument),
+        GenericArgument::AssocType(argument) => Some(&argument.ty),
+        _ => None,
+    }
+}
