@@ -171,6 +171,19 @@ impl Guard {
     /// Returns the [`Loss`] if the future was dropped. If it completes at the moment of the loss, its output
     /// is returned.
     ///
+    /// A `Loss` converts into an [`Error`], but `?` makes only one conversion. If your error type wraps `Error`, convert
+    /// the loss first, or implement `From<Loss>` for your type as well:
+    ///
+    /// ```
+    /// # use lock_core::{Error, Guard};
+    /// # struct AppError(Error);
+    /// # impl From<Error> for AppError { fn from(error: Error) -> Self { Self(error) } }
+    /// async fn charge(guard: &Guard) -> Result<(), AppError> {
+    ///     guard.run(async { /* charge the card */ }).await.map_err(Error::from)?;
+    ///     Ok(())
+    /// }
+    /// ```
+    ///
     /// # Cancel safety
     ///
     /// Dropping the returned future drops `work`. The lock stays held.

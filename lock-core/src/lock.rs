@@ -165,6 +165,18 @@ impl Lock {
     }
 
     /// Waits up to `timeout` for the lock. Returns `None` if it is still busy then.
+    /// Keep the returned guard in a variable: discarding it releases the lock immediately, and the compiler does not warn you.
+    ///
+    /// Rust does not warn about an unused `Option`, so the code after `lock.acquire_within(timeout).await?;` runs
+    /// without the lock. Handle `None`, or turn it into an error, and the compiler does warn about a discarded guard:
+    ///
+    /// ```
+    /// # async fn charge(lock: lock_core::Lock, timeout: std::time::Duration) -> lock_core::Result<()> {
+    /// # use lock_core::Error;
+    /// let guard = lock.acquire_within(timeout).await?.ok_or_else(Error::busy)?;
+    /// # guard.release().await.map(drop)
+    /// # }
+    /// ```
     ///
     /// # Errors
     ///
@@ -183,6 +195,7 @@ impl Lock {
 
     /// Tries to acquire the lock without waiting. Returns `None` if it is busy, or if other tasks of this
     /// process wait for it.
+    /// Keep the returned guard in a variable: discarding it releases the lock immediately, and the compiler does not warn you.
     ///
     /// # Errors
     ///

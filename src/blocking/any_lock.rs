@@ -48,6 +48,7 @@ impl AnyLock {
 
     /// Waits up to `timeout` for one of the locks. Returns `None` if all are still busy then. See
     /// [`crate::recipes::AnyLock::acquire_within`].
+    /// Keep the returned guard in a variable: discarding it releases the lock immediately, and the compiler does not warn you.
     ///
     /// # Errors
     ///
@@ -58,6 +59,7 @@ impl AnyLock {
     }
 
     /// Tries each lock without waiting. Returns `None` if all are busy. See [`crate::recipes::AnyLock::try_acquire`].
+    /// Keep the returned guard in a variable: discarding it releases the lock immediately, and the compiler does not warn you.
     ///
     /// # Errors
     ///

@@ -41,6 +41,7 @@ impl LockSet {
 
     /// Waits up to `timeout` for all locks. Returns `None` if one is still busy then. See
     /// [`crate::recipes::LockSet::acquire_within`].
+    /// Keep the returned set in a variable: discarding it releases the locks immediately, and the compiler does not warn you.
     ///
     /// # Errors
     ///

@@ -18,3 +18,22 @@ async fn memory_follows_paused_time() -> Result<()> {
     assert_eq!(guard.ended().await, Ended::Lost(Loss::Revoked));
     Ok(())
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_loss_converts_into_an_error_that_wraps_ours() {
+    struct AppError(polylock::Error);
+
+    impl From<polylock::Error> for AppError {
+        fn from(error: polylock::Error) -> Self {
+            Self(error)
+        }
+    }
+
+    async fn charge() -> Result<(), AppError> {
+        let guard = polylock::connect_lazy("memory:?max_hold=1m")?.lock("a")?.acquire().await?;
+        guard.run(sleep(2 * MINUTE)).await.map_err(polylock::Error::from)?;
+        Ok(())
+    }
+
+    assert_eq!(charge().await.unwrap_err().0.kind(), polylock::ErrorKind::Lost);
+}

@@ -133,6 +133,7 @@ impl AnyLock {
 
     /// Waits up to `timeout` for one of the locks, and then [tries](Self::try_acquire) each of them a last time. Returns
     /// `None` if all are busy.
+    /// Keep the returned guard in a variable: discarding it releases the lock immediately, and the compiler does not warn you.
     ///
     /// # Errors
     ///
@@ -153,6 +154,7 @@ impl AnyLock {
     }
 
     /// Tries one lock after the other, without waiting. Returns `None` if all are busy.
+    /// Keep the returned guard in a variable: discarding it releases the lock immediately, and the compiler does not warn you.
     ///
     /// # Errors
     ///

@@ -68,6 +68,7 @@ impl LockSet {
     }
 
     /// Waits up to `timeout` for all locks. Returns `None` if one of them is still busy then.
+    /// Keep the returned set in a variable: discarding it releases the locks immediately, and the compiler does not warn you.
     ///
     /// # Errors
     ///
