@@ -7,14 +7,11 @@
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
 
-use std::{error::Error, time::Duration};
+use std::{error::Error, io, time::Duration};
 
 use axum::{Router, extract::State, routing::get};
-use polylock::{
-    Ended, Options,
-    recipes::{Election, Leadership},
-};
-use tokio::net::TcpListener;
+use polylock::{ErrorKind, FencingToken, Options, recipes::Election};
+use tokio::{net::TcpListener, task::JoinSet};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -49,7 +46,7 @@ struct Replica {
 impl Replica {
     async fn start(url: &str) -> Result<Self, Box<dyn Error>> {
         let options = Options::default().with_ttl(Duration::from_secs(10));
-        let election = Election::new(polylock::connect_with(url, options).await?.lock("scheduler")?);
+        let election = Election::new(polylock::connect_lazy_with(url, options)?.lock("scheduler")?);
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?.to_string();
         let routes = Router::new().route("/leader", get(leader)).with_state(election.clone());
@@ -58,7 +55,7 @@ impl Replica {
                 println!("the server has failed: {error}");
             }
         });
-        let lead = tokio::spawn(lead(election, address.clone()));
+        let lead = tokio::spawn(lead(election, address.clone(), background_work));
         Ok(Self { address, tasks: [serve, lead] })
     }
 }
@@ -69,23 +66,34 @@ impl Drop for Replica {
     }
 }
 
-/// Campaigns for as long as the replica runs, and works while it leads.
-async fn lead(election: Election, address: String) {
+/// Campaigns until the locks are closed, and runs `work` whenever this replica leads.
+///
+/// If the work returns or panics, the replica resigns and campaigns again.
+pub(crate) async fn lead<F>(election: Election, address: String, work: impl Fn(FencingToken) -> F + Send)
+where
+    F: Future<Output = io::Result<()>> + Send + 'static,
+{
     loop {
         match election.campaign(&address).await {
-            // The work is stopped if the leadership is lost.
-            Ok(leadership) => drop(leadership.run(background_work(&leadership)).await),
-            Err(error) => {
-                println!("{address} cannot campaign: {error}");
-                tokio::time::sleep(Duration::from_secs(1)).await;
+            Ok(leadership) => {
+                let work = work(leadership.fencing_token());
+                // A panic ends only this task. Dropping the `JoinSet` stops the task, and so does a lost leadership.
+                let mut term = JoinSet::new();
+                term.spawn(async move { leadership.run(work).await });
+                let ended = term.join_next().await;
+                println!("{address} no longer leads: {ended:?}");
             }
+            Err(error) if error.kind() == ErrorKind::Closed => return,
+            // For example, the server has been down for longer than a lease.
+            Err(error) => println!("{address} cannot campaign: {error}"),
         }
+        tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 
-async fn background_work(leadership: &Leadership) -> Ended {
-    println!("working with fencing token {}", leadership.fencing_token());
-    leadership.ended().await
+async fn background_work(token: FencingToken) -> io::Result<()> {
+    println!("working with fencing token {token}");
+    std::future::pending().await
 }
 
 async fn leader(State(election): State<Election>) -> Result<String, String> {

@@ -12,6 +12,7 @@ mod exit;
 #[cfg(feature = "kubernetes")]
 mod generated_docs;
 mod lazy;
+mod leader_loop;
 mod links;
 mod locked;
 #[cfg(feature = "metrics")]

@@ -60,7 +60,8 @@ impl Election {
     ///
     /// # Errors
     ///
-    /// As [`Lock::acquire`] and [`Guard::write_record`].
+    /// As [`Lock::acquire`] and [`Guard::write_record`]. In particular, an outage that lasts for a whole lease is an
+    /// error, so a service should log the error, pause, and campaign again.
     ///
     /// # Cancel safety
     ///
