@@ -8,7 +8,8 @@ use crate::{Ended, Result, backend::BackgroundThread, state::RecordVersion};
 
 /// A held lock. Has all methods of [`crate::Guard`]; [`GuardExt`] has the blocking forms of the async ones.
 ///
-/// No code is stopped when the lock is lost: call [`ensure`](crate::Guard::ensure) before each step.
+/// No code is stopped when the lock is lost: call [`ensure`](crate::Guard::ensure) before each step. If the
+/// lock has expired, [`renewal_error`](crate::Guard::renewal_error) tells you why.
 ///
 /// Dropping it releases the lock and waits for the server's answer, up to one
 /// [`request_timeout`](crate::Options::request_timeout).

@@ -109,6 +109,19 @@ impl Lock {
         Once::new(self.locks.block_on(self.lock.once(slot))?, &self.locks)
     }
 
+    /// Like [`once`](Self::once), but waits only up to `timeout`. Returns `None` if the lock is still busy then. This
+    /// is the blocking counterpart of [`crate::Lock::once_with`].
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`crate::Lock::once`].
+    pub fn once_within(&self, slot: &Slot, timeout: Duration) -> Result<Option<Once>> {
+        let once = self
+            .lock
+            .once_with(slot, Some(timeout), |left| self.lock.acquire_within(left.unwrap_or(timeout)));
+        self.locks.block_on(once)?.map(|once| Once::new(once, &self.locks)).transpose()
+    }
+
     /// Returns who completed the slot or a later one. See [`crate::Lock::completion`].
     ///
     /// # Errors

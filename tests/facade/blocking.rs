@@ -2,6 +2,7 @@
 
 use std::{thread, time::Duration};
 
+use lock_conformance::{Server, ServerAction, servers::Redis};
 use polylock::{
     Ended, ErrorKind, Loss, Options,
     backend::memory::Memory,
@@ -93,4 +94,25 @@ fn a_leader_is_observed() {
     });
     drop(leadership);
     assert_eq!(election.leader().unwrap(), None);
+}
+
+#[test]
+fn the_wait_for_a_job_can_be_limited() {
+    let (lock, slot) = (open().lock("job").unwrap(), Slot::key("v1").unwrap());
+    let once = || lock.once_within(&slot, Duration::from_millis(1)).unwrap();
+    let Some(Once::Due(job)) = once() else { panic!("it is not due") };
+    assert!(once().is_none());
+    job.complete().unwrap();
+    assert!(matches!(once(), Some(Once::Done(_))));
+}
+
+#[test]
+fn a_guard_tells_why_it_was_not_renewed() {
+    let server = Redis::start(&[]).unwrap();
+    let options = Options::default().with_ttl(Duration::from_secs(3));
+    let lock = polylock::blocking::connect_lazy_with(&server.url(None), options).unwrap().lock("a").unwrap();
+    let guard = lock.acquire().unwrap();
+    server.act(ServerAction::Kill).unwrap();
+    assert_eq!(guard.blocking_ended().unwrap(), Ended::Lost(Loss::Expired));
+    assert!(guard.renewal_error().unwrap().is_transient());
 }
