@@ -1,6 +1,10 @@
 //! Recognises an async method that `#[async_trait]` has already rewritten to return a boxed future.
 
-use syn::{Block, Expr, GenericArgument, Path, PathArguments, ReturnType, Stmt, Type, TypeParamBound};
+use proc_macro2::TokenStream;
+use quote::quote;
+use syn::{
+    Block, Expr, GenericArgument, Local, Pat, Path, PathArguments, ReturnType, Stmt, Type, TypeParamBound,
+};
 
 /// Returns the `T` of `-> Pin<Box<dyn Future<Output = T>>>`.
 pub(crate) fn output(returned: &ReturnType) -> Option<&Type> {
@@ -13,10 +17,21 @@ pub(crate) fn output(returned: &ReturnType) -> Option<&Type> {
 }
 
 /// Returns the inner block of `{ Box::pin(async move { … }) }`.
-pub(crate) fn body(block: &Block) -> Option<&Block> {
+pub(crate) fn body(block: &Block) -> Option<TokenStream> {
     let [Stmt::Expr(Expr::Call(call), None)] = block.stmts.as_slice() else { return None };
     let (Expr::Path(function), Expr::Async(future)) = (&*call.func, call.args.first()?) else { return None };
-    (function.path.segments.last()?.ident == "pin").then_some(&future.block)
+    let statements = future.block.stmts.iter().map(|statement| {
+        // The name of the lock may be the only use of a parameter, and it does not see the new binding.
+        let allow = rebinds_a_parameter(statement).then(|| quote!(#[allow(unused_variables)]));
+        quote!(#allow #statement)
+    });
+    (function.path.segments.last()?.ident == "pin").then(|| quote!({ #(#statements)* }))
+}
+
+/// Returns `true` for `let id = id;`.
+fn rebinds_a_parameter(statement: &Stmt) -> bool {
+    let Stmt::Local(Local { pat: Pat::Ident(name), init: Some(init), .. }) = statement else { return false };
+    matches!(&*init.expr, Expr::Path(value) if value.path.is_ident(&name.ident))
 }
 
 fn inside<'a>(name: &str, wrapper: &'a Type) -> Option<&'a Type> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use proc_macro2::{Span, TokenStream};
 use quote::{quote, quote_spanned};
 use syn::{
-    Block, Error, Expr, Ident, ItemFn, LitStr, Result, ReturnType, Token, Type,
+    Error, Expr, Ident, ItemFn, LitStr, Result, ReturnType, Token, Type,
     parse::{Parse, ParseStream},
     parse_quote,
 };
@@ -65,8 +65,8 @@ fn expand(attribute: TokenStream, function: TokenStream) -> Result<TokenStream> 
     let arguments = syn::parse2(attribute)?;
     let ItemFn { attrs, vis, sig, block, .. } = syn::parse2(function)?;
     let (output, block) = match &sig.output {
-        ReturnType::Type(_, output) if sig.asyncness.is_some() => (Some(&**output), &*block),
-        ReturnType::Default if sig.asyncness.is_some() => (None, &*block),
+        ReturnType::Type(_, output) if sig.asyncness.is_some() => (Some(&**output), quote!(#block)),
+        ReturnType::Default if sig.asyncness.is_some() => (None, quote!(#block)),
         returned => match boxed::output(returned).zip(boxed::body(&block)) {
             Some((output, block)) => (Some(output), block),
             None => {
@@ -79,7 +79,7 @@ fn expand(attribute: TokenStream, function: TokenStream) -> Result<TokenStream> 
         let text = "the function must return a `Result`, because the lock can be lost";
         return Err(Error::new_spanned(&sig.ident, text));
     };
-    let body = under_lock(arguments, output, block);
+    let body = under_lock(arguments, output, &block);
     Ok(match sig.asyncness {
         Some(_) => quote!(#(#attrs)* #vis #sig #body),
         None => quote!(#(#attrs)* #vis #sig { ::std::boxed::Box::pin(async move #body) }),
@@ -87,7 +87,7 @@ fn expand(attribute: TokenStream, function: TokenStream) -> Result<TokenStream> 
 }
 
 /// Returns a block that runs `block` while it holds the lock.
-fn under_lock(arguments: Arguments, output: &Type, block: &Block) -> TokenStream {
+fn under_lock(arguments: Arguments, output: &Type, block: &TokenStream) -> TokenStream {
     let Arguments { name, ttl, wait, locks, guard } = arguments;
     let hidden = Span::mixed_site();
     let ttl = ttl.map(|ttl| {
@@ -109,6 +109,7 @@ fn under_lock(arguments: Arguments, output: &Type, block: &Block) -> TokenStream
             let lock = (#locks).lock(::std::format!(#name))?#ttl;
             let guard = #acquire;
             let held = &guard;
+            #[allow(unused_braces)]
             let work = async move {
                 // Only tells the compiler what the block returns.
                 if let ::std::option::Option::Some(output) = ::std::option::Option::None::<#output> {

@@ -1,4 +1,5 @@
 //! The attribute `#[polylock::locked]`.
+#![deny(unused_variables, reason = "the attribute must cause no warnings in an application")]
 
 use std::time::Duration;
 
