@@ -3,14 +3,17 @@
 //! For one slot, a job moves through these states:
 //!
 //! ```text
-//!    ┌──────────────────────── reset ────────────────────────┐
-//!    ▼      Lock::begin                  Job::complete       │
-//!   due ───────────────────► running ─────────────────────► done
-//!   │ ▲                         │
-//!   │ │                         │ Job::fail, a crash, or a lost lock
-//!   │ │   the delay is over     ▼
-//!   │ └────────────────────── failed ──► given up (no attempts or no time left)
-//!   ▼
+//!    ┌───────────────────── reset ─────────────────────┬──────────┐
+//!    ▼        Lock::begin              Job::complete   │          │
+//!   due ─────────────────────► running ─────────────► done        │
+//!  │ ▲ ▲                          │                               │
+//!  │ │ │                          │ Job::fail, a crash,           │
+//!  │ │ │   the delay is over,     │ or a lost lock                │
+//!  │ │ │       or reset           ▼                               │
+//!  │ │ └─────────────────────── failed ─────────────────────► given up
+//!  │ │                                 no attempts or no time left
+//!  │ │ resume (unless the scheduled time fell into the pause),
+//!  ▼ │ or reset (unless the job is still paused)
 //! skipped (paused, a new schedule, or too late)
 //! ```
 //!

@@ -1,4 +1,6 @@
-//! Waiting until a job is due. The library, the command and Python all use the loop in [`Lock::once_with`].
+//! Waiting until a job is due.
+//!
+//! A single run waits in [`Lock::once_with`], whereas a repeating job waits in its `Ticker`. Both end in [`Lock::begin`].
 
 use std::time::Duration;
 
