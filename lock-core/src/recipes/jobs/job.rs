@@ -8,6 +8,7 @@ use super::{
     MESSAGES,
     attempts::count_attempt,
     listing::Listing,
+    retry::{Retry, RetryRule},
     stored::{journal::Journal, progress::Progress, run::Run},
     time::{
         slot::Slot,
@@ -203,13 +204,11 @@ impl State {
 
 /// What a replica does after this run has failed.
 fn after_failure(slot: &Slot, run: &Run) -> String {
-    match slot.retry_after.map(|delay| run.retry_at(delay)) {
-        _ if slot.max_attempts.is_some_and(|most| run.attempt >= most) => "it was the last one".into(),
-        Some(at) if slot.end.is_some_and(|end| end.system_time() <= at) => {
-            "its next time comes before another attempt".into()
-        }
-        Some(at) => format!("the next one is at {}", shown(at)),
-        None => "without retry-after, only another replica tries again".into(),
+    match RetryRule::of(slot).after(run.attempt, Some(run)) {
+        Retry::UsedUp => "it was the last one".into(),
+        Retry::AfterTheSlot(_) => "its next time comes before another attempt".into(),
+        Retry::At(at) => format!("the next one is at {}", shown(at)),
+        Retry::WithoutDelay => "without retry-after, only another replica tries again".into(),
     }
 }
 

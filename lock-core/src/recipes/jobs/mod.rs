@@ -37,6 +37,7 @@ mod listing;
 mod once;
 #[cfg(feature = "schedule")]
 mod repeat;
+mod retry;
 mod stored;
 #[cfg(feature = "schedule")]
 mod ticker;

@@ -3,10 +3,12 @@
 use std::{fmt, time::SystemTime};
 
 use super::{
+    retry::{Retry, RetryRule},
     stored::{
         journal::Journal,
         pause_record::{Pause, PauseRecord},
         progress::{CLOCK_SKEW, Completion, Progress},
+        run::Run,
     },
     time::{
         slot::{Origin, Slot},
@@ -150,27 +152,26 @@ impl Records {
             Some(Skip::Paused(pause))
         } else if slot.again || self.is_reset {
             None
-        } else if slot.max_attempts.is_some_and(|most| attempts >= most) {
-            return Ok(Verdict::TooManyAttempts(attempts));
-        } else if attempts > 0 {
-            self.retry_later(slot, now)
         } else {
-            self.before_the_schedule(slot, now).or_else(|| self.in_a_pause(slot, now))
+            let last = self.last_attempt(slot, now);
+            match RetryRule::of(slot).after(attempts, last) {
+                Retry::UsedUp => return Ok(Verdict::TooManyAttempts(attempts)),
+                Retry::At(at) if now.system_time() < at => Some(Skip::RetryAt(at)),
+                Retry::AfterTheSlot(at) if now.system_time() < at => Some(Skip::NoTimeToRetry),
+                _ if attempts > 0 => None,
+                _ => self.before_the_schedule(slot, now).or_else(|| self.in_a_pause(slot, now)),
+            }
         };
         Ok(skip.map_or_else(|| Verdict::Due(attempts.saturating_add(1)), Verdict::Skipped))
     }
 
-    fn retry_later(&self, slot: &Slot, now: WallTime) -> Option<Skip> {
+    /// Returns the latest attempt for this slot, if the history has it.
+    fn last_attempt(&self, slot: &Slot, now: WallTime) -> Option<&Run> {
         let run = self.journal.as_ref()?.latest_run_of(slot)?;
         // A run that is far ahead has had a wrong clock, and must not stop the job for so long.
         let is_known =
             run.attempt == self.progress.attempts(slot) && run.ended() <= now.system_time() + CLOCK_SKEW;
-        let at = run.retry_at(slot.retry_after?);
-        if !is_known || at <= now.system_time() {
-            return None;
-        }
-        let is_in_slot = slot.end.is_none_or(|end| WallTime::from(at) < end);
-        Some(if is_in_slot { Skip::RetryAt(at) } else { Skip::NoTimeToRetry })
+        is_known.then_some(run)
     }
 
     fn before_the_schedule(&self, slot: &Slot, now: WallTime) -> Option<Skip> {

@@ -4,6 +4,7 @@ use crate::{
     Error, Lock, Result,
     outcome::Outcome,
     recipes::jobs::{
+        retry::{Retry, RetryRule},
         stored::{
             journal::Journal,
             pause_record::Pause,
@@ -136,16 +137,12 @@ impl Lock {
 /// Also returns the time of a retry.
 fn next(journal: &Journal, now: SystemTime) -> (Option<Next>, Option<SystemTime>) {
     let next_slot = journal.next_slot.map(WallTime::system_time);
-    let number = journal.attempts.saturating_add(1);
     let ended = journal.runs.first().filter(|run| run.outcome != Outcome::Running);
-    let delay = journal.retry_after.filter(|_| number > 1);
-    let retry_at = ended.zip(delay).map(|(run, delay)| run.retry_at(delay));
-    let is_due = !journal.is_done
-        && ended.is_some()
-        && journal.max_attempts.is_none_or(|most| number <= most)
-        && next_slot.is_none_or(|next_slot| retry_at.unwrap_or(now).max(now) < next_slot);
-    if is_due {
-        return (Some(Next::Attempt { number, of: journal.max_attempts }), retry_at);
+    let is_open = !journal.is_done && ended.is_some() && next_slot.is_none_or(|next_slot| now < next_slot);
+    let attempt = Next::Attempt { number: journal.attempts.saturating_add(1), of: journal.max_attempts };
+    match RetryRule::recorded_in(journal).after(journal.attempts, ended) {
+        Retry::WithoutDelay if is_open => (Some(attempt), None),
+        Retry::At(at) if is_open => (Some(attempt), Some(at)),
+        _ => (next_slot.map(Next::At), None),
     }
-    (next_slot.map(Next::At), None)
 }

@@ -1,0 +1,55 @@
+//! The rule for whether and when a failed attempt may be followed by another.
+
+use std::time::{Duration, SystemTime};
+
+use super::{
+    stored::{journal::Journal, run::Run},
+    time::{slot::Slot, wall_time::WallTime},
+};
+
+/// The limits on the attempts for one slot.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RetryRule {
+    max_attempts: Option<u32>,
+    first_delay: Option<Duration>,
+    slot_end: Option<WallTime>,
+}
+
+/// When the next attempt may start.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Retry {
+    /// Never, because the attempts are used up.
+    UsedUp,
+    /// As soon as a process asks for it.
+    WithoutDelay,
+    At(SystemTime),
+    /// Not before this time, by which the slot is over.
+    AfterTheSlot(SystemTime),
+}
+
+impl RetryRule {
+    pub(super) fn of(slot: &Slot) -> Self {
+        Self { max_attempts: slot.max_attempts, first_delay: slot.retry_after, slot_end: slot.end }
+    }
+
+    /// The rule under which the latest run was started.
+    pub(super) fn recorded_in(journal: &Journal) -> Self {
+        Self {
+            max_attempts: journal.max_attempts,
+            first_delay: journal.retry_after,
+            slot_end: journal.next_slot,
+        }
+    }
+
+    /// Decides what follows this many attempts. Without the `last` of them, there is nothing to count a delay from.
+    pub(super) fn after(self, attempts: u32, last: Option<&Run>) -> Retry {
+        if self.max_attempts.is_some_and(|most| attempts >= most) {
+            return Retry::UsedUp;
+        }
+        match last.filter(|_| attempts > 0).zip(self.first_delay).map(|(run, delay)| run.retry_at(delay)) {
+            Some(at) if self.slot_end.is_some_and(|end| end <= WallTime::from(at)) => Retry::AfterTheSlot(at),
+            Some(at) => Retry::At(at),
+            None => Retry::WithoutDelay,
+        }
+    }
+}
