@@ -11,6 +11,7 @@ use polylock::{
     Guard, Lock,
     recipes::{AnyLock, Once, Skip},
 };
+use tokio_util::sync::CancellationToken;
 
 use super::{
     ancestors,
@@ -42,7 +43,17 @@ pub(super) async fn acquire(plan: &Plan, server: &Server) -> Result<Acquired, Fa
     let Some(slot) = plan.trigger.slot() else {
         return Ok(wait(plan.wait.timeout()).await?.map_or_else(busy, held));
     };
-    match lock.once_with(slot, plan.wait.timeout(), wait).await? {
+    // The job's record is read before the wait for the lock, and a slow server can delay that, too.
+    let is_read = CancellationToken::new();
+    let once = lock.once_with(slot, plan.wait.timeout(), |timeout| {
+        is_read.cancel();
+        wait(timeout)
+    });
+    let once = tokio::select! {
+        once = once => once?,
+        Some(never) = is_read.run_until_cancelled(show_waiting(&lock)) => match never {},
+    };
+    match once {
         Some(once) => answer(plan, once, began),
         None => Ok(busy()),
     }
