@@ -3,6 +3,7 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use super::{UrlArgument, duration};
+use crate::runner::plan::Hold;
 
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "\
@@ -108,6 +109,12 @@ pub(crate) struct Cron {
     pub(crate) label: Option<Arc<str>>,
     #[command(flatten)]
     pub(crate) server: UrlArgument,
+}
+
+impl Cron {
+    pub(crate) fn hold(&self) -> Hold {
+        Hold { ttl: self.ttl, label: self.label.clone(), ..Hold::default() }
+    }
 }
 
 // What a comment can set for one line of a crontab, and a flag for all.

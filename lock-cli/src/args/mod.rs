@@ -338,7 +338,7 @@ mod tests {
     #[test]
     fn flags_win_over_the_urls_options() {
         let of_url = Options::default().with_ttl(Duration::from_secs(5)).with_grace(Duration::from_secs(1));
-        let options = run(&["--ttl", "9s", "--", "true"]).options(of_url);
+        let options = run(&["--ttl", "9s", "--", "true"]).hold().apply_to(of_url);
         assert_eq!(options.ttl, Duration::from_secs(9));
         assert_eq!(options.grace, Some(Duration::from_secs(1)));
     }

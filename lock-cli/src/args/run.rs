@@ -2,14 +2,12 @@
 
 use std::{ffi::OsString, sync::Arc, time::Duration};
 
-use polylock::Options;
-
 use super::{
     UrlArgument,
     choices::{self, Choices},
     duration,
 };
-use crate::runner::plan::Wait;
+use crate::runner::plan::{Hold, Wait};
 
 pub(super) const RUN_EXAMPLES: &str = "\
 Run a command while holding a lock
@@ -165,21 +163,8 @@ fn period(text: &str) -> Result<Duration, String> {
 }
 
 impl Run {
-    /// The options of the URL, overridden by the flags.
-    pub(crate) fn options(&self, mut options: Options) -> Options {
-        if let Some(ttl) = self.ttl {
-            options = options.with_ttl(ttl);
-        }
-        if let Some(grace) = self.grace {
-            options = options.with_grace(grace);
-        }
-        if let Some(max_hold) = self.max_hold {
-            options = options.with_max_hold(max_hold);
-        }
-        if let Some(label) = &self.label {
-            options = options.with_label(label.clone());
-        }
-        options
+    pub(crate) fn hold(&self) -> Hold {
+        Hold { ttl: self.ttl, grace: self.grace, max_hold: self.max_hold, label: self.label.clone() }
     }
 
     pub(crate) fn wait(&self) -> Wait {

@@ -1,11 +1,13 @@
 //! Everything that the runner needs to know, whether it came from flags or from a line of a crontab.
 
+mod hold;
 mod target;
 mod trigger;
 
 use std::time::Duration;
 
 pub(crate) use self::{
+    hold::Hold,
     target::Target,
     trigger::{Retries, Trigger},
 };
@@ -19,6 +21,8 @@ pub(crate) struct Plan {
     pub(crate) target: Target,
     pub(crate) trigger: Trigger,
     pub(crate) process: Process,
+    /// Takes effect when polylock connects, so plans that share a connection must agree on it.
+    pub(crate) hold: Hold,
     pub(crate) wait: Wait,
     /// Replaces the exit codes for a lock that stays busy.
     pub(crate) busy_code: Option<u8>,
@@ -55,6 +59,7 @@ impl Plan {
             target,
             trigger,
             process,
+            hold: Hold::default(),
             wait: Wait::Unlimited,
             busy_code: None,
             skip_code: 0,

@@ -45,6 +45,6 @@ impl Line {
             timeout: self.options.timeout.or(cron.options.timeout),
             drain: Some(cron.drain.unwrap_or(Duration::MAX)),
         };
-        Plan::new(&self.name, Target::Exclusive, trigger, process)
+        Ok(Plan { hold: cron.hold(), ..Plan::new(&self.name, Target::Exclusive, trigger, process)? })
     }
 }

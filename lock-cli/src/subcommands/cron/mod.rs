@@ -88,9 +88,7 @@ async fn serve(what: &Cron) -> Result<Exit, Failure> {
 
 async fn connect(what: &Cron) -> Result<Server, Failure> {
     let location = Location::find(what.server.source())?;
-    let mut locks = location.options.clone();
-    locks.ttl = what.ttl.unwrap_or(locks.ttl);
-    locks.label = what.label.clone().or(locks.label);
+    let locks = what.hold().apply_to(location.options.clone());
     let options = ConnectOptions { locks, is_for_jobs: true, retry_for: Duration::MAX, reports_retry: true };
     Server::connect(location, options).await
 }

@@ -26,6 +26,7 @@ pub(super) fn plan(args: &Run) -> Result<Plan, Failure> {
         drain: args.drain,
     };
     Ok(Plan {
+        hold: args.hold(),
         wait: args.wait(),
         busy_code: args.conflict_exit_code,
         skip_code: args.skip_exit_code.unwrap_or(0),
@@ -34,7 +35,8 @@ pub(super) fn plan(args: &Run) -> Result<Plan, Failure> {
 }
 
 pub(super) fn connect_options(args: &Run, plan: &Plan, location: &Location) -> ConnectOptions {
-    let (locks, timeout) = (args.options(location.options.clone()), plan.wait.timeout().unwrap_or_default());
+    let (locks, timeout) =
+        (plan.hold.apply_to(location.options.clone()), plan.wait.timeout().unwrap_or_default());
     let retry_for = match plan.trigger.slot() {
         _ if args.dry_run => Duration::ZERO,
         _ if plan.trigger.repeats() => Duration::MAX,
