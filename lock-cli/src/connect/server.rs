@@ -75,13 +75,14 @@ async fn open_with_retries(
             Err(failure) if failure.is_unavailable() && start.elapsed() < options.retry_for => {
                 if mem::take(&mut reports_retry) {
                     exit::complain(&format!("{failure}; trying again"));
-                }
-                let problem = if failure.is_unreachable() {
-                    "the server cannot be reached"
                 } else {
-                    "could not connect"
-                };
-                tracing::info!(error = failure.to_string(), "{problem}; trying again");
+                    let problem = if failure.is_unreachable() {
+                        "the server cannot be reached"
+                    } else {
+                        "could not connect"
+                    };
+                    tracing::info!(error = failure.to_string(), "{problem}; trying again");
+                }
                 tokio::time::sleep(Duration::from_millis(500)).await;
             }
             outcome => return outcome.map_err(|failure| failure.for_backend(location.driver)),

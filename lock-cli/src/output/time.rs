@@ -20,8 +20,9 @@ impl Zone {
         }
     }
 
-    pub(crate) fn name(&self) -> Option<&str> {
-        self.0.iana_name()
+    /// For example ` in Europe/Berlin`, or nothing if the zone has no name.
+    pub(crate) fn suffix(&self) -> String {
+        self.0.iana_name().map(|name| format!(" in {name}")).unwrap_or_default()
     }
 
     /// For example `Mon 2026-12-28 09:00 CET`, with seconds if there are any.

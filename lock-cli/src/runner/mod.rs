@@ -24,10 +24,20 @@ use self::{
     supervise::supervise,
 };
 use crate::{
-    connect::server::Server,
+    connect::{connection::wait_for, server::Server},
     output::exit::{Exit, Failure},
-    process::Signals,
+    process::{self, Signals},
 };
+
+/// Runs a subcommand that starts commands, and reaps their orphans meanwhile.
+///
+/// Call this on the main thread, because COMMAND is killed when the thread that spawned it ends.
+pub(crate) fn block_on(work: impl Future<Output = Result<Exit, Failure>>) -> Result<Exit, Failure> {
+    wait_for(async {
+        tokio::spawn(process::reap());
+        work.await
+    })
+}
 
 /// Carries out a plan, and returns how polylock is to exit.
 pub(crate) async fn run(plan: &Plan, server: &Server, mut signals: Signals) -> Result<Exit, Failure> {

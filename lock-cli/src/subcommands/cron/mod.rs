@@ -18,7 +18,6 @@ use self::{
 use crate::{
     args::Cron,
     connect::{
-        connection::wait_for,
         location::Location,
         server::{ConnectOptions, Server},
     },
@@ -28,27 +27,22 @@ use crate::{
         stdout::print,
         time::Zone,
     },
-    process::{self, Signals},
-    runner::{plan::Plan, repeat},
+    process::Signals,
+    runner::{self, plan::Plan, repeat},
 };
 
 pub(crate) fn cron(what: &Cron) -> Result<Exit, Failure> {
     if what.check {
         return check(what).map(Exit::Code);
     }
-    // This must be the main thread, because COMMAND is killed when the thread that spawned it ends.
-    wait_for(async {
-        tokio::spawn(process::reap());
-        serve(what).await
-    })
+    runner::block_on(serve(what))
 }
 
 fn check(what: &Cron) -> Result<u8, Failure> {
     let mut text = Vec::new();
     for (line, plan) in crontab::read(what)? {
         let zone = Zone::of_job(line.time_zone.as_deref());
-        let in_zone = zone.name().map(|name| format!(" in {name}")).unwrap_or_default();
-        text.push(format!("{}: {}{in_zone}", line.name, line.schedule));
+        text.push(format!("{}: {}{}", line.name, line.schedule, zone.suffix()));
         if let Some(schedule) = plan.trigger.schedule() {
             let times = schedule.times_after(SystemTime::now()).take(3);
             text.extend(times.map(|time| format!("  {}", zone.for_people(time))));

@@ -51,10 +51,7 @@ pub(super) async fn dry_run(args: &Run, plan: &Plan, server: &Server) -> Result<
         lines.push(format!("The lock is held by {holders}. If it stays busy, {then}."));
     }
     if let Some(schedule) = plan.trigger.schedule() {
-        lines.push(format!(
-            "Next times{}:",
-            zone.name().map(|name| format!(" in {name}")).unwrap_or_default()
-        ));
+        lines.push(format!("Next times{}:", zone.suffix()));
         let times = schedule.times_after(SystemTime::now()).take(NEXT_TIMES);
         lines.extend(times.map(|time| format!("  {}", zone.for_people(time))));
     }

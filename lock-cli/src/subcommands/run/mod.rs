@@ -9,18 +9,14 @@ use std::time::Instant;
 use self::dry_run::dry_run;
 use crate::{
     args::Run,
-    connect::{connection::wait_for, location::Location, server::Server},
+    connect::{location::Location, server::Server},
     output::exit::{Exit, Failure},
-    process::{self, Signals},
+    process::Signals,
     runner::{self, plan::Wait, repeat},
 };
 
 pub(crate) fn run(args: &Run) -> Result<Exit, Failure> {
-    // This must be the main thread, because COMMAND is killed when the thread that spawned it ends.
-    wait_for(async {
-        tokio::spawn(process::reap());
-        connect_and_run(args).await
-    })
+    runner::block_on(connect_and_run(args))
 }
 
 async fn connect_and_run(args: &Run) -> Result<Exit, Failure> {
