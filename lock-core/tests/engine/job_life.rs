@@ -404,3 +404,30 @@ async fn a_refusal_at_startup_is_an_error_unless_the_ticker_is_told_to_retry() {
     let slot = tokio::join!(ticker.next(), allow).0.unwrap();
     assert_eq!((slot.start(), calendar.second()), (Some(at(600)), 630));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_missed_time_starts_only_within_the_catch_up_limit() {
+    let (log, _default) = Log::start(tracing::Level::WARN);
+    let (calendar, locks) = replicas(1);
+    let schedule = cron("10 * * * *").with_catch_up(secs(60));
+    for (second, starts) in [(1, 0), (660, 1), (HOUR + 661, 0)] {
+        calendar.sleep_to(second).await;
+        assert_eq!(replica(&calendar, &locks[0], &schedule, second + 50, false).await.len(), starts);
+    }
+    assert!(log.text().contains("01:10:00Z: it is more than 1m late"), "{}", log.text());
+    assert_eq!(locks[0].history().await.unwrap().next, Some(Next::At(at(2 * HOUR + 600))));
+    locks[0].acquire().await.unwrap().reset_slots().await.unwrap();
+    assert_eq!(replica(&calendar, &locks[0], &schedule, 2 * HOUR, false).await, [HOUR + 711]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_catch_up_limit_allows_punctual_retries_but_none_at_a_later_rollout() {
+    let plain = cron("10 * * * *").with_catch_up(secs(60));
+    for (schedule, starts) in [(plain.clone(), &[600][..]), (plain.with_retry_after(secs(100)), &[600, 700])]
+    {
+        let (calendar, locks) = replicas(1);
+        assert_eq!(replica(&calendar, &locks[0], &schedule, 800, true).await, starts);
+        calendar.sleep_to(1000).await;
+        assert_eq!(replica(&calendar, &locks[0], &schedule, 2000, true).await, [0; 0]);
+    }
+}

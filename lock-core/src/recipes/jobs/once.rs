@@ -258,7 +258,8 @@ async fn record_skip(guard: &Guard, slot: &Slot, lock: Option<&Lock>, records: R
             journal.pass_over(slot);
         }
         Skip::Paused(_) if slot.is_a_time() && progress.attempts(slot) == 0 => journal.pass_over(slot),
-        Skip::Paused(_) => {}
+        Skip::Overdue(_) if journal.next_slot <= slot.end => journal.pass_over(slot),
+        Skip::Paused(_) | Skip::Overdue(_) => {}
         Skip::RetryAt(_) | Skip::NoTimeToRetry => return,
     }
     if let (Some(lock), Some(pause), Skip::Paused(_)) = (lock, pause, skip) {

@@ -1,6 +1,9 @@
 //! The one rule for whether a job starts now.
 
-use std::{fmt, time::SystemTime};
+use std::{
+    fmt,
+    time::{Duration, SystemTime},
+};
 
 use super::{
     retry::{Retry, RetryRule},
@@ -48,6 +51,8 @@ pub enum Skip {
     RetryAt(SystemTime),
     /// The [next attempt](Slot::with_retry_after) would be after the end of the slot.
     NoTimeToRetry,
+    /// The start would be later than this limit allows, which was set with `Schedule::with_catch_up`.
+    Overdue(Duration),
 }
 
 impl fmt::Display for Verdict {
@@ -71,6 +76,13 @@ impl fmt::Display for Skip {
                 write!(f, "its schedule is new since {}, so it waits for its next time", shown(*since))
             }
             Self::RetryAt(at) => write!(f, "it has failed, and its next attempt is at {}", shown(*at)),
+            Self::Overdue(limit) => {
+                write!(
+                    f,
+                    "it is more than {} late, which is its catch-up limit",
+                    humantime::format_duration(*limit)
+                )
+            }
             Self::NoTimeToRetry => {
                 f.write_str("it has failed, and its next time comes before another attempt")
             }
@@ -154,13 +166,21 @@ impl Records {
             None
         } else {
             let last = self.last_attempt(slot, now);
-            match RetryRule::of(slot).after(attempts, last) {
+            let due_since = match RetryRule::of(slot).after(attempts, last) {
                 Retry::UsedUp => return Ok(Verdict::TooManyAttempts(attempts)),
-                Retry::At(at) if now.system_time() < at => Some(Skip::RetryAt(at)),
-                Retry::AfterTheSlot(at) if now.system_time() < at => Some(Skip::NoTimeToRetry),
-                _ if attempts > 0 => None,
-                _ => self.before_the_schedule(slot, now).or_else(|| self.in_a_pause(slot, now)),
-            }
+                Retry::At(at) if now.system_time() < at => return Ok(Verdict::Skipped(Skip::RetryAt(at))),
+                Retry::AfterTheSlot(at) if now.system_time() < at => {
+                    return Ok(Verdict::Skipped(Skip::NoTimeToRetry));
+                }
+                Retry::At(at) | Retry::AfterTheSlot(at) => at.into(),
+                Retry::WithoutDelay => last.map_or_else(|| slot.part_start(), |run| run.ended().into()),
+            };
+            let not_owed = match attempts {
+                0 => self.before_the_schedule(slot, now).or_else(|| self.in_a_pause(slot, now)),
+                _ => None,
+            };
+            let overdue = slot.catch_up.filter(|limit| now.since(due_since) > *limit).map(Skip::Overdue);
+            not_owed.or(overdue)
         };
         Ok(skip.map_or_else(|| Verdict::Due(attempts.saturating_add(1)), Verdict::Skipped))
     }

@@ -29,6 +29,8 @@ pub struct Slot {
     pub(crate) time_zone: Option<Arc<str>>,
     pub(crate) max_attempts: Option<u32>,
     pub(crate) retry_after: Option<Duration>,
+    /// The longest delay with which an attempt may start.
+    pub(crate) catch_up: Option<Duration>,
     /// When the slot before this one begins.
     pub(crate) previous: WallTime,
     /// The period or cron expression that the slot comes from.
@@ -241,6 +243,7 @@ impl Slot {
             time_zone: None,
             max_attempts: None,
             retry_after: None,
+            catch_up: None,
             previous: start - end.since(start),
             rule: None,
             is_local: false,

@@ -48,6 +48,7 @@ pub struct Schedule {
     zone: Option<TimeZone>,
     max_attempts: Option<u32>,
     retry_after: Option<Duration>,
+    catch_up: Option<Duration>,
 }
 
 #[derive(Clone, Debug)]
@@ -89,7 +90,7 @@ impl Schedule {
     }
 
     fn new(times: Times, rule: String) -> Self {
-        Self { times, rule: rule.into(), zone: None, max_attempts: None, retry_after: None }
+        Self { times, rule: rule.into(), zone: None, max_attempts: None, retry_after: None, catch_up: None }
     }
 
     /// Once per day, per week from Monday, or per shorter period.
@@ -135,6 +136,16 @@ impl Schedule {
     #[must_use]
     pub fn with_retry_after(self, delay: Duration) -> Self {
         Self { retry_after: Some(delay), ..self }
+    }
+
+    /// Skips a scheduled time that cannot start within this delay, like `startingDeadlineSeconds` in Kubernetes.
+    ///
+    /// A later attempt gets the same allowance, counted from the end of the previous one plus the
+    /// [retry delay](Self::with_retry_after). If the previous attempt was killed, its start counts as its end. A
+    /// [reset](crate::Guard::reset_slots) overrides the limit. Because no start is instant, the limit is at least a second.
+    #[must_use]
+    pub fn with_catch_up(self, limit: Duration) -> Self {
+        Self { catch_up: Some(limit.max(Duration::from_secs(1))), ..self }
     }
 
     /// The times of the schedule after this one. There are none if the time zone of the machine cannot be loaded.
@@ -205,6 +216,7 @@ impl Schedule {
             rule: Some(self.rule.clone()),
             max_attempts: self.max_attempts,
             retry_after: self.retry_after,
+            catch_up: self.catch_up,
             ..slot
         }
     }
