@@ -431,3 +431,16 @@ async fn the_catch_up_limit_allows_punctual_retries_but_none_at_a_later_rollout(
         assert_eq!(replica(&calendar, &locks[0], &schedule, 2000, true).await, [0; 0]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_forgotten_job_that_comes_back_waits_for_its_next_time() {
+    for (fails, back, next) in [(false, HOUR + 900, 2 * HOUR + 600), (true, 900, HOUR + 600)] {
+        let (calendar, locks) = replicas(1);
+        let (lock, schedule) = (&locks[0], cron("10 * * * *"));
+        assert_eq!(replica(&calendar, lock, &schedule, 700, fails).await, [600]);
+        assert!(lock.forget(&lock.acquire().await.unwrap()).await.unwrap());
+        calendar.sleep_to(back).await;
+        assert_eq!(replica(&calendar, lock, &schedule, next + 1, false).await, [next]);
+        assert_eq!(lock.history().await.unwrap().runs.len(), 2);
+    }
+}

@@ -177,6 +177,10 @@ impl Records {
             };
             let not_owed = match attempts {
                 0 => self.before_the_schedule(slot, now).or_else(|| self.in_a_pause(slot, now)),
+                // The attempts were made before the job was forgotten.
+                _ if slot.repeats() && self.journal.as_ref().is_some_and(|journal| journal.is_done) => {
+                    self.before_the_schedule(slot, now)
+                }
                 _ => None,
             };
             let overdue = slot.catch_up.filter(|limit| now.since(due_since) > *limit).map(Skip::Overdue);

@@ -29,7 +29,7 @@ impl Lock {
     /// not listed.
     ///
     /// Its marks and its history stay. So a machine that still has the job repeats nothing, and lists it again with its
-    /// next run.
+    /// next run. A repeating job that comes back later counts as new, and waits for its next time.
     ///
     /// # Errors
     ///
@@ -46,10 +46,12 @@ impl Lock {
                 Error::invalid_input("the guard is that of another lock").during("forgetting", self.name())
             );
         }
-        if let Some(mut journal) = Journal::read(guard).await
-            && journal.listed.take().is_some()
-        {
-            guard.write_record_of(Journal::KEY, journal.encode()).await?;
+        if let Some(mut journal) = Journal::read(guard).await {
+            let before = journal.clone();
+            journal.retire();
+            if journal != before {
+                guard.write_record_of(Journal::KEY, journal.encode()).await?;
+            }
         }
         job_index::remove(self).await
     }

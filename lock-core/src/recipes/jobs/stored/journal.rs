@@ -181,6 +181,15 @@ impl Journal {
         (self.next_slot, self.is_done) = (slot.end, true);
     }
 
+    /// Notes that the job is retired. A replica that brings it back finds no schedule, and so catches nothing up.
+    pub(crate) fn retire(&mut self) {
+        self.listed = None;
+        if self.repeats {
+            (self.since, self.introduced, self.rule) = (None, None, None);
+            (self.next_slot, self.is_done) = (None, true);
+        }
+    }
+
     pub(crate) fn latest_run_of(&self, slot: &Slot) -> Option<&Run> {
         let key = slot.own_key().map(short_key);
         self.runs.iter().find(|run| run.slot == slot.start() && run.key.as_deref().map(short_key) == key)
