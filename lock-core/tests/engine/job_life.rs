@@ -444,3 +444,21 @@ async fn a_forgotten_job_that_comes_back_waits_for_its_next_time() {
         assert_eq!(lock.history().await.unwrap().runs.len(), 2);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn detached_runs_overlap_and_record_their_outcomes_but_are_never_repeated() {
+    let (calendar, locks) = replicas(2);
+    let (schedule, mut runs) = (cron("* * * * *"), Vec::new());
+    for second in [0, 60] {
+        let Once::Due(job) = calendar.start(&locks[0], &schedule, second).await else { panic!() };
+        runs.push(job.detach().await.unwrap());
+    }
+    assert!(runs.pop().unwrap().end(Outcome::TimedOut).await);
+    assert_eq!(locks[1].history().await.unwrap().last_done, None);
+    assert!(matches!(calendar.start(&locks[1], &schedule, 70).await, Once::Done(_)));
+    assert!(runs.pop().unwrap().end(Outcome::Done).await);
+    let history = locks[1].history().await.unwrap();
+    let runs: Vec<_> = history.runs.iter().map(|run| (run.outcome, run.took.unwrap())).collect();
+    assert_eq!(runs, [(Outcome::TimedOut, secs(0)), (Outcome::Done, secs(70))]);
+    assert_eq!((history.last_done.unwrap().at, history.next), (at(70), Some(Next::At(at(120)))));
+}

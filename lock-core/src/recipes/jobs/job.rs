@@ -7,6 +7,7 @@ use tracing::warn;
 use super::{
     MESSAGES,
     attempts::count_attempt,
+    detached::{DetachedJob, record_end},
     listing::Listing,
     retry::{Retry, RetryRule},
     stored::{journal::Journal, progress::Progress, run::Run},
@@ -91,23 +92,54 @@ impl Job {
     /// If the future is dropped, the job may be marked or not. The lock is released in the background.
     pub async fn complete(mut self) -> Result<()> {
         let listed = self.take_wait_for_list();
-        let State { slot, progress, journal, stopwatch, .. } = &mut *self.state;
+        let Self { guard, mut state } = self.mark().await?;
+        Stopwatch::stop(state.stopwatch.take(), EventKind::Job(Outcome::Done));
+        if let Some(journal) = &mut state.journal {
+            journal.end(guard.fencing_token(), Outcome::Done, now(&guard.lock.requests));
+            journal.write(&guard).await;
+        }
+        guard.release_quietly().await;
+        listed.await;
+        Ok(())
+    }
+
+    /// Marks the job as done before you do its work, and releases the lock, so that the next slot can start meanwhile.
+    ///
+    /// The work then starts at most once for this slot. No lock protects it, and nobody repeats it if it fails or its
+    /// process dies. Until you call [`DetachedJob::end`], the history shows the run as done, without a duration.
+    ///
+    /// # Errors
+    ///
+    /// As [`complete`](Self::complete). Do not start the work then, because another machine may do so.
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`complete`](Self::complete).
+    pub async fn detach(self) -> Result<DetachedJob> {
+        let Self { guard, mut state } = self.mark().await?;
+        if let Some(journal) = &mut state.journal {
+            journal.detach();
+            journal.write(&guard).await;
+        }
+        let token = guard.fencing_token();
+        guard.release_quietly().await;
+        Ok(DetachedJob { lock: state.lock, token, stopwatch: state.stopwatch })
+    }
+
+    /// Writes the mark which says that the slot is done.
+    async fn mark(mut self) -> Result<Self> {
+        let State { slot, progress, journal, .. } = &mut *self.state;
         let marked_at = progress.complete(slot, self.guard.label(), now(&self.guard.lock.requests));
         if let Err(error) = self.guard.write_record_of(&slot.record, &progress.to_string()).await {
             if !self.guard.is_held() {
-                let _ = self.fail(Outcome::Lost).await;
+                let _ = self.state.record_failure(self.guard, Outcome::Lost).await;
             }
             return Err(error);
         }
-        Stopwatch::stop(stopwatch.take(), EventKind::Job(Outcome::Done));
         if let Some(journal) = journal {
-            journal.end(self.guard.fencing_token(), Outcome::Done, now(&self.guard.lock.requests));
             journal.marked(slot, marked_at);
-            journal.write(&self.guard).await;
         }
-        self.guard.release_quietly().await;
-        listed.await;
-        Ok(())
+        Ok(self)
     }
 
     /// Records in the [history](Lock::history) how this attempt has ended, and releases the lock. The next machine does
@@ -186,17 +218,7 @@ impl State {
         let is_recorded = journal.write(&guard).await;
         let ended = guard.release().await?;
         if let Some(lock) = self.lock.as_ref().filter(|_| !is_recorded && ended != Ended::Released) {
-            let record = async {
-                let guard = lock.acquire_within(RECORDING_A_LOSS / 2).await.ok()??;
-                let mut journal = Journal::read(&guard).await?;
-                journal.end(token, outcome, ended_at);
-                journal.write(&guard).await;
-                guard.release().await.ok()
-            };
-            tokio::select! {
-                _ = record => {}
-                () = lock.engine.requests.sleep(RECORDING_A_LOSS) => {}
-            }
+            record_end(lock, token, outcome, ended_at, RECORDING_A_LOSS).await;
         }
         Ok(ended)
     }

@@ -32,6 +32,7 @@
 
 mod admin;
 mod attempts;
+mod detached;
 mod job;
 mod listing;
 mod once;
@@ -51,6 +52,7 @@ pub use self::{
         history::{History, Next},
         reset::Forgotten,
     },
+    detached::DetachedJob,
     job::Job,
     once::Once,
     stored::{pause_record::Pause, progress::Completion, run::Run},

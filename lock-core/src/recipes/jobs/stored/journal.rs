@@ -283,6 +283,14 @@ impl Journal {
         }
     }
 
+    /// Notes that the latest run goes on without the lock. Readers would take it for killed if it still showed as running.
+    pub(crate) fn detach(&mut self) {
+        self.is_done = true;
+        if let Some(run) = self.runs.first_mut() {
+            run.outcome = Outcome::Done;
+        }
+    }
+
     /// Notes the time of a completion in [`Progress`], so that it is not taken for another run.
     pub(crate) fn marked(&mut self, slot: &Slot, at: WallTime) {
         if slot.end.is_some() {
