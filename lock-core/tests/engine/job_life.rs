@@ -462,3 +462,21 @@ async fn detached_runs_overlap_and_record_their_outcomes_but_are_never_repeated(
     assert_eq!(runs, [(Outcome::TimedOut, secs(0)), (Outcome::Done, secs(70))]);
     assert_eq!((history.last_done.unwrap().at, history.next), (at(70), Some(Next::At(at(120)))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn timeouts_are_reported_as_an_outage_only_if_they_last() {
+    let (log, _default) = Log::start(tracing::Level::WARN);
+    let world = World::new();
+    let calendar = Calendar::new(&world);
+    let (lock, script) = calendar.replica(&world);
+    let starts = calendar.repeat(&[lock], &cron("10,20 * * * *"), |_| Some(0));
+    for (from, to, reports) in [(599, 606, 0), (1199, 1230, 2)] {
+        calendar.sleep_to(from).await;
+        script.always(RequestKind::Read, Injection::HangAfter);
+        calendar.sleep_to(to).await;
+        script.heal();
+        calendar.sleep_to(to + 20).await;
+        assert_eq!(log.text().matches("the server is").count(), reports, "{}", log.text());
+    }
+    assert_eq!(starts.lock().len(), 2);
+}

@@ -42,8 +42,7 @@ pub struct Ticker {
     state: State,
     /// The version of the mark that last triggered a rerun. It keeps `next` from returning the same slot in a busy loop.
     offered: Option<RecordVersion>,
-    /// When the current outage of the server began.
-    outage: Option<WallTime>,
+    outage: Option<reports::Outage>,
     /// See [`with_retry_after_refusal`](Self::with_retry_after_refusal).
     after_refusal: Option<Duration>,
     /// The start of the slot in which a refusal was last logged, so that its retries stay silent.

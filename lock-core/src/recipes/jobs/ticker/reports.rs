@@ -17,6 +17,13 @@ use crate::{
     },
 };
 
+/// A period in which none of the ticker's requests has succeeded.
+#[derive(Debug)]
+pub(super) struct Outage {
+    since: WallTime,
+    is_reported: bool,
+}
+
 impl Ticker {
     /// Logs the first refusal in each slot, and returns how long to wait before the next request.
     pub(super) fn note_refusal(&mut self, error: &Error, slot: &Slot) -> Duration {
@@ -29,16 +36,22 @@ impl Ticker {
 
     /// Returns `true` if a later request may succeed.
     pub(super) fn note_outage(&mut self, error: &Error) -> bool {
-        let is_outage = error.is_transient() || error.kind() == ErrorKind::Lost;
-        if is_outage && self.outage.is_none() {
-            warn!(target: MESSAGES, name = %self.lock.name(), %error, "the server is unavailable; the job waits for it");
-            self.outage = Some(now(&self.lock.engine.requests));
+        if !error.is_transient() && error.kind() != ErrorKind::Lost {
+            return false;
         }
-        is_outage
+        let (now, tolerance) = (now(&self.lock.engine.requests), self.look_every());
+        let outage = self.outage.get_or_insert(Outage { since: now, is_reported: false });
+        // A request also times out if this process is too busy to read the answer, so timeouts count only if they last.
+        let is_certain = error.kind() != ErrorKind::Timeout || now.since(outage.since) >= tolerance;
+        if is_certain && !outage.is_reported {
+            warn!(target: MESSAGES, name = %self.lock.name(), %error, "the server is unavailable; the job waits for it");
+            outage.is_reported = true;
+        }
+        true
     }
 
     pub(super) fn note_answer(&mut self) {
-        let Some(since) = self.outage.take() else { return };
+        let Some(Outage { since, is_reported: true }) = self.outage.take() else { return };
         let after = whole_seconds(now(&self.lock.engine.requests).since(since));
         warn!(target: MESSAGES, name = %self.lock.name(), "the server is available again, after {after}");
     }
