@@ -76,11 +76,12 @@ async fn play(world: &Arc<World>) {
     }
     timers.spawn(runner.clone().start_keyed_jobs());
     let pause = one_in(2).then(|| tokio::spawn(runner.clone().pause()));
+    let forget = one_in(3).then(|| tokio::spawn(runner.clone().forget()));
     let mut faults = Faults::start(&runner);
     faults.cause().await;
-    if let Some(pause) = pause {
+    for operator in [pause, forget].into_iter().flatten() {
         // A panic ends the run by itself.
-        let _ = pause.await;
+        let _ = operator.await;
     }
     let replicas = faults.end().await;
 

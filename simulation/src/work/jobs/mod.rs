@@ -1,5 +1,7 @@
 //! Jobs: under `repeat` in a replica, and under `once` in a process that cron starts for one run.
 
+mod overlap;
+
 use std::{
     sync::Arc,
     time::{Duration, SystemTime},
@@ -42,6 +44,9 @@ pub(crate) struct ScheduledJob {
     pub(crate) repeats: bool,
     /// With retries, the first attempt always fails.
     retry_after: Option<Duration>,
+    catch_up: Option<Duration>,
+    /// Whether the replicas detach its runs from the lock.
+    overlaps: bool,
 }
 
 /// One start of a job.
@@ -58,6 +63,9 @@ struct Run {
 /// How long a process that ends after its job may be expected to wait for the list of jobs.
 const WAIT_FOR_LIST: Duration = Duration::from_secs(50);
 
+/// How long the list of jobs may delay a start that has been decided.
+const LISTING: Duration = Duration::from_secs(5);
+
 impl JobRunner {
     pub(crate) fn new(world: &Arc<World>) -> Arc<Self> {
         let inspector = Process::start(world, &world.server.machine);
@@ -66,6 +74,8 @@ impl JobRunner {
             rule: Rule::random(),
             repeats: !one_in(3),
             retry_after: one_in(3).then(|| up_to(Duration::from_secs(3))),
+            catch_up: one_in(3).then(|| Duration::from_secs(5) + up_to(Duration::from_secs(3))),
+            overlaps: one_in(4),
         });
         let jobs = Mutex::new(jobs.collect());
         Arc::new(Self { world: world.clone(), inspector, jobs, processes: Mutex::default() })
@@ -85,17 +95,23 @@ impl JobRunner {
 
     pub(super) async fn repeat(self: Arc<Self>, process: Arc<Process>, job: ScheduledJob) {
         let (world, schedule) = (&self.world, job.schedule(&self.world));
-        let (lock, ScheduledJob { name, rule, retry_after, .. }) = (process.lock(&job.name), job);
+        let (lock, ScheduledJob { name, rule, retry_after, overlaps, .. }) = (process.lock(&job.name), job);
         world.log(&name, || format!("{} repeats it at {rule}", process.label()));
         loop {
             world.jobs.has_rule(&name, rule, since_1970(process.machine.clock.wall_time()));
+            let run_for =
+                |slot| Run { name: name.clone(), slot, rule: Some(rule), retry_after, is_a_time: true };
             let work = async |attempt: Attempt| {
-                let slot = schedule.slot_at(attempt.scheduled).map_err(|error| error.to_string())?;
-                let run = Run { name: name.clone(), slot, rule: Some(rule), retry_after, is_a_time: true };
+                let run = run_for(schedule.slot_at(attempt.scheduled).map_err(|error| error.to_string())?);
                 self.work(&process, &run, attempt.fencing_token.value(), attempt.number).await
             };
+            let ended = if overlaps {
+                self.dispatch(&process, lock.ticker(&schedule), run_for).await
+            } else {
+                lock.repeat(&schedule, process.stop.cancelled(), work).await
+            };
             // Like a supervisor, this starts it again after a refusal.
-            match lock.repeat(&schedule, process.stop.cancelled(), work).await {
+            match ended {
                 Err(error) if error.kind() == ErrorKind::Denied => {
                     process.sleep(Duration::from_secs(1)).await
                 }
@@ -197,14 +213,7 @@ impl JobRunner {
         attempt: u32,
     ) -> Result<(), String> {
         let (world, name) = (&self.world, &run.name);
-        world.log(name, || format!("{} starts slot {} with token {token}", process.label(), run.time()));
-        self.look_for_mark(run);
-        world.jobs.starts(world, name, run.time(), run.rule, token);
-        // A user who may not read the pause does not obey it, as `Lock::pause` says.
-        if !process.wire.was_denied_the_pause_of(name) {
-            world.jobs.obeys_pauses(world, name, token, (run.is_a_time && attempt == 1).then(|| run.time()));
-        }
-        self.check_delay(process, run, attempt);
+        self.check_start(process, run, token, attempt);
         let is_unlucky = || !world.calm.is_cancelled() && one_in(5);
         let mut unfinished = Unfinished { process: Some(process), name };
         for _ in 0..2 {
@@ -219,6 +228,39 @@ impl JobRunner {
         world.jobs.succeeded(name, run.time());
         tokio::spawn(self.clone().expect_mark(process.clone(), run.clone()));
         Ok(())
+    }
+
+    /// Checks a run that begins while its process holds the lock.
+    fn check_start(&self, process: &Process, run: &Run, token: u64, attempt: u32) {
+        let (world, name) = (&self.world, &run.name);
+        world.log(name, || format!("{} starts slot {} with token {token}", process.label(), run.time()));
+        self.look_for_mark(run);
+        world.jobs.starts(world, name, run.time(), run.rule, token);
+        // A user who may not read the pause does not obey it, as `Lock::pause` says.
+        if !process.wire.was_denied_the_pause_of(name) {
+            world.jobs.obeys_pauses(world, name, token, (run.is_a_time && attempt == 1).then(|| run.time()));
+        }
+        self.check_delay(process, run, attempt);
+        self.check_catch_up(process, run);
+    }
+
+    /// Checks that the first attempt for a slot is no later than the job's catch-up limit allows.
+    fn check_catch_up(&self, process: &Process, run: &Run) {
+        let Some(limit) = self.jobs().iter().find(|job| job.name == run.name).and_then(|job| job.catch_up)
+        else {
+            return;
+        };
+        let Ok(history) = immediately(self.inspector.lock(&run.name).history()) else { return };
+        let Some(this) = history.runs.first().filter(|this| this.by == process.label()) else { return };
+        if this.attempt == 1 && this.slot == run.slot.start() && !process.machine.clock.was_set() {
+            // A machine can be suspended between the decision and the start for as long as it keeps the lock.
+            let is_flawless = process.machine.is_flawless_since(Instant::now());
+            let suspended = if is_flawless { Duration::ZERO } else { self.world.plan.lease() };
+            let delay = since_1970(this.started).saturating_sub(Duration::from_secs(run.time()));
+            self.world.check(delay <= limit + LISTING + suspended, &run.name, || {
+                format!("slot {} starts {delay:?} late, although the limit is {limit:?}", run.time())
+            });
+        }
     }
 
     /// Checks that an attempt has waited for as long as the one before it asks for.
@@ -255,6 +297,17 @@ impl JobRunner {
         world.log(&name, || "it is resumed".into());
     }
 
+    /// Forgets a job that machines still have. It must repeat nothing, go on running, and be listed again.
+    pub(crate) async fn forget(self: Arc<Self>) {
+        sleep(up_to(self.world.plan.length / 2)).await;
+        let Some(ScheduledJob { name, .. }) = fastrand::choice(self.jobs()) else { return };
+        let lock = self.inspector.lock(&name);
+        if let Ok(Some(guard)) = lock.acquire_within(self.world.plan.ttl).await {
+            let was_listed = lock.forget(&guard).await;
+            self.world.log(&name, || format!("it is forgotten: {was_listed:?}"));
+        }
+    }
+
     /// Checks that work which has just ended is marked, so that it does not run again.
     async fn expect_mark(self: Arc<Self>, process: Arc<Process>, run: Run) {
         let ended = Instant::now();
@@ -279,6 +332,7 @@ impl JobRunner {
 impl ScheduledJob {
     fn schedule(&self, world: &World) -> Schedule {
         let schedule = self.rule.schedule(world.plan.time_zone);
+        let schedule = self.catch_up.into_iter().fold(schedule, Schedule::with_catch_up);
         self.retry_after.into_iter().fold(schedule, Schedule::with_retry_after)
     }
 }
