@@ -182,3 +182,18 @@ fn a_target_that_cannot_raise_its_tokens_says_so() {
     assert!(code == 1 && said.contains("cannot raise its fencing tokens"), "{said}");
     assert_eq!(run(&etcd.url(None)), "");
 }
+
+#[test]
+fn a_dry_run_promises_no_time_within_a_pause() {
+    let place = Place::new();
+    let url = place.url();
+    let run = |flag| ask(&url, &["run", "n", "--schedule=@daily", "--time-zone=UTC", flag, "true"]).1;
+    assert_eq!(run("-x"), "");
+    assert_eq!(ask(&url, &["pause", "n"]).0, 0);
+    let said = run("--dry-run");
+    assert!(said.contains("paused by") && !said.contains("Next times"), "{said}");
+    let in_the_pause = (Timestamp::now() + 48.hours()).strftime("%F").to_string();
+    assert_eq!(ask(&url, &["pause", "n", "--for=10d"]).0, 0);
+    let said = run("--dry-run");
+    assert!(said.contains("Next times") && !said.contains(&in_the_pause), "{said}");
+}

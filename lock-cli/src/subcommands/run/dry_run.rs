@@ -50,9 +50,25 @@ pub(super) async fn dry_run(args: &Run, plan: &Plan, server: &Server) -> Result<
         let then = if plan.wait == Wait::TryOnce { "it would exit" } else { "it would wait" };
         lines.push(format!("The lock is held by {holders}. If it stays busy, {then}."));
     }
-    if let Some(schedule) = plan.trigger.schedule() {
+    let pause = match &verdict {
+        Verdict::Skipped(Skip::Paused(pause)) => Some(pause.clone()),
+        Verdict::Due(_) => None,
+        // Another reason can hide a pause. A job runs even if its history cannot be read, so that is no error here.
+        _ => lock
+            .history()
+            .await
+            .unwrap_or_default()
+            .pause
+            .inspect(|pause| lines.push(format!("It was {pause}."))),
+    };
+    let now = SystemTime::now();
+    let resumes = pause.map_or(Some(now), |pause| Some(pause.until?.max(now)));
+    if resumes.is_none() {
+        lines.push("It will not run until you end the pause with `polylock resume`.".into());
+    }
+    if let Some((schedule, resumes)) = plan.trigger.schedule().zip(resumes) {
         lines.push(format!("Next times{}:", zone.suffix()));
-        let times = schedule.times_after(SystemTime::now()).take(NEXT_TIMES);
+        let times = schedule.times_after(resumes).take(NEXT_TIMES);
         lines.extend(times.map(|time| format!("  {}", zone.for_people(time))));
     }
     let shown = |line: &String| screen::wrap(&stderr::escape(line), screen::width(), 4);
