@@ -2,9 +2,7 @@
 
 mod crontab;
 mod line;
-mod name;
 mod tasks;
-mod text;
 
 use std::time::{Duration, SystemTime};
 

@@ -1,11 +1,14 @@
 //! The format of crontab(5), and the two comments that polylock adds to it.
 
+mod name;
+mod text;
+
 use std::{collections::BTreeMap, env};
 
 use clap::Parser;
 use polylock::{Name, recipes::Schedule};
 
-use super::{line::Line, name, text};
+use super::line::Line;
 use crate::{
     args::{Cron, LineOptions},
     output::exit::{self, Failure},
