@@ -2,7 +2,7 @@
 
 use std::{
     collections::HashSet,
-    io::{self, Write},
+    io::{self, IsTerminal, Write},
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
     time::{Duration, SystemTime},
 };
@@ -30,11 +30,19 @@ use crate::{
 /// How often `polylock release` asks whether the lock is free.
 const POLL: Duration = Duration::from_millis(200);
 
+/// How long `polylock status NAME` looks for choices. Some servers must list all their locks for that.
+const CHOICES_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The same outside a terminal, where the command may be a health probe with a timeout of a second.
+const CHOICES_TIMEOUT_OF_PROBE: Duration = Duration::from_millis(500);
+
 /// What is known about a lock.
 struct Line {
     name: String,
     status: LockStatus,
     history: History,
+    /// The held locks `NAME/CHOICE`, if they were looked for.
+    choices: Vec<Self>,
 }
 
 /// `polylock status [NAME]`
@@ -60,7 +68,20 @@ pub(crate) fn status(what: &args::Status) -> Result<u8, Failure> {
 
 async fn read(locks: &Locks, what: &args::Status) -> Result<Vec<Line>, Failure> {
     if let Some(name) = &what.name {
-        return Ok(vec![read_line(locks, &locks.lock(name)?).await?]);
+        let mut line = read_line(locks, &locks.lock(name)?).await?;
+        let is_for_monitoring = what.json || what.done_within.is_some();
+        if line.status.holders.is_empty() && line.history == History::default() && !is_for_monitoring {
+            let limit = if io::stdout().is_terminal() { CHOICES_TIMEOUT } else { CHOICES_TIMEOUT_OF_PROBE };
+            match tokio::time::timeout(limit, read_choices(locks, name, &mut line.choices)).await {
+                Ok(Ok(())) => {}
+                // The status of one lock must work without the permission to list locks.
+                Ok(Err(error)) => tracing::warn!(%error, "could not look for choices of this lock"),
+                Err(_) => exit::complain(
+                    "stopped looking for choices of this lock; `polylock status` lists all locks",
+                ),
+            }
+        }
+        return Ok(vec![line]);
     }
     let (examined, read) = (AtomicUsize::new(0), AtomicUsize::new(0));
     let list = locks.names_with_progress("", |count| examined.store(count, Relaxed));
@@ -91,7 +112,19 @@ async fn read(locks: &Locks, what: &args::Status) -> Result<Vec<Line>, Failure> 
 
 async fn read_line(locks: &Locks, lock: &Lock) -> polylock::Result<Line> {
     let history = if locks.guarantees().records { lock.history().await? } else { History::default() };
-    Ok(Line { name: lock.name().to_string(), status: lock.status().await?, history })
+    Ok(Line { name: lock.name().to_string(), status: lock.status().await?, history, choices: Vec::new() })
+}
+
+/// Finds the locks that `polylock run NAME --one-of` holds.
+async fn read_choices(locks: &Locks, name: &str, held: &mut Vec<Line>) -> polylock::Result<()> {
+    let mut names = locks.names(&format!("{name}/")).await?;
+    // Waiters stand in line under this name.
+    names.retain(|name| !name.as_str().contains("/polylock-any-"));
+    for choice in names {
+        let line = read_line(locks, &locks.lock(&choice)?).await?;
+        held.extend(Some(line).filter(|line| !line.status.holders.is_empty()));
+    }
+    Ok(())
 }
 
 fn describe_wrapped(out: &mut dyn Write, line: &Line) -> io::Result<()> {
@@ -105,7 +138,14 @@ fn describe_wrapped(out: &mut dyn Write, line: &Line) -> io::Result<()> {
 fn describe(out: &mut dyn Write, line: &Line) -> io::Result<()> {
     write!(out, "{}: ", crate::output::stderr::escape(&line.name))?;
     match &*line.status.holders {
-        [] => writeln!(out, "free")?,
+        [] if line.choices.is_empty() => writeln!(out, "free")?,
+        [] => {
+            writeln!(out, "not held itself, but these of its choices are in use")?;
+            for choice in &line.choices {
+                write!(out, "  ")?;
+                describe(out, choice)?;
+            }
+        }
         [holder] => describe_holder(out, holder)?,
         holders => {
             writeln!(out, "{} holders", holders.len())?;

@@ -73,3 +73,15 @@ fn a_lost_choice_is_named() {
     until("it has ended", || !run.is_running());
     assert!(run.errors().contains("\"gpu/7\": the lock was lost"), "{}", run.errors());
 }
+
+#[test]
+fn the_status_of_a_name_shows_its_held_choices() {
+    let place = Place::new();
+    let _holder = hold_at(&place.url(), &place, "gpu/1");
+    let status = |name| crate::jobs::ask(&place.url(), &["status", name]).1;
+    let said = status("gpu");
+    let is_shown = said.contains("\n  gpu/1: held by ") && !said.contains("free");
+    // A very busy machine can reach the time limit of the search.
+    assert!(is_shown || said.contains("stopped looking"), "{said}");
+    assert!(status("gp").starts_with("gp: free\n"));
+}
