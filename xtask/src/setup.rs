@@ -19,9 +19,12 @@ const COMMON: &[(Part, &str)] = &[
     (Part::File("/usr/include/google/protobuf/descriptor.proto"), "libprotobuf-dev"),
 ];
 
-/// What the tests of `deploy/` need.
-const DEPLOY: &[(Part, &str)] =
-    &[(Part::Program("systemd-analyze"), "systemd"), (Part::Program("cron"), "cron")];
+/// What the tests of `deploy/` and of `polylock cron` need.
+const DEPLOY: &[(Part, &str)] = &[
+    (Part::Program("systemd-analyze"), "systemd"),
+    (Part::Program("cron"), "cron"),
+    (Part::Program("busybox"), "busybox-static"),
+];
 
 /// Installs everything that any test needs, and prints the variables for tests that are run by hand.
 pub(crate) fn install_all() -> Result<Places> {

@@ -1,6 +1,6 @@
 //! The arguments of the commands that manage jobs.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use super::{UrlArgument, duration};
 use crate::runner::plan::Hold;
@@ -33,7 +33,7 @@ pub(crate) struct Resume {
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "\
 Its marks and its history stay for 100 days. A machine that still has the job repeats nothing, and lists it again with \
-its next run.")]
+its next run. A repeating job that comes back later waits for its next time.")]
 pub(crate) struct Forget {
     /// Name of the job
     pub(crate) name: String,
@@ -74,7 +74,8 @@ pub(crate) struct Copy {
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "\
 Start it on any number of replicas. Each line runs once at each time, as with `polylock run --repeat`. HUP reads the file \
-again. After TERM no run begins, and those that have begun are finished.
+again. After TERM, QUIT or USR1, no run begins, and those that have begun are finished. Outside a terminal, INT and WINCH \
+do the same.
 
 Comments above a line can give its job a name, and other options:
 
@@ -85,11 +86,17 @@ Comments above a line can give its job a name, and other options:
 
 Without a name, the command gives one, so a changed command is a new job.")]
 pub(crate) struct Cron {
-    /// A file in the format of crontab(5), without user names
+    /// A file in the format of crontab(5)
     pub(crate) file: PathBuf,
-    /// Print the name and the next times of each job, and exit; this needs no server
+    /// Print the command, user, retries and next times of each job, and exit; this needs no server
     #[arg(long)]
     pub(crate) check: bool,
+    /// Expect a user name before each command, as in /etc/crontab [default: if the file evidently has them]
+    #[arg(long)]
+    pub(crate) system: bool,
+    /// The program that the file was written for [default: cron, with warnings where the others differ]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) dialect: Option<Dialect>,
     /// Put this before each name, so that applications can share a server
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     pub(crate) prefix: String,
@@ -101,6 +108,18 @@ pub(crate) struct Cron {
     pub(crate) drain: Option<Duration>,
     #[command(flatten)]
     pub(crate) options: LineOptions,
+    /// Run this shell command after each failed attempt, with the end of the job's output as its input
+    ///
+    /// It has POLYLOCK_NAME, POLYLOCK_SLOT, POLYLOCK_RESULT, POLYLOCK_EXIT_CODE, POLYLOCK_ATTEMPT and the MAILTO of the
+    /// job in its environment. It runs as the user of polylock, and is stopped after a minute.
+    #[arg(long, value_name = "COMMAND")]
+    pub(crate) on_failure: Option<String>,
+    /// Serve /healthz and /metrics over HTTP at an address such as 0.0.0.0:9746
+    #[arg(long, value_name = "ADDRESS", value_parser = address)]
+    pub(crate) listen: Option<SocketAddr>,
+    /// Do not put the name of the job before each line of its output
+    #[arg(long)]
+    pub(crate) raw_output: bool,
     /// How long a lock is held without a renewal [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) ttl: Option<Duration>,
@@ -117,6 +136,16 @@ impl Cron {
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Dialect {
+    /// cronie or Debian's cron; of six fields, the first specifies seconds
+    Cron,
+    /// The crond of BusyBox, as in Alpine Linux
+    Busybox,
+    /// supercronic; of six or seven fields, the last specifies the year
+    Supercronic,
+}
+
 // What a comment can set for one line of a crontab, and a flag for all.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Parser)]
 pub(crate) struct LineOptions {
@@ -129,4 +158,37 @@ pub(crate) struct LineOptions {
     /// Stop a job after this time; 0 means never
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) timeout: Option<Duration>,
+    /// Skip a scheduled time that cannot start within this delay [default: catch up the latest one]
+    #[arg(long, value_name = "DURATION", value_parser = catch_up)]
+    pub(crate) catch_up: Option<Duration>,
+    /// Start a job at each time, even if its previous run is still going; such a run is never retried
+    #[arg(long)]
+    pub(crate) overlap: bool,
+    /// Pass % on to the shell, instead of ending the command there
+    #[arg(long)]
+    pub(crate) literal_percent: bool,
+}
+
+impl LineOptions {
+    /// Takes what is not set here from `defaults`.
+    pub(crate) fn or(&self, defaults: &Self) -> Self {
+        Self {
+            attempts: self.attempts.or(defaults.attempts),
+            retry_after: self.retry_after.or(defaults.retry_after),
+            timeout: self.timeout.or(defaults.timeout),
+            catch_up: self.catch_up.or(defaults.catch_up),
+            overlap: self.overlap || defaults.overlap,
+            literal_percent: self.literal_percent || defaults.literal_percent,
+        }
+    }
+}
+
+fn catch_up(text: &str) -> Result<Duration, String> {
+    let limit = Some(duration(text)?).filter(|limit| limit.as_secs() > 0);
+    limit.ok_or_else(|| "it must be at least 1s, because every start is a little late; try 1m".into())
+}
+
+fn address(text: &str) -> Result<SocketAddr, &'static str> {
+    text.parse()
+        .map_err(|_| "expected an IP address and a port, such as 127.0.0.1:9746, 0.0.0.0:9746 or [::]:9746")
 }

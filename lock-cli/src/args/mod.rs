@@ -30,7 +30,7 @@ pub(crate) use self::{
     check::Check,
     choices::Choices,
     conformance::Conformance,
-    jobs::{Copy, Cron, Forget, LineOptions, Pause, Resume},
+    jobs::{Copy, Cron, Dialect, Forget, LineOptions, Pause, Resume},
     run::Run,
     server::UrlArgument,
 };

@@ -4,22 +4,16 @@ use std::{
     collections::BTreeMap,
     ffi::OsString,
     fs::File,
-    io::{self, BufRead, BufReader, PipeWriter, Read, Write},
+    io,
     os::fd::OwnedFd,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::Command,
-    sync::LazyLock,
-    thread,
     time::Duration,
 };
 
-use tokio_util::task::TaskTracker;
+use tokio::{io::AsyncWriteExt, net::unix::pipe};
 
-/// A longer line of output is split.
-const MAX_LINE: u64 = 64 * 1024;
-
-/// The threads that copy the output of commands.
-static COPYING: LazyLock<TaskTracker> = LazyLock::new(TaskTracker::new);
+use super::{account::Account, file_limit, other_user, relay::Relay};
 
 /// COMMAND, and the conditions under which it runs.
 #[derive(Debug)]
@@ -30,6 +24,8 @@ pub(crate) struct Process {
     pub(crate) variables: BTreeMap<String, String>,
     /// The working directory, if it is not that of polylock.
     pub(crate) directory: Option<PathBuf>,
+    /// The user, if it is not that of polylock. Another user inherits only a few variables.
+    pub(crate) user: Option<Account>,
     pub(crate) streams: Streams,
     /// How long COMMAND may run. Zero means no limit, too.
     pub(crate) timeout: Option<Duration>,
@@ -42,8 +38,8 @@ pub(crate) struct Process {
 pub(crate) enum Streams {
     /// COMMAND is the only one, and uses the streams and the terminal of polylock.
     Inherited,
-    /// COMMAND runs beside others. It reads `input`, and each line of its output begins with `prefix`.
-    Piped { input: Option<String>, prefix: String },
+    /// COMMAND runs beside others. It reads `input`, and each line of its output begins with `name` unless `is_raw`.
+    Piped { input: Option<Vec<u8>>, name: String, is_raw: bool },
 }
 
 impl Process {
@@ -51,46 +47,40 @@ impl Process {
     pub(crate) fn open_input(&self) -> io::Result<Option<OwnedFd>> {
         let Streams::Piped { input, .. } = &self.streams else { return Ok(None) };
         let Some(input) = input.clone() else { return Ok(Some(File::open("/dev/null")?.into())) };
-        let (reader, mut writer) = io::pipe()?;
-        // COMMAND may never read its input, so the write can block or fail.
-        thread::Builder::new().spawn(move || drop(writer.write_all(input.as_bytes())))?;
+        let (reader, writer) = io::pipe()?;
+        let mut writer = pipe::Sender::from_owned_fd(writer.into())?;
+        // COMMAND may never read its input, so the write can wait or fail.
+        tokio::spawn(async move { drop(writer.write_all(&input).await) });
         Ok(Some(reader.into()))
     }
 
-    /// Sets the directory, the variables and the output.
-    pub(crate) fn prepare(&self, command: &mut Command) -> io::Result<()> {
-        if let Some(directory) = &self.directory {
+    /// Sets the user, the directory, the output and the variables, to which those of this run are added.
+    pub(crate) fn prepare(
+        &self,
+        command: &mut Command,
+        of_run: &[(&str, String)],
+        relay: &Relay,
+    ) -> io::Result<()> {
+        command.envs(&self.variables).envs(of_run.iter().cloned());
+        if let Some(account) = &self.user {
+            other_user::request(
+                command,
+                account,
+                self.directory.as_deref().unwrap_or_else(|| Path::new("/")),
+            );
+        } else if let Some(directory) = &self.directory {
+            // The error of `spawn` would not say whether the directory or the program is at fault.
+            let entered = directory.join(".").metadata();
+            entered.map_err(|error| {
+                io::Error::other(format!("cannot enter {}: {error}", directory.display()))
+            })?;
             command.current_dir(directory);
         }
-        command.envs(&self.variables);
-        if let Streams::Piped { prefix, .. } = &self.streams {
-            command.stdout(prefixed(prefix, io::stdout())?).stderr(prefixed(prefix, io::stderr())?);
+        file_limit::pass_on(command);
+        if let Streams::Piped { name, is_raw, .. } = &self.streams {
+            let (stdout, stderr) = relay.open(name, *is_raw)?;
+            command.stdout(stdout).stderr(stderr);
         }
         Ok(())
     }
-}
-
-/// Waits until all piped output has been copied.
-pub(crate) async fn output_copied() {
-    COPYING.close();
-    COPYING.wait().await;
-}
-
-/// Returns a pipe whose lines are copied to `out`. A thread copies them, so that a slow reader delays only COMMAND.
-fn prefixed(prefix: &str, mut out: impl Write + Send + 'static) -> io::Result<PipeWriter> {
-    let (reader, writer) = io::pipe()?;
-    let (mut reader, copying) = (BufReader::new(reader), COPYING.token());
-    let (mut line, prefix_length) = (prefix.as_bytes().to_vec(), prefix.len());
-    thread::Builder::new().spawn(move || {
-        while let Ok(1..) = reader.by_ref().take(MAX_LINE).read_until(b'\n', &mut line) {
-            if !line.ends_with(b"\n") {
-                line.push(b'\n');
-            }
-            // A job must not fail because nobody reads its output.
-            let _ = out.write_all(&line);
-            line.truncate(prefix_length);
-        }
-        drop(copying);
-    })?;
-    Ok(writer)
 }

@@ -13,9 +13,13 @@
 //!
 //! Outside Linux, nobody adopts processes and there is no death signal, see [`system`].
 
+mod account;
+mod file_limit;
 mod launch;
 mod link;
+mod other_user;
 mod raise;
+mod relay;
 mod shim;
 mod signals;
 mod supervisor;
@@ -28,9 +32,12 @@ use std::{
     process::{self, Stdio},
 };
 
-pub(crate) use launch::{Process, Streams, output_copied};
+pub(crate) use account::{Account, Accounts};
+pub(crate) use file_limit::raise_file_limit;
+pub(crate) use launch::{Process, Streams};
 pub(crate) use link::{Deadline, Event, Link, Order};
 pub(crate) use raise::die_of;
+pub(crate) use relay::{Relay, output_copied};
 pub(crate) use signals::{Signals, is_ending};
 pub(crate) use supervisor::start;
 pub(crate) use terminal::{Stop, Terminal};

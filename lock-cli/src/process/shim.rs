@@ -9,7 +9,7 @@ use std::{
 
 use rustix::process::{Pid, getppid};
 
-use super::{system, terminal};
+use super::{file_limit, other_user, system, terminal};
 use crate::output::exit;
 
 pub(super) const ARGUMENT: &str = "__shim";
@@ -27,7 +27,10 @@ pub(super) fn command(parent: Pid, foreground: &OsStr, command: &[OsString]) -> 
 pub(super) fn become_command(mut args: impl Iterator<Item = OsString>) -> u8 {
     let (parent, foreground) = (args.next(), args.next());
     let Some(program) = args.next() else { return exit::USAGE };
-    if let Err(error) = die_with(parent.as_deref()) {
+    let mut command = Command::new(&program);
+    file_limit::restore(&mut command);
+    // In this order, because a change of the user clears the death signal.
+    if let Err(error) = other_user::enter(&mut command).and_then(|()| die_with(parent.as_deref())) {
         exit::complain(&format!("COMMAND is not started: {error}"));
         return exit::INTERNAL;
     }
@@ -35,7 +38,7 @@ pub(super) fn become_command(mut args: impl Iterator<Item = OsString>) -> u8 {
         terminal::take();
     }
     // `exec` also resets SIGPIPE, which Rust ignores.
-    let error = Command::new(&program).args(args).exec();
+    let error = command.args(args).exec();
     exit::complain(&format!("{}: {error}", program.display()));
     if error.kind() == io::ErrorKind::NotFound { exit::NOT_FOUND } else { exit::NOT_EXECUTABLE }
 }

@@ -50,10 +50,13 @@ impl Signals {
 
     /// Catches the others too, from now on.
     pub(crate) fn add_others(&mut self) -> io::Result<()> {
+        OTHERS.into_iter().try_for_each(|signal| self.add(signal))
+    }
+
+    /// Catches one more signal, from now on.
+    pub(crate) fn add(&mut self, signal: Signal) -> io::Result<()> {
         if let Self::Caught(streams) = self {
-            for signal in OTHERS {
-                streams.push(catch(signal)?);
-            }
+            streams.push(catch(signal)?);
         }
         Ok(())
     }

@@ -22,7 +22,7 @@ use rustix::process::{Pid, Signal, WaitStatus, getpid, getppid, kill_process_gro
 
 use super::{
     link::{self, Deadline, Event, Link, Order},
-    shim, system,
+    other_user, shim, system,
     tree::{Change, Tree},
 };
 use crate::output::exit::{self, Exit};
@@ -44,8 +44,12 @@ pub(crate) fn start(
     let mut supervisor = super::this_binary();
     supervisor.arg(ARGUMENT).arg(if foreground { shim::FOREGROUND } else { "" }).args(command);
     prepare(&mut supervisor)?;
+    // Otherwise it starts a session, which gives it a group, too. The leader of a group could not do that.
+    if !other_user::is_requested_of(&supervisor) {
+        supervisor.process_group(0);
+    }
     // The socket takes the place of the standard input, which is sent through it.
-    let process = supervisor.stdin(OwnedFd::from(theirs)).process_group(0).spawn()?;
+    let process = supervisor.stdin(OwnedFd::from(theirs)).spawn()?;
     // Whoever started us may have blocked it. COMMAND inherits the mask, so this is the time.
     SigSet::from(Blocked::SIGCHLD).thread_unblock()?;
     let stdin = io::stdin();
@@ -62,6 +66,7 @@ pub(super) fn supervise(mut args: impl Iterator<Item = OsString>) -> u8 {
     let Some(foreground) = args.next() else { return exit::USAGE };
     let command: Vec<_> = args.collect();
     let supervise = async {
+        other_user::leave_terminal()?;
         let stream = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
         let (first, stdin) = link::receive_first(&stream)?;
         let mut link = Link::new(stream)?;

@@ -2,7 +2,7 @@
 //!
 //! An ancestor holds its lock until the inner run ends, so the inner run must not wait for that lock.
 
-use std::{env, process::Command};
+use std::env;
 
 use polylock::{FencingToken, Guard, Lock, recipes::AnyLock};
 
@@ -17,12 +17,11 @@ const ANCESTORS: &str = "POLYLOCK_ANCESTORS";
 /// The label and token of the parent. Earlier releases know only this.
 const HOLDER: &str = "POLYLOCK_HOLDER";
 
-/// Tells a `polylock run` inside COMMAND of this run and its ancestors.
-pub(super) fn pass_on(command: &mut Command, server: &Server, guard: &Guard) {
+/// Returns the variables that tell a `polylock run` inside COMMAND of this run and its ancestors.
+pub(super) fn variables(server: &Server, guard: &Guard) -> [(&'static str, String); 2] {
     let earlier = env::var(ANCESTORS).map(|lines| lines + "\n").unwrap_or_default();
     let id = holder_id(guard.label(), guard.fencing_token());
-    command.env(ANCESTORS, format!("{earlier}{id}\t{}\t{}", server.address, guard.name()));
-    command.env(HOLDER, id);
+    [(ANCESTORS, format!("{earlier}{id}\t{}\t{}", server.address, guard.name())), (HOLDER, id)]
 }
 
 /// Returns `true` if an ancestor holds this lock, or a part of it.

@@ -1,11 +1,10 @@
 //! The variables that tell COMMAND about its lock.
 
-use std::process::Command;
+use polylock::{Guard, recipes::Slot};
 
 use super::{
     ancestors,
     plan::{Plan, Trigger},
-    work::Work,
 };
 use crate::{
     connect::{location, server::Server},
@@ -16,21 +15,27 @@ const TOKEN: &str = "POLYLOCK_FENCING_TOKEN";
 const SLOT: &str = "POLYLOCK_SLOT";
 const CHOICE: &str = "POLYLOCK_CHOICE";
 
-pub(super) fn set(command: &mut Command, plan: &Plan, server: &Server, work: &Work) {
-    command.env(ancestors::NAME, work.name().as_str());
-    command.env(TOKEN, work.fencing_token().to_string());
-    ancestors::pass_on(command, server, work);
-    if let Some(choice) = plan.target.chosen(&plan.name, work.name()) {
-        command.env(CHOICE, choice);
-    }
-    if let Trigger::OnceForKey { key, .. } = &plan.trigger {
-        command.env(SLOT, key);
-    } else if let Work::Once(job) = work
-        && let Some(start) = job.slot().start()
-    {
-        command.env(SLOT, timestamp(start));
-    }
-    if let Some(instead) = location::withheld() {
-        command.env(location::URL, instead);
-    }
+pub(super) type Variables = Vec<(&'static str, String)>;
+
+/// The variables of a command that runs under this guard.
+pub(super) fn of_holder(plan: &Plan, server: &Server, guard: &Guard, slot: Option<&Slot>) -> Variables {
+    let mut variables = of_run(plan, guard, slot);
+    variables.extend(ancestors::variables(server, guard));
+    variables
+}
+
+/// The variables of a command that belongs to the run with this guard, even if the lock is no longer held.
+pub(super) fn of_run(plan: &Plan, guard: &Guard, slot: Option<&Slot>) -> Variables {
+    let slot = match &plan.trigger {
+        Trigger::OnceForKey { key, .. } => Some(key.clone()),
+        _ => slot.and_then(Slot::start).map(timestamp),
+    };
+    let variables = [
+        (ancestors::NAME, Some(guard.name().as_str().to_owned())),
+        (TOKEN, Some(guard.fencing_token().to_string())),
+        (CHOICE, plan.target.chosen(&plan.name, guard.name()).cloned()),
+        (SLOT, slot),
+        (location::URL, location::withheld().map(String::from)),
+    ];
+    variables.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }

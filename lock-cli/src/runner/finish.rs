@@ -2,7 +2,10 @@
 
 use std::{pin::pin, time::Duration};
 
-use polylock::{Ended, Locks, Loss, Name, recipes::Outcome};
+use polylock::{
+    Ended, Locks, Loss, Name,
+    recipes::{DetachedJob, Outcome},
+};
 
 use super::{plan::Plan, supervise::End, work::Work};
 use crate::{
@@ -21,6 +24,9 @@ const RETRY_RELEASE: Duration = Duration::from_secs(30);
 const NOT_RECORDED: &str =
     "COMMAND succeeded, but it may run again, because the job may not have been marked as done";
 
+/// The outcome of a COMMAND that could not be started or supervised.
+const NOT_STARTED: Outcome = Outcome::Failed(Some(exit::INTERNAL));
+
 /// Finishes a run. `end` is an error if COMMAND could not be started or supervised.
 pub(super) async fn finish(
     plan: &Plan,
@@ -35,7 +41,7 @@ pub(super) async fn finish(
         Ok(end) => end,
         Err(failure) => {
             if let Work::Once(job) = work {
-                let recorded = job.fail(Outcome::Failed(Some(exit::INTERNAL)));
+                let recorded = job.fail(NOT_STARTED);
                 let _ = tokio::time::timeout(LAST_RELEASES, recorded).await;
             }
             return Err(failure);
@@ -84,6 +90,26 @@ pub(super) async fn finish(
     Ok(exit)
 }
 
+/// Finishes a run that has released its lock before it started.
+pub(super) async fn finish_detached(
+    plan: &Plan,
+    job: DetachedJob,
+    end: Result<End, Failure>,
+) -> Result<(), Failure> {
+    if !job.end(outcome(&end)).await {
+        exit::complain(&format!("{:?}: the result of a run could not be recorded", plan.name));
+    }
+    match end? {
+        End::TimedOut => _ = timed_out(plan),
+        end => report_exit_code(plan, end),
+    }
+    Ok(())
+}
+
+pub(super) fn outcome(end: &Result<End, Failure>) -> Outcome {
+    end.as_ref().map_or(NOT_STARTED, |end| end.outcome())
+}
+
 /// Prints what the exit code of polylock will not tell the user.
 fn explain_end(plan: &Plan, work: &Work, end: End) {
     if let (End::Lost(Ended::Lost(Loss::Expired)), Some(error)) = (end, work.renewal_error()) {
@@ -96,6 +122,10 @@ fn explain_end(plan: &Plan, work: &Work, end: End) {
             plan.name
         ));
     }
+    report_exit_code(plan, end);
+}
+
+fn report_exit_code(plan: &Plan, end: End) {
     if let End::Exit(exit) | End::Interrupted(exit) = end
         && plan.trigger.repeats()
         && exit != Exit::Code(0)
@@ -138,7 +168,7 @@ async fn conclude(plan: &Plan, work: Work, end: End) -> Result<(Exit, Option<pol
             tracing::info!(%name, "done, and released the lock");
             return Ok((exit, None));
         }
-        (Work::Once(job), _) => job.fail(outcome(end)).await,
+        (Work::Once(job), _) => job.fail(end.outcome()).await,
         (Work::Always(guard), _) => guard.release().await,
     };
     let exit = match end {
@@ -156,15 +186,4 @@ async fn conclude(plan: &Plan, work: Work, end: End) -> Result<(Exit, Option<pol
         Err(error) => return Ok((exit, Some(error))),
     }
     Ok((exit, None))
-}
-
-/// How a job that is not done shows in its history.
-fn outcome(end: End) -> Outcome {
-    match end {
-        End::Exit(Exit::Code(code)) => Outcome::Failed(Some(code)),
-        End::Exit(Exit::Signal(signal)) => Outcome::Killed(signal),
-        End::Interrupted(_) => Outcome::Interrupted,
-        End::TimedOut => Outcome::TimedOut,
-        End::Lost(_) => Outcome::Lost,
-    }
 }

@@ -3,7 +3,7 @@
 //! Every run has three stages:
 //!
 //! 1. [`acquire`](mod@acquire) waits for the lock, and finds out whether the job is due.
-//! 2. [`supervise`](mod@supervise) starts COMMAND, and ends it if the lock is lost.
+//! 2. [`supervise`] starts COMMAND, and ends it if the lock is lost.
 //! 3. [`finish`](mod@finish) records the result, releases the lock and chooses the exit code.
 //!
 //! [`repeat`] replaces the first stage with the library's ticker, and goes through the others at each scheduled time.
@@ -12,6 +12,7 @@ mod acquire;
 mod ancestors;
 mod environment;
 mod finish;
+mod hook;
 pub(crate) mod plan;
 pub(crate) mod repeat;
 mod supervise;
@@ -21,12 +22,12 @@ use self::{
     acquire::{Acquired, acquire},
     finish::finish,
     plan::{Plan, Trigger},
-    supervise::supervise,
+    supervise::Run,
 };
 use crate::{
     connect::{connection::wait_for, server::Server},
     output::exit::{Exit, Failure},
-    process::{self, Signals},
+    process::{self, Relay, Signals},
 };
 
 /// Runs a subcommand that starts commands, and reaps their orphans meanwhile.
@@ -50,7 +51,7 @@ pub(crate) async fn run(plan: &Plan, server: &Server, mut signals: Signals) -> R
     };
     match acquired {
         Acquired::Work(work) => {
-            let end = supervise(plan, server, &work, &mut signals).await;
+            let end = Run::under_lock(plan, server, &work).supervise(&Relay::default(), &mut signals).await;
             finish(plan, server, work, end, &signals).await
         }
         Acquired::Exit(code) => Ok(Exit::Code(code)),

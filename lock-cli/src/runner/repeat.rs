@@ -2,18 +2,26 @@
 
 use std::{pin::pin, time::Duration};
 
-use polylock::recipes::Schedule;
+use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use polylock::recipes::{Job, Outcome, Schedule};
 use rustix::process::Signal;
 use tokio_util::sync::CancellationToken;
 
-use super::{ancestors, finish::finish, plan::Plan, supervise::supervise, work::Work};
+use super::{
+    ancestors, environment,
+    finish::{self, finish, finish_detached},
+    hook::{self, Attempt},
+    plan::Plan,
+    supervise::Run,
+    work::Work,
+};
 use crate::{
     connect::server::Server,
     output::{
-        exit::{Exit, Failure},
+        exit::{self, Exit, Failure},
         time::timestamp,
     },
-    process::Signals,
+    process::{Relay, Signals},
 };
 
 /// What ends the loop of a repeating plan.
@@ -55,7 +63,7 @@ pub(crate) async fn until_stopped(
     schedule: &Schedule,
     control: &Control,
 ) -> Result<(), Failure> {
-    let (name, lock) = (&plan.name, plan.target.lock(&plan.name, &server.locks)?);
+    let lock = plan.target.lock(&plan.name, &server.locks)?;
     if ancestors::hold(&lock, server).await {
         return Err(ancestors::deadlock(&lock));
     }
@@ -63,16 +71,72 @@ pub(crate) async fn until_stopped(
     if let Some(delay) = control.retry_after_refusal {
         ticker = ticker.with_retry_after_refusal(delay);
     }
+    let mut background = Background::new();
+    let hook = |attempt| hook::after(attempt, plan, &control.stop, &control.signals);
+    let ended = loop {
+        let signals = control.signals.resubscribe()?;
+        // Each stage is boxed, so that a job needs memory only for the stage that it is in.
+        let job = match beside(&mut background, Box::pin(ticker.next_job(&control.stop))).await {
+            Ok(Some(job)) => job,
+            ended => break ended.map(drop),
+        };
+        let run = Box::pin(attempt(plan, server, job, signals));
+        if plan.repetition.overlaps {
+            background.push(Box::pin(async move { hook(run.await).await }));
+        } else {
+            let attempt = beside(&mut background, run).await;
+            background.push(Box::pin(hook(attempt)));
+        }
+    };
+    while background.next().await.is_some() {}
+    Ok(ended?)
+}
+
+/// The hooks and overlapping runs of one job.
+type Background<'a> = FuturesUnordered<BoxFuture<'a, ()>>;
+
+/// Does the work, while what is in the background goes on.
+async fn beside<T: Send>(
+    background: &mut Background<'_>,
+    mut work: impl Future<Output = T> + Send + Unpin,
+) -> T {
     loop {
-        let mut signals = control.signals.resubscribe()?;
-        let Some(job) = ticker.next_job(&control.stop).await? else { return Ok(()) };
-        tracing::info!(name, slot = job.slot().start().map(timestamp), "the job is due");
-        let work = Work::Once(job);
-        let end = supervise(plan, server, &work, &mut signals).await;
-        if let Err(failure) = finish(plan, server, work, end, &signals).await {
-            failure.for_backend(server.driver).about(name).report();
+        tokio::select! {
+            done = &mut work => return done,
+            Some(()) = background.next() => {}
         }
     }
+}
+
+/// Runs COMMAND for a job that is due, and records and reports the result.
+async fn attempt(plan: &Plan, server: &Server, job: Job, mut signals: Signals) -> Attempt {
+    let (name, number, output) = (&plan.name, job.attempts(), Relay::default());
+    tracing::info!(name, slot = job.slot().start().map(timestamp), "the job is due");
+    if number > 1 && plan.repetition.explains_retries {
+        exit::complain(&format!(
+            "{name:?} did not succeed, so this replica repeats it as attempt {number}. To start it only once for each \
+             scheduled time, as cron does, add --attempts 1"
+        ));
+    }
+    let variables = environment::of_run(plan, &job, Some(job.slot()));
+    let (outcome, finished) = if plan.repetition.overlaps {
+        let run = Run::without_lock(name, &plan.process, variables.clone(), job.grace());
+        match Box::pin(job.detach()).await {
+            Ok(job) => {
+                let end = run.supervise(&output, &mut signals).await;
+                (finish::outcome(&end), Box::pin(finish_detached(plan, job, end)).await)
+            }
+            Err(error) => (Outcome::Failed(None), Err(Failure::from(error).after("COMMAND was not started"))),
+        }
+    } else {
+        let work = Work::Once(job);
+        let end = Run::under_lock(plan, server, &work).supervise(&output, &mut signals).await;
+        (finish::outcome(&end), Box::pin(finish(plan, server, work, end, &signals)).await.map(drop))
+    };
+    if let Err(failure) = finished {
+        failure.for_backend(server.driver).about(name).report();
+    }
+    Attempt { number, outcome, variables, output }
 }
 
 /// How a service exits after a signal. TERM is the usual way to stop one, so it counts as success.

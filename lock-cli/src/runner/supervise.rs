@@ -1,42 +1,106 @@
 //! The second stage of a run: starts COMMAND, sends its supervisor each new deadline, and waits for it to end.
 
-use std::{pin::pin, process::Command, time::Duration};
+use std::{future::pending, os::fd::OwnedFd, pin::pin, process::Command, time::Duration};
 
 use polylock::{
     Ended, Guard, Loss,
     backend::{Clock, Moment, SystemClock},
+    recipes::Outcome,
 };
 use rustix::{
     io::{FdFlags, fcntl_setfd},
     process::{Pid, Signal, kill_current_process_group},
 };
+use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 
-use super::{environment, plan::Plan, work::Work};
+use super::{
+    environment::{self, Variables},
+    plan::Plan,
+    work::Work,
+};
 use crate::{
     connect::server::Server,
     output::exit::{self, Exit, Failure, INTERNAL},
-    process::{self, Deadline, Event, Link, Order, Signals, Stop, Streams, Terminal, Tree, is_ending},
+    process::{
+        self, Deadline, Event, Link, Order, Process, Relay, Signals, Stop, Streams, Terminal, Tree, is_ending,
+    },
 };
 
 /// How long a command that is asked to end usually takes. One that ends later has another reason: HUP, for
 /// example, asks many to read their configuration again.
 const TO_END: Duration = Duration::from_secs(10);
 
-/// Runs COMMAND, and returns when nothing is left of it that must not outlive the lock.
-pub(super) async fn supervise(
-    plan: &Plan,
-    server: &Server,
-    work: &Work,
-    signals: &mut Signals,
-) -> Result<End, Failure> {
-    tracing::info!(name = %work.name(), token = %work.fencing_token(), "acquired the lock");
-    Running::start(plan, server, work, signals)?.wait(plan).await
+/// The deadline of a command that holds no lock is always this far away.
+const UNLIMITED: Duration = Duration::from_hours(365 * 24);
+
+/// Limits how many commands are being started. A start blocks this thread, which must also read the server's answers.
+static STARTING: Semaphore = Semaphore::const_new(4);
+
+/// All commands share a clock, because each clock needs a file descriptor.
+static CLOCK: OnceCell<SystemClock> = OnceCell::const_new();
+
+/// One start of a command.
+pub(super) struct Run<'a> {
+    /// What messages call it.
+    name: &'a str,
+    process: &'a Process,
+    variables: Variables,
+    guard: Option<&'a Guard>,
+    liveness: Option<&'a OwnedFd>,
+    /// How long it has to stop.
+    grace: Duration,
+}
+
+impl<'a> Run<'a> {
+    /// The COMMAND of a plan, which must not outlive its lock.
+    pub(super) fn under_lock(plan: &'a Plan, server: &'a Server, work: &'a Work) -> Self {
+        let guard: &Guard = work;
+        tracing::info!(name = %guard.name(), token = %guard.fencing_token(), "acquired the lock");
+        let slot = if let Work::Once(job) = work { Some(job.slot()) } else { None };
+        let variables = environment::of_holder(plan, server, guard, slot);
+        let run = Self::without_lock(&plan.name, &plan.process, variables, guard.grace());
+        Self { guard: Some(guard), liveness: server.liveness.as_ref(), ..run }
+    }
+
+    /// A command that only its timeout, a signal or the end of polylock stops.
+    pub(super) fn without_lock(
+        name: &'a str,
+        process: &'a Process,
+        variables: Variables,
+        grace: Duration,
+    ) -> Self {
+        Self { name, process, variables, guard: None, liveness: None, grace }
+    }
+
+    /// Runs the command, and returns when nothing is left of it that must not outlive the lock.
+    pub(super) async fn supervise(self, relay: &Relay, signals: &mut Signals) -> Result<End, Failure> {
+        let _running = relay.while_running();
+        let clock = CLOCK.get_or_try_init(|| std::future::ready(SystemClock::new())).await?;
+        let turn = STARTING.acquire().await.ok();
+        Running::start(&self, relay, signals, clock, turn)?.wait().await
+    }
+
+    fn deadline(&self, now: Moment) -> Deadline {
+        Deadline::new(now + self.guard.map_or(UNLIMITED, Guard::remaining), self.grace)
+    }
+
+    fn is_lost(&self) -> bool {
+        self.guard.is_some_and(|guard| !guard.is_held())
+    }
+
+    async fn lost(&self) -> Ended {
+        match self.guard {
+            Some(guard) => guard.ended().await,
+            None => pending().await,
+        }
+    }
 }
 
 /// COMMAND, running.
-#[derive(Debug)]
 struct Running<'a> {
-    guard: &'a Guard,
+    run: &'a Run<'a>,
+    /// Its place in [`STARTING`], until it has started.
+    turn: Option<SemaphorePermit<'static>>,
     supervisor: Link,
     supervisor_pid: Pid,
     /// The last deadline that was sent to the supervisor.
@@ -44,7 +108,7 @@ struct Running<'a> {
     tree: Tree,
     terminal: Terminal,
     signals: &'a mut Signals,
-    clock: SystemClock,
+    clock: &'a SystemClock,
 }
 
 /// How COMMAND ended.
@@ -60,43 +124,53 @@ pub(super) enum End {
     Lost(Ended),
 }
 
+impl End {
+    /// How the run shows in the history of its job.
+    pub(super) fn outcome(self) -> Outcome {
+        match self {
+            Self::Exit(Exit::Code(0)) => Outcome::Done,
+            Self::Exit(Exit::Code(code)) => Outcome::Failed(Some(code)),
+            Self::Exit(Exit::Signal(signal)) => Outcome::Killed(signal),
+            Self::Interrupted(_) => Outcome::Interrupted,
+            Self::TimedOut => Outcome::TimedOut,
+            Self::Lost(_) => Outcome::Lost,
+        }
+    }
+}
+
 impl<'a> Running<'a> {
     /// Starts COMMAND.
     fn start(
-        plan: &Plan,
-        server: &Server,
-        work: &'a Work,
+        run: &'a Run<'a>,
+        relay: &Relay,
         signals: &'a mut Signals,
+        clock: &'a SystemClock,
+        turn: Option<SemaphorePermit<'static>>,
     ) -> Result<Self, Failure> {
-        let guard: &Guard = work;
-        let failed = |error| Failure::not_started(&plan.process.command[0], &error);
+        let failed = |error| Failure::not_started(&run.process.command[0], &error);
         signals.add_others().map_err(failed)?;
-        let (tree, mut terminal) = match plan.process.streams {
+        let (tree, mut terminal) = match run.process.streams {
             Streams::Inherited => (Tree::adopt(), Terminal::open()),
             Streams::Piped { .. } => (Tree::beside_others(), Terminal::none()),
         };
-        let input = plan.process.open_input().map_err(failed)?;
-        let (tree, clock) = (tree.map_err(failed)?, SystemClock::new()?);
+        let input = run.process.open_input().map_err(failed)?;
+        let tree = tree.map_err(failed)?;
         let foreground = terminal.lend_at_start();
-        if let Some(liveness) = &server.liveness {
+        if let Some(liveness) = run.liveness {
             // The supervisor keeps it open until nothing is left of COMMAND. COMMAND and all that it starts
             // do so, too, in case that the supervisor is killed together with us.
             fcntl_setfd(liveness, FdFlags::empty()).map_err(|error| failed(error.into()))?;
         }
-        let deadline = Deadline::new(clock.now() + guard.remaining(), guard.grace());
-        let prepare = |command: &mut Command| {
-            plan.process.prepare(command)?;
-            environment::set(command, plan, server, work);
-            Ok(())
-        };
-        let supervisor = process::start(&plan.process.command, deadline, foreground, input, prepare);
+        let deadline = run.deadline(clock.now());
+        let prepare = |command: &mut Command| run.process.prepare(command, &run.variables, relay);
+        let supervisor = process::start(&run.process.command, deadline, foreground, input, prepare);
         let (supervisor, supervisor_pid) = supervisor.map_err(failed)?;
-        Ok(Self { guard, supervisor, supervisor_pid, deadline, tree, terminal, signals, clock })
+        Ok(Self { run, turn, supervisor, supervisor_pid, deadline, tree, terminal, signals, clock })
     }
 
     /// Waits for the end of COMMAND, and takes the terminal back.
-    async fn wait(mut self, plan: &Plan) -> Result<End, Failure> {
-        let end = self.watch(plan).await;
+    async fn wait(mut self) -> Result<End, Failure> {
+        let end = self.watch().await;
         let typed = match end {
             Ok(End::Exit(exit) | End::Interrupted(exit)) => self.terminal.typed(exit),
             _ => None,
@@ -111,10 +185,11 @@ impl<'a> Running<'a> {
         end
     }
 
-    async fn watch(&mut self, plan: &Plan) -> Result<End, Failure> {
-        let mut ended = pin!(self.guard.ended());
+    async fn watch(&mut self) -> Result<End, Failure> {
+        let run = self.run;
+        let mut ended = pin!(run.lost());
         let mut asked_to_end = None;
-        let timeout = plan.process.timeout.filter(|timeout| !timeout.is_zero());
+        let timeout = run.process.timeout.filter(|timeout| !timeout.is_zero());
         let mut timed_out = pin!(tokio::time::sleep(timeout.unwrap_or_default()));
         let (mut is_draining, mut drained) = (false, pin!(tokio::time::sleep(Duration::MAX)));
         loop {
@@ -129,9 +204,9 @@ impl<'a> Running<'a> {
                 event = self.supervisor.event() => match event {
                     Some(Event::Failed(errno)) => {
                         let error = std::io::Error::from_raw_os_error(errno);
-                        return Err(Failure::not_started(&plan.process.command[0], &error));
+                        return Err(Failure::not_started(&run.process.command[0], &error));
                     }
-                    Some(Event::Started(group)) => self.tree.group = Some(group),
+                    Some(Event::Started(group)) => (self.tree.group, self.turn) = (Some(group), None),
                     Some(Event::Stopped(signal)) => self.stopped(signal),
                     Some(Event::Ended(exit)) => {
                         let asked = asked_to_end.is_some_and(|asked| self.clock.now() < asked + TO_END);
@@ -145,17 +220,16 @@ impl<'a> Running<'a> {
                                 self.end(self.clock.now()).await;
                             }
                         }
-                        return Ok(match self.guard.is_held() {
-                            true if asked => End::Interrupted(exit),
-                            true => End::Exit(exit),
-                            false => End::Lost(ended.await),
+                        return Ok(match run.is_lost() {
+                            false if asked => End::Interrupted(exit),
+                            false => End::Exit(exit),
+                            true => End::Lost(ended.await),
                         });
                     }
                     Some(Event::Overdue | Event::Done) => {
                         self.end(self.deadline.until.min(self.clock.now())).await;
                         // The supervisor may not have heard of the last renewal in time.
-                        let held = self.guard.is_held();
-                        return Ok(End::Lost(if held { Ended::Lost(Loss::Expired) } else { ended.await }));
+                        return Ok(End::Lost(if run.is_lost() { ended.await } else { Ended::Lost(Loss::Expired) }));
                     }
                     None => {
                         self.tree.kill().await;
@@ -168,20 +242,20 @@ impl<'a> Running<'a> {
                     return Ok(End::TimedOut);
                 }
                 () = &mut drained, if is_draining => {
-                    exit::complain(&format!("{:?} is not done: --drain is over, so COMMAND is stopped", plan.name));
+                    exit::complain(&format!("{:?} is not done: --drain is over, so COMMAND is stopped", run.name));
                     self.end(self.deadline.until.min(self.clock.now())).await;
                     return Ok(End::Interrupted(Exit::Signal(Signal::TERM.as_raw())));
                 }
                 // Send the deadline more often as it approaches, so that a late renewal still extends it.
                 () = self.clock.sleep_until(self.clock.now() + (left / 4).max(Duration::from_millis(1))) => {
-                    self.deadline = Deadline::new(self.clock.now() + self.guard.remaining(), self.guard.grace());
+                    self.deadline = run.deadline(self.clock.now());
                     self.supervisor.send(Order::Until(self.deadline));
                 }
-                signal = self.signals.next(), if self.tree.group.is_some() => match plan.process.drain {
+                signal = self.signals.next(), if self.tree.group.is_some() => match run.process.drain {
                     // One TERM often arrives twice: for the process group, and passed on by a parent.
                     Some(_) if signal == Signal::TERM && is_draining => {}
                     Some(drain) if signal == Signal::TERM => {
-                        exit::complain(&format!("{:?} is still running; waiting for its end", plan.name));
+                        exit::complain(&format!("{:?} is still running; waiting for its end", run.name));
                         is_draining = true;
                         drained.set(tokio::time::sleep(drain));
                     }
@@ -220,7 +294,8 @@ impl<'a> Running<'a> {
     ///
     /// The supervisor does it. If it is stopped or dead, we kill whoever is left.
     async fn end(&mut self, since: Moment) {
-        let deadline = Deadline::new(since, self.guard.grace());
+        self.turn = None;
+        let deadline = Deadline::new(since, self.run.grace);
         self.supervisor.send(Order::Until(deadline));
         loop {
             tokio::select! {

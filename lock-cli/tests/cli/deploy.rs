@@ -74,7 +74,12 @@ fn the_containers_run_each_job_of_their_crontab() {
         fs::write(place.path("crontab"), each_second).unwrap();
         let command = commands(file).into_iter().find(|command| command.contains(CRON)).unwrap();
         let mut shell = Command::new("sh");
-        shell.args(["-c", &format!("exec {}", command.replace("/etc/app/", ""))]).current_dir(place.path(""));
+        shell
+            .args([
+                "-c",
+                &format!("exec {}", command.replace("/etc/app/", "").replace("0.0.0.0:9746", "127.0.0.1:0")),
+            ])
+            .current_dir(place.path(""));
         let _cron = Process::start(shell.env("PATH", &path).env("POLYLOCK_URL", redis.url()));
         until("both have run", || {
             ["send-report", "backup"].iter().all(|job| place.read("ran").contains(job))

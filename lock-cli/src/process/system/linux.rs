@@ -4,11 +4,15 @@ mod procfs;
 
 use std::{collections::HashMap, fs, io, path::PathBuf};
 
-use rustix::process::{self, DumpableBehavior, Pid, Signal};
+use rustix::{
+    process::{self, DumpableBehavior, Gid, Pid, Signal, Uid},
+    thread,
+};
 
 use self::procfs::Stat;
 
 pub(crate) const ADOPTS_ORPHANS: bool = true;
+pub(crate) const CHANGES_USERS: bool = true;
 
 /// This binary, whatever became of its path since it was started.
 pub(crate) fn this_binary() -> PathBuf {
@@ -23,6 +27,15 @@ pub(crate) fn adopt_orphans() -> io::Result<()> {
 /// The death signal outlives `exec`, unless the executed file changes the user or has capabilities.
 pub(crate) fn die_with_parent() -> io::Result<()> {
     Ok(process::set_parent_process_death_signal(Some(Signal::KILL))?)
+}
+
+/// Changes the real, effective and saved ids. Linux keeps them for each thread, so this thread must be the one that
+/// executes COMMAND.
+pub(crate) fn become_user(user: u32, group: u32, groups: &[u32]) -> io::Result<()> {
+    let (user, group) = (Uid::from_raw(user), Gid::from_raw(group));
+    thread::set_thread_groups(&groups.iter().copied().map(Gid::from_raw).collect::<Vec<_>>())?;
+    thread::set_thread_res_gid(group, group, group)?;
+    Ok(thread::set_thread_res_uid(user, user, user)?)
 }
 
 pub(crate) fn leave_no_core() {

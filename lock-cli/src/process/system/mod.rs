@@ -8,8 +8,8 @@ use nix::unistd;
 use rustix::process::Pid;
 
 pub(super) use self::this::{
-    ADOPTS_ORPHANS, adopt_orphans, descendants, die_with_parent, has_job_control, ignored_signals,
-    leave_no_core, this_binary,
+    ADOPTS_ORPHANS, CHANGES_USERS, adopt_orphans, become_user, descendants, die_with_parent, has_job_control,
+    ignored_signals, leave_no_core, this_binary,
 };
 
 /// The process group of this process, as system calls number it. `None`: its leader is in another namespace.

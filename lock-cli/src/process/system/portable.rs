@@ -10,6 +10,7 @@ use nix::unistd::{getpgid, getpgrp, getppid, getsid};
 use rustix::process::{Pid, Resource, Rlimit, Signal, setrlimit};
 
 pub(crate) const ADOPTS_ORPHANS: bool = false;
+pub(crate) const CHANGES_USERS: bool = false;
 
 pub(crate) fn this_binary() -> PathBuf {
     std::env::current_exe().unwrap_or_else(|_| "polylock".into())
@@ -21,6 +22,10 @@ pub(crate) fn adopt_orphans() -> io::Result<()> {
 
 pub(crate) fn die_with_parent() -> io::Result<()> {
     Ok(())
+}
+
+pub(crate) fn become_user(_user: u32, _group: u32, _groups: &[u32]) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 pub(crate) fn leave_no_core() {

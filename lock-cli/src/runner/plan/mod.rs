@@ -20,6 +20,7 @@ pub(crate) struct Plan {
     pub(crate) name: String,
     pub(crate) target: Target,
     pub(crate) trigger: Trigger,
+    pub(crate) repetition: Repetition,
     pub(crate) process: Process,
     /// Takes effect when polylock connects, so plans that share a connection must agree on it.
     pub(crate) hold: Hold,
@@ -28,6 +29,17 @@ pub(crate) struct Plan {
     pub(crate) busy_code: Option<u8>,
     /// The exit code for a job that is done, paused or has a new schedule.
     pub(crate) skip_code: u8,
+}
+
+/// The settings that only a repeating plan has.
+#[derive(Debug, Default)]
+pub(crate) struct Repetition {
+    /// Whether a run releases the lock before COMMAND starts, so that it does not delay the next one.
+    pub(crate) overlaps: bool,
+    /// The shell command to run after a failed attempt.
+    pub(crate) on_failure: Option<String>,
+    /// Whether to explain a second attempt, because the user has not asked for any.
+    pub(crate) explains_retries: bool,
 }
 
 /// How long to wait for a busy lock.
@@ -59,6 +71,7 @@ impl Plan {
             target,
             trigger,
             process,
+            repetition: Repetition::default(),
             hold: Hold::default(),
             wait: Wait::Unlimited,
             busy_code: None,

@@ -1,14 +1,14 @@
 //! A job of a crontab, and the plan that it stands for.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use polylock::recipes::Schedule;
 
 use crate::{
     args::{Cron, LineOptions},
     output::exit::Failure,
-    process::{Process, Streams},
-    runner::plan::{Plan, Retries, Target, Trigger},
+    process::{Account, Process, Streams},
+    runner::plan::{Plan, Repetition, Retries, Target, Trigger},
 };
 
 /// A line with a job, together with the variables and comments that apply to it.
@@ -17,34 +17,62 @@ pub(super) struct Line {
     pub(super) name: String,
     pub(super) schedule: String,
     pub(super) time_zone: Option<String>,
+    /// The user column of a system crontab.
+    pub(super) user: Option<String>,
+    /// That user's account, unless polylock runs as that user itself.
+    pub(super) account: Option<Account>,
+    /// Where the command starts, unless that is the directory of polylock.
+    pub(super) directory: Option<PathBuf>,
     pub(super) command: String,
     /// What follows the first `%`.
     pub(super) input: Option<String>,
     pub(super) variables: BTreeMap<String, String>,
+    /// The options of its comments, and the flags of `polylock cron` where those say nothing.
     pub(super) options: LineOptions,
 }
 
 impl Line {
-    /// Makes the plan of this line. The flags of `polylock cron` apply where its comments say nothing.
+    /// Gives the command the identity, the variables and the home of a user, as cron does.
+    pub(super) fn log_in(&mut self, account: Account) {
+        // Accounts of services often have no home.
+        self.directory
+            .get_or_insert_with(|| if account.home.is_dir() { account.home.clone() } else { "/".into() });
+        self.variables.entry("HOME".into()).or_insert_with(|| account.home.display().to_string());
+        self.variables.insert("SHELL".into(), self.shell().into());
+        self.variables.extend(["USER", "LOGNAME"].map(|name| (name.to_owned(), account.name.clone())));
+        self.account = Some(account).filter(|account| !account.is_ours());
+    }
+
+    pub(super) fn shell(&self) -> &str {
+        self.variables.get("SHELL").map_or("/bin/sh", String::as_str)
+    }
+
     pub(super) fn plan(&self, cron: &Cron) -> Result<Plan, Failure> {
         // Unlike `Schedule::cron`, this does not quote the whole expression in its error. If the line has too few
         // fields, the expression includes a part of the command.
         Schedule::validate(&self.schedule)?;
-        let retries = Retries {
-            attempts: self.options.attempts.or(cron.options.attempts),
-            delay: self.options.retry_after.or(cron.options.retry_after),
-        };
-        let trigger =
-            Trigger::repeating(Schedule::cron(&self.schedule)?, self.time_zone.as_deref(), retries)?;
-        let shell = self.variables.get("SHELL").map_or("/bin/sh", String::as_str);
+        let LineOptions { attempts, retry_after: delay, timeout, catch_up, overlap, .. } = self.options;
+        let schedule = catch_up.into_iter().fold(Schedule::cron(&self.schedule)?, Schedule::with_catch_up);
+        let trigger = Trigger::repeating(schedule, self.time_zone.as_deref(), Retries { attempts, delay })?;
+        let input = self.input.clone().map(String::into_bytes);
         let process = Process {
-            command: [shell, "-c", &self.command].map(Into::into).into(),
+            command: [self.shell(), "-c", &self.command].map(Into::into).into(),
             variables: self.variables.clone(),
-            directory: self.variables.get("HOME").map(Into::into),
-            streams: Streams::Piped { input: self.input.clone(), prefix: format!("{}: ", self.name) },
-            timeout: self.options.timeout.or(cron.options.timeout),
+            directory: self.directory.clone(),
+            user: self.account.clone(),
+            streams: Streams::Piped { input, name: self.name.clone(), is_raw: cron.raw_output },
+            timeout,
             drain: Some(cron.drain.unwrap_or(Duration::MAX)),
         };
-        Ok(Plan { hold: cron.hold(), ..Plan::new(&self.name, Target::Exclusive, trigger, process)? })
+        let repetition = Repetition {
+            overlaps: overlap,
+            on_failure: cron.on_failure.clone(),
+            explains_retries: attempts.is_none() && delay.is_none() && !overlap,
+        };
+        Ok(Plan {
+            hold: cron.hold(),
+            repetition,
+            ..Plan::new(&self.name, Target::Exclusive, trigger, process)?
+        })
     }
 }

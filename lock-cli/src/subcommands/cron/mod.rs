@@ -1,17 +1,21 @@
 //! `polylock cron`: turns each line of a crontab into a repeating plan. All plans share one process and its connections.
 
+mod check;
 mod crontab;
 mod line;
+mod listen;
+mod requests;
 mod tasks;
 
-use std::time::{Duration, SystemTime};
+use std::{sync::Arc, time::Duration};
 
 use polylock::guarantees::Promise;
-use rustix::process::Signal;
 
 use self::{
     line::Line,
-    tasks::{Tasks, is_stop},
+    listen::Endpoint,
+    requests::{Request, Requests},
+    tasks::Tasks,
 };
 use crate::{
     args::Cron,
@@ -19,63 +23,48 @@ use crate::{
         location::Location,
         server::{ConnectOptions, Server},
     },
-    output::{
-        exit::{self, Exit, Failure},
-        screen, stderr,
-        stdout::print,
-        time::Zone,
-    },
-    process::Signals,
-    runner::{self, plan::Plan, repeat},
+    output::exit::{self, Exit, Failure},
+    process,
+    runner::{self, plan::Plan},
 };
 
 pub(crate) fn cron(what: &Cron) -> Result<Exit, Failure> {
     if what.check {
-        return check(what).map(Exit::Code);
+        return check::check(what).map(Exit::Code);
     }
+    process::raise_file_limit();
     runner::block_on(serve(what))
 }
 
-fn check(what: &Cron) -> Result<u8, Failure> {
-    let mut text = Vec::new();
-    for (line, plan) in crontab::read(what)? {
-        let zone = Zone::of_job(line.time_zone.as_deref());
-        text.push(format!("{}: {}{}", line.name, line.schedule, zone.suffix()));
-        if let Some(schedule) = plan.trigger.schedule() {
-            let times = schedule.times_after(SystemTime::now()).take(3);
-            text.extend(times.map(|time| format!("  {}", zone.for_people(time))));
-        }
-    }
-    let shown = |line: &String| screen::wrap(&stderr::escape(line), screen::width(), 4);
-    print(|out| text.iter().try_for_each(|line| writeln!(out, "{}", shown(line))))
-}
-
 async fn serve(what: &Cron) -> Result<Exit, Failure> {
-    let mut signals = Signals::ending()?;
+    let mut requests = Requests::catch()?;
     let mut lines = crontab::read(what)?;
+    let endpoint = Arc::new(Endpoint::default());
+    if let Some(address) = what.listen {
+        endpoint.clone().listen(address).await?;
+    }
     let mut connecting = std::pin::pin!(connect(what));
     let server = loop {
         tokio::select! {
             server = &mut connecting => break server?,
-            signal = signals.next() => match signal {
-                Signal::HUP => lines = read_again(what).unwrap_or(lines),
-                signal if is_stop(signal) => return Ok(repeat::exit(signal)),
-                _ => {}
+            request = requests.next() => match request {
+                Request::Reload => lines = read_again(what).unwrap_or(lines),
+                Request::Stop(_) => return Ok(requests.exit()),
             },
         }
     };
     server.locks.clone().require([Promise::Records])?;
+    endpoint.locks.get_or_init(|| server.locks.clone());
     let mut tasks = Tasks::new(server);
     tasks.replace(lines);
     let signal = loop {
-        match signals.next().await {
-            Signal::HUP => read_again(what).into_iter().for_each(|lines| tasks.replace(lines)),
-            signal if is_stop(signal) => break signal,
-            _ => {}
+        match requests.next().await {
+            Request::Reload => read_again(what).into_iter().for_each(|lines| tasks.replace(lines)),
+            Request::Stop(signal) => break signal,
         }
     };
-    tasks.stop(signal, signals).await;
-    Ok(repeat::exit(signal))
+    tasks.stop(signal, &mut requests).await;
+    Ok(requests.exit())
 }
 
 async fn connect(what: &Cron) -> Result<Server, Failure> {

@@ -6,9 +6,13 @@ use rustix::process::Signal;
 use tokio::sync::broadcast;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::line::Line;
+use super::{
+    line::Line,
+    requests::{Request, Requests},
+};
 use crate::{
     connect::server::Server,
+    output::exit,
     process::{self, Signals},
     runner::{
         plan::Plan,
@@ -43,8 +47,11 @@ impl Tasks {
 
     /// Switches to these jobs. Unchanged lines are not disturbed, and the others finish their current runs.
     pub(super) fn replace(&mut self, mut jobs: Vec<(Line, Plan)>) {
-        for (_, stop) in self.running.extract_if(.., |(old, _)| jobs.iter().all(|(new, _)| new != old)) {
+        for (old, stop) in self.running.extract_if(.., |(old, _)| jobs.iter().all(|(new, _)| new != old)) {
             stop.cancel();
+            if jobs.iter().all(|(new, _)| new.name != old.name) {
+                explain_retirement(&old.name);
+            }
         }
         jobs.retain(|(new, _)| self.running.iter().all(|(old, _)| old != new));
         for (line, plan) in jobs {
@@ -59,17 +66,18 @@ impl Tasks {
     }
 
     /// Stops all jobs, and passes on this signal and later ones until their runs have ended.
-    pub(super) async fn stop(mut self, mut signal: Signal, mut signals: Signals) {
-        self.replace(Vec::new());
+    pub(super) async fn stop(self, signal: Signal, requests: &mut Requests) {
+        self.running.iter().for_each(|(_, stop)| stop.cancel());
         self.tracker.close();
+        let mut request = Request::Stop(signal);
         loop {
-            if is_stop(signal) {
+            if let Request::Stop(signal) = request {
                 // Nobody listens if the file has no jobs.
                 let _ = self.signals.send(signal);
             }
             tokio::select! {
                 () = self.tracker.wait() => break,
-                next = signals.next() => signal = next,
+                next = requests.next() => request = next,
             }
         }
         self.server.close().await;
@@ -77,9 +85,13 @@ impl Tasks {
     }
 }
 
-/// Whether this signal stops `polylock cron`.
-pub(super) fn is_stop(signal: Signal) -> bool {
-    [Signal::TERM, Signal::INT, Signal::QUIT].contains(&signal)
+/// Only the user knows whether other replicas still have the job, so polylock does not forget it by itself.
+fn explain_retirement(name: &str) {
+    let (dashes, quoted) = (if name.starts_with('-') { "-- " } else { "" }, name.replace('\'', r"'\''"));
+    exit::complain(&format!(
+        "{name:?} is no longer in the file, and will show as overdue. Once no replica has it, retire it with \
+         `polylock forget {dashes}'{quoted}'`"
+    ));
 }
 
 /// The ticker retries outages and refusals itself. The errors that it returns, such as a missing table, would end

@@ -49,6 +49,14 @@ pub(crate) fn jobs(what: &args::Jobs) -> Result<u8, Failure> {
     }
 }
 
+/// Returns what `polylock jobs --prometheus` prints.
+pub(crate) async fn metrics(locks: &Locks) -> Result<String, Failure> {
+    let (jobs, mut text) = (read(locks, None).await?, Vec::new());
+    prometheus::write(&mut text, &jobs)
+        .map_err(|error| Failure::internal("cannot write the metrics", &error))?;
+    Ok(String::from_utf8_lossy(&text).into_owned())
+}
+
 async fn read(locks: &Locks, only: Option<&str>) -> Result<Vec<Job>, Failure> {
     let names = match only {
         Some(name) => vec![Name::new(name)?],

@@ -21,6 +21,7 @@ pub(super) fn plan(args: &Run) -> Result<Plan, Failure> {
         command: args.command.clone(),
         variables: BTreeMap::new(),
         directory: None,
+        user: None,
         streams: Streams::Inherited,
         timeout: args.timeout,
         drain: args.drain,

@@ -1,5 +1,14 @@
 //! `polylock cron`: a whole crontab on several replicas.
 
+#[cfg(all(target_os = "linux", not(polylock_portable)))]
+mod container;
+mod failures;
+#[cfg(all(target_os = "linux", not(polylock_portable)))]
+mod load;
+mod timing;
+#[cfg(all(target_os = "linux", not(polylock_portable)))]
+mod users;
+
 use std::{
     fs::{self, File},
     process::Command,
@@ -24,8 +33,61 @@ fn cron(url: &str, place: &Place) -> Command {
 
 /// Starts a replica whose output goes to the files `out` and `err`.
 fn replica(url: &str, place: &Place) -> Process {
+    start(&mut cron(url, place), place)
+}
+
+fn start(command: &mut Command, place: &Place) -> Process {
     let file = |name| File::options().create(true).append(true).open(place.path(name)).unwrap();
-    Process::at(cron(url, place).stdout(file("out")).stderr(file("err")))
+    Process::at(command.stdout(file("out")).stderr(file("err")))
+}
+
+/// Writes the crontab, and starts a replica with these flags on the locks of the place.
+fn serve(place: &Place, crontab: &str, flags: &[&str]) -> Process {
+    fs::write(place.path("crontab"), crontab).unwrap();
+    start(cron(&place.url(), place).args(flags), place)
+}
+
+/// Like [`cron`], but started by a program such as `setsid`.
+#[cfg(all(target_os = "linux", not(polylock_portable)))]
+fn cron_under(wrapper: &[&str], url: &str, place: &Place) -> Command {
+    let mut command = Command::new(wrapper[0]);
+    command.args(&wrapper[1..]).args([env!("CARGO_BIN_EXE_polylock"), "cron", "crontab"]);
+    command.env("POLYLOCK_URL", url).current_dir(place.path(""));
+    command
+}
+
+fn wait_for(place: &Place, file: &str, what: &str) {
+    until(what, || place.read(file).contains(what));
+}
+
+#[test]
+fn check_shows_what_will_happen_and_runs_nothing() {
+    let place = Place::new();
+    let crontab =
+        "@daily root tee  ran%a%b\n# polylock: --attempts 3 --retry-after 1m\n@daily root /no/program";
+    fs::write(place.path("crontab"), format!("HOME={}\n{crontab}", place.path("").display())).unwrap();
+    let output = cron("", &place).arg("--check").output().unwrap();
+    for shown in [
+        "  command: tee  ran\n  input: \"a\\nb\\n\"\n  shell: /bin/sh\n  user: root\n",
+        "  retries: one on each other or restarted replica",
+        "  retries: up to 2, after 1m",
+    ] {
+        assert!(text(&output.stdout).contains(shown), "{shown}: {output:?}");
+    }
+    assert!(text(&output.stderr).contains("line 4: the program /no/program does not exist"), "{output:?}");
+    assert_eq!((code(&output), place.path("ran").exists()), (0, false));
+}
+
+#[test]
+fn a_reload_that_drops_a_name_says_how_to_retire_it() {
+    let place = Place::new();
+    let mut replica = serve(&place, "# name: old\n* * * * * * echo ran\n# name: kept\n@yearly true", &[]);
+    wait_for(&place, "out", "ran");
+    fs::write(place.path("crontab"), "# name: kept\n@yearly echo edited").unwrap();
+    replica.signal(Signal::HUP);
+    wait_for(&place, "err", "`polylock forget 'old'`");
+    replica.signal(Signal::TERM);
+    assert_eq!((replica.code(), place.read("err").matches("forget").count()), (Some(0), 1));
 }
 
 #[test]

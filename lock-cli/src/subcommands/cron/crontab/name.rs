@@ -5,7 +5,7 @@ use polylock::recipes::stable_hash;
 /// The name of a job without a comment, such as `backup.sh-3f9a2c1d`.
 ///
 /// It has only the program of the command, because its arguments may be secret.
-pub(super) fn of_command(command: &str) -> String {
+pub(super) fn of_command(user: Option<&str>, command: &str) -> String {
     let is_program = |word: &&str| !word.contains('=') && !["exec", "env", "nice"].contains(word);
     let mut programs =
         command.split(['&', ';', '|']).filter_map(|part| part.split_whitespace().find(is_program));
@@ -15,11 +15,12 @@ pub(super) fn of_command(command: &str) -> String {
     let file = program.and_then(|program| program.rsplit('/').next()).unwrap_or_default();
     let file: String = file.chars().filter(|c| c.is_alphanumeric() || "._-".contains(*c)).take(32).collect();
     let file = file.trim_start_matches('-');
-    format!("{}-{:08x}", if file.is_empty() { "job" } else { file }, stable_hash(command) >> 32)
+    let hash = stable_hash(&user.map_or_else(|| command.to_owned(), |user| format!("{user} {command}")));
+    format!("{}-{:08x}", if file.is_empty() { "job" } else { file }, hash >> 32)
 }
 
 /// Replaces each random value, such as `0~30`, by one that the name of the job chooses.
-pub(super) fn without_chance(fields: &[&str], name: &str) -> String {
+pub(super) fn without_chance(fields: &[impl AsRef<str>], name: &str) -> String {
     // Each month has these days.
     const RANGES: [(u64, u64); 6] = [(0, 59), (0, 59), (0, 23), (1, 28), (1, 12), (0, 6)];
     let ranges = &RANGES[RANGES.len().saturating_sub(fields.len())..];
@@ -31,7 +32,12 @@ pub(super) fn without_chance(fields: &[&str], name: &str) -> String {
             let count = limit(to, from.max(*last))?.checked_sub(from)?.checked_add(1)?;
             Some((from + (stable_hash(&format!("{index} {name}")) >> 16) % count).to_string())
         };
-        field.split(',').map(|item| choose(item).unwrap_or_else(|| item.into())).collect::<Vec<_>>().join(",")
+        field
+            .as_ref()
+            .split(',')
+            .map(|item| choose(item).unwrap_or_else(|| item.into()))
+            .collect::<Vec<_>>()
+            .join(",")
     });
     fields.collect::<Vec<_>>().join(" ")
 }
@@ -43,14 +49,14 @@ mod tests {
     #[test]
     fn a_name_shows_the_program_and_no_secret() {
         // Jobs would lose their histories if this changed.
-        assert_eq!(of_command("foobar"), "foobar-85944171");
+        assert_eq!(of_command(None, "foobar"), "foobar-85944171");
         for (command, program) in [
             ("/usr/bin/backup.sh --password=s3cr3t", "backup.sh"),
             ("cd /app && PGPASSWORD=s3cr3t nice psql", "psql"),
             ("PASSWORD='two s3cr3t' psql", "job"),
             ("[ -e x ]", "job"),
         ] {
-            assert_eq!(of_command(command).rsplit_once('-').unwrap().0, program);
+            assert_eq!(of_command(None, command).rsplit_once('-').unwrap().0, program);
         }
     }
 

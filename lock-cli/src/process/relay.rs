@@ -1,0 +1,173 @@
+//! Copies the output of commands that run side by side to that of polylock, line by line.
+//!
+//! A task reads each pipe, and one thread for each of our two streams does the writes, which may block. While the queue
+//! between them is full, a command that prints has to wait. Soon after it has ended, the rest of its output is dropped,
+//! so that finished runs do not pile up.
+
+use std::{
+    collections::VecDeque,
+    io::{self, PipeWriter, Write},
+    pin::pin,
+    sync::{Arc, LazyLock, OnceLock, mpsc},
+    thread,
+    time::Duration,
+};
+
+use futures_util::{FutureExt, future::FusedFuture};
+use polylock::backend::Mutex;
+use tokio::{
+    io::{AsyncBufReadExt, AsyncReadExt, BufReader},
+    net::unix::pipe,
+    sync::{Semaphore, SemaphorePermit},
+};
+use tokio_util::{
+    sync::{CancellationToken, DropGuard},
+    task::{TaskTracker, task_tracker::TaskTrackerToken},
+};
+
+use crate::output::exit;
+
+/// A longer line is split, and each part gets the prefix.
+const MAX_LINE: u64 = 64 * 1024;
+
+/// A longer line without a prefix is written in parts, between which the lines of other commands can appear.
+const MAX_RAW_LINE: u64 = 1024 * 1024;
+
+/// How many bytes may wait for each stream. A line counts for [`LINE_OVERHEAD`] more than its length.
+const QUEUE: usize = 256 * 1024;
+const LINE_OVERHEAD: usize = 64;
+
+/// How many bytes are kept of the end of a command's output.
+const TAIL: usize = 8 * 1024;
+
+/// How long the output of a command that has ended waits for room in the queue.
+const AFTER_THE_END: Duration = Duration::from_secs(5);
+
+/// All pipes that are being read, and all lines that have not been written yet.
+static PENDING: LazyLock<TaskTracker> = LazyLock::new(TaskTracker::new);
+
+static STDOUT: Stream = Stream::new(|line| io::stdout().write_all(line));
+static STDERR: Stream = Stream::new(|line| io::stderr().write_all(line));
+
+/// The output of one run.
+#[derive(Clone, Default)]
+pub(crate) struct Relay {
+    tail: Arc<Mutex<VecDeque<u8>>>,
+    readers: TaskTracker,
+    ended: CancellationToken,
+}
+
+/// Waits until the output of all commands has been written.
+pub(crate) async fn output_copied() {
+    PENDING.close();
+    PENDING.wait().await;
+}
+
+impl Relay {
+    /// Returns a guard to keep for as long as COMMAND runs.
+    pub(crate) fn while_running(&self) -> DropGuard {
+        self.ended.clone().drop_guard()
+    }
+
+    /// Returns the end of what COMMAND has written to both of its streams.
+    pub(crate) async fn tail(&self) -> Vec<u8> {
+        self.readers.close();
+        // A process that COMMAND has left in the background keeps the pipes open.
+        let _ = tokio::time::timeout(AFTER_THE_END + Duration::from_secs(1), self.readers.wait()).await;
+        let is_inside_a_character = |byte: &u8| byte & 0xc0 == 0x80;
+        self.tail.lock().iter().copied().skip_while(is_inside_a_character).collect()
+    }
+
+    /// Returns the standard output and the standard error of COMMAND. Unless `is_raw`, each line begins with `name`.
+    pub(super) fn open(&self, name: &str, is_raw: bool) -> io::Result<(PipeWriter, PipeWriter)> {
+        let open = |stream: &'static Stream| {
+            let (reader, writer) = io::pipe()?;
+            let reader = pipe::Receiver::from_owned_fd(reader.into())?;
+            let copy = self.clone().copy(reader, &stream.room, stream.queue()?, name.to_owned(), is_raw);
+            PENDING.spawn(self.readers.track_future(copy));
+            io::Result::Ok(writer)
+        };
+        Ok((open(&STDOUT)?, open(&STDERR)?))
+    }
+
+    async fn copy(
+        self,
+        pipe: pipe::Receiver,
+        room: &'static Semaphore,
+        queue: Queue,
+        name: String,
+        is_raw: bool,
+    ) {
+        let (prefix, longest) =
+            if is_raw { (String::new(), MAX_RAW_LINE) } else { (format!("{name}: "), MAX_LINE) };
+        let mut timeout = pin!(self.ended.cancelled().then(|()| tokio::time::sleep(AFTER_THE_END)).fuse());
+        let (mut pipe, mut dropped) = (BufReader::with_capacity(2048, pipe), 0_u64);
+        loop {
+            let mut line = prefix.clone().into_bytes();
+            let Ok(length @ 1..) = (&mut pipe).take(longest).read_until(b'\n', &mut line).await else {
+                break;
+            };
+            self.remember(&line[prefix.len()..]);
+            let continues = is_raw && length as u64 == longest;
+            if !continues && !line.ends_with(b"\n") {
+                line.push(b'\n');
+            }
+            let size = (line.len() + LINE_OVERHEAD).min(QUEUE) as u32;
+            let place = if timeout.is_terminated() {
+                room.try_acquire_many(size).ok()
+            } else {
+                tokio::select! {
+                    biased;
+                    place = room.acquire_many(size) => place.ok(),
+                    () = &mut timeout => None,
+                }
+            };
+            match place {
+                Some(place) => drop(queue.send((line, place, PENDING.token()))),
+                None => dropped += 1,
+            }
+        }
+        if dropped > 0 {
+            exit::complain(&format!(
+                "{name:?}: the output of polylock is not read fast enough; lines dropped: {dropped}"
+            ));
+        }
+    }
+
+    fn remember(&self, bytes: &[u8]) {
+        let (mut tail, bytes) = (self.tail.lock(), &bytes[bytes.len().saturating_sub(TAIL)..]);
+        let excess = (tail.len() + bytes.len()).saturating_sub(TAIL);
+        tail.drain(..excess);
+        tail.extend(bytes);
+    }
+}
+
+type Queue = mpsc::Sender<(Vec<u8>, SemaphorePermit<'static>, TaskTrackerToken)>;
+
+/// The standard output or the standard error of polylock.
+struct Stream {
+    write: fn(&[u8]) -> io::Result<()>,
+    room: Semaphore,
+    queue: OnceLock<Queue>,
+}
+
+impl Stream {
+    const fn new(write: fn(&[u8]) -> io::Result<()>) -> Self {
+        Self { write, room: Semaphore::const_new(QUEUE), queue: OnceLock::new() }
+    }
+
+    /// Starts the thread on first use.
+    fn queue(&'static self) -> io::Result<Queue> {
+        if let Some(queue) = self.queue.get() {
+            return Ok(queue.clone());
+        }
+        let (queue, lines): (Queue, _) = mpsc::channel();
+        thread::Builder::new().name("output".into()).spawn(move || {
+            for (line, _place, _pending) in lines {
+                // A job must not fail because the stream is closed.
+                let _ = (self.write)(&line);
+            }
+        })?;
+        Ok(self.queue.get_or_init(|| queue).clone())
+    }
+}

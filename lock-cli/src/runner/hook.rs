@@ -1,0 +1,86 @@
+//! The command of `--on-failure`. It holds no lock, and no job waits for it.
+
+use std::time::Duration;
+
+use polylock::recipes::Outcome;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+
+use super::{environment::Variables, plan::Plan, supervise::Run};
+use crate::{
+    output::exit::{self, Failure},
+    process::{Process, Relay, Signals, Streams},
+};
+
+const TIMEOUT: Duration = Duration::from_mins(1);
+const GRACE: Duration = Duration::from_secs(1);
+
+/// How long a hook may delay the exit of polylock.
+const AFTER_STOP: Duration = Duration::from_secs(10);
+
+// Hooks that hang must not use up the processes or the memory that the jobs need.
+static RUNNING: Semaphore = Semaphore::const_new(8);
+static WAITING: Semaphore = Semaphore::const_new(1000);
+
+/// What the hook is told about an attempt that has ended.
+pub(super) struct Attempt {
+    pub(super) number: u32,
+    pub(super) outcome: Outcome,
+    pub(super) variables: Variables,
+    pub(super) output: Relay,
+}
+
+/// Runs the hook of the plan, if it has one and the attempt has failed.
+pub(super) async fn after(attempt: Attempt, plan: &Plan, stop: &CancellationToken, signals: &Signals) {
+    let Some(command) = plan.repetition.on_failure.as_ref().filter(|_| attempt.outcome != Outcome::Done)
+    else {
+        return;
+    };
+    let stopped = async {
+        stop.cancelled().await;
+        tokio::time::sleep(AFTER_STOP).await;
+    };
+    let outcome = tokio::select! {
+        outcome = Box::pin(run(command, attempt, plan, signals)) => outcome,
+        () = stopped => Ok(Outcome::Interrupted),
+    };
+    let problem = match outcome {
+        Ok(Outcome::Done) => return,
+        Ok(outcome) => outcome.to_string(),
+        Err(failure) => failure.to_string(),
+    };
+    exit::complain(&format!("{:?}: the command of --on-failure did not succeed: {problem}", plan.name));
+}
+
+async fn run(command: &str, attempt: Attempt, plan: &Plan, signals: &Signals) -> Result<Outcome, Failure> {
+    let _place =
+        WAITING.try_acquire().map_err(|_| Failure::new(exit::INTERNAL, "too many others are waiting"))?;
+    let Attempt { number, outcome, mut variables, output } = attempt;
+    let code = match outcome {
+        Outcome::Failed(Some(code)) => code.to_string(),
+        Outcome::Killed(signal) => exit::signalled(signal).to_string(),
+        _ => String::new(),
+    };
+    variables.extend([
+        ("POLYLOCK_RESULT", outcome.as_str().to_owned()),
+        ("POLYLOCK_EXIT_CODE", code),
+        ("POLYLOCK_ATTEMPT", number.to_string()),
+    ]);
+    // The job's other variables, such as PATH, may be meant for a user with fewer privileges than the hook has.
+    variables.extend(plan.process.variables.get("MAILTO").map(|address| ("MAILTO", address.clone())));
+    let name = format!("{} (on failure)", plan.name);
+    let is_raw = matches!(plan.process.streams, Streams::Piped { is_raw: true, .. });
+    let input = Some(output.tail().await);
+    let process = Process {
+        command: ["/bin/sh", "-c", command].map(Into::into).into(),
+        variables: [].into(),
+        directory: None,
+        user: None,
+        streams: Streams::Piped { input, name: name.clone(), is_raw },
+        timeout: Some(TIMEOUT),
+        drain: Some(Duration::MAX),
+    };
+    let _turn = RUNNING.acquire().await;
+    let run = Run::without_lock(&name, &process, variables, GRACE);
+    Ok(run.supervise(&Relay::default(), &mut signals.resubscribe()?).await?.outcome())
+}

@@ -1,0 +1,187 @@
+//! The first pass over a crontab: finds the lines with jobs, and the variables and comments that apply to each.
+
+use std::{collections::BTreeMap, env};
+
+use clap::Parser;
+use polylock::recipes::Schedule;
+
+use super::{Remark, fields};
+use crate::args::{Dialect, LineOptions};
+
+const MAX_JOBS: usize = 1000;
+
+/// A line with a job, as it is written.
+pub(super) struct Entry {
+    pub(super) number: usize,
+    pub(super) fields: Vec<String>,
+    /// What follows the fields: the command, and in a system crontab the user before it.
+    pub(super) rest: String,
+    pub(super) variables: BTreeMap<String, String>,
+    pub(super) name: Option<String>,
+    pub(super) options: LineOptions,
+}
+
+/// Returns the entries and the warnings.
+pub(super) fn read(text: &str, dialect: Option<Dialect>) -> Result<(Vec<Entry>, Vec<Remark>), Remark> {
+    let mut reader = Reader { dialect, ..Reader::default() };
+    let mut lines = (1..).zip(text.split('\n'));
+    while let Some((number, line)) = lines.next() {
+        let mut line = line.to_owned();
+        // BusyBox continues comments, too.
+        while dialect == Some(Dialect::Busybox) && line.ends_with('\\') {
+            line.pop();
+            let Some((_, next)) = lines.next() else { break };
+            line += next;
+        }
+        reader.number = number;
+        reader.read_line(line.trim_start()).map_err(|why| (number, why))?;
+    }
+    if let Some(Comments { line, is_of_retired_job: false, .. }) = reader.comments {
+        return Err((line, "no job follows this comment".into()));
+    }
+    let Reader { mut entries, variables, mut warnings, .. } = reader;
+    if dialect == Some(Dialect::Supercronic) {
+        entries.iter_mut().for_each(|entry| entry.variables.clone_from(&variables));
+    } else if let Some(last) = entries.last().filter(|last| dialect.is_none() && last.variables != variables)
+    {
+        let warning =
+            "the variables below this line apply to no job; move them up, or add --dialect supercronic";
+        warnings.push((last.number, warning.into()));
+    }
+    Ok((entries, warnings))
+}
+
+#[derive(Default)]
+struct Reader {
+    dialect: Option<Dialect>,
+    /// The number of the present line.
+    number: usize,
+    variables: BTreeMap<String, String>,
+    comments: Option<Comments>,
+    entries: Vec<Entry>,
+    warnings: Vec<Remark>,
+}
+
+/// What comments say about the next job.
+#[derive(Default)]
+struct Comments {
+    line: usize,
+    name: Option<String>,
+    options: LineOptions,
+    /// A job that is commented out has followed them.
+    is_of_retired_job: bool,
+}
+
+impl Reader {
+    fn read_line(&mut self, mut line: &str) -> Result<(), String> {
+        if let Some(comment) = line.strip_prefix('#') {
+            return self.read_comment(comment.trim_start_matches('#').trim());
+        }
+        if let (Some(Dialect::Busybox), Some((before, _))) = (self.dialect, line.split_once('#')) {
+            if !before.ends_with(char::is_whitespace) {
+                self.warn(
+                    "as in BusyBox, # ends the line even inside a word; move this command into a script",
+                );
+            }
+            line = before;
+        }
+        if line.contains(['\u{fffd}', '\0']) {
+            return Err("it is not text in UTF-8; save the file in that encoding".into());
+        }
+        match variable(line) {
+            Some((name, value)) => self.set_variable(name, value),
+            None if line.is_empty() => Ok(()),
+            None => self.read_job(line),
+        }
+    }
+
+    fn set_variable(&mut self, name: &str, value: &str) -> Result<(), String> {
+        if name == "CRON_TZ" && !value.is_empty() {
+            let schedule = Schedule::cron("@daily").and_then(|schedule| schedule.in_time_zone(value));
+            schedule.map_err(|error| error.to_string())?;
+        }
+        match name {
+            "POLYLOCK_URL" | "POLYLOCK_URL_FILE" if !env::var(name).is_ok_and(|ours| ours == value) => {
+                self.warn(
+                    "this variable is only for the commands; it does not choose the server of the jobs",
+                );
+            }
+            "RANDOM_DELAY" => {
+                self.warn("RANDOM_DELAY delays no job; write a random minute such as 0~30 instead")
+            }
+            "MAILTO" | "PATH" | "SHELL" => {}
+            _ if self.dialect == Some(Dialect::Busybox) => {
+                self.warn("polylock applies this variable, although BusyBox ignores it")
+            }
+            _ => {}
+        }
+        self.variables.insert(name.into(), value.into());
+        Ok(())
+    }
+
+    fn read_comment(&mut self, comment: &str) -> Result<(), String> {
+        let (word, value) = comment.split_once(':').unwrap_or_default();
+        let (word, value) = (word.trim().to_lowercase(), value.trim());
+        if word != "name" && word != "polylock" {
+            if let Some(comments) = &mut self.comments {
+                comments.is_of_retired_job |= fields::is_job(comment, self.dialect);
+            }
+            return Ok(());
+        }
+        self.comments.take_if(|comments| comments.is_of_retired_job);
+        let comments =
+            self.comments.get_or_insert_with(|| Comments { line: self.number, ..Comments::default() });
+        if word == "polylock" {
+            let options =
+                LineOptions::try_parse_from(["polylock"].into_iter().chain(value.split_whitespace()));
+            let expected = "expected options such as --attempts 3 --retry-after 30s --timeout 10m --catch-up 1h \
+                            --overlap --literal-percent";
+            comments.options = options.map_err(|_| expected)?.or(&comments.options);
+        } else if comments.name.replace(unquoted(value).into()).is_some() {
+            return Err("the next job has a name already".into());
+        }
+        Ok(())
+    }
+
+    fn warn(&mut self, warning: &str) {
+        self.warnings.push((self.number, warning.into()));
+    }
+
+    fn read_job(&mut self, line: &str) -> Result<(), String> {
+        if self.entries.len() == MAX_JOBS {
+            return Err(format!("a crontab has at most {MAX_JOBS} jobs"));
+        }
+        let (fields, rest) = fields::split(line, self.dialect)
+            .filter(|(fields, _)| !fields.iter().any(|field| field.contains(['=', ':'])))
+            .ok_or("expected a variable, or five fields and a command, such as: 30 2 * * * backup")?;
+        if fields == ["@reboot"] {
+            return Err("@reboot is no time; run this command before you start polylock".into());
+        }
+        let comments = self.comments.take().unwrap_or_default();
+        // The comments may belong to either job, and a wrong guess would give this one the wrong history.
+        if comments.is_of_retired_job {
+            return Err(format!(
+                "a job that is commented out stands between this one and the comment in line {}; move that comment \
+                 to its job, or remove it",
+                comments.line
+            ));
+        }
+        let (number, variables, Comments { name, options, .. }) =
+            (self.number, self.variables.clone(), comments);
+        self.entries.push(Entry { number, fields, rest: rest.into(), variables, name, options });
+        Ok(())
+    }
+}
+
+/// `NAME = value`. Quotes keep white space at the ends of the value. Nothing in it is expanded.
+fn variable(line: &str) -> Option<(&str, &str)> {
+    let (name, value) = line.split_once('=')?;
+    let name = name.trim_end();
+    let is_name =
+        !unquoted(name).is_empty() && (unquoted(name) != name || !name.contains(char::is_whitespace));
+    is_name.then(|| (unquoted(name), unquoted(value.trim())))
+}
+
+fn unquoted(text: &str) -> &str {
+    ['"', '\''].into_iter().find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote)).unwrap_or(text)
+}

@@ -1,0 +1,44 @@
+//! What `%` means to cron.
+
+use super::shell::Script;
+
+/// Programs to which people give input in a crontab.
+const READERS: [&str; 12] =
+    ["cat", "logger", "mail", "mailx", "mutt", "mysql", "psql", "read", "sendmail", "tee", "wall", "write"];
+
+/// The first `%` ends the command, and what follows is its input, with a line break for each `%`. `\%` is a `%`.
+pub(super) fn split_input(text: &str) -> (String, Option<String>) {
+    let (mut lines, mut characters) = (String::new(), text.chars());
+    while let Some(character) = characters.next() {
+        match character {
+            '%' => lines.push('\n'),
+            '\\' => match characters.next() {
+                Some('%') => lines.push('%'),
+                other => lines.extend(['\\'].into_iter().chain(other)),
+            },
+            other => lines.push(other),
+        }
+    }
+    let Some((command, input)) = lines.split_once('\n') else { return (lines, None) };
+    let end = if input.is_empty() || input.ends_with('\n') { "" } else { "\n" };
+    (command.into(), Some(format!("{input}{end}")))
+}
+
+/// Returns `true` if the author probably did not mean the command to end here.
+///
+/// Unless the file is known to be written for cron, that includes any input for a program that is not known to read it.
+pub(super) fn is_accidental(command: &str, input: &str, is_for_cron: bool) -> bool {
+    let script = Script::scan(command);
+    let is_cut = |word: &str| {
+        word.starts_with('+') || word.contains("://") || word.ends_with(['=', '>', '-', '_', '/'])
+    };
+    let has_rest_of_command =
+        [" >/", " > /", ">>", "2>&1", " && "].iter().any(|operator| input.contains(operator));
+    let uses = |names: &[&str]| {
+        script.programs().any(|path| path.rsplit('/').next().is_some_and(|name| names.contains(&name)))
+    };
+    let is_read =
+        uses(&READERS) || (is_for_cron && !uses(&["date", "echo", "expr", "find", "printf", "stat"]));
+    let is_whole = !script.is_unfinished && !script.last_word().is_none_or(is_cut) && !has_rest_of_command;
+    !(script.ends_in_comment || (is_whole && is_read && !input.is_empty()))
+}

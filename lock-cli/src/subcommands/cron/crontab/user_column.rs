@@ -1,0 +1,64 @@
+//! Recognising the user column of a system crontab.
+//!
+//! The path of the file proves nothing, because images often keep an ordinary crontab in `/etc/cron.d`. Nor does the name
+//! of an account, because `node`, `mail` and `backup` are also programs.
+
+use std::path::Path;
+
+use super::{entries::Entry, programs::Programs, shell::first_word};
+use crate::process::Accounts;
+
+/// What the first word after the schedule is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FirstWord {
+    /// The line makes sense only with a user column.
+    User,
+    /// It is an account and no program, but the rest of the line does not look like a command either.
+    Account,
+    /// It is read as a program, but the user should be told that it could be an account.
+    Doubtful,
+    /// It is both an account and a program, and nothing suggests the former.
+    Either,
+    Program,
+}
+
+impl FirstWord {
+    pub(super) fn of(entry: &Entry, accounts: &Accounts) -> Self {
+        let Some((word, command)) = split(&entry.rest) else { return Self::Program };
+        let programs = Programs::new(&entry.variables, entry.variables.get("HOME").map(Path::new));
+        let next = first_word(command).0;
+        let is_syntax = ["cd /", "if ", "[ ", "test -d /", "test -e /", "test -f /", "test -x /"]
+            .iter()
+            .any(|start| command.starts_with(start));
+        // A path that exists and is no program is an argument, as in `backup /home`.
+        let is_command = || programs.exists(next) || (next.contains("bin/") && !Path::new(next).exists());
+        match (accounts.find(word).is_some(), programs.exists(word)) {
+            _ if word == "root" => Self::User,
+            (false, true) => Self::Program,
+            _ if is_syntax => Self::User,
+            (true, false) if is_command() => Self::User,
+            (true, false) => Self::Account,
+            (true, true) if !is_command() => Self::Either,
+            _ => Self::Doubtful,
+        }
+    }
+}
+
+/// Returns `true` if some line needs a user column, and no line contradicts that.
+pub(super) fn is_evident(words: &[FirstWord]) -> bool {
+    words.contains(&FirstWord::User) && !words.contains(&FirstWord::Program)
+}
+
+/// Splits what follows the schedule into a user and a command, if it has that form.
+pub(super) fn split(rest: &str) -> Option<(&str, &str)> {
+    let (user, command) = first_word(rest);
+    let command = without_flag(command);
+    let is_name =
+        !user.starts_with(['-', '.']) && user.chars().all(|c| c.is_alphanumeric() || "._-@".contains(c));
+    (is_name && !command.is_empty() && !command.starts_with(['-', '&', '|', ';'])).then_some((user, command))
+}
+
+/// In cronie, `-n` before the command keeps the output of a successful run out of the mail.
+pub(super) fn without_flag(command: &str) -> &str {
+    if let ("-n", rest) = first_word(command) { rest } else { command }
+}

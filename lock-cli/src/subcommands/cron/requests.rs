@@ -1,0 +1,62 @@
+//! What signals ask of `polylock cron`.
+//!
+//! A container inherits its stop signal from its base image: QUIT from nginx and PHP-FPM, WINCH from Apache, INT from
+//! PostgreSQL, and USR1 from HAProxy. So these drain as TERM does, except for the two that a terminal sends in daily use.
+
+use rustix::process::Signal;
+
+use crate::{
+    output::exit::{Exit, Failure},
+    process::{Signals, Terminal},
+};
+
+pub(super) struct Requests {
+    signals: Signals,
+    has_terminal: bool,
+    /// The signal that began the stop.
+    first: Option<Signal>,
+}
+
+pub(super) enum Request {
+    Reload,
+    /// Start no more runs, and give this signal to the present ones. TERM drains them.
+    Stop(Signal),
+}
+
+impl Requests {
+    pub(super) fn catch() -> Result<Self, Failure> {
+        let (mut signals, has_terminal) = (Signals::ending()?, Terminal::open().exists());
+        if !has_terminal {
+            signals
+                .add(Signal::WINCH)
+                .map_err(|error| Failure::internal("signals cannot be caught", &error))?;
+        }
+        Ok(Self { signals, has_terminal, first: None })
+    }
+
+    /// Waits for the next request. None is lost if the future is dropped.
+    pub(super) async fn next(&mut self) -> Request {
+        loop {
+            let signal = match self.signals.next().await {
+                Signal::HUP => return Request::Reload,
+                Signal::USR2 => continue,
+                signal => signal,
+            };
+            // The same signal often arrives twice: for the process group, and passed on by a parent.
+            let follows_another = *self.first.get_or_insert(signal) != signal;
+            return Request::Stop(match signal {
+                Signal::INT if self.has_terminal => signal,
+                Signal::INT | Signal::QUIT if follows_another => signal,
+                _ => Signal::TERM,
+            });
+        }
+    }
+
+    /// How polylock exits after the stop. A shell ends its script only if the command dies of INT or QUIT.
+    pub(super) fn exit(&self) -> Exit {
+        match self.first {
+            Some(signal @ (Signal::INT | Signal::QUIT)) => Exit::Signal(signal.as_raw()),
+            _ => Exit::Code(0),
+        }
+    }
+}

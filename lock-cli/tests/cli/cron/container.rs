@@ -1,0 +1,123 @@
+//! What a container needs: stop signals, probes, metrics and structured logs.
+
+use std::{
+    io::{Read, Write},
+    net::TcpStream,
+};
+
+use lock_conformance::ServerAction;
+
+use super::*;
+use crate::support::eventually;
+
+/// Starts a replica without a terminal, whose job runs until the file `enough` appears.
+fn slow_replica() -> (Place, Process) {
+    let place = Place::new();
+    let crontab = "# name: n\n* * * * * * echo began; until [ -e enough ]; do sleep 0.1; done";
+    fs::write(place.path("crontab"), crontab).unwrap();
+    let replica = start(&mut cron_under(&["setsid"], &place.url(), &place), &place);
+    (place, replica)
+}
+
+#[test]
+fn the_stop_signals_of_base_images_drain() {
+    let cases = [(Signal::QUIT, 131), (Signal::INT, 130), (Signal::WINCH, 0), (Signal::USR1, 0)];
+    for ((signal, code), (place, mut replica)) in cases.map(|case| (case, slow_replica())) {
+        wait_for(&place, "out", "began");
+        replica.signal(signal);
+        wait_for(&place, "err", "is still running");
+        replica.signal(signal);
+        fs::write(place.path("enough"), "").unwrap();
+        assert_eq!(replica.code(), Some(code));
+        assert_eq!(runs(&place.url(), "n")[0]["result"], "done", "{signal:?}");
+    }
+}
+
+#[test]
+fn int_after_term_interrupts_the_jobs() {
+    let (place, mut replica) = slow_replica();
+    wait_for(&place, "out", "began");
+    replica.signal(Signal::TERM);
+    wait_for(&place, "err", "is still running");
+    replica.signal(Signal::INT);
+    assert_eq!(replica.code(), Some(0));
+    assert_eq!(runs(&place.url(), "n")[0]["result"], "interrupted");
+}
+
+#[test]
+fn raw_output_keeps_even_very_long_lines() {
+    let place = Place::new();
+    let crontab = r"* * * * * * mkdir first 2>/dev/null || exit 0; printf '{%01100000d}\n' 0; echo '{}' >&2";
+    let _replica = serve(&place, crontab, &["--raw-output", "--literal-percent"]);
+    wait_for(&place, "out", "}\n");
+    assert!(place.read("out") == format!("{{{}}}\n", "0".repeat(1_100_000)));
+    until("the error is copied", || place.read("err").lines().any(|line| line == "{}"));
+}
+
+#[test]
+fn the_probe_outlives_the_server_and_the_metrics_do_not() {
+    let (redis, place) = (Redis::start(), Place::new());
+    fs::write(place.path("crontab"), "# name: n\n@yearly true").unwrap();
+    let _replica = start(cron(&redis.url(), &place).arg("--listen=127.0.0.1:0"), &place);
+    let address = eventually("it listens", || {
+        Some(place.read("err").split_once("listening on ")?.1.split_once('\n')?.0.to_owned())
+    });
+    let ask = |request: &str| {
+        let (mut connection, mut answer) = (TcpStream::connect(&address).unwrap(), String::new());
+        connection.write_all(format!("{request} HTTP/1.1\r\nHost: replica\r\n\r\n").as_bytes()).unwrap();
+        connection.read_to_string(&mut answer).unwrap();
+        answer
+    };
+    let status = |request| ask(request)[9..12].to_owned();
+    let _silent_client = TcpStream::connect(&address).unwrap();
+    until("the job has metrics", || ask("GET /metrics").contains("\npolylock_job_paused{name=\"n\"} 0\n"));
+    assert_eq!(["GET /healthz", "GET /", "POST /metrics"].map(status), ["200", "404", "405"]);
+    let second = cron(&redis.url(), &place).args(["--listen", &address]).output().unwrap();
+    assert!(code(&second) == 64 && text(&second.stderr).contains("cannot listen on"), "{second:?}");
+    redis.act(ServerAction::Kill);
+    until("the metrics fail", || status("GET /metrics") == "503");
+    assert_eq!(status("GET /healthz"), "200");
+}
+
+mod full {
+    use std::{os::unix::fs::PermissionsExt, thread, time::Duration};
+
+    use super::*;
+
+    #[test]
+    #[ignore = "needs root and namespaces"]
+    fn commands_and_their_input_are_the_same_as_under_the_crond_of_busybox() {
+        let place = Place::new();
+        let commands = [
+            r#"date +%F "5\%" 'a  b'"#,
+            "cat%one%two",
+            "a \"b#c\" d",
+            "e\t f   # comment",
+            "one \\\n   two",
+            "g\\\\\nh\n# comment \\\n* * * * * swallowed",
+            "A=b ä $HOME `i` \\n",
+        ];
+        fs::create_dir(place.path("tabs")).unwrap();
+        for (file, shell) in [("crontab", "ours"), ("tabs/root", "theirs")] {
+            let (shell, lines) =
+                (place.path(shell), commands.map(|command| format!("* * * * *\t{command}\n")));
+            fs::write(&shell, "#!/bin/sh\nprintf '[%s] [%s]\\n' \"$2\" \"$(cat)\" >> $0.log\n").unwrap();
+            fs::set_permissions(&shell, fs::Permissions::from_mode(0o755)).unwrap();
+            fs::write(place.path(file), format!("SHELL={}\n{}", shell.display(), lines.concat())).unwrap();
+        }
+        // It would overwrite the pid file of this machine's cron.
+        let script = "mount -t tmpfs none /run && exec busybox crond -f -L /dev/null -c $0";
+        let mut crond = Command::new("unshare");
+        crond.args(["--mount", "sh", "-c", script]).arg(place.path("tabs"));
+        let mut crond = Process::start(crond.stdin(std::process::Stdio::null()));
+        let _replica = start(cron(&place.url(), &place).arg("--dialect=busybox"), &place);
+        // Nothing starts before the next minute.
+        thread::sleep(Duration::from_secs(61));
+        assert!(crond.is_running(), "only the package busybox-static has crond: {}", crond.errors());
+        let seen = |log| place.read(log).lines().map(String::from).collect::<std::collections::BTreeSet<_>>();
+        until("both have run all lines", || {
+            seen("ours.log").len().min(seen("theirs.log").len()) >= commands.len()
+        });
+        assert_eq!(seen("ours.log"), seen("theirs.log"));
+    }
+}

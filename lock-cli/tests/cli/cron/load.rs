@@ -1,0 +1,71 @@
+//! Many jobs at once, and output that nobody reads.
+
+use super::*;
+
+/// Starts jobs that never end, under a limit on open files, and waits until all of them run.
+fn run_together(jobs: usize, soft: u32, hard: u32) {
+    let (redis, place) = (Redis::start(), Place::new());
+    let lines = (0..jobs).map(|job| format!("# name: {job}\n* * * * * * ulimit -n; exec sleep 600\n"));
+    fs::write(place.path("crontab"), lines.collect::<String>()).unwrap();
+    let limit = format!("--nofile={soft}:{hard}");
+    let _replica = start(&mut cron_under(&["prlimit", &limit], &redis.url(), &place), &place);
+    wait_for_lines(&place, jobs);
+    assert!(place.read("out").lines().all(|line| line.ends_with(&format!(": {soft}"))));
+    assert!(!place.read("err").contains("open files"), "{}", place.read("err"));
+}
+
+/// Each line has its own timeout, so that a slow machine passes.
+fn wait_for_lines(place: &Place, lines: usize) {
+    for count in 1..=lines {
+        until("another job has started", || place.read("out").lines().count() >= count);
+    }
+}
+
+#[test]
+fn the_soft_limit_on_files_applies_to_the_commands_but_not_to_the_replica() {
+    run_together(12, 32, 256);
+}
+
+mod full {
+    use std::collections::BTreeSet;
+
+    use jiff::{Timestamp, ToSpan};
+
+    use super::*;
+
+    #[test]
+    fn three_hundred_jobs_run_together_with_1024_files() {
+        run_together(300, 1024, 1024);
+    }
+
+    #[test]
+    fn blocked_output_leaks_nothing_and_stops_no_silent_job() {
+        let (redis, place) = (Redis::start(), Place::new());
+        let loud: String = (0..4).map(|job| format!("* * * * * * printf '\\%050000d' {job}\n")).collect();
+        fs::write(place.path("crontab"), loud + "* * * * * * echo >> out").unwrap();
+        let ((_unread, output), errors) =
+            (std::io::pipe().unwrap(), File::create(place.path("err")).unwrap());
+        let mut replica = Process::at(cron(&redis.url(), &place).stdout(output).stderr(errors));
+        wait_for_lines(&place, 25);
+        let count = |what| fs::read_dir(format!("/proc/{}/{what}", replica.pid())).unwrap().count();
+        assert!(count("task") < 12 && count("fd") < 80, "{} threads, {} files", count("task"), count("fd"));
+        wait_for(&place, "err", "lines dropped: 1");
+        replica.signal(Signal::TERM);
+        assert_eq!(replica.code(), Some(0));
+    }
+
+    #[test]
+    fn a_thousand_jobs_run_once_each_and_nobody_reports_an_outage() {
+        let (redis, place) = (Redis::start(), Place::new());
+        let when = (Timestamp::now() + 45.seconds()).strftime("%S %M %H * * *").to_string();
+        let short: String = (1..1000).map(|job| format!("{when} echo {job}\n")).collect();
+        fs::write(place.path("crontab"), format!("CRON_TZ=UTC\n{when} echo long; exec sleep 600\n{short}"))
+            .unwrap();
+        let _replicas = [(); 3].map(|()| replica(&redis.url(), &place));
+        std::thread::sleep(std::time::Duration::from_secs(45));
+        wait_for_lines(&place, 1000);
+        let (out, errors) = (place.read("out"), place.read("err"));
+        assert_eq!([out.lines().count(), out.lines().collect::<BTreeSet<_>>().len()], [1000; 2]);
+        assert!(!errors.contains("unavailable") && !errors.contains("lost"), "{errors}");
+    }
+}

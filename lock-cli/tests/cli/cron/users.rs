@@ -1,0 +1,51 @@
+//! The user column of a system crontab.
+
+use super::*;
+use crate::support::eventually;
+
+#[test]
+#[ignore = "needs root"]
+fn a_line_runs_as_its_user_without_our_groups_credentials_or_files() {
+    let (redis, place) = (Redis::start_with(Some("s3cr3t")), Place::new());
+    let crontab = "OWN=kept
+        # name: a
+        * * * * * * daemon env; ls -l /proc/$$/fd; echo $(id) $USER $PWD $OWN > /dev/stdout
+        # name: b
+        * * * * * * nobody echo $USER $PWD $POLYLOCK_NAME $POLYLOCK_URL $PPID; sleep 600
+        # name: c
+        * * * * * * root echo $USER ${PGPASSWORD:+inherits}";
+    fs::write(place.path("crontab"), crontab).unwrap();
+    let url = format!("redis://:s3cr3t@{}", redis.url().rsplit(['/', '@']).next().unwrap());
+    let wrapper = ["sh", "-c", "exec setpriv --groups=4 \"$@\" 7> s3cr3t", "sh"];
+    let _replica = start(cron_under(&wrapper, &url, &place).env("PGPASSWORD", "s3cr3t"), &place);
+    let expected =
+        Command::new("sh").args(["-c", "echo a: $(id daemon) daemon $(cd -P ~daemon; pwd) kept"]).output();
+    wait_for(&place, "out", text(&expected.unwrap().stdout));
+    wait_for(&place, "out", "c: root inherits\n");
+    let supervisor = eventually("the user without a home runs", || {
+        Some(place.read("out").split_once("b: nobody / b withheld: ")?.1.split_once('\n')?.0.to_owned())
+    });
+    assert!(!place.read("out").contains("s3cr3t") && !place.read("out").contains("SHIM"));
+    // The supervisor is privileged, so the user's variables must not affect it.
+    let variables = fs::read_to_string(format!("/proc/{supervisor}/environ")).unwrap();
+    assert!(variables.split('\0').all(|variable| !variable.starts_with("OWN=")));
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_line_does_not_run_if_polylock_cannot_become_its_user() {
+    let place = Place::new();
+    fs::write(place.path("crontab"), "* * * * * * daemon echo ran").unwrap();
+    for (wrapper, message) in [
+        (&["setpriv", "--bounding-set=-setuid", "--inh-caps=-setuid"][..], "cannot become the user"),
+        // With this capability, it can read the files of the test wherever they are.
+        (
+            &["setpriv", "--reuid=65534", "--inh-caps=+dac_override", "--ambient-caps=+dac_override"],
+            "line 1: only root on Linux",
+        ),
+    ] {
+        let _replica = start(&mut cron_under(wrapper, &place.url(), &place), &place);
+        wait_for(&place, "err", message);
+    }
+    assert_eq!(place.read("out"), "");
+}
