@@ -1,6 +1,7 @@
 # Alert rules for Prometheus. Add this file to `rule_files`.
 groups:
-  # These need `polylock jobs --prometheus`. If several machines export it, `by (name)` makes one alert of theirs.
+  # These need `polylock jobs --prometheus` or `polylock cron --listen`.
+  # If several machines export the metrics, `by (name)` makes one alert of theirs.
   - name: polylock-jobs
     rules:
       - alert: PolylockJobLate

@@ -17,14 +17,14 @@ services:
 
   worker-2: *worker
 
-  # A crontab. One of the replicas runs each job, and the other one takes over if it fails.
+  # A crontab. One of the replicas runs each job. A job that fails is repeated only if its own line allows more attempts.
   cron:
     # An image of yours that contains `polylock`, the programs of the jobs, and the package tzdata.
     image: example/jobs
     environment:
       POLYLOCK_URL: redis://redis
     volumes: ["./jobs.crontab:/etc/app/crontab:ro"]
-    command: polylock cron /etc/app/crontab --drain 9m
+    command: polylock cron /etc/app/crontab --attempts 1 --drain 9m
     # Longer than --drain, so that a job that runs is finished.
     stop_grace_period: 10m
     deploy: { replicas: 2 }

@@ -59,7 +59,10 @@ spec:
         - name: cron
           # An image of yours that contains `polylock`, the programs of the jobs, and the package tzdata.
           image: example/jobs
-          command: [polylock, cron, /etc/app/crontab, --drain, 9m]
+          # With --attempts 1, a job that fails is repeated only if its own line allows more attempts.
+          command: [polylock, cron, /etc/app/crontab, --attempts, "1", --drain, 9m, --listen, "0.0.0.0:9746"]
+          ports: [{ name: metrics, containerPort: 9746 }]
+          livenessProbe: { httpGet: { path: /healthz, port: metrics }, timeoutSeconds: 10 }
           env:
             - name: POLYLOCK_URL
               valueFrom: { secretKeyRef: { name: polylock, key: url } }
