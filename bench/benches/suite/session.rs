@@ -139,6 +139,10 @@ impl Session {
             link_ms: distant.get(index).map(|(_, time)| *time),
         });
         self.results.commands.insert(running.backend.to_string(), times.collect());
+        if matches!(running.backend, Backend::Redis) {
+            let memory = block_on(suite::replica_memory(Path::new(&polylock), &running.url(None)))?;
+            self.results.replica_mb = Some(memory.map_err(text)?);
+        }
         Ok(())
     }
 

@@ -5,12 +5,14 @@ mod disk;
 mod link;
 pub(crate) mod page;
 pub(crate) mod relay;
+mod replica;
 mod requests;
 mod results;
 
 pub use command::{Program, time_programs};
 pub use disk::sync_time;
 pub use link::Link;
+pub use replica::replica_memory;
 pub use requests::requests_of_a_pair;
 pub use results::{CommandTime, LinkTimes, SuiteResults};
 

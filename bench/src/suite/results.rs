@@ -29,6 +29,8 @@ pub struct SuiteResults {
     /// The programs that run a command under a lock.
     #[serde(default)]
     pub commands: BTreeMap<String, Vec<CommandTime>>,
+    /// The peak memory of `polylock cron` with 1,000 jobs on Redis.
+    pub replica_mb: Option<f64>,
     /// The requests of an acquire and a release, by contender.
     #[serde(default)]
     pub requests: BTreeMap<String, BTreeMap<String, f64>>,
@@ -66,6 +68,7 @@ impl From<Results> for SuiteResults {
             link_times: BTreeMap::new(),
             sync_ms: BTreeMap::new(),
             commands: BTreeMap::new(),
+            replica_mb: None,
             requests: BTreeMap::new(),
             failures: BTreeMap::new(),
         }

@@ -68,7 +68,7 @@ pub(super) fn files(all: &SuiteResults) -> Vec<(&'static str, String)> {
         ("{speed}", shown(speed(results, &contenders, &SPEED))),
         ("{link}", shown(compared(&all.link))),
         ("{disk}", shown(compared(&all.disk))),
-        ("{commands}", shown(commands(all))),
+        ("{commands}", shown(commands(all)) + &all.replica_mb.map(replica).unwrap_or_default()),
         ("{stores}", shown(self::stores(all, &stores))),
         ("{holding}", shown(holding(results, &contenders))),
         ("{method}", method(results)),
@@ -164,6 +164,12 @@ fn stores(all: &SuiteResults, stores: &[Contender]) -> Table {
         );
     }
     table
+}
+
+fn replica(megabytes: f64) -> String {
+    format!(
+        "\nA replica of `polylock cron` that starts 1,000 jobs together on Redis peaks at {megabytes:.0} MB of memory.\n"
+    )
 }
 
 fn commands(all: &SuiteResults) -> Table {
