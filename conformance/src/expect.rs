@@ -7,7 +7,7 @@ macro_rules! expect {
     ($condition:expr $(, $($message:tt)*)?) => {{
         let holds: bool = $condition;
         if !holds {
-            $crate::expect::fail(concat!("`", stringify!($condition), "` to be true"), "false", &context!($($($message)*)?));
+            $crate::expect::fail(concat!("`", stringify!($condition), "` to be true"), "false", context!($($($message)*)?));
         }
     }};
 }
@@ -34,7 +34,7 @@ macro_rules! expect_match {
             seen => $crate::expect::fail(
                 concat!("`", stringify!($seen), "` to be ", stringify!($pattern)),
                 &format!("{seen:?}"),
-                &context!($($($message)*)?),
+                context!($($($message)*)?),
             ),
         }
     };
@@ -46,7 +46,7 @@ macro_rules! compare {
             (seen, expected) => {
                 if !$relation(seen, expected) {
                     let expected = format!("`{}` to be {}{expected:?}", stringify!($seen), $words);
-                    $crate::expect::fail(&expected, &format!("{seen:?}"), &context!($($message)*));
+                    $crate::expect::fail(&expected, &format!("{seen:?}"), context!($($message)*));
                 }
             }
         }
@@ -54,8 +54,8 @@ macro_rules! compare {
 }
 
 macro_rules! context {
-    () => { String::new() };
-    ($($message:tt)+) => { format!("{}: ", format_args!($($message)+)) };
+    () => { "" };
+    ($($message:tt)+) => { &format!("{}: ", format_args!($($message)+)) };
 }
 
 /// Unwinds without calling the panic hook, because the failure belongs in the report and is no crash.
