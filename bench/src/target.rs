@@ -171,7 +171,8 @@ impl fmt::Debug for Target {
     }
 }
 
-#[cfg(all(test, feature = "memory"))]
+#[cfg(test)]
+#[cfg(feature = "memory")]
 mod tests {
     use super::*;
 
