@@ -42,6 +42,8 @@ const DEMANDING: &[(&str, usize)] = &[
     // Each check races three clients as fast as the server answers.
     ("cli check::", PLACES / 4),
     ("check_passes_every_time", PLACES / 2),
+    ("cron::load::full::", PLACES),
+    ("conformance::full::", PLACES / 2),
     ("storm::", ONE_AT_A_TIME),
     ("awkward_commands", PLACES / 2),
     ("commands_of_another_user", PLACES / 2),
