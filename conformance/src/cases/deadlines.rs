@@ -3,7 +3,7 @@
 //! A lease has ended too early if a rival's grant *arrives* before its end, and too late if requests that were *sent* after
 //! its end find the lock busy. A slow client can cause neither.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 use lock_core::{
     ErrorKind, FencingToken, Name,
@@ -18,6 +18,7 @@ use crate::{
     Need, Test,
     case::{Case, Failure, Outcome, case},
     law::Law,
+    poll_times::poll_times,
     raw_client::RawClient,
     raw_store::RawStore,
     soak::stalls::Stalls,
@@ -30,8 +31,10 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_grant_inherits_no_deadline_from_the_last_holder),
     case!(renewals_restart_the_lease_and_do_not_add_up),
     case!(repeated_acquires_restart_the_lease_and_do_not_add_up),
+    case!(a_reply_that_is_read_late_adds_nothing_to_the_lease),
     case!(a_waiter_that_asks_again_keeps_its_place, Need::Promised(Promise::Fifo)),
     case!(requests_of_other_claims_move_no_deadline).checks(Law::Exact),
+    case!(a_busy_attempt_does_not_shorten_the_holders_lease).checks(Law::Exact),
     case!(an_owner_whose_lease_has_ended_gets_a_larger_token).checks(Law::Idempotent),
     case!(an_owner_whose_lease_has_ended_writes_no_record, RECORDS).checks(Law::OnlyHolder),
     case!(a_record_moves_no_deadline_and_outlives_it, RECORDS).checks(Law::Beside),
@@ -61,6 +64,18 @@ fn still_running(lease: Lease) -> Outcome {
         return Ok(());
     }
     Err(Failure::untested("the machine or the server stalled until a lease had ended"))
+}
+
+/// Pauses a request at each of its first `await`s, for at most half of the lease in total.
+async fn with_pauses<T: Send>(request: impl Future<Output = T> + Send, lease: Lease) -> T {
+    let mut request = pin!(request);
+    for _ in 0..5 {
+        if let Some(answer) = poll_times(&mut request, 1).await {
+            return answer;
+        }
+        sleep(lease.length / 10).await;
+    }
+    request.await
 }
 
 /// A held lock whose lease a case observes.
@@ -196,6 +211,23 @@ async fn repeated_acquires_restart_the_lease_and_do_not_add_up(test: Test) -> Ou
     scene.ends_on_time().await
 }
 
+/// Finds a backend that reads the clock after the reply, even if the suite cannot delay its connection.
+async fn a_reply_that_is_read_late_adds_nothing_to_the_lease(test: Test) -> Outcome {
+    let mut scene = Scene::new(test).await?;
+    let renewal = with_pauses(scene.holder.renew(&scene.claim), scene.lease).await?;
+    still_running(scene.lease)?;
+    let Renewal::Kept(lease) = renewal else {
+        return Err(Failure::new("expected Kept for a renewal within the lease").but(&renewal));
+    };
+    scene.restart(lease);
+    scene.ends_on_time().await?;
+
+    let grant = with_pauses(scene.rival.held(&scene.claim), scene.lease).await;
+    still_running(scene.lease)?;
+    scene.restart(grant?.lease);
+    scene.ends_on_time().await
+}
+
 /// The first waiter asks for longer than its lease, and is still ahead of the second and of a single try.
 async fn a_waiter_that_asks_again_keeps_its_place(test: Test) -> Outcome {
     let (client, name) = (test.raw_client().await?, test.name());
@@ -236,6 +268,22 @@ async fn requests_of_other_claims_move_no_deadline(test: Test) -> Outcome {
     holder.held(&beside).await?;
     holder.renew(&beside).await?;
     scene.ends_on_time().await
+}
+
+/// Finds a backend that sets the lock's expiry whether or not the attempt has succeeded.
+async fn a_busy_attempt_does_not_shorten_the_holders_lease(test: Test) -> Outcome {
+    let (holder, rival) = (test.raw_client().await?, test.raw_client().await?);
+    let claim = test.long_claim(&test.name());
+    let lease = holder.held(&claim).await?.lease;
+    for queue in [false, true] {
+        let attempt = test.claim(&claim.name).queued(queue);
+        rival.answer(|| rival.backend.acquire(&attempt)).await?;
+    }
+    sleep(test.lease() + test.grace() + test.fixture().guarantees().expiry_lag).await;
+    let renewal = holder.renew(&claim).await?;
+    still_running(lease)?;
+    expect_match!(renewal, Renewal::Kept(_), "other owners had asked for the lock with a shorter lease");
+    Ok(())
 }
 
 async fn an_owner_whose_lease_has_ended_gets_a_larger_token(test: Test) -> Outcome {

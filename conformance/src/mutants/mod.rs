@@ -78,6 +78,8 @@ pub const LAW_MUTANTS: &[LawMutant] = mutants! {
     "lease-shorter-than-reported"          OverstatesLease     "deadlines::a_grant_inherits_no_deadline_from_the_last_holder"
     "lease-longer-than-reported"           KeepsTooLong        "deadlines::a_grant_inherits_no_deadline_from_the_last_holder"
     "renewal-of-another-owners-lease"      RenewsAnyone        "deadlines::requests_of_other_claims_move_no_deadline"
+    "busy-attempt-that-shortens-the-lease" BusyShortens        "deadlines::a_busy_attempt_does_not_shorten_the_holders_lease"
+    "lease-counted-from-after-a-pause"     SinceResuming       "deadlines::a_reply_that_is_read_late_adds_nothing_to_the_lease"
     "waiter-that-loses-its-place"          Requeues            "deadlines::a_waiter_that_asks_again_keeps_its_place"
     "token-kept-through-expiry"            TokenRepeats        "deadlines::an_owner_whose_lease_has_ended_gets_a_larger_token"
     "record-of-an-expired-claim"           WritesForAnyone     "deadlines::an_owner_whose_lease_has_ended_writes_no_record"

@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     ArrivesLate,
+    BusyShortens,
     ChecksThenFrees,
     ChecksThenTakes,
     DropLivesOn,
@@ -50,6 +51,7 @@ pub(super) enum Fault {
     Requeues,
     SinceJoining,
     SinceReply,
+    SinceResuming,
     SwallowsRelease,
     TokenInflates,
     TokenRepeats,
@@ -195,6 +197,11 @@ impl Mutant {
                 let grant = Grant::new(FencingToken::new(token + 1), Lease::new(Moment::now(), claim.lease));
                 return Ok(self.granted(claim, grant));
             }
+            Fault::BusyShortens => {
+                if let Some(holder) = last_holder(&claim.name).filter(|holder| holder.lease > claim.lease) {
+                    self.backend.release(&holder).await?;
+                }
+            }
             Fault::TryStays if !claim.queue => {
                 tokio::spawn(stay(self.backend.clone(), claim.clone()));
             }
@@ -287,6 +294,11 @@ impl Backend for Mutant {
 
     async fn renew(&self, claim: &Claim) -> Result<Renewal> {
         let joining = Moment::now();
+        let mut paused = Duration::ZERO;
+        if self.fault == Fault::SinceResuming {
+            tokio::task::yield_now().await;
+            paused = Moment::now().saturating_since(joining);
+        }
         if let Some(holder) = last_holder(&claim.name)
             && (self.fault == Fault::RenewAdds
                 || self.fault == Fault::RenewsAnyone && holder.owner != claim.owner)
@@ -306,6 +318,8 @@ impl Backend for Mutant {
         match self.backend.renew(claim).await {
             Ok(Renewal::Kept(mut lease)) => {
                 server().leases.insert(claim.owner, lease);
+                // The error is exaggerated, so that no server's expiry lag hides it.
+                lease.since = lease.since + 100 * paused;
                 if self.fault == Fault::SinceReply {
                     lease.since = late(claim);
                 }
