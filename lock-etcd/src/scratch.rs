@@ -37,7 +37,9 @@ struct KeyRange {
 #[async_trait]
 impl Namespace for KeyRange {
     fn location(&self) -> String {
-        format!("the keys that begin with {}", self.prefix)
+        // The text before an `@` may be the end of a password whose `/` was not percent-encoded.
+        let masked = self.prefix.rsplit_once('@').map(|(_, rest)| format!("***@{rest}"));
+        format!("the keys that begin with {}", masked.as_ref().unwrap_or(&self.prefix))
     }
 
     async fn remove(&self) -> Result<Option<String>> {

@@ -33,7 +33,9 @@ struct Subtree {
 #[async_trait]
 impl Namespace for Subtree {
     fn location(&self) -> String {
-        format!("the node {}", self.path)
+        // The text before an `@` may be the end of a password whose `/` was not percent-encoded.
+        let masked = self.path.rsplit_once('@').map(|(_, rest)| format!("***@{rest}"));
+        format!("the node {}", masked.as_ref().unwrap_or(&self.path))
     }
 
     async fn remove(&self) -> Result<Option<String>> {

@@ -235,3 +235,12 @@ mod full {
         }
     }
 }
+
+#[cfg(all(feature = "etcd", feature = "zookeeper"))]
+#[test]
+fn a_password_that_is_mistaken_for_a_path_is_not_shown() {
+    for url in ["etcd://me:p@ss/s3cr3t@host/app", "zookeeper://me:p@ss/s3cr3t@host/app"] {
+        let shown = polylock::backend::scratch(url).unwrap().to_string();
+        assert!(shown.contains("***@host/app/") && !shown.contains("s3cr3t"), "{shown}");
+    }
+}
