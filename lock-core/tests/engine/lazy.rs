@@ -72,6 +72,13 @@ async fn nothing_is_guaranteed_before_the_first_connection() {
 }
 
 #[tokio::test]
+async fn a_copier_connects_before_it_decides_whether_to_scan() {
+    let (locks, attempts) = lazy(patient(), async |_| Ok(Memory::new()));
+    locks.copier(&[]).await.unwrap();
+    assert_eq!(attempts.load(SeqCst), 1);
+}
+
+#[tokio::test]
 async fn closing_does_not_connect() {
     let (locks, attempts) = lazy(patient(), async |_| Ok(Memory::new()));
     assert!(locks.close(secs(1)).await.is_empty());

@@ -41,6 +41,10 @@ impl Locks {
     ///
     /// Dropping the future has no effect.
     pub async fn copier(&self, names: &[Name]) -> Result<Copier> {
+        // The guarantees are unknown before the first connection.
+        if !self.engine.has_connected() {
+            self.ensure_connected().await?;
+        }
         let scanned = if self.guarantees().records { scan(self, names).await? } else { HashMap::new() };
         Ok(Copier { source: self.clone(), scanned })
     }
