@@ -168,7 +168,7 @@ impl Lock {
     /// Keep the returned guard in a variable: discarding it releases the lock immediately, and the compiler does not warn you.
     ///
     /// Rust does not warn about an unused `Option`, so the code after `lock.acquire_within(timeout).await?;` runs
-    /// without the lock. Handle `None`, or turn it into an error, and the compiler does warn about a discarded guard:
+    /// without the lock. If you turn `None` into an error, you get a plain guard, which Rust warns you not to discard:
     ///
     /// ```
     /// # async fn charge(lock: lock_core::Lock, timeout: std::time::Duration) -> lock_core::Result<()> {

@@ -58,9 +58,9 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// Returns an error if the locks are closed, or if the server refuses the job at startup, for example because of a
-    /// wrong password. Later errors, and the errors and panics of the work, are logged with `tracing`, and the job
-    /// continues. It waits out an outage of any length.
+    /// Returns an error if the locks are closed, if the machine's time zone cannot be loaded, or if the server refuses
+    /// the job at startup, for example because of a wrong password. Other errors, including the errors and panics of the
+    /// work, are logged with `tracing`, and the job continues. It waits out an outage of any length.
     ///
     /// # Cancel safety
     ///
