@@ -172,7 +172,7 @@ impl<'a> Reader<'a> {
             FirstWord::User => return Err(why),
             // The shell would not find that program, and would run the rest of the line with our privileges.
             FirstWord::Account => self.refuse_here(why)?,
-            FirstWord::Doubtful if self.dialect.is_none() => {
+            FirstWord::Doubtful if matches!(self.dialect, None | Some(Dialect::Cron)) => {
                 self.warn(format!("`{first}` is taken as a program; if it is a user name, add --system"));
             }
             _ => {}

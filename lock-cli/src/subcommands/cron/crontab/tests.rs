@@ -131,6 +131,30 @@ fn a_user_column_is_recognised_only_where_it_is_evident() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_line_that_may_name_a_user_is_refused_or_gets_a_warning() {
+    for command in ["nobody -q true; id", "-n nobody true; id", "nobody:nogroup true; id"] {
+        let (_, why) = jobs(&format!("@daily {command}")).unwrap_err();
+        assert!(why.contains("looks like a user name"), "{command}: {why}");
+    }
+    for command in ["stranger /bin/sh; id", "sync A=1 true; id"] {
+        let warnings = warnings("--dialect cron", &format!("@daily {command}"));
+        assert!(warnings.contains("add --system"), "{command}: {warnings}");
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_program_that_only_bash_may_find_is_not_taken_for_a_user() {
+    let file = |command: &str| format!("SHELL=/bin/bash\nBASH_ENV=/app/env\n@daily {command}");
+    for command in ["nobody true", "nobody db", "nobody --all >log"] {
+        let job = first_job("", &file(command));
+        assert_eq!((job.user.as_deref(), &*job.command), (None, command));
+    }
+    assert!(jobs(&file("nobody true && id")).unwrap_err().1.contains("write its path"));
+}
+
+#[test]
 fn what_is_probably_a_mistake_gets_a_warning() {
     for (text, warning) in [
         ("MAILTO=\n@daily true\nMAILTO=me\n@daily false", "4: MAILTO is ignored"),

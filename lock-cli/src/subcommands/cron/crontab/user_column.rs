@@ -3,7 +3,7 @@
 //! The path of the file proves nothing, because images often keep an ordinary crontab in `/etc/cron.d`. Nor does the name
 //! of an account, because `node`, `mail` and `backup` are also programs.
 
-use std::path::Path;
+use std::{env, path::Path};
 
 use super::{entries::Entry, programs::Programs, shell::first_word};
 use crate::process::Accounts;
@@ -13,7 +13,7 @@ use crate::process::Accounts;
 pub(super) enum FirstWord {
     /// The line makes sense only with a user column.
     User,
-    /// It is an account and no program, but the rest of the line does not look like a command either.
+    /// It is an account and no program, but the line is not evidently a user and a command either.
     Account,
     /// It is read as a program, but the user should be told that it could be an account.
     Doubtful,
@@ -24,8 +24,21 @@ pub(super) enum FirstWord {
 
 impl FirstWord {
     pub(super) fn of(entry: &Entry, accounts: &Accounts) -> Self {
-        let Some((word, command)) = split(&entry.rest) else { return Self::Program };
         let programs = Programs::new(&entry.variables, entry.variables.get("HOME").map(Path::new));
+        // With one of these, the shell acts on a part of the line even if it does not find the first word.
+        let does_more = entry.rest.contains([';', '&', '|', '>', '`', '(']);
+        let Some((word, command)) = split(&entry.rest) else {
+            // The BSDs also have `user:group`, and the flags `-q` and `-s`.
+            let (word, rest) = first_word(without_flag(&entry.rest));
+            let user = word.split_once(':').map_or(word, |(user, _)| user);
+            let has_form =
+                user != word || entry.rest.starts_with("-n") || matches!(first_word(rest).0, "-q" | "-s");
+            let is_account = has_form && does_more && accounts.find(user).is_some() && !programs.exists(word);
+            return if is_account { Self::Account } else { Self::Program };
+        };
+        // That file can extend PATH or define functions, so bash may find a program that we do not.
+        let has_startup_file = entry.variables.get("SHELL").is_some_and(|shell| shell.ends_with("bash"))
+            && (entry.variables.contains_key("BASH_ENV") || env::var_os("BASH_ENV").is_some());
         let next = first_word(command).0;
         let is_syntax = ["cd /", "if ", "[ ", "test -d /", "test -e /", "test -f /", "test -x /"]
             .iter()
@@ -36,9 +49,10 @@ impl FirstWord {
             _ if word == "root" => Self::User,
             (false, true) => Self::Program,
             _ if is_syntax => Self::User,
-            (true, false) if is_command() => Self::User,
+            (true, false) if has_startup_file && !does_more => Self::Doubtful,
+            (true, false) if !has_startup_file && is_command() => Self::User,
             (true, false) => Self::Account,
-            (true, true) if !is_command() => Self::Either,
+            (true, true) if !is_command() && !next.contains('=') => Self::Either,
             _ => Self::Doubtful,
         }
     }
