@@ -11,7 +11,7 @@ use crate::step::{Result, cargo, stdout_of};
 /// lets a test pause the clock, and those of clap change only the command's screens.
 const HARMLESS: &str = "axum/http1 axum/tokio clap/color clap/suggestions clap_builder/color clap_builder/suggestions \
                         getrandom/std hashbrown/default-hasher hashbrown/raw hashbrown/raw-entry lock-bench/peers \
-                        lock-bench/suite polylock/macros polylock/metrics polylock-cli/bench-peers \
+                        lock-bench/suite polylock/macros polylock/metrics polylock-cli/bench-peers polylock-cli/conformance \
                         redis/tls-rustls redis/tokio-rustls-comp rustix/pty serde/alloc serde/rc serde_core/rc \
                         tokio/rt-multi-thread tokio/test-util zerocopy/derive zerocopy/zerocopy-derive";
 
