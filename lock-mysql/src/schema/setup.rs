@@ -25,7 +25,7 @@ use crate::{
     },
 };
 
-/// How often the creation of the tables is repeated if other clients create them at the same time.
+/// How often the setup of the tables is repeated if other clients create them at the same time.
 const RETRIES: u32 = 5;
 
 /// Creates the tables if they do not exist, converts those of an earlier release, finds out what kind of
@@ -37,40 +37,52 @@ const RETRIES: u32 = 5;
 /// their engine has no transactions. `ForeignData` if polylock has not created them, or their keys are damaged.
 pub(crate) async fn set_up(pools: &Pools, table: &Table) -> Result<(Guarantees, Statements), Failure> {
     // The second login follows the first, so that a wrong password is tried only once.
-    let connection = pools.here().checkout().await?;
+    let mut connection = pools.here().checkout().await?;
     let for_renewals = async {
         // Only an acquire needs this connection, and reports the error.
         let _ = pools.background().ready().await;
         Ok(())
     };
-    Ok(tokio::try_join!(prepare(connection, pools.here().connector(), table), for_renewals)?.0)
+    let prepared = async {
+        let connector = pools.here().connector();
+        let mut retries_left = RETRIES;
+        let (guarantees, statements) = loop {
+            match prepare(&mut connection, connector, table).await {
+                // Galera can report a conflict while other clients create the tables. Every step is safe to repeat.
+                Err(failure) if failure.class() == Class::Conflict && retries_left > 0 => retries_left -= 1,
+                outcome => break outcome?,
+            }
+        };
+        // What is not deleted now is deleted another time.
+        let _ = timeout(connector.timeout(), delete_unused(connection, &statements)).await;
+        Ok::<_, Failure>((guarantees, statements))
+    };
+    Ok(tokio::try_join!(prepared, for_renewals)?.0)
 }
 
 async fn prepare(
-    mut connection: PooledConnection,
+    connection: &mut PooledConnection,
     connector: &Connector,
     table: &Table,
 ) -> Result<(Guarantees, Statements), Failure> {
     let names = [table.locks(), &table.queues()];
-    let mut tables = connector.step(existing_tables(&mut connection, names)).await?;
+    let mut tables = connector.step(existing_tables(connection, names)).await?;
     if tables.len() < 2 {
-        create_tables(&mut connection, connector, table, String::new()).await?;
-        tables = connector.step(existing_tables(&mut connection, names)).await?;
+        create_tables(connection, connector, table, String::new()).await?;
+        tables = connector.step(existing_tables(connection, names)).await?;
     }
     if tables.iter().any(|existing| existing.comment != FORMAT) {
-        require_writable(&mut connection, connector).await?;
-        migrate(&mut connection, connector, table).await?;
-        tables = connector.step(existing_tables(&mut connection, names)).await?;
+        require_writable(connection, connector).await?;
+        migrate(connection, connector, table).await?;
+        tables = connector.step(existing_tables(connection, names)).await?;
     }
     for existing in &tables {
         check_table(table, existing)?;
     }
-    connector.step(check_keys(&mut connection, table)).await?;
+    connector.step(check_keys(connection, table)).await?;
 
-    let guarantees = guarantees::read(&mut connection, connector).await?;
-    let statements = Statements::new(table, connector.step(dialect(&mut connection)).await?);
-    // What is not deleted now is deleted another time.
-    let _ = timeout(connector.timeout(), delete_unused(connection, &statements)).await;
+    let guarantees = guarantees::read(connection, connector).await?;
+    let statements = Statements::new(table, connector.step(dialect(connection)).await?);
     Ok((guarantees, statements))
 }
 
