@@ -35,7 +35,7 @@ fn a_line_runs_as_its_user_without_our_groups_credentials_or_files() {
 #[ignore = "needs root"]
 fn a_line_does_not_run_if_polylock_cannot_become_its_user() {
     let place = Place::new();
-    fs::write(place.path("crontab"), "* * * * * * daemon echo ran").unwrap();
+    fs::write(place.path("crontab"), "* * * * * * daemon /bin/echo ran").unwrap();
     for (wrapper, message) in [
         (&["setpriv", "--bounding-set=-setuid", "--inh-caps=-setuid"][..], "cannot become the user"),
         // With this capability, it can read the files of the test wherever they are.

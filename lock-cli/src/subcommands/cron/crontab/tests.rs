@@ -126,20 +126,31 @@ fn a_user_column_is_recognised_only_where_it_is_evident() {
         let job = first_job("--check", text);
         assert_eq!((job.user.as_deref(), &*job.command), (user, command), "{text}");
     }
+    assert!(warnings("--check", "@daily nobody /bin/sh").contains("confirm that with --system"));
     assert_eq!(first_job("--check --system", "@daily sync report").user.unwrap(), "sync");
     assert!(read_with("--system", "@daily /bin/sh x").unwrap_err().1.contains("expected a user"));
 }
 
 #[test]
 #[cfg(target_os = "linux")]
-fn a_line_that_may_name_a_user_is_refused_or_gets_a_warning() {
-    for command in ["nobody -q true; id", "-n nobody true; id", "nobody:nogroup true; id"] {
-        let (_, why) = jobs(&format!("@daily {command}")).unwrap_err();
-        assert!(why.contains("looks like a user name"), "{command}: {why}");
-    }
-    for command in ["stranger /bin/sh; id", "sync A=1 true; id"] {
-        let warnings = warnings("--dialect cron", &format!("@daily {command}"));
-        assert!(warnings.contains("add --system"), "{command}: {warnings}");
+fn a_line_that_may_name_a_user_keeps_its_meaning_and_gets_a_warning() {
+    for (command, other_line) in [
+        ("nobody db", ""),
+        ("nobody sync", ""),
+        ("nobody $REPORT; true", ""),
+        ("nobody -q true; id", ""),
+        ("-n nobody true; id", ""),
+        ("nobody:nogroup true; id", ""),
+        ("nobody /bin/sh", "@daily /bin/true"),
+        ("nobody /bin/sh", "@daily sync /tmp"),
+        ("stranger /bin/sh; id", ""),
+        ("stranger test -f /archive", ""),
+        ("sync A=1 true; id", ""),
+    ] {
+        let text = format!("@daily {command}\n{other_line}");
+        let job = first_job("", &text);
+        assert_eq!((job.user.as_deref(), &*job.command), (None, command.trim_start_matches("-n ")));
+        assert!(warnings("", &text).contains("add --system"), "{text}");
     }
 }
 
@@ -147,11 +158,10 @@ fn a_line_that_may_name_a_user_is_refused_or_gets_a_warning() {
 #[cfg(target_os = "linux")]
 fn a_program_that_only_bash_may_find_is_not_taken_for_a_user() {
     let file = |command: &str| format!("SHELL=/bin/bash\nBASH_ENV=/app/env\n@daily {command}");
-    for command in ["nobody true", "nobody db", "nobody --all >log"] {
+    for command in ["nobody /bin/sh", "nobody true && id", "nobody --all >log"] {
         let job = first_job("", &file(command));
         assert_eq!((job.user.as_deref(), &*job.command), (None, command));
     }
-    assert!(jobs(&file("nobody true && id")).unwrap_err().1.contains("write its path"));
 }
 
 #[test]
@@ -228,7 +238,7 @@ fn an_error_names_its_line_and_its_cause() {
         ("0 * * * * * * x", 1, "add --dialect supercronic"),
         ("0 0 1 1 * 2030 x", 1, "a field too many"),
         ("0 0 0 * * sunday x", 1, "a field too many"),
-        ("@daily nobody $REPORT; true", 1, "looks like a user name"),
+        ("@daily nobody cd /app; true\n@daily /bin/x", 1, "looks like a user name"),
         ("@daily * x", 1, "a field too many"),
         ("@daily -q x", 1, "remove any flag"),
         ("0 22-3 * * * x", 1, "add --dialect busybox"),
