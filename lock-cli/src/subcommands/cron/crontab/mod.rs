@@ -84,6 +84,12 @@ impl<'a> Reader<'a> {
             cron.system || (matches!(dialect, None | Some(Dialect::Cron)) && user_column::is_evident(&words));
         let mut reader = Self { cron, dialect, accounts, has_users, number: 0, jobs: Vec::new(), warnings };
         reader.warn_about_file(&entries);
+        let is_inferred = has_users && !cron.system && !words.contains(&FirstWord::User);
+        if let Some(entry) = entries.first().filter(|_| is_inferred) {
+            let warning = "the word after the schedule is taken as a user name; confirm that with --system, or write \
+                           its path if it is a program";
+            reader.warnings.push((entry.number, warning.into()));
+        }
         for (entry, word) in entries.into_iter().zip(words) {
             reader.number = entry.number;
             reader.read_job(entry, word).map_err(|why| (reader.number, why))?;
@@ -164,14 +170,17 @@ impl<'a> Reader<'a> {
         if command.is_empty() || command.starts_with('-') {
             return Err("expected a command after the schedule; remove any flag before it, except -n".into());
         }
-        let why = format!(
-            "`{first}` looks like a user name; give every line a user and add --system, or remove `{first}`. If it is a \
-             program, write its path"
-        );
         match word {
-            FirstWord::User => return Err(why),
-            // The shell would not find that program, and would run the rest of the line with our privileges.
-            FirstWord::Account => self.refuse_here(why)?,
+            FirstWord::User => {
+                return Err(format!(
+                    "`{first}` looks like a user name; give every line a user and add --system, or remove `{first}`. If \
+                     it is a program, write its path"
+                ));
+            }
+            FirstWord::ProbablyUser | FirstWord::Account => self.warn(format!(
+                "`{first}` is a user name and is not on the PATH, but it is taken as a program, so the whole line runs \
+                 as the user of polylock; if you mean the user, give every line a user and add --system"
+            )),
             FirstWord::Doubtful if matches!(self.dialect, None | Some(Dialect::Cron)) => {
                 self.warn(format!("`{first}` is taken as a program; if it is a user name, add --system"));
             }

@@ -1,7 +1,8 @@
 //! Recognising the user column of a system crontab.
 //!
 //! The path of the file proves nothing, because images often keep an ordinary crontab in `/etc/cron.d`. Nor does the name
-//! of an account, because `node`, `mail` and `backup` are also programs.
+//! of an account, because `node`, `mail` and `backup` are also programs. A program that is missing when the file is read
+//! may be installed later, or be a function of the shell, so that alone is never a reason to refuse the file.
 
 use std::{env, path::Path};
 
@@ -13,6 +14,8 @@ use crate::process::Accounts;
 pub(super) enum FirstWord {
     /// The line makes sense only with a user column.
     User,
+    /// It is an account and no program, and the absolute path of a program follows.
+    ProbablyUser,
     /// It is an account and no program, but the line is not evidently a user and a command either.
     Account,
     /// It is read as a program, but the user should be told that it could be an account.
@@ -40,17 +43,15 @@ impl FirstWord {
         let has_startup_file = entry.variables.get("SHELL").is_some_and(|shell| shell.ends_with("bash"))
             && (entry.variables.contains_key("BASH_ENV") || env::var_os("BASH_ENV").is_some());
         let next = first_word(command).0;
-        let is_syntax = ["cd /", "if ", "[ ", "test -d /", "test -e /", "test -f /", "test -x /"]
-            .iter()
-            .any(|start| command.starts_with(start));
+        let begins_with = |starts: &[&str]| starts.iter().any(|start| command.starts_with(*start));
         // A path that exists and is no program is an argument, as in `backup /home`.
         let is_command = || programs.exists(next) || (next.contains("bin/") && !Path::new(next).exists());
+        let names_a_path = || (next.starts_with('/') && is_command()) || begins_with(&["test -x /"]);
         match (accounts.find(word).is_some(), programs.exists(word)) {
             _ if word == "root" => Self::User,
             (false, true) => Self::Program,
-            _ if is_syntax => Self::User,
-            (true, false) if has_startup_file && !does_more => Self::Doubtful,
-            (true, false) if !has_startup_file && is_command() => Self::User,
+            _ if begins_with(&["cd /", "if ", "[ "]) => Self::User,
+            (true, false) if !has_startup_file && names_a_path() => Self::ProbablyUser,
             (true, false) => Self::Account,
             (true, true) if !is_command() && !next.contains('=') => Self::Either,
             _ => Self::Doubtful,
@@ -58,9 +59,10 @@ impl FirstWord {
     }
 }
 
-/// Returns `true` if some line needs a user column, and no line contradicts that.
+/// Returns `true` if some line needs a user column and no line contradicts that, or if every line probably has one.
 pub(super) fn is_evident(words: &[FirstWord]) -> bool {
-    words.contains(&FirstWord::User) && !words.contains(&FirstWord::Program)
+    (words.contains(&FirstWord::User) && !words.contains(&FirstWord::Program))
+        || words.iter().all(|word| *word == FirstWord::ProbablyUser)
 }
 
 /// Splits what follows the schedule into a user and a command, if it has that form.
