@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import gc
 import time
 import uuid
 from collections.abc import Awaitable, Callable, Iterator
@@ -23,6 +22,7 @@ TICK = 0.002
 
 Kind = Literal["exclusive", "reentrant", "semaphore", "any"]
 Helper = Literal["none", "wait_for", "shield", "to_thread", "executor"]
+CANCELLABLE = "none", "wait_for"
 
 
 @dataclass
@@ -73,7 +73,6 @@ class Program:
             task = loop.create_task(self.act(actor))
             if actor.cancelled_after is not None and actor.runs_in == "task":
                 loop.call_later(actor.cancelled_after * TICK, task.cancel)
-        del task  # the traceback of a cancelled task may refer to a guard
         try:
             await self.until(lambda: len(asyncio.all_tasks()) == 1 and not self.threads, "it hangs")
             await self.until(lambda: not self.locks.names(self.name), "a lock stays held")
@@ -82,12 +81,10 @@ class Program:
             self.locks.close()
 
     async def until(self, condition: Callable[[], bool], fault: str) -> None:
-        deadline, rounds = time.monotonic() + PATIENCE, 0
+        deadline = time.monotonic() + PATIENCE
         while not self.faults and not condition():
             assert time.monotonic() < deadline, fault
             await asyncio.sleep(TICK)
-            if (rounds := rounds + 1) % 200 == 0:
-                gc.collect()
 
     async def act(self, actor: Actor) -> None:
         def in_thread() -> None:
@@ -115,13 +112,24 @@ class Program:
         if step.form == "with":
             async with lock as guard, lock if self.kind == "reentrant" else contextlib.nullcontext():
                 return await self.work_async(step, guard)
-        guard = await through(step.acquires_through, lock.acquire, lock.acquire_async)
+        guard = await self.acquire(step.acquires_through)
         if not self.hand_over(step, guard):
             try:
                 await self.work_async(step, guard)
             finally:
-                target = lock if step.form == "lock.release" else guard
-                await through(step.releases_through, target.release, target.release_async)
+                await release(step.releases_through, lock if step.form == "lock.release" else guard, guard)
+
+    async def acquire(self, helper: Helper) -> polylock.Guard:
+        """If the helper outlives a cancellation, a correct program releases what the helper acquires."""
+        call = through(helper, self.lock.acquire, self.lock.acquire_async)
+        if helper in CANCELLABLE:
+            return await call
+        acquiring = asyncio.ensure_future(call)
+        try:
+            return await asyncio.shield(acquiring)
+        except asyncio.CancelledError:
+            (await acquiring).release()
+            raise
 
     def hand_over(self, step: Step, guard: polylock.Guard) -> bool:
         """Leaves the work to another thread, while the actor goes on to its next step."""
@@ -171,6 +179,17 @@ class Program:
                 self.faults.append(repr(error))
 
 
+async def release(helper: Helper, target: polylock.Lock | polylock.Guard, guard: polylock.Guard) -> None:
+    """Releases the lock even if a cancellation arrives before the helper has started."""
+    call = through(helper, target.release, target.release_async)
+    try:
+        await (call if helper in CANCELLABLE else asyncio.shield(call))
+    except asyncio.CancelledError:
+        if helper == "wait_for":
+            guard.release()
+        raise
+
+
 def through(helper: Helper, blocking: Callable[[], Any], asynchronous: Any) -> Awaitable[Any]:
     match helper:
         case "none":
@@ -185,7 +204,6 @@ def through(helper: Helper, blocking: Callable[[], Any], asynchronous: Any) -> A
             return asyncio.get_running_loop().run_in_executor(None, blocking)
 
 
-@pytest.mark.filterwarnings("ignore:the lock .* is released because")
 @seed(1)
 @settings(
     max_examples=80,

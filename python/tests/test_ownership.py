@@ -37,10 +37,6 @@ def until_somebody_waits() -> None:
     until(lambda: LOCKS.status("a").waiting)
 
 
-def until_all_are_free() -> None:
-    until(lambda: (gc.collect(), not LOCKS.names())[1])
-
-
 @pytest.mark.parametrize("helper", HELPERS)
 def test_a_task_releases_its_own_choice(helper: str) -> None:
     gpus = LOCKS.lock_any(["gpu0", "gpu1"])
@@ -136,44 +132,69 @@ def test_a_block_can_release_its_lock_for_a_while() -> None:
 
 
 @pytest.mark.parametrize("helper", HELPERS)
-def test_the_lock_of_a_failed_task_is_released(helper: str) -> None:
+@pytest.mark.parametrize("failure", [OSError, asyncio.CancelledError])
+def test_a_lock_outlives_the_failed_task_that_acquired_it(helper: str, failure: type[BaseException]) -> None:
     lock = LOCKS.lock("a")
 
-    async def request() -> None:
+    async def start_up() -> None:
         await HELPERS[helper](lock)
-        raise OSError
+        raise failure
+
+    with contextlib.suppress(failure):
+        asyncio.run(start_up())
+    gc.collect()
+    assert lock.locked()
+    lock.release()
+    assert not lock.locked()
+
+
+def test_a_lock_outlives_the_thread_that_acquired_it() -> None:
+    lock = LOCKS.lock("a")
+    (start_up := threading.Thread(target=lock.acquire)).start()
+    start_up.join()
+    gc.collect()
+    assert lock.locked()
+    lock.release()
+    assert not lock.locked()
+
+
+def test_a_lock_that_is_granted_after_its_task_has_ended_stays_held() -> None:
+    lock, pending = LOCKS.lock("a"), []
+
+    async def start_up() -> None:
+        pending.append(asyncio.create_task(lock.acquire_async()))
 
     async def main() -> None:
-        with contextlib.suppress(OSError):
-            await asyncio.create_task(request())
-        await asyncio.to_thread(until_all_are_free)
+        async with lock:
+            await asyncio.create_task(start_up())
+        await pending.pop()
+
+    asyncio.run(main())
+    gc.collect()
+    assert lock.locked()
+    lock.release()
+
+
+@pytest.mark.usefixtures("impatient")
+def test_a_wait_for_the_lock_of_a_finished_thread_warns(caplog: pytest.LogCaptureFixture) -> None:
+    lock = LOCKS.lock("a")
+    (start_up := threading.Thread(target=lock.acquire)).start()
+    start_up.join()
+    with ThreadPoolExecutor() as pool:
+        waiter = pool.submit(LOCKS.locked("a")(int))
+        until(lambda: waiter.done() or "another thread or task" in caplog.text)
+        assert not waiter.done()
+        lock.release()
+
+
+@pytest.mark.parametrize("helper", HELPERS)
+def test_a_lock_is_released_when_its_object_and_its_guard_are_gone(helper: str) -> None:
+    async def main() -> None:
+        await HELPERS[helper](LOCKS.lock("a"))
+        await asyncio.to_thread(until, lambda: (gc.collect(), not LOCKS.names())[1])
 
     with pytest.warns(RuntimeWarning, match="keep the guard"):
         asyncio.run(main())
-
-
-def test_a_lock_ends_with_its_thread_or_with_a_task_that_never_received_it() -> None:
-    a, b, c = map(LOCKS.lock, "abc")
-
-    async def request() -> None:
-        with pytest.raises(polylock.Busy):
-            await asyncio.gather(b.acquire_async(), a.acquire_async(wait=0.05))
-        await asyncio.to_thread(until, lambda: b.locked() and not LOCKS.status("a").waiting)
-        waiting = asyncio.ensure_future(asyncio.to_thread(a.acquire))
-        await asyncio.to_thread(until_somebody_waits)
-        waiting.cancel()
-
-    async def main() -> None:
-        async with a:
-            await asyncio.create_task(request())
-        await asyncio.to_thread(until_all_are_free)
-
-    with pytest.warns(RuntimeWarning, match="keep the guard") as warnings:
-        asyncio.run(main())
-        (thread := threading.Thread(target=c.acquire)).start()
-        thread.join()
-        until_all_are_free()
-    assert len(warnings) == 3
 
 
 @pytest.mark.parametrize("helper", HELPERS)
@@ -187,29 +208,6 @@ def test_a_lock_outlives_the_event_loop_that_acquired_it(helper: str) -> None:
     gc.collect()
     assert lock.locked()
     lock.release()
-
-
-def test_a_failed_task_leaves_its_lock_to_the_task_that_it_started() -> None:
-    lock, has_failed, workers = LOCKS.lock("a"), asyncio.Event(), []
-
-    async def work() -> None:
-        await has_failed.wait()
-        gc.collect()
-        assert lock.locked()
-        await lock.release_async()
-
-    async def request() -> None:
-        await lock.acquire_async()
-        workers.append(asyncio.create_task(work()))
-        raise OSError
-
-    async def main() -> None:
-        with contextlib.suppress(OSError):
-            await asyncio.create_task(request())
-        has_failed.set()
-        await workers[0]
-
-    asyncio.run(main())
 
 
 def test_threads_can_use_methods_that_a_task_has_stored() -> None:
@@ -355,18 +353,20 @@ def test_a_reentrant_wait_is_never_silent(caplog: pytest.LogCaptureFixture) -> N
 
 
 @pytest.mark.usefixtures("impatient")
-def test_only_a_request_that_waits_for_itself_gives_up() -> None:
+def test_a_reentrant_wait_within_one_request_warns_and_goes_on(caplog: pytest.LogCaptureFixture) -> None:
     lock, endpoint = LOCKS.lock("a", reentrant=True), LOCKS.locked("a", reentrant=True)(int)
 
+    async def upload(stack: contextlib.ExitStack) -> None:
+        with stack:
+            while "another thread or task" not in caplog.text:
+                await asyncio.sleep(0.01)
+
     async def request() -> None:
-        with contextlib.ExitStack() as stack:
-            # FastAPI runs a `def` dependency and a `def` endpoint like this.
-            await anyio.to_thread.run_sync(stack.enter_context, lock)
-            with pytest.raises(polylock.Busy, match="cannot be re-entered"):
-                await anyio.to_thread.run_sync(endpoint)
-            other = asyncio.create_task(anyio.to_thread.run_sync(endpoint))
-            await asyncio.wait([other], timeout=0.3)
-        assert await other == 0
+        # FastAPI runs a `def` dependency and a `def` endpoint like this.
+        await anyio.to_thread.run_sync((stack := contextlib.ExitStack()).enter_context, lock)
+        background = asyncio.create_task(upload(stack))
+        assert await anyio.to_thread.run_sync(endpoint) == 0
+        await background
 
     asyncio.run(request())
 
