@@ -39,6 +39,14 @@ mod full {
     }
 
     #[test]
+    fn a_background_process_loses_no_output_long_after_its_job_has_ended() {
+        let place = Place::new();
+        let crontab = "* * * * * * mkdir first 2>/dev/null && (seq 50000; sleep 6; seq 50000) & true";
+        let _replica = serve(&place, crontab, &[]);
+        until("every line has arrived", || place.read("out").lines().count() == 100_000);
+    }
+
+    #[test]
     fn blocked_output_leaks_nothing_and_stops_no_silent_job() {
         let (redis, place) = (Redis::start(), Place::new());
         let loud: String = (0..4).map(|job| format!("* * * * * * printf '\\%050000d' {job}\n")).collect();
