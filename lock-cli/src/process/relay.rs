@@ -2,7 +2,8 @@
 //!
 //! A task reads each pipe, and one thread for each of our two streams does the writes, which may block. While the queue
 //! between them is full, a command that prints has to wait. Soon after it has ended, the rest of its output is dropped,
-//! so that finished runs do not pile up.
+//! so that finished runs do not pile up. A process that the command has left in the background can print much later, so
+//! that time limit starts again whenever a good part of the queue has been copied.
 
 use std::{
     collections::VecDeque,
@@ -100,7 +101,7 @@ impl Relay {
     ) {
         let (prefix, longest) =
             if is_raw { (String::new(), MAX_RAW_LINE) } else { (format!("{name}: "), MAX_LINE) };
-        let mut timeout = pin!(self.ended.cancelled().then(|()| tokio::time::sleep(AFTER_THE_END)).fuse());
+        let (mut timeout, mut copied) = (pin!(self.after_the_end().fuse()), 0);
         let (mut pipe, mut dropped) = (BufReader::with_capacity(2048, pipe), 0_u64);
         loop {
             let mut line = prefix.clone().into_bytes();
@@ -122,9 +123,15 @@ impl Relay {
                     () = &mut timeout => None,
                 }
             };
-            match place {
-                Some(place) => drop(queue.send((line, place, PENDING.token()))),
-                None => dropped += 1,
+            let Some(place) = place else {
+                dropped += 1;
+                continue;
+            };
+            drop(queue.send((line, place, PENDING.token())));
+            copied += size as usize;
+            if copied >= QUEUE / 2 {
+                copied = 0;
+                timeout.set(self.after_the_end().fuse());
             }
         }
         if dropped > 0 {
@@ -132,6 +139,11 @@ impl Relay {
                 "{name:?}: the output of polylock is not read fast enough; lines dropped: {dropped}"
             ));
         }
+    }
+
+    async fn after_the_end(&self) {
+        self.ended.cancelled().await;
+        tokio::time::sleep(AFTER_THE_END).await;
     }
 
     fn remember(&self, bytes: &[u8]) {
