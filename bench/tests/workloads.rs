@@ -195,7 +195,10 @@ fn etcd() -> Result<(), Failed> {
     use lock_conformance::Server;
 
     let server = lock_conformance::servers::Etcd::start()?;
-    short(&server);
+    let results = short(&server);
+    // Cancelling many Lock calls together can deadlock etcd, but only sometimes, so check that none were made.
+    let mut peers = results.measurements.iter().filter(|it| it.contender.kind == Kind::Peer);
+    assert!(!is_measured(peers.find(|it| it.workload == Workload::Waiting).unwrap()));
     let endpoint = server.wire().unwrap().to_string();
     let mut control = std::process::Command::new("etcdctl");
     control.env("ETCDCTL_API", "3").args(["--endpoints", &endpoint, "get", "", "--prefix", "--keys-only"]);
