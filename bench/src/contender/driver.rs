@@ -18,9 +18,17 @@ pub(crate) struct Driver {
     pub(crate) kind: Kind,
     pub(crate) name: &'static str,
     pub(crate) version: &'static str,
-    /// Whether it waits for a lock that is held.
-    pub(crate) waits: bool,
+    /// Returns the reason if this lock does not take part in a workload.
+    pub(crate) lacks: fn(Workload) -> Option<&'static str>,
     pub(crate) open: fn(&Target) -> Opening<'_>,
+}
+
+impl Driver {
+    /// The value of `lacks` for a lock that fails if it is already held.
+    pub(crate) fn never_waits(workload: Workload) -> Option<&'static str> {
+        let is_free = matches!(workload, Workload::Uncontended | Workload::Throughput);
+        (!is_free).then_some("it does not wait for a lock that is held")
+    }
 }
 
 /// The two ways to lock on an SQL server: our statements, and the server's own lock.
@@ -30,8 +38,8 @@ pub(crate) const fn on_sql(
 ) -> [Driver; 2] {
     let version = "sqlx 0.9";
     [
-        Driver { kind: Kind::Raw, name: "raw", version, waits: false, open: raw },
-        Driver { kind: Kind::Cheapest, name: "cheapest", version, waits: true, open: own_lock },
+        Driver { kind: Kind::Raw, name: "raw", version, lacks: Driver::never_waits, open: raw },
+        Driver { kind: Kind::Cheapest, name: "cheapest", version, lacks: |_| None, open: own_lock },
     ]
 }
 
@@ -45,8 +53,7 @@ impl Contender for Driver {
     }
 
     fn lacks(&self, workload: Workload) -> Option<&str> {
-        let alone = self.waits || matches!(workload, Workload::Uncontended | Workload::Throughput);
-        (!alone).then_some("it does not wait for a lock that is held")
+        (self.lacks)(workload)
     }
 
     async fn open(&self, target: &Target) -> Result<Arc<dyn Client>> {

@@ -17,7 +17,7 @@ use crate::{
         driver::{self, LEASE},
     },
     failure::{Failure, Result},
-    results::Kind,
+    results::{Kind, Workload},
     target::Target,
 };
 
@@ -28,24 +28,31 @@ pub(crate) const ALL: [driver::Driver; 3] = [
         kind: Kind::Raw,
         name: "raw",
         version: VERSION,
-        waits: false,
+        lacks: driver::Driver::never_waits,
         open: |target| Box::pin(open(target, Kind::Raw)),
     },
     driver::Driver {
         kind: Kind::Cheapest,
         name: "cheapest",
         version: VERSION,
-        waits: false,
+        lacks: driver::Driver::never_waits,
         open: |target| Box::pin(open(target, Kind::Cheapest)),
     },
     driver::Driver {
         kind: Kind::Peer,
         name: "etcd-client lock()",
         version: "0.21",
-        waits: true,
+        lacks: would_deadlock,
         open: |target| Box::pin(open(target, Kind::Peer)),
     },
 ];
+
+/// The waiting workload ends by cancelling all its waiters. That can deadlock the watch stream that all Lock calls on a
+/// member share, after which no client's waiting call returns: <https://github.com/etcd-io/etcd/issues/20716>.
+fn would_deadlock(workload: Workload) -> Option<&'static str> {
+    (workload == Workload::Waiting)
+        .then_some("cancelling many Lock calls at once can deadlock etcd's lock service")
+}
 
 async fn open(target: &Target, kind: Kind) -> Result<Arc<dyn Client>> {
     let leases = Leases { driver: dial(target).await?, made: Arc::default() };

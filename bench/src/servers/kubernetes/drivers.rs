@@ -22,7 +22,7 @@ pub(crate) const ALL: [Driver; 1] = [Driver {
     kind: Kind::Cheapest,
     name: "cheapest",
     version: "kube 4.2",
-    waits: false,
+    lacks: Driver::never_waits,
     open: |target| Box::pin(cheapest(target)),
 }];
 

@@ -21,7 +21,7 @@ pub(crate) const ALL: [Driver; 1] = [Driver {
     kind: Kind::Cheapest,
     name: "cheapest",
     version: "object_store 0.14",
-    waits: false,
+    lacks: Driver::never_waits,
     open: |target| Box::pin(async { cheapest(target) }),
 }];
 

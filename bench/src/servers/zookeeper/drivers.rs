@@ -25,7 +25,7 @@ pub(crate) const ALL: [driver::Driver; 3] = [
         kind: Kind::Raw,
         name: "raw",
         version: VERSION,
-        waits: false,
+        lacks: driver::Driver::never_waits,
         open: |target| {
             Box::pin(open(target, |driver, acls, path| {
                 Ok(Queued { driver, acls, folder: format!("{path}-raw"), own: String::new() })
@@ -36,7 +36,7 @@ pub(crate) const ALL: [driver::Driver; 3] = [
         kind: Kind::Cheapest,
         name: "cheapest",
         version: VERSION,
-        waits: false,
+        lacks: driver::Driver::never_waits,
         open: |target| {
             Box::pin(open(target, |driver, acls, path| {
                 Ok(Node { driver, acls, path: format!("{path}-cheapest") })
@@ -47,7 +47,7 @@ pub(crate) const ALL: [driver::Driver; 3] = [
         kind: Kind::Peer,
         name: "zookeeper-client LockClient",
         version: "0.11.2",
-        waits: true,
+        lacks: |_| None,
         open: |target| {
             Box::pin(open(target, |driver, acls, path| {
                 // No two handles of a session may share a prefix.

@@ -20,7 +20,7 @@ pub(super) const DRIVER: Driver = Driver {
     name: "distributed-lock-redis",
     version: "0.2.0",
     // It asks once, whatever the timeout.
-    waits: false,
+    lacks: Driver::never_waits,
     open: |target| Box::pin(distributed_lock(target)),
 };
 

@@ -23,7 +23,7 @@ pub(crate) const RSLOCK: Driver = Driver {
     kind: Kind::Peer,
     name: "rslock",
     version: "0.10.0",
-    waits: true,
+    lacks: |_| None,
     open: |target| Box::pin(rslock(target)),
 };
 
