@@ -50,8 +50,8 @@ impl Budget {
             .then(|| format!("at least {needed} connections are needed, but {}", self.rule()))
     }
 
-    /// Returns the reason if other libraries must be left out. They may open a connection for each task. SQL servers
-    /// have no such contenders.
+    /// Returns the reason if other libraries must be left out. They may open a connection for each task. The peer on SQL
+    /// servers has a pool of polylock's size instead.
     pub(crate) fn refusal_of_peers(self) -> Option<String> {
         (self.wanted_pool.is_none() && self.total() < 2 * ONE_PER_TASK)
             .then(|| format!("other libraries were left out, because {}", self.rule()))

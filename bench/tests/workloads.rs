@@ -185,6 +185,7 @@ fn short(server: &impl lock_conformance::Server) -> Results {
     judge(&results);
     let by_kind = |kind| results.measurements.iter().filter(move |m| m.contender.kind == kind);
     assert!(by_kind(Kind::Ours).all(is_measured));
+    assert!(by_kind(Kind::Peer).any(|m| m.workload == Workload::HandoverBetween && is_measured(m)));
     assert_eq!(by_kind(Kind::Raw).filter(|m| is_measured(m)).count(), 2);
     assert!(results.servers[0].version.starts_with(char::is_numeric), "{:?}", results.servers);
     results

@@ -31,16 +31,29 @@ impl Driver {
     }
 }
 
-/// The two ways to lock on an SQL server: our statements, and the server's own lock.
+/// The ways to lock on an SQL server: our statements, the server's own lock, and a polled lease row.
 pub(crate) const fn on_sql(
     raw: fn(&Target) -> Opening<'_>,
     own_lock: fn(&Target) -> Opening<'_>,
-) -> [Driver; 2] {
+    lease_row: fn(&Target) -> Opening<'_>,
+) -> [Driver; 3] {
     let version = "sqlx 0.9";
     [
         Driver { kind: Kind::Raw, name: "raw", version, lacks: Driver::never_waits, open: raw },
         Driver { kind: Kind::Cheapest, name: "cheapest", version, lacks: |_| None, open: own_lock },
+        Driver {
+            kind: Kind::Peer,
+            name: "polled lease row (100 ms)",
+            version,
+            lacks: only_hand_overs,
+            open: lease_row,
+        },
     ]
+}
+
+/// Without contention, a lease row sends nearly the same statements as *raw*, and would need another pool beside it.
+fn only_hand_overs(workload: Workload) -> Option<&'static str> {
+    (workload != Workload::HandoverBetween).then_some("only its hand-overs between processes are measured")
 }
 
 /// The future of a client that is being connected.

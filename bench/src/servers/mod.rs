@@ -19,6 +19,8 @@ pub(crate) mod s3;
 pub(crate) mod zookeeper;
 
 // The parts that several servers share.
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+mod lease_row;
 pub(crate) mod login;
 pub(crate) mod none;
 #[cfg(any(feature = "mysql", feature = "postgres"))]

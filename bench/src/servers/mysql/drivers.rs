@@ -1,4 +1,4 @@
-//! The bare driver on MySQL and MariaDB: our statements, and `GET_LOCK`.
+//! The bare driver on MySQL and MariaDB: our statements, a polled lease row, and `GET_LOCK`.
 
 use std::sync::Arc;
 
@@ -13,12 +13,18 @@ use crate::{
         driver::{Driver, LEASE, Locks, on_sql},
     },
     failure::{Failure, Result},
-    servers::pool::{Lent, Pool},
+    servers::{
+        lease_row::{self, Session, Statements},
+        pool::{Lent, Pool},
+    },
     target::Target,
 };
 
-pub(crate) const ALL: [Driver; 2] =
-    on_sql(|target| Box::pin(raw(target)), |target| Box::pin(get_lock(target)));
+pub(crate) const ALL: [Driver; 3] = on_sql(
+    |target| Box::pin(raw(target)),
+    |target| Box::pin(get_lock(target)),
+    |target| Box::pin(polled(target)),
+);
 
 /// The statements that a lock costs that nobody waits for, prepared, in a pool like ours.
 async fn raw(target: &Target) -> Result<Arc<dyn Client>> {
@@ -127,5 +133,26 @@ fn one(row: sqlx::mysql::MySqlRow) -> Result {
     match row.try_get_unchecked::<Option<i64>, _>(0)? {
         Some(1) => Ok(()),
         other => Err(Failure::new(format!("the server's own lock gave {other:?}"))),
+    }
+}
+
+async fn polled(target: &Target) -> Result<Arc<dyn Client>> {
+    let (table, lease) = (target.table()?, LEASE.as_secs());
+    let create = format!("INSERT IGNORE INTO `{table}` (owner, name, used) VALUES (UNHEX(?), ?, UTC_DATE())");
+    let acquire = format!(
+        "UPDATE `{table}` SET owner = UNHEX(?), deadline = UTC_TIMESTAMP(6) + INTERVAL {lease} SECOND \
+         WHERE name = ? AND deadline <= UTC_TIMESTAMP(6)"
+    );
+    let release = format!("UPDATE `{table}` SET deadline = '1970-01-01' WHERE owner = UNHEX(?) AND name = ?");
+    let statements = Statements { create: create.into(), acquire: acquire.into(), release: release.into() };
+    let pool = Pool::new(target, target.budget.pool(), |target| Box::pin(dial(target)));
+    Ok(lease_row::client(pool, statements))
+}
+
+#[async_trait]
+impl Session for MySqlConnection {
+    async fn change(&mut self, statement: Arc<str>, owner: &str, name: &str) -> Result<u64> {
+        let query = sqlx::query(AssertSqlSafe(statement)).bind(owner).bind(name.as_bytes());
+        Ok(query.execute(self).await?.rows_affected())
     }
 }

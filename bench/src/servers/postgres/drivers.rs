@@ -1,4 +1,4 @@
-//! The bare driver on PostgreSQL: our statements, and advisory locks.
+//! The bare driver on PostgreSQL: our statements, a polled lease row, and advisory locks.
 
 use std::sync::Arc;
 
@@ -13,15 +13,21 @@ use super::probe::{dial, migrate};
 use crate::{
     contender::{
         Client, Lock,
-        driver::{Driver, Locks, on_sql},
+        driver::{Driver, LEASE, Locks, on_sql},
     },
     failure::{Failure, Result},
-    servers::pool::{Lent, Pool},
+    servers::{
+        lease_row::{self, Session, Statements},
+        pool::{Lent, Pool},
+    },
     target::Target,
 };
 
-pub(crate) const ALL: [Driver; 2] =
-    on_sql(|target| Box::pin(raw(target)), |target| Box::pin(advisory(target)));
+pub(crate) const ALL: [Driver; 3] = on_sql(
+    |target| Box::pin(raw(target)),
+    |target| Box::pin(advisory(target)),
+    |target| Box::pin(polled(target)),
+);
 
 /// Sends the same prepared statements as an uncontended lock of ours, with a similar pool.
 async fn raw(target: &Target) -> Result<Arc<dyn Client>> {
@@ -107,5 +113,28 @@ impl Lock for AdvisoryLock {
         let held = self.held.take().ok_or_else(|| Failure::new("not held"))?;
         self.pool.give_back(held.release_now().await?);
         Ok(())
+    }
+}
+
+async fn polled(target: &Target) -> Result<Arc<dyn Client>> {
+    let (schema, lease) = (target.table()?, LEASE.as_secs());
+    let create =
+        format!("INSERT INTO {schema}.locks (owner, name) VALUES ($1::uuid, $2) ON CONFLICT DO NOTHING");
+    let acquire = format!(
+        "UPDATE {schema}.locks SET owner = $1::uuid, deadline = clock_timestamp() + interval '{lease} s' \
+         WHERE name = $2 AND deadline <= clock_timestamp()"
+    );
+    let release =
+        format!("UPDATE {schema}.locks SET deadline = 'epoch' WHERE owner = $1::uuid AND name = $2");
+    let statements = Statements { create: create.into(), acquire: acquire.into(), release: release.into() };
+    let pool = Pool::new(target, target.budget.pool(), |target| Box::pin(dial(target)));
+    Ok(lease_row::client(pool, statements))
+}
+
+#[async_trait]
+impl Session for PgConnection {
+    async fn change(&mut self, statement: Arc<str>, owner: &str, name: &str) -> Result<u64> {
+        let query = sqlx::query(AssertSqlSafe(statement)).bind(owner).bind(name);
+        Ok(query.execute(self).await?.rows_affected())
     }
 }
