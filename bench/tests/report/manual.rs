@@ -9,20 +9,14 @@ use pulldown_cmark::{Event, Tag};
 use crate::{elements, events, hostile, parsed, sample};
 
 #[test]
-fn the_page_has_figures_and_failures_but_no_date_commit_or_empty_row() {
+fn the_page_has_figures_but_no_date_commit_or_empty_row() {
     let mut results = sample::results();
     let absent = sample::contender(Kind::Peer, "not installed");
     let mut measurement = results.measurements[0].clone();
     (measurement.contender, measurement.outcome) = (absent, Outcome::Absent("no package".into()));
     results.measurements.push(measurement);
     let page = &manual(&results.clone().into())[0].1;
-    for text in [
-        "| etcd | polylock | 1,",
-        "after the kill |",
-        "**Failed:** ",
-        "the session expired",
-        "5 rounds of 2 s",
-    ] {
+    for text in ["| etcd | polylock | 1,", "after the kill |", "5 rounds of 2 s"] {
         assert!(page.contains(text), "{text}\n{page}");
     }
     for text in ["not installed", "absent", "2001", "0123456789ab", "\n{", "({"] {

@@ -1,7 +1,7 @@
 //! The results of `cargo xtask bench`: how they are merged, and the tables that span their parts.
 
 use lock_bench::{
-    report::manual,
+    report::{manual, write_manual},
     results::{Figures, Kind, Measurement, Outcome, Results, Workload},
     suite::{CommandTime, LinkTimes, Setting, SuiteResults},
 };
@@ -67,6 +67,7 @@ fn each_setting_compares_polylock_with_the_right_lock() {
     let postgres = [
         (Workload::HandoverBetween, Kind::Ours, "polylock", 100.0),
         (Workload::HandoverBetween, Kind::Cheapest, "cheapest", 900.0),
+        (Workload::HandoverBetween, Kind::Peer, "row", 50.0),
     ];
     let mut results = SuiteResults::from(of("redis", &redis));
     results.merge(Setting::Local, of("postgres", &postgres));
@@ -75,11 +76,12 @@ fn each_setting_compares_polylock_with_the_right_lock() {
     assert_shows(
         &results,
         &[
-            "| pairs of 64 tasks, to the fastest peer | in memory | 0.75 (fast) |  |  |  |  |",
-            "to the cheapest lock | in memory | 1.50 |  |  |  |  |",
-            "with a lease | in memory | 1.20 (slow) |  |  |  |  |",
-            "|  | 1 ms away |  |  |  |  | 2.00 (advisory lock) |",
-            "|  | on disk |  |  |  | 0.25 (GET\\_LOCK) |  |",
+            "| redis | in memory | 300 (300-300) | fast | 400 (400-400) | 0.75 (0.75-0.75) |",
+            "| redis | in memory | 150 (150-150) | cheapest | 100 (100-100) | 1.50 (1.50-1.50) |",
+            "| redis | in memory | 120 (120-120) | slow | 100 (100-100) | 1.20 (1.20-1.20) |",
+            "| postgres | in memory | 100 (100-100) | row | 50.0 (50.0-50.0) | 2.00 (2.00-2.00) |",
+            "| postgres | 1 ms away | 200 (200-200) | advisory lock | 100 (100-100) | 2.00 (2.00-2.00) |",
+            "| mariadb | on disk | 25.0 (25.0-25.0) | GET\\_LOCK | 100 (100-100) | 0.25 (0.25-0.25) |",
         ],
     );
 }
@@ -95,14 +97,13 @@ fn a_merge_replaces_only_the_workloads_of_its_server() {
 }
 
 #[test]
-fn the_page_has_the_link_the_disk_the_command_the_requests_and_failed_parts() {
+fn the_page_has_the_link_the_disk_the_command_and_the_requests() {
     let mut results = SuiteResults::from(pairs("s3", 111.0, 222.0));
     results.link_times.insert("etcd".into(), LinkTimes { round_trip_ms: 1.07, cpu_us_per_reply: 12.0 });
     results.sync_ms.insert("etcd".into(), 0.25);
     let time = CommandTime { program: "etcdctl lock".into(), local_ms: 20.0, link_ms: Some(30.0) };
     results.commands.insert("etcd".into(), vec![time]);
     results.requests.insert("s3".into(), [("polylock".into(), 3.0)].into());
-    results.failures.insert("etcd, disk".into(), "no space".into());
     assert_shows(
         &serde_json::from_str(&serde_json::to_string(&results).unwrap()).unwrap(),
         &[
@@ -111,7 +112,6 @@ fn the_page_has_the_link_the_disk_the_command_the_requests_and_failed_parts() {
             "0.250 ms",
             "| etcd | etcdctl lock | 20.0 | 30.0 |",
             "| s3 | polylock |  |  | 111 |  | 3.00 |",
-            "**Failed:** etcd, disk: no space",
         ],
     );
 }
@@ -122,4 +122,39 @@ fn the_suite_and_the_command_read_the_files_of_each_other() {
     let suite: SuiteResults = serde_json::from_str(&plain.to_string()).unwrap();
     let again: Results = serde_json::from_str(&serde_json::to_string(&suite).unwrap()).unwrap();
     assert_eq!(serde_json::to_value(again).unwrap(), plain);
+}
+
+#[test]
+fn a_ratio_is_the_quotient_of_the_rates_beside_it() {
+    let mut results = pairs("postgres", 600.0, 300.0);
+    // The median of the rounds' ratios would be 3.
+    let rounds = vec![200.0, 200.0, 200.0, 300.0, 600.0];
+    results.measurements[1].outcome =
+        Outcome::Measured(Figures::Throughput { pairs_per_second: 300.0, cpu_us_per_pair: 1.0, rounds });
+    assert_shows(&results.into(), &["| 600 (600-600) | advisory lock | 300 (200-600) | 2.00 (1.00-3.00) |"]);
+}
+
+#[test]
+fn no_page_is_written_until_every_failure_has_been_measured_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let files = || std::fs::read_dir(folder.path()).unwrap().count();
+    let assert_refused = |results: &SuiteResults, cause: &str| {
+        let error = write_manual(results, folder.path()).unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+        assert_eq!(files(), 0);
+    };
+    let good = || pairs("etcd", 1.0, 2.0);
+    let mut results = SuiteResults::from(good());
+    for setting in [Setting::Local, Setting::Link, Setting::Disk] {
+        let mut failed = good();
+        failed.measurements[1].outcome = Outcome::Failed("no reply".into());
+        results.merge(setting, failed);
+        assert_refused(&results, "no reply");
+        results.merge(setting, good());
+    }
+    results.failures.insert("etcd, disk".into(), "no space".into());
+    assert_refused(&results, "etcd, disk: no space");
+    results.failures.clear();
+    write_manual(&results, folder.path()).unwrap();
+    assert_eq!(files(), 3);
 }

@@ -33,7 +33,7 @@ fn a_table_has_the_figures_of_the_results_and_no_others() {
     ];
     let (terminal, markdown) = (joined(&table(&results)), markdown(&results));
     for row in [
-        "| etcd | polylock | 100 | 900 | 100 | 900 | 224 | 900 | 1.10x (1.05-1.20) |",
+        "| etcd | polylock | 100 | 900 | 100 | 900 | 224 | 900 | 1.12x (1.05-1.20) |",
         "| etcd | cheapest | 100 | 900 | 100 | 900 | 200 | 900 | 1.00x (1.00-1.00) |",
         "| made | 2001-02-03T04:05:06Z |",
         "| rounds for each contender | 3 |",
@@ -79,7 +79,7 @@ fn hand_overs_are_compared_with_the_best_other_lock() {
     let (terminal, markdown, page) = (joined(&table(&results)), markdown(&results), html(&results));
     let page = text_of(&parsed(&page));
     for (name, ratio) in [
-        ("polylock", "1.65x (1.50-2.00)"),
+        ("polylock", "1.50x (1.50-2.00)"),
         ("slow 4.0.1 (Python)", "0.50x (0.50-0.67)"),
         ("quick 4.0.1 (Python)", "1.00x (1.00-1.00)"),
         ("polylock", "0.50x (0.50-0.50)"),
