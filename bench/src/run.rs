@@ -35,13 +35,21 @@ pub async fn compare(
     progress: &dyn Progress,
     stop: impl Future<Output = ()> + Send,
 ) -> Comparison {
-    run_in(Scope { contenders: contenders::on, is_relayed: false }, plan, progress, stop).await
+    run_in(
+        Scope { contenders: contenders::on, shortened: |_, _| &[], is_relayed: false },
+        plan,
+        progress,
+        stop,
+    )
+    .await
 }
 
 /// Who takes part in a run, and where the servers are.
 #[derive(Clone, Copy)]
 pub(crate) struct Scope {
     pub(crate) contenders: fn(&Target, bool) -> Vec<Box<dyn Contender>>,
+    /// Returns the workloads in which a contender has shorter turns, given the name of the server's backend.
+    pub(crate) shortened: fn(&str, &results::Contender) -> &'static [Workload],
     /// The process that listens at a server's address is a relay, so the server counts as one on another machine.
     pub(crate) is_relayed: bool,
 }
@@ -148,7 +156,8 @@ async fn measure_at(
     let index = results.servers.len();
     results.servers.push(server);
     for contender in (scope.contenders)(target, plan.peers && target.budget.refusal_of_peers().is_none()) {
-        let participant = Participant::new(contender, target).await;
+        let mut participant = Participant::new(contender, target).await;
+        participant.shortened = (scope.shortened)(&results.servers[index].backend, &participant.identity);
         if let Some(guarantees) = participant.client.as_ref().ok().and_then(|client| client.guarantees()) {
             comparison.guarantees.insert(index, guarantees);
         }

@@ -34,16 +34,18 @@ PAGES = [ROOT / "docs/benchmarks.md", ROOT / "bench/src/suite/page/manual.md.in"
 
 SECTION = """## Python
 
-`python python/bench/compare.py --write` measures the installed wheel beside the `Lock` of redis-py
-{redis_py}, with Python {python} and Redis on the same machine. A pair is `with lock: pass` on a free lock.
-The two take turns, in {rounds} rounds of {seconds:g} s. For "1 ms away", a relay delays each request.
+This section compares the Python package with the `Lock` of redis-py {redis_py}, on Python {python} with
+Redis on the same machine. To measure the installed wheel, run `python python/bench/compare.py --write`.
+
+The first table shows how long `with lock: pass` takes on a free lock. The two libraries take turns in
+{rounds} rounds of {seconds:g} s. For "1 ms away", a relay delays each request.
 
 | Redis | polylock, median µs | redis-py, median µs | ratio | ratios of the rounds |
 | --- | ---: | ---: | ---: | ---: |
 {pairs}
 
-Four processes want one lock on loopback, and each holds it for a millisecond. redis-py polls, so the process
-that releases a lock mostly takes it again.
+In the second table, four processes compete for one lock on loopback, and each holds it for a millisecond.
+redis-py polls, so the process that releases the lock usually acquires it again.
 
 | lock | hand-overs a second | acquisitions a second |
 | --- | ---: | ---: |
@@ -146,7 +148,8 @@ def measure(port: int, rounds: int, seconds: float) -> tuple[str, bool]:
         medians = pairs(its_port, rounds, seconds).values()
         ratios = [ours / theirs for ours, theirs in zip(*medians, strict=True)]
         times = " | ".join(f"{statistics.median(its):,.0f}" for its in medians)
-        ratio = statistics.median(ratios)
+        our_time, their_time = (statistics.median(its) for its in medians)
+        ratio = our_time / their_time
         pair_rows.append(f"| {place} | {times} | {ratio:.2f} | {min(ratios):.2f}-{max(ratios):.2f} |")
         is_as_fast &= ratio <= 1
     for contender in CONTENDERS:

@@ -28,28 +28,28 @@ const SAVED: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/benchmarks.json");
 
 /// Measures polylock, the bare drivers and other libraries, and writes docs/benchmarks.md.
 ///
-/// By default each contender has 3 turns of 0.6 s. A run with backends, --parts, --only, --skip or --quick only prints
-/// its tables, unless it has --merge.
+/// By default, the headline figures have 5 rounds of 2 s. If a measurement fails, the results are saved but the page is
+/// not written. A run with backends, --parts, --only, --skip or --quick only prints its tables, unless you add --merge.
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask bench")]
 struct Arguments {
-    /// These backends only
+    /// Measure only these backends
     backends: Vec<Backend>,
     #[command(flatten)]
     plan: PlanArguments,
-    /// These parts only [default: all; with --only, all but the command]
+    /// Measure only these parts [default: all; with --only, all but the command]
     #[arg(long, value_name = "PART", value_delimiter = ',')]
     parts: Vec<Part>,
     /// Where the servers that sync to disk keep their data; every user must be able to enter it
     #[arg(long, value_name = "FOLDER", default_value = "/var/tmp")]
     disk: PathBuf,
-    /// Replace what is measured now in saved results, and write the page: by default, in those of the last whole run
+    /// Update saved results with these measurements, and write the page [default: the last full run]
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = SAVED)]
     merge: Option<PathBuf>,
-    /// Write the results as JSON, too
+    /// Also write the results as JSON
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Measure nothing, and write the page from saved results: by default, those of the last whole run
+    /// Write the page from saved results without measuring [default: the last full run]
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = SAVED)]
     #[arg(conflicts_with_all = ["backends", "json", "merge", "parts", "PlanArguments"])]
     from: Option<PathBuf>,
@@ -102,14 +102,20 @@ fn bench(arguments: &Arguments) -> Result<ExitCode> {
         None => (empty.into(), is_whole.then(|| SAVED.into())),
     };
     let files = saved.iter().chain(&arguments.json).map(|path| current.join(path)).collect();
-    let mut session =
-        Session { plan, parts: arguments.parts(), disk: current.join(&arguments.disk), files, results };
+    let mut session = Session {
+        plan,
+        is_partial: arguments.plan.is_partial(),
+        parts: arguments.parts(),
+        disk: current.join(&arguments.disk),
+        files,
+        results,
+    };
     let backends = &arguments.backends;
     session.measure(&if backends.is_empty() { Backend::on_the_page() } else { backends.clone() })?;
 
     print!("{}", report::suite_tables(&session.results));
     if let Some(path) = saved {
-        eprintln!("bench: wrote {}", path.display());
+        eprintln!("bench: the results are saved in {}", path.display());
         write_page(&session.results)?;
     }
     let broken = session.results.broken();
@@ -127,11 +133,11 @@ impl Arguments {
     }
 }
 
-/// What the page shows, as short as its figures allow.
+/// Returns the plan for the figures that the page shows.
 fn default_plan() -> Plan {
     let mut plan = Plan::new(Vec::<String>::new());
     plan.workloads.retain(|workload| !matches!(workload, Workload::HandoverWithin | Workload::Holding));
-    (plan.rounds, plan.seconds, plan.peers) = (3, 0.6, true);
+    (plan.rounds, plan.seconds, plan.peers) = (5, 2.0, true);
     // Each lock is renewed once in a third of its ttl.
     plan.holding = plan.ttl / 3;
     plan.commit = env::var("POLYLOCK_COMMIT").ok();
@@ -164,10 +170,9 @@ fn read_to_merge(path: &Path, new: &Results) -> Result<SuiteResults> {
 
 fn write_page(results: &SuiteResults) -> Result {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("docs");
-    for (name, text) in report::manual(results) {
-        let path = docs.join(name);
-        fs::write(&path, text).map_err(|error| format!("cannot write {}: {error}", path.display()))?;
-        eprintln!("bench: wrote {}", path.display());
-    }
+    let page = docs.join("benchmarks.md");
+    report::write_manual(results, &docs)
+        .map_err(|error| format!("cannot write {}: {error}", page.display()))?;
+    eprintln!("bench: wrote {} and its charts", page.display());
     Ok(())
 }

@@ -29,6 +29,8 @@ const COMPARED: [Workload; 3] = [Workload::Uncontended, Workload::Throughput, Wo
 
 pub(crate) struct Session {
     pub(crate) plan: Plan,
+    /// Whether the command line leaves workloads out.
+    pub(crate) is_partial: bool,
     pub(crate) parts: Vec<Part>,
     /// A folder on a disk.
     pub(crate) disk: PathBuf,
@@ -39,6 +41,9 @@ pub(crate) struct Session {
 
 impl Session {
     pub(crate) fn measure(&mut self, backends: &[Backend]) -> Result {
+        if !self.is_partial {
+            self.mark_pending(backends);
+        }
         let mut crashing = Vec::new();
         for &backend in backends {
             if let Some(why) = backend.missing() {
@@ -65,13 +70,27 @@ impl Session {
         self.crash(&crashing)
     }
 
+    /// Records each part as failed until it has been measured, so that an interrupted run cannot become the page.
+    fn mark_pending(&mut self, backends: &[Backend]) {
+        for backend in backends.iter().filter(|backend| backend.missing().is_none()) {
+            let parts = self.parts.iter().filter(|part| backend.has(**part)).map(Part::to_string);
+            let crashes = self.parts.contains(&Part::Local) && backend.tells(Workload::Crash);
+            for what in parts.chain(crashes.then(|| "crash".to_owned())) {
+                self.results.failures.insert(format!("{backend}, {what}"), "not measured yet".into());
+            }
+        }
+    }
+
     /// Records an error or a panic of `measure`. Fails only if the results cannot be saved.
     fn attempt(&mut self, backend: Backend, what: &str, measure: impl FnOnce(&mut Self) -> Result) -> Result {
         let (part, begin) = (format!("{backend}, {what}"), Instant::now());
-        self.results.failures.remove(&part);
+        // A part that failed may lack any of its workloads, so repeating only some of them is not enough.
+        if !(self.is_partial && matches!(what, "local" | "link" | "disk")) {
+            self.results.failures.remove(&part);
+        }
         let outcome = catch_unwind(AssertUnwindSafe(|| measure(self)));
         eprintln!("bench: {part}: {:.0} s", begin.elapsed().as_secs_f64());
-        if let Err(error) = outcome.unwrap_or_else(|_| Err("it panicked".into())) {
+        if let Err(error) = outcome.unwrap_or_else(|_| Err("the benchmark panicked".into())) {
             eprintln!("bench: {part}: {error}");
             self.results.failures.insert(part, error.to_string());
         }
@@ -186,7 +205,7 @@ impl Session {
             }
         }
         self.results.merge(setting, results);
-        if is_late { Err("it was stopped because it took too long".into()) } else { Ok(()) }
+        if is_late { Err("the measurement exceeded its time limit".into()) } else { Ok(()) }
     }
 }
 

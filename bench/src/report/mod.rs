@@ -17,7 +17,7 @@ mod summary;
 pub(crate) mod terminal;
 
 #[cfg(feature = "suite")]
-pub use crate::suite::page::{manual, suite_tables};
+pub use crate::suite::page::{manual, suite_tables, write_manual};
 use crate::{comparison::Comparison, results::Results};
 
 /// Plain text for a terminal of 100 columns.

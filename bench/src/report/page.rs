@@ -92,8 +92,8 @@ fn how_to_read() -> Section {
         ),
         (
             "to the cheapest",
-            "a contender's figure as a multiple of the cheapest one's on the same server, round by round: the \
-             median, and in brackets the lowest and the highest round",
+            "a contender's figure divided by that of the cheapest lock on the same server; the brackets show the \
+             lowest and the highest ratio in a single round",
         ),
         (
             "to the best other",

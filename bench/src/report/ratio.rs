@@ -1,11 +1,10 @@
 //! A contender's figure as a multiple of another one's on the same server.
 
-use super::{cell::Cell, number::median};
+use super::cell::Cell;
 use crate::results::{Figures, Kind, Measurement, Outcome, Results, Workload};
 
 /// Compares a measurement with the cheapest locking sequence. That sequence cannot always wait, so hand-overs
-/// are compared with the fastest other lock that never had two holders. Ratios are computed per round,
-/// because the turns of one round have a similar background load.
+/// are compared with the fastest other lock that never had two holders.
 pub(crate) fn ratio(results: &Results, measurement: &Measurement) -> Option<Cell> {
     let (figure, unit) = match measurement.workload {
         Workload::Uncontended => ("time of a pair", "to the cheapest"),
@@ -18,17 +17,33 @@ pub(crate) fn ratio(results: &Results, measurement: &Measurement) -> Option<Cell
         .iter()
         .filter(|other| other.server == measurement.server && other.workload == measurement.workload);
     let (_, standard) = beside.filter_map(standard).max_by(|(one, _), (other, _)| one.total_cmp(other))?;
-    let mut ratios = ratios(measurement, standard)?;
-    ratios.sort_by(f64::total_cmp);
-    let (least, middle, most) = (*ratios.first()?, median(ratios.clone())?, *ratios.last()?);
-    let text = format!("{middle:.2}x ({least:.2}-{most:.2})");
-    Some(Cell { figure, unit, text, values: vec![least, middle, most] })
+    let Spread { overall, least, most } = Spread::of_ratio(measurement, standard)?;
+    let text = format!("{overall:.2}x ({least:.2}-{most:.2})");
+    Some(Cell { figure, unit, text, values: vec![least, overall, most] })
 }
 
-/// Returns the figure of `one` as a multiple of that of `other`, for each round.
-pub(crate) fn ratios(one: &Measurement, other: &Measurement) -> Option<Vec<f64>> {
-    let ratios = rounds(one)?.iter().zip(rounds(other)?).map(|(one, other)| one / other);
-    Some(ratios.filter(|ratio| ratio.is_finite()).collect())
+/// A figure over all rounds, with its lowest and highest value in a single round.
+pub(crate) struct Spread {
+    pub(crate) overall: f64,
+    pub(crate) least: f64,
+    pub(crate) most: f64,
+}
+
+impl Spread {
+    /// Returns `None` unless the figure and at least one round are finite.
+    pub(crate) fn new(overall: f64, rounds: &[f64]) -> Option<Self> {
+        let finite = || rounds.iter().copied().filter(|round| round.is_finite());
+        let (least, most) = (finite().reduce(f64::min)?, finite().reduce(f64::max)?);
+        overall.is_finite().then_some(Self { overall, least, most })
+    }
+
+    /// Divides the figures that the tables print, so that a reader can check the ratio. Its range compares the turns of
+    /// the same round, because they have a similar background load.
+    pub(crate) fn of_ratio(one: &Measurement, other: &Measurement) -> Option<Self> {
+        let ((one, own_rounds), (other, other_rounds)) = (main_figure(one)?, main_figure(other)?);
+        let ratios: Vec<f64> = own_rounds.iter().zip(other_rounds).map(|(one, other)| one / other).collect();
+        Self::new(one / other, &ratios)
+    }
 }
 
 /// Returns the measurement with its rank as a baseline, or `None` if it cannot be a baseline.
@@ -39,16 +54,17 @@ fn standard(measurement: &Measurement) -> Option<(f64, &Measurement)> {
         (_, Kind::Cheapest) => 0.0,
         _ => return None,
     };
-    rounds(measurement).map(|_| (goodness, measurement))
+    main_figure(measurement).map(|_| (goodness, measurement))
 }
 
-fn rounds(measurement: &Measurement) -> Option<&[f64]> {
+/// Returns the figure by which locks are compared, over all rounds and for each round.
+pub(crate) fn main_figure(measurement: &Measurement) -> Option<(f64, &[f64])> {
     match &measurement.outcome {
+        Outcome::Measured(Figures::Uncontended { pair, rounds, .. }) => Some((pair.p50, rounds.as_slice())),
         Outcome::Measured(
-            Figures::Uncontended { rounds, .. }
-            | Figures::Throughput { rounds, .. }
-            | Figures::Handover { rounds, .. },
-        ) => Some(rounds),
+            Figures::Throughput { pairs_per_second: rate, rounds, .. }
+            | Figures::Handover { handovers_per_second: rate, rounds, .. },
+        ) => Some((*rate, rounds.as_slice())),
         _ => None,
     }
 }

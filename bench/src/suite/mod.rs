@@ -19,7 +19,7 @@ pub use results::{CommandTime, LinkTimes, SuiteResults};
 use crate::{
     backends::contenders,
     plan::{Plan, Progress},
-    results::Results,
+    results::{Contender, Kind, Results, Workload},
     run::{Scope, run_in},
 };
 
@@ -34,7 +34,9 @@ pub enum Setting {
     Disk,
 }
 
-/// Like [`run`](crate::run). With a link or a disk, only the locks that polylock is compared with take part.
+/// Like [`run`](crate::run), but with shorter turns for the secondary figures of the page.
+///
+/// With a link or a disk, only the locks that polylock is compared with take part.
 pub async fn run(
     setting: Setting,
     plan: &Plan,
@@ -42,5 +44,21 @@ pub async fn run(
     stop: impl Future<Output = ()> + Send,
 ) -> Results {
     let contenders = if setting == Setting::Local { contenders::on } else { contenders::rivals };
-    run_in(Scope { contenders, is_relayed: setting == Setting::Link }, plan, progress, stop).await.results
+    run_in(Scope { contenders, shortened, is_relayed: setting == Setting::Link }, plan, progress, stop)
+        .await
+        .results
+}
+
+/// Returns the workloads in which a contender's figure is secondary. The section "Method" of the page lists them.
+///
+/// The contenders share the rounds of the uncontended workload, so only polylock's entry shortens those.
+fn shortened(backend: &str, contender: &Contender) -> &'static [Workload] {
+    match (backend, contender.kind) {
+        ("mariadb" | "postgres", Kind::Cheapest) => &[Workload::HandoverBetween],
+        ("memory" | "file" | "mysql" | "kubernetes" | "s3", _) | (_, Kind::Raw | Kind::Cheapest) => {
+            Workload::ALL
+        }
+        _ if contender.language != "Rust" => Workload::ALL,
+        _ => &[],
+    }
 }

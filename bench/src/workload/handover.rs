@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{Harness, Outcomes, WAITERS, rounds, together};
+use super::{Harness, Outcomes, Participant, WAITERS, rounds, together};
 use crate::{
     child::{Child, Hold, Instruction, Message},
     contender::Client,
@@ -13,7 +13,7 @@ use crate::{
 };
 
 const PROCESSES: usize = 4;
-/// A JVM needs at least this long to compile anything.
+/// Enough to open connections and prepare statements. Peers in other languages get longer, to compile their code.
 const WARM_UP: Duration = Duration::from_millis(200);
 
 /// The holds of one turn.
@@ -27,8 +27,8 @@ struct Turn {
 
 /// Runs all waiters in one process.
 pub(crate) async fn within(harness: &Harness<'_>) -> Outcomes {
-    let (name, span) = (harness.target.name("handover"), harness.plan.span());
-    let turn = |client| {
+    let name = harness.target.name("handover");
+    let turn = |client: Arc<dyn Client>, span: Duration| {
         let name = name.clone();
         async move {
             let begin = now() + span.as_nanos() as u64 / 5;
@@ -50,7 +50,7 @@ pub(crate) async fn between(harness: &Harness<'_>) -> Outcomes {
     let mut runners = Vec::new();
     for participant in &harness.participants {
         match participant.contender.lacks(Workload::HandoverBetween) {
-            None => runners.push((&participant.identity, Ok(Vec::new()))),
+            None => runners.push((participant, Ok(Vec::new()))),
             Some(why) => measured.push((participant.identity.clone(), Outcome::Absent(why.into()))),
         }
     }
@@ -59,37 +59,39 @@ pub(crate) async fn between(harness: &Harness<'_>) -> Outcomes {
     for round in 0..harness.plan.rounds {
         let count = runners.len();
         for i in 0..count {
-            let (identity, turns) = &mut runners[(i + round) % count];
-            harness.progress.step(&identity.name);
+            let (participant, turns) = &mut runners[(i + round) % count];
+            harness.progress.step(&participant.identity.name);
             if let Ok(done) = turns {
-                match between_turn(harness, &identity.name).await {
+                match between_turn(harness, participant, round).await {
                     Ok(turn) => done.push(turn),
                     Err(failure) => *turns = Err(failure),
                 }
             }
         }
     }
-    for (identity, turns) in runners {
+    for (participant, turns) in runners {
         let outcome = match turns {
             Ok(turns) => Outcome::Measured(figures(turns)),
             Err(failure) => Outcome::Failed(failure.text().into()),
         };
-        measured.push((identity.clone(), outcome));
+        measured.push((participant.identity.clone(), outcome));
     }
     measured
 }
 
-async fn between_turn(harness: &Harness<'_>, contender: &str) -> Result<Turn> {
-    let span = harness.plan.span();
+async fn between_turn(harness: &Harness<'_>, participant: &Participant, round: usize) -> Result<Turn> {
+    let span = participant.span(harness.plan, Workload::HandoverBetween);
+    let warm_up = if participant.identity.language == "Rust" { WARM_UP } else { WARM_UP.max(span / 2) };
     let each = WAITERS / PROCESSES;
     let mut children = Vec::new();
     for process in 0..PROCESSES {
         let instruction = Instruction::Contend {
-            contender: contender.into(),
-            name: harness.target.name("handover"),
+            contender: participant.identity.name.clone(),
+            // etcd reads through a lock's deleted keys, so with one name each round would be slower than the last.
+            name: harness.target.name(&format!("handover-{round}")),
             spare: harness.target.name("handover-first"),
             waiters: process * each..(process + 1) * each,
-            warm_up: WARM_UP.max(span / 2),
+            warm_up,
         };
         children.push(Child::start(harness.target, instruction).await?);
     }
@@ -97,7 +99,7 @@ async fn between_turn(harness: &Harness<'_>, contender: &str) -> Result<Turn> {
         child.expect_message("ready").await?;
     }
     let before = harness.server_cpu();
-    let begin = now() + span.as_nanos() as u64 / 5;
+    let begin = now() + span.as_nanos() as u64 / 10;
     let end = begin + span.as_nanos() as u64;
     for child in &mut children {
         child.send(end).await?;

@@ -47,6 +47,8 @@ pub(crate) struct Participant {
     pub(crate) contender: Box<dyn Contender>,
     /// Its connection, or why there is none.
     pub(crate) client: Result<Arc<dyn Client>>,
+    /// The workloads in which its turns have a quarter of the planned length.
+    pub(crate) shortened: &'static [Workload],
 }
 
 /// The outcome for each contender.
@@ -55,7 +57,12 @@ pub(crate) type Outcomes = Vec<(results::Contender, Outcome)>;
 impl Participant {
     pub(crate) async fn new(contender: Box<dyn Contender>, target: &Target) -> Self {
         let client = opened(&*contender, target).await;
-        Self { identity: contender.identity(), contender, client }
+        Self { identity: contender.identity(), contender, client, shortened: &[] }
+    }
+
+    /// Returns the length of one of its turns.
+    fn span(&self, plan: &Plan, workload: Workload) -> Duration {
+        if self.shortened.contains(&workload) { plan.span() / 4 } else { plan.span() }
     }
 
     /// Opens another connection.
@@ -112,7 +119,7 @@ const PAIR: Duration = Duration::from_secs(20);
 async fn rounds<T, F>(
     harness: &Harness<'_>,
     workload: Workload,
-    turn: impl Fn(Arc<dyn Client>) -> F + Send + Sync,
+    turn: impl Fn(Arc<dyn Client>, Duration) -> F + Send + Sync,
     figures: impl Fn(Vec<T>) -> results::Figures + Send + Sync,
 ) -> Outcomes
 where
@@ -132,7 +139,8 @@ where
             let i = runners[(position + round) % runners.len()];
             harness.progress.step(&harness.participants[i].identity.name);
             let Ok((client, turns)) = &mut states[i] else { continue };
-            match timeout(limit, turn(client.clone())).await {
+            let span = harness.participants[i].span(harness.plan, workload);
+            match timeout(limit, turn(client.clone(), span)).await {
                 Ok(Ok(done)) => turns.push(done),
                 Ok(Err(failure)) => states[i] = Err(failure.into()),
                 Err(_) => states[i] = Err(Failure::new(format!("timed out after {limit:?}")).into()),

@@ -18,9 +18,8 @@ struct Turn {
 
 pub(crate) async fn throughput(harness: &Harness<'_>) -> Outcomes {
     let names: Arc<[String]> = numbered(harness.target, "throughput", TASKS).into();
-    let span = harness.plan.span();
     let prefix = harness.target.name("throughput");
-    let turn = |client: Arc<dyn Client>| {
+    let turn = |client: Arc<dyn Client>, span: Duration| {
         let (names, prefix) = (names.clone(), prefix.clone());
         async move {
             match client.external() {

@@ -41,13 +41,15 @@ pub(crate) async fn uncontended(harness: &Harness<'_>) -> (Outcomes, bool) {
     harness.progress.begin(&harness.title(Workload::Uncontended), harness.plan.rounds as u64 + 1);
     harness.progress.step("warming up");
     alternate(&mut runners, harness.plan.warm_up(harness.target.backend()), |_, _, _| {}).await;
+    // The contenders share each round, and polylock is always the first of them.
+    let span = harness.participants[0].span(harness.plan, Workload::Uncontended);
     for round in 0..harness.plan.rounds {
         harness.progress.step(&format!(
             "round {} of {}, pair by pair in turn",
             round + 1,
             harness.plan.rounds
         ));
-        alternate(&mut runners, harness.plan.span(), Runner::add).await;
+        alternate(&mut runners, span, Runner::add).await;
         runners.iter_mut().flatten().for_each(Runner::end_round);
     }
     let outcomes = runners.into_iter().map(|runner| match runner {

@@ -1,52 +1,48 @@
 //! The tables of ratios on the page: polylock beside its strongest rival, on each server and in each setting.
 
 use super::{
-    number::median,
+    number::number,
     page::{Table, numbers, words},
-    ratio::ratios,
+    ratio::{Spread, main_figure},
 };
 use crate::{
     results::{Figures, Kind, Measurement, Outcome, Results, Workload},
     suite::SuiteResults,
 };
 
-/// Each backend, and the lock of the server itself if the cheapest lock is one. That is the only peer there.
-const SERVERS: [(&str, Option<&str>); 5] = [
-    ("redis", None),
-    ("etcd", None),
-    ("zookeeper", None),
-    ("mariadb", Some("GET_LOCK")),
-    ("postgres", Some("advisory lock")),
-];
+const SERVERS: [&str; 5] = ["redis", "etcd", "zookeeper", "mariadb", "postgres"];
 
-/// The ratios of rates, where more is better.
-pub(super) fn rates(all: &SuiteResults) -> Table {
-    let rows = [
-        (Workload::Throughput, "pairs of 64 tasks, to the fastest peer"),
-        (Workload::HandoverBetween, "hand-overs, to the best peer with a lease"),
-    ];
-    table(all, &rows)
+/// Returns the name of the cheapest lock on a server where that lock is built in.
+pub(super) fn own_lock(backend: &str) -> Option<&'static str> {
+    match backend {
+        "mariadb" | "mysql" => Some("GET_LOCK"),
+        "postgres" => Some("advisory lock"),
+        _ => None,
+    }
 }
 
-/// The ratios of times, where less is better.
-pub(super) fn times(all: &SuiteResults) -> Table {
-    table(all, &[(Workload::Uncontended, "a pair of one task, to the cheapest lock")])
-}
-
-fn table(all: &SuiteResults, rows: &[(Workload, &str)]) -> Table {
+/// Returns a line for each server and setting in which both polylock and a rival were measured.
+pub(super) fn table(all: &SuiteResults, workload: Workload) -> Table {
     let mut lines = Vec::new();
-    for (workload, figure) in rows {
-        for (row, (title, results)) in all.settings().enumerate() {
-            let head = [if row == 0 { figure } else { "" }, title].map(str::to_owned);
-            let cells = SERVERS.map(|server| cell(results, server, *workload).unwrap_or_default());
-            lines.push([&head[..], &cells].concat());
+    for backend in SERVERS {
+        for (setting, results) in all.settings() {
+            if let Some(cells) = cells(results, backend, workload) {
+                lines.push([vec![backend.to_owned(), setting.to_owned()], cells].concat());
+            }
         }
     }
-    let columns = ["ratio", "setting"].map(words).into_iter().chain(SERVERS.map(|(name, _)| numbers(name)));
-    Table { columns: columns.collect(), lines }
+    let columns = vec![
+        words("server"),
+        words("setting"),
+        numbers("polylock"),
+        words("compared with"),
+        numbers("other lock"),
+        numbers("ratio"),
+    ];
+    Table { columns, lines }
 }
 
-fn cell(results: &Results, (backend, own_lock): (&str, Option<&str>), workload: Workload) -> Option<String> {
+fn cells(results: &Results, backend: &str, workload: Workload) -> Option<Vec<String>> {
     let server = results.servers.iter().position(|server| server.backend == backend)?;
     let of_kind = |kind| {
         let all = results.measurements.iter();
@@ -54,17 +50,26 @@ fn cell(results: &Results, (backend, own_lock): (&str, Option<&str>), workload: 
     };
     let kind = match workload {
         Workload::Uncontended => Kind::Cheapest,
-        Workload::Throughput if own_lock.is_some() => Kind::Cheapest,
+        Workload::Throughput if own_lock(backend).is_some() => Kind::Cheapest,
         _ => Kind::Peer,
     };
     let rivals = of_kind(kind).filter_map(|it| Some((speed(it)?, it)));
     let (_, rival) = rivals.max_by(|(one, _), (other, _)| one.total_cmp(other))?;
-    let ratio = median(ratios(of_kind(Kind::Ours).next()?, rival)?)?;
-    if workload == Workload::Uncontended {
-        return Some(format!("{ratio:.2}"));
-    }
-    let name = own_lock.filter(|_| kind == Kind::Cheapest).unwrap_or(&rival.contender.name);
-    Some(format!("{ratio:.2} ({})", name.split(" (").next().unwrap_or(name)))
+    let ours = of_kind(Kind::Ours).next()?;
+    let Spread { overall, least, most } = Spread::of_ratio(ours, rival)?;
+    let name = own_lock(backend).filter(|_| kind == Kind::Cheapest).unwrap_or(&rival.contender.name);
+    Some(vec![
+        figure(ours)?,
+        name.split(" (").next().unwrap_or(name).to_owned(),
+        figure(rival)?,
+        format!("{overall:.2} ({least:.2}-{most:.2})"),
+    ])
+}
+
+fn figure(measurement: &Measurement) -> Option<String> {
+    let (overall, rounds) = main_figure(measurement)?;
+    let Spread { least, most, .. } = Spread::new(overall, rounds)?;
+    Some(format!("{} ({}-{})", number(overall), number(least), number(most)))
 }
 
 /// Returns `None` for a lock that was not measured, or that had two holders.

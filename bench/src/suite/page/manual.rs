@@ -19,11 +19,12 @@ const HANDOVER: &str = "benchmarks-handover.svg";
 /// The heading of a column, and the workload, figure and unit of its cells.
 type Source = (&'static str, Workload, &'static str, &'static str);
 
-const SPEED: [Source; 6] = [
+const SPEED: [Source; 7] = [
     ("lock and unlock, median µs", Workload::Uncontended, "pair", "p50 µs"),
     ("p99 µs", Workload::Uncontended, "pair", "p99 µs"),
     ("locks a second", Workload::Throughput, "pairs", "1/s"),
     ("hand-overs a second", Workload::HandoverBetween, "hand-overs", "1/s"),
+    ("acquisitions a second", Workload::HandoverBetween, "acquired", "1/s"),
     ("fairness, %", Workload::HandoverBetween, "shares", "%"),
     ("waiting, commands a second", Workload::Waiting, "commands", "1/s"),
 ];
@@ -36,7 +37,7 @@ const HOLDING: [Source; 4] = [
 ];
 
 /// The figures that are also measured with a link and with a disk.
-const COMPARED: [Source; 3] = [SPEED[0], SPEED[2], SPEED[3]];
+const COMPARED: [Source; 4] = [SPEED[0], SPEED[2], SPEED[3], SPEED[4]];
 
 /// One lock on one server, with a row for each workload in which it was measured.
 struct Contender {
@@ -51,21 +52,23 @@ pub(super) fn files(all: &SuiteResults) -> Vec<(&'static str, String)> {
     // Their requests take so much longer that they have a table of their own, and no bars.
     let is_store = |it: &Contender| crate::backends::is_store(&server(results, it.server));
     let (stores, contenders): (Vec<_>, Vec<_>) = contenders(results).into_iter().partition(is_store);
-    let failures =
-        all.broken().into_iter().map(|what| format!("\n**Failed:** {}\n", escape::markdown(&what)));
     let compared = |results: &Option<Results>| {
         results.as_ref().map(|results| speed(results, &self::contenders(results), &COMPARED))
     };
     let link = |figure: fn(&LinkTimes) -> f64| number(median(all.link_times.values().map(figure).collect()));
+    let mut in_memory = speed(results, &contenders, &SPEED);
+    // A server on which only holding is measured would have a line without figures.
+    in_memory.lines.retain(|line| line[2..].iter().any(|cell| !cell.is_empty()));
     let parts = [
         ("{latency_file}", LATENCY.into()),
         ("{handover_file}", HANDOVER.into()),
         ("{round_trip}", link(|times| times.round_trip_ms)),
         ("{relay_cpu}", link(|times| times.cpu_us_per_reply)),
         ("{sync}", number(median(all.sync_ms.values().copied().collect()))),
-        ("{rates}", shown(comparison::rates(all))),
-        ("{times}", shown(comparison::times(all))),
-        ("{speed}", shown(speed(results, &contenders, &SPEED))),
+        ("{throughput}", shown(comparison::table(all, Workload::Throughput))),
+        ("{handovers}", shown(comparison::table(all, Workload::HandoverBetween))),
+        ("{latency}", shown(comparison::table(all, Workload::Uncontended))),
+        ("{speed}", shown(in_memory)),
         ("{link}", shown(compared(&all.link))),
         ("{disk}", shown(compared(&all.disk))),
         ("{commands}", shown(commands(all)) + &all.replica_mb.map(replica).unwrap_or_default()),
@@ -73,7 +76,6 @@ pub(super) fn files(all: &SuiteResults) -> Vec<(&'static str, String)> {
         ("{holding}", shown(holding(results, &contenders))),
         ("{method}", method(results)),
         ("{servers}", shown(servers(all))),
-        ("{failures}", failures.collect()),
     ];
     let page = parts
         .iter()
@@ -97,8 +99,9 @@ pub(super) fn summary(all: &SuiteResults) -> Vec<Section> {
     let tables = [
         ("Stores", self::stores(all, &stores)),
         ("The command", commands(all)),
-        ("Ratios of rates", comparison::rates(all)),
-        ("Ratios of times", comparison::times(all)),
+        ("Locks a second", comparison::table(all, Workload::Throughput)),
+        ("Hand-overs a second", comparison::table(all, Workload::HandoverBetween)),
+        ("Lock and unlock, median µs", comparison::table(all, Workload::Uncontended)),
     ];
     let section = |(title, table)| Section::of_table(title, table);
     tables.into_iter().filter(|(_, table)| !table.lines.is_empty()).map(section).collect()
@@ -146,8 +149,13 @@ fn speed(results: &Results, contenders: &[Contender], sources: &[Source]) -> Tab
         // The server's name marks the beginning of its rows.
         let first = contenders.iter().find(|first| first.server == contender.server);
         let is_first = first.is_some_and(|first| first.name == contender.name);
-        let server = if is_first { server(results, contender.server) } else { String::new() };
-        [vec![server, contender.name.clone()], contender.texts(sources)].concat()
+        let server = server(results, contender.server);
+        let name = match comparison::own_lock(&server) {
+            Some(own) if contender.kind == Kind::Cheapest => format!("{} ({own})", contender.name),
+            _ => contender.name.clone(),
+        };
+        let server = if is_first { server } else { String::new() };
+        [vec![server, name], contender.texts(sources)].concat()
     };
     let columns =
         ["server", "lock"].map(words).into_iter().chain(sources.iter().map(|(head, ..)| numbers(head)));
@@ -236,17 +244,14 @@ fn method(Results { machine, settings, .. }: &Results) -> String {
     let (cpu, system) = (escape::markdown(&machine.cpu), escape::markdown(&machine.system));
     let (cpus, memory) = (machine.cpus, machine.memory_bytes as f64 / f64::from(1 << 30));
     let Settings { rounds, seconds, pinned, waiting, holding, ttl, crash_ttl } = settings;
-    let core = if *pinned {
-        "Client and server share one core"
-    } else {
-        "Where a server can be pinned (never Kubernetes and S3), it shares one core with the client"
-    };
+    let pinned = if *pinned { "" } else { ", except where the server cannot be pinned" };
     format!(
-        "Clients and servers run on one machine: {cpus} cores of {cpu}, {memory:.0} GiB,\n{system}. \
-         Only Kubernetes has TLS.\n\n\
-         The locks of a server take turns, in {rounds} rounds of {seconds} s after a warm-up. {core} for\n\
-         lock and unlock. Waiting is measured for {waiting} s and holding for {holding} s, with leases of {ttl} s. \
-         The holder is killed\n{rounds} times, with leases of {crash_ttl} s. Rust is built with the default settings of `--release`."
+        "The clients and servers run on one machine with {cpus} cores of {cpu} and {memory:.0} GiB of memory.\n\
+         Its system is {system}. Only Kubernetes uses TLS.\n\n\
+         The locks on a server take turns, in {rounds} rounds of {seconds} s after a warm-up. For latency, they alternate after\n\
+         every release, and the client shares one core with a local server{pinned}.\n\n\
+         Waiting is measured once for {waiting} s, and holding once for {holding} s with leases of {ttl} s.\n\
+         The holder is killed {rounds} times, with leases of {crash_ttl} s."
     )
 }
 

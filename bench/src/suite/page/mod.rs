@@ -4,10 +4,28 @@ mod chart;
 mod comparison;
 mod manual;
 
+use std::{fs, io, path::Path};
+
 use super::SuiteResults;
 use crate::report::{cell, escape, markdown, number, page, ratio, row, table, terminal};
 
-/// The short page `docs/benchmarks.md` and its charts: the name and the text of each file.
+/// Writes the files of [`manual()`] to `folder`.
+///
+/// # Errors
+///
+/// Writes nothing and returns an error if a measurement failed or violated a guarantee. Also fails if a file cannot be
+/// written.
+#[doc(hidden)]
+pub fn write_manual(results: &SuiteResults, folder: &Path) -> io::Result<()> {
+    let broken = results.broken();
+    if !broken.is_empty() {
+        let list = broken.join("\n  ");
+        return Err(io::Error::other(format!("repeat these measurements with --merge first:\n  {list}")));
+    }
+    manual(results).into_iter().try_for_each(|(name, text)| fs::write(folder.join(name), text))
+}
+
+/// Returns the file name and the text of the page `docs/benchmarks.md` and of each of its charts.
 #[doc(hidden)]
 #[must_use]
 pub fn manual(results: &SuiteResults) -> Vec<(&'static str, String)> {
