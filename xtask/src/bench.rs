@@ -21,7 +21,7 @@ pub(crate) fn run(arguments: &[String]) -> Result {
     let mut build = cargo(&format!("build {TARGETS} --bin polylock"));
     step::run("the benchmark and the command", build.envs([FLAGS]))?;
     let mut bench = cargo(&format!("bench {TARGETS} --"));
-    bench.args(arguments).envs([FLAGS]).envs(setup::unpack(&["mysql".into()])?);
+    bench.args(arguments).envs([FLAGS]).envs(setup::unpack(&["etcd".into(), "mysql".into()])?);
     for backend in backends::from_conda_forge() {
         match setup::install_from_conda(&[&backend]) {
             Ok(places) => _ = bench.envs(places),

@@ -26,6 +26,8 @@ pub(crate) enum Backend {
     RedisCluster,
     RedisQuorum,
     Etcd,
+    #[value(name = "etcd-3.5")]
+    Etcd35,
     Zookeeper,
     Mariadb,
     Mysql,
@@ -62,6 +64,7 @@ impl Backend {
     /// Returns `false` for a workload that would take its time and give the page no figure.
     pub(crate) fn tells(self, workload: Workload) -> bool {
         match workload {
+            _ if self == Self::Etcd35 => workload == Workload::HoldingMany,
             // Nobody counts their commands.
             Workload::Waiting => !matches!(self, Self::Memory | Self::File | Self::Postgres),
             // Such a server would run beside the others until the crashes, and is not measured then.
@@ -78,12 +81,17 @@ impl Backend {
     /// Returns the reason if the server is not installed, and Debian's release does not have it.
     pub(crate) fn missing(self) -> Option<&'static str> {
         match self {
-            Self::Mysql if Mysql::find_oracle().is_none() => Some("POLYLOCK_MYSQLD names no mysqld"),
+            Self::Etcd35 if Etcd::newer().is_err() => {
+                Some("POLYLOCK_ETCD is not set to the path of etcd 3.5")
+            }
+            Self::Mysql if Mysql::find_oracle().is_none() => {
+                Some("POLYLOCK_MYSQLD is not set to the path of mysqld")
+            }
             Self::Kubernetes if env::var_os("POLYLOCK_KUBE_APISERVER").is_none() => Some(
-                "POLYLOCK_KUBE_APISERVER names no kube-apiserver; `cargo xtask bench` installs one with micromamba",
+                "POLYLOCK_KUBE_APISERVER is not set; `cargo xtask bench` installs the server with micromamba",
             ),
             Self::S3 if env::var_os("POLYLOCK_MINIO").is_none() => {
-                Some("POLYLOCK_MINIO names no minio; `cargo xtask bench` installs one with micromamba")
+                Some("POLYLOCK_MINIO is not set; `cargo xtask bench` installs the server with micromamba")
             }
             _ => None,
         }
@@ -100,6 +108,7 @@ impl Backend {
             // Servers that may forget their locks in a restart would grant none for a minute.
             Self::RedisQuorum => Box::new(RedisQuorum::start(5, Redis::DURABLE)?),
             Self::Etcd => Box::new(Etcd::start()?),
+            Self::Etcd35 => Box::new(Etcd::start_with(&Etcd::newer()?, 1, &[])?),
             Self::Zookeeper => Box::new(ZooKeeper::start()?),
             Self::Mariadb => Box::new(Mysql::mariadb(&[CONNECTIONS])?),
             Self::Mysql => {

@@ -104,6 +104,12 @@ impl Session {
     fn local(&mut self, running: &Running) -> Result {
         let mut plan = self.plan_for(running, Workload::ALL);
         plan.workloads.remove(&Workload::Crash);
+        // Earlier writes make renewals more expensive on etcd 3.4. It gets a fresh server for them, as 3.5 does.
+        if running.backend == Backend::Etcd && plan.workloads.remove(&Workload::HoldingMany) {
+            let fresh = running.backend.start()?;
+            let holding = self.plan_for(&fresh, &[Workload::HoldingMany]);
+            self.run(running.backend, Setting::Local, &holding)?;
+        }
         self.run(running.backend, Setting::Local, &plan)?;
         let minio = self.results.local.servers.iter_mut().find(|server| server.backend == "s3");
         if let Some(minio) = minio.filter(|_| running.backend == Backend::S3) {

@@ -112,7 +112,8 @@ struct Seen {
 impl Renewals {
     /// Preallocates resident memory for `claims` claims.
     pub(crate) fn with_room(claims: usize) -> Result<Self> {
-        let mut leases = HashMap::new();
+        // A growing map would free resident memory, which the locks could then use without being counted.
+        let mut leases = HashMap::with_capacity(claims);
         for _ in 0..claims {
             leases.insert(Owner::random()?, Lease::new(Moment::now(), Duration::ZERO));
         }
@@ -181,6 +182,10 @@ impl Backend for Watched {
     async fn release(&self, claim: &Claim) -> polylock::Result<Release> {
         self.renewals.ended(claim);
         self.backend.release(claim).await
+    }
+
+    async fn close(&self) {
+        self.backend.close().await;
     }
 }
 

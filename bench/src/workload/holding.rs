@@ -80,12 +80,13 @@ pub(crate) async fn hold_many(
     release(acquire(&all, &names[..AT_ONCE]).await?).await?;
     let before = resident()?;
     let guards = acquire(&all, &names).await?;
-    let bytes_per_lock = resident()?.saturating_sub(before) as f64 / locks as f64;
     parent.send(&Message::Ready).await?;
 
     let cpu = cpu_time();
     tokio::time::sleep(span).await;
     let cpu = cpu_time() - cpu;
+    // Read last, so that it includes the renewal task of every lock and the memory that renewals need.
+    let bytes_per_lock = resident()?.saturating_sub(before) as f64 / locks as f64;
     let lost = guards.iter().filter(|guard| !guard.is_held()).count();
     parent
         .send(&Message::Held { bytes_per_lock, cpu, worst_lateness: renewals.worst_lateness(), lost })
