@@ -1,6 +1,7 @@
 //! The crate `polylock` as its users get it.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod ambiguous_urls;
 mod application;
 mod blocking;
 mod child;
