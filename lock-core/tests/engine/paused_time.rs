@@ -3,7 +3,7 @@
 use std::{sync::mpsc, thread, time::Duration};
 
 use lock_core::{
-    Ended, Lock, Locks, Loss,
+    Ended, ErrorKind, Lock, Locks, Loss,
     memory::Memory,
     recipes::{Once, Slot},
 };
@@ -18,6 +18,10 @@ const HOUR: Duration = Duration::from_hours(1);
 
 fn open(store: &Memory) -> Lock {
     Locks::new(store.clone()).unwrap().lock("report").unwrap()
+}
+
+fn runtime(is_paused: bool) -> Runtime {
+    Builder::new_current_thread().enable_all().start_paused(is_paused).build().unwrap()
 }
 
 fn two_instances() -> [Lock; 2] {
@@ -49,15 +53,69 @@ async fn a_dropped_guard_is_released_before_time_advances() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_is_renewed_during_a_sleep_and_expires_when_time_jumps() {
+async fn a_lock_stays_held_during_a_sleep_and_when_time_jumps() {
     let store = Memory::new();
     let guard = open(&store).acquire().await.unwrap();
     sleep(HOUR).await;
     let latecomer = open(&store);
     assert!(guard.is_held() && latecomer.try_acquire().await.unwrap().is_none());
-    advance(HOUR).await;
-    assert!(latecomer.try_acquire().await.unwrap().is_some());
-    assert_eq!(guard.ended().await, Ended::Lost(Loss::Expired));
+    for _ in 0..3 {
+        advance(HOUR).await;
+        assert!(latecomer.try_acquire().await.unwrap().is_none());
+        guard.ensure(secs(25)).unwrap();
+        assert_eq!(guard.ensure(HOUR).unwrap_err().kind(), ErrorKind::NotGuaranteed);
+    }
+    assert_eq!(guard.release().await.unwrap(), Ended::Released);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_lock_passes_on_when_its_lease_ends() {
+    let [first, second] = two_instances();
+    let guard = first.acquire().await.unwrap();
+    second.evict().await.unwrap();
+    assert_eq!(guard.ended().await, Ended::Lost(Loss::Evicted));
+    assert!(second.acquire_within(secs(15)).await.unwrap().is_none());
+    assert!(second.acquire_within(secs(20)).await.unwrap().is_some());
+}
+
+#[test]
+fn locks_outlive_the_paused_runtime_that_opened_them() {
+    let lock = runtime(true).block_on(async {
+        let lock = open(&Memory::new());
+        drop(lock.acquire().await.unwrap());
+        lock
+    });
+    for is_paused in [true, false] {
+        runtime(is_paused).block_on(async {
+            drop(lock.acquire().await.unwrap());
+            let guard = lock.try_acquire().await.unwrap().unwrap();
+            assert!(lock.acquire_within(millis(20)).await.unwrap().is_none());
+            assert_eq!(guard.release().await.unwrap(), Ended::Released);
+        });
+    }
+}
+
+#[test]
+fn a_guard_of_another_runtime_survives_the_end_of_the_paused_one() {
+    let (paused, other) = (runtime(true), runtime(false));
+    let lock = paused.block_on(async { open(&Memory::new()) });
+    let guard = other.block_on(lock.acquire()).unwrap();
+    assert!(paused.block_on(lock.acquire_within(secs(60))).unwrap().is_none());
+    drop(paused);
+    assert_eq!(other.block_on(guard.release()).unwrap(), Ended::Released);
+}
+
+#[test]
+fn close_applies_to_every_runtime() {
+    let (paused, other) = (runtime(true), runtime(false));
+    for closer in [&paused, &other] {
+        let locks = paused.block_on(async { Locks::new(Memory::new()).unwrap() });
+        assert!(closer.block_on(locks.close(secs(1))).is_empty());
+        let lock = locks.lock("report").unwrap();
+        for user in [&paused, &other] {
+            assert_eq!(user.block_on(lock.acquire()).unwrap_err().kind(), ErrorKind::Closed);
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -103,9 +161,6 @@ async fn close_gives_the_observer_real_time() {
 
 #[test]
 fn runtimes_with_different_times_exclude_each_other() {
-    let runtime = |is_paused| -> Runtime {
-        Builder::new_current_thread().enable_all().start_paused(is_paused).build().unwrap()
-    };
     for [holder, other] in [[true, true], [true, false], [false, true]] {
         let (store, holder_runtime, other_runtime) = (Memory::new(), runtime(holder), runtime(other));
         let guard = holder_runtime.block_on(async { open(&store).acquire().await.unwrap() });
