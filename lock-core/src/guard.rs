@@ -2,16 +2,18 @@ use std::{
     fmt,
     future::{Future, poll_fn},
     pin::pin,
+    sync::Arc,
     task::Poll,
     time::Duration,
 };
 
+use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     Ended, Error, ErrorKind, FencingToken, Loss, Name, Result,
     backend::Owner,
-    engine::{HeldLock, Stopwatch},
+    engine::{HeldLock, LockState, Stopwatch},
     state::RecordVersion,
 };
 
@@ -50,6 +52,11 @@ impl Guard {
     pub(crate) fn new(lock: HeldLock, stopwatch: Option<Box<Stopwatch>>) -> Self {
         if let Some(stopwatch) = stopwatch {
             lock.observe(stopwatch);
+        }
+        if lock.lease().is_pinned
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(expire_after_loss(lock.state().clone()));
         }
         Self { lock }
     }
@@ -104,7 +111,9 @@ impl Guard {
     /// How long the lock is still held if no further renewal succeeds. Zero if it is lost.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        self.lock.remaining()
+        let remaining = self.lock.remaining();
+        // A pinned lease has no deadline, so it counts as freshly renewed.
+        if self.lock.lease().is_pinned { remaining.min(self.ttl()) } else { remaining }
     }
 
     /// Returns the reason why the lock could not be renewed, or `None` if its last renewal succeeded.
@@ -302,5 +311,13 @@ impl fmt::Debug for Guard {
             .field("fencing_token", &self.fencing_token())
             .field("remaining", &self.remaining())
             .finish()
+    }
+}
+
+/// Frees a lost lock at the end of its pinned lease even if the guard still exists, as a server would.
+async fn expire_after_loss(lock: Arc<LockState>) {
+    if lock.wait_for_lease_end().await != Ended::Released {
+        lock.requests.clock.sleep_until(lock.lease().end()).await;
+        drop(lock.take_claim());
     }
 }

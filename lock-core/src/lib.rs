@@ -12,6 +12,7 @@ pub mod statistics;
 
 mod duration;
 mod engine;
+mod engines;
 mod error;
 mod fencing;
 mod guard;

@@ -3,7 +3,8 @@ use std::{fmt, sync::Arc, time::Duration};
 use crate::{
     Error, ErrorKind, Guard, Name, Options, Result,
     backend::{Moment, RecordNotification, Shares},
-    engine::{Engine, HeldLock, Settings, Stopwatch},
+    engine::{HeldLock, Settings, Stopwatch},
+    engines::Engines,
     events::EventKind,
     state::{ClaimStatus, LockStatus, Record},
 };
@@ -35,7 +36,7 @@ const HELPER_TTL: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub struct Lock {
     pub(crate) name: Name,
-    pub(crate) engine: Arc<Engine>,
+    pub(crate) engine: Arc<Engines>,
     pub(crate) settings: Arc<Settings>,
 }
 

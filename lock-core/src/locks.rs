@@ -1,13 +1,12 @@
 use std::{any::Any, fmt, sync::Arc, time::Duration};
 
-use tokio::runtime::Handle;
-
 use crate::{
     Error, ErrorKind, Lock, Name, Options, Result,
     backend::{
         Backend, BackgroundThread, Clock, Connecting, ServerInfo, Shares, SystemClock, current_runtime,
     },
     engine::{Engine, LazyBackend, Observer, Settings},
+    engines::Engines,
     events::Event,
     guarantees::{Guarantees, Promise},
     memory::Memory,
@@ -39,7 +38,7 @@ use crate::{
 /// ```
 #[derive(Clone)]
 pub struct Locks {
-    pub(crate) engine: Arc<Engine>,
+    pub(crate) engine: Arc<Engines>,
     settings: Arc<Settings>,
 }
 
@@ -60,13 +59,14 @@ impl Locks {
     /// # Errors
     ///
     /// As [`new`](Self::new), and [`ErrorKind::InvalidInput`] if an option is out of range.
-    pub fn with_options(mut backend: impl Backend, options: Options) -> Result<Self> {
-        current_runtime()?;
-        if let Some(clock) =
-            (&mut backend as &mut dyn Any).downcast_mut().and_then(Memory::follow_paused_time)
-        {
-            return Self::with_clock(backend, options, clock);
-        }
+    pub fn with_options(backend: impl Backend, options: Options) -> Result<Self> {
+        let application = current_runtime()?;
+        let settings = Settings::new(options)?;
+        let paused = (&backend as &dyn Any)
+            .downcast_ref::<Memory>()
+            .and_then(Memory::on_paused_time)
+            .map(|(store, clock)| Engine::new(store, &settings, clock, &application, None))
+            .transpose()?;
         let thread = BackgroundThread::shared()?;
         let background = thread.runtime().clone();
         let clock = {
@@ -74,7 +74,10 @@ impl Locks {
             let _inside = background.enter();
             SystemClock::new()?
         };
-        Self::open(backend, options, Arc::new(clock), &background, Some(thread))
+        // Beside a paused engine, the regular one serves other tests, so it must not depend on this test's runtime.
+        let _inside = paused.is_some().then(|| background.enter());
+        let regular = Engine::new(backend, &settings, Arc::new(clock), &background, Some(thread))?;
+        Ok(Self { engine: Arc::new(Engines::new(regular, paused)), settings: Arc::new(settings) })
     }
 
     /// Returns locks that call `connect` at their first request, so that a program can start while its server is down.
@@ -98,19 +101,10 @@ impl Locks {
     ///
     /// As [`with_options`](Self::with_options).
     pub fn with_clock(backend: impl Backend, options: Options, clock: Arc<dyn Clock>) -> Result<Self> {
-        Self::open(backend, options, clock, &current_runtime()?, None)
-    }
-
-    fn open(
-        backend: impl Backend,
-        options: Options,
-        clock: Arc<dyn Clock>,
-        background: &Handle,
-        thread: Option<Arc<BackgroundThread>>,
-    ) -> Result<Self> {
+        let application = current_runtime()?;
         let settings = Settings::new(options)?;
-        let engine = Engine::new(backend, &settings, clock, background, thread)?;
-        Ok(Self { engine: Arc::new(engine), settings: Arc::new(settings) })
+        let engine = Engine::new(backend, &settings, clock, &application, None)?;
+        Ok(Self { engine: Arc::new(Engines::new(engine, None)), settings: Arc::new(settings) })
     }
 
     /// Returns a clone whose locks have another [`max_hold`](Options::max_hold). It shares the connection.

@@ -119,6 +119,9 @@ impl Settings {
 
     /// Until when the holder may use a lease.
     pub(crate) fn valid_until(&self, lease: Lease) -> Moment {
+        if lease.is_pinned {
+            return Moment::from_start(Duration::MAX);
+        }
         lease.since + self.usable(lease.length)
     }
 

@@ -8,8 +8,8 @@ use crate::backend::{Clock, Lease, Moment, PausedClock, is_time_paused};
 
 /// A lease, and the time in which it is measured.
 ///
-/// Tests can share a store although each has its own paused time. So a claim expires by the time of the client that
-/// made it, and a test that skips an hour does not end the leases of the others.
+/// A lease on paused time is pinned: it lasts until its client releases the claim or its test ends. Otherwise
+/// `tokio::time::advance` would jump over the renewals and take the lock from a healthy holder.
 #[derive(Clone)]
 pub(super) struct Expiry {
     pub(super) lease: Lease,
@@ -29,7 +29,7 @@ impl Expiry {
     /// Starts a lease. `now` is the time of the store's clock.
     pub(super) fn after(length: Duration, now: Moment, paused: Option<&PausedTime>) -> Self {
         let since = paused.map_or(now, |paused| paused.clock.now());
-        Self { lease: Lease::new(since, length), paused: paused.cloned() }
+        Self { lease: Lease { since, length, is_pinned: paused.is_some() }, paused: paused.cloned() }
     }
 
     /// Returns what is left of the lease. `now` is the time of the store's clock.
@@ -38,7 +38,7 @@ impl Expiry {
             None => self.lease.end().saturating_since(now),
             // The test has ended, so its time stands still and nothing will release the claim.
             Some(paused) if paused.running.has_changed().is_err() => Duration::ZERO,
-            Some(paused) => self.lease.end().saturating_since(paused.clock.now()),
+            Some(_) => self.lease.length,
         }
     }
 

@@ -4,8 +4,9 @@
 //! that name, so a test can open it several times, like several instances of a program. [`Memory::revoke`]
 //! makes a guard lose its lock.
 //!
-//! If you open a store while Tokio's time is paused, as in `#[tokio::test(start_paused = true)]`, its leases, timeouts
-//! and schedules follow that time. The locks then work only until the test's runtime shuts down.
+//! If you open a store while Tokio's time is paused, as in `#[tokio::test(start_paused = true)]`, timeouts and schedules
+//! in that test follow the paused time, and a lease does not expire when the time jumps. Other tests that share the
+//! same `Locks` use real time.
 //!
 //! This is also the shortest complete [`Backend`]: it has leases, a queue, and a release that hands the lock
 //! to the next in the queue.
@@ -130,10 +131,11 @@ impl Memory {
         self.store.lock().revoke(name, now)
     }
 
-    /// Makes this client follow the current runtime's time if that is paused, and returns the clock to use with it.
-    pub(crate) fn follow_paused_time(&mut self) -> Option<Arc<dyn Clock>> {
-        self.paused = PausedTime::current();
-        Some(Arc::new(self.paused.as_ref()?.clock.clone()))
+    /// Returns a client of this store that follows the current runtime's time, and its clock, if that time is paused.
+    pub(crate) fn on_paused_time(&self) -> Option<(Self, Arc<dyn Clock>)> {
+        let paused = PausedTime::current()?;
+        let clock: Arc<dyn Clock> = Arc::new(paused.clock.clone());
+        Some((Self { paused: Some(paused), ..self.clone() }, clock))
     }
 
     fn expiry(&self, claim: &Claim, now: Moment) -> Expiry {

@@ -1,6 +1,6 @@
 use std::{
     collections::{HashMap, VecDeque, hash_map::Entry},
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use tokio::sync::oneshot;
@@ -14,6 +14,9 @@ use crate::{
     },
     state::{ClaimStatus, LockStatus, Record},
 };
+
+/// How often a waiter on real time checks a holder on paused time, whose test can end without a notification.
+const POLL_PINNED: Duration = Duration::from_millis(10);
 
 /// Who holds and who waits for each lock. Every method is one atomic step.
 #[derive(Default)]
@@ -69,6 +72,8 @@ impl Store {
             return Attempt::Held(tokens.grant(token, lease));
         }
         let left = slot.holders.iter().map(|holder| holder.expiry.remaining(now)).min().unwrap_or_default();
+        let must_poll = !lease.is_pinned && slot.holders.iter().any(|holder| holder.expiry.lease.is_pinned);
+        let left = if must_poll { left.min(POLL_PINNED) } else { left };
         if !claim.queue {
             return Attempt::Busy(Busy::new(None, left));
         }

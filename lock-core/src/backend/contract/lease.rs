@@ -14,13 +14,16 @@ pub struct Lease {
     pub since: Moment,
     /// How long the server keeps the claim, as it answered.
     pub length: Duration,
+    /// Whether the store keeps the claim until it is released. Only `memory:` on paused time does so, because a test
+    /// can jump over the renewals.
+    pub(crate) is_pinned: bool,
 }
 
 impl Lease {
     /// A lease of this length, counted from a time before the request was sent.
     #[must_use]
     pub const fn new(since: Moment, length: Duration) -> Self {
-        Self { since, length }
+        Self { since, length, is_pinned: false }
     }
 
     /// When the server may remove the claim, by the local clock.
