@@ -10,19 +10,19 @@ use crate::{failure::Failure, plan::Plan, results::Workload};
 #[derive(Debug, clap::Args)]
 #[doc(hidden)]
 pub struct PlanArguments {
-    /// Measure these only
+    /// Run only these workloads
     #[arg(long, value_name = "WORKLOAD", value_delimiter = ',')]
     only: Vec<Chosen>,
-    /// Measure all but these
+    /// Skip these workloads
     #[arg(long, value_name = "WORKLOAD", value_delimiter = ',')]
     skip: Vec<Chosen>,
-    /// How often each contender has its turn
+    /// Number of rounds; each lock is measured once in every round
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1000))]
     rounds: Option<u16>,
-    /// How long a turn is, in seconds
+    /// How long each lock is measured in a round, in seconds
     #[arg(long, value_name = "S", value_parser = seconds)]
     seconds: Option<f64>,
-    /// For a first look: 2 rounds of 0.5 s, and about a minute for a server
+    /// Get a rough estimate from 2 rounds of 0.5 s, in about a minute per server
     #[arg(long)]
     quick: bool,
 }
@@ -92,6 +92,10 @@ impl PlanArguments {
 }
 
 fn seconds(text: &str) -> Result<f64, String> {
-    let seconds: f64 = text.parse().map_err(|_| "not a number of seconds")?;
-    if (0.01..=3600.0).contains(&seconds) { Ok(seconds) } else { Err("between 0.01 and 3600".into()) }
+    let seconds: f64 = text.parse().map_err(|_| "expected a number of seconds")?;
+    if (0.01..=3600.0).contains(&seconds) {
+        Ok(seconds)
+    } else {
+        Err("expected between 0.01 and 3600 seconds".into())
+    }
 }

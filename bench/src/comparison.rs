@@ -4,7 +4,7 @@ use polylock::guarantees::Guarantees;
 
 use crate::results::Results;
 
-/// The results of a run, with what else you need to know to choose between its servers.
+/// The results of a run, together with its warnings and each server's guarantees.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Comparison {

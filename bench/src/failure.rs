@@ -1,6 +1,6 @@
 use std::{error::Error, fmt};
 
-/// Why something could not be measured, in one line.
+/// An error that prevented a measurement, with a one-line message.
 #[derive(Clone, Debug)]
 pub struct Failure(String);
 

@@ -7,13 +7,13 @@ use crate::{failure::Failure, results::Workload, target::Target};
 /// What to measure, where, and for how long.
 #[derive(Clone)]
 pub struct Plan {
-    /// The servers, by their URLs.
+    /// The URLs of the servers to measure.
     pub urls: Vec<String>,
     /// The workloads to run on each server.
     pub workloads: BTreeSet<Workload>,
-    /// How often each contender has its turn, and how often a holder is killed.
+    /// The number of times that each contender is measured, and that a holder is killed.
     pub rounds: usize,
-    /// How long one turn is, in seconds.
+    /// How long each contender is measured in a round, in seconds.
     pub seconds: f64,
     /// How long the waiters of [`Workload::Waiting`] are measured.
     pub waiting: Duration,

@@ -1,4 +1,4 @@
-//! What a run has measured: written as JSON, read by the reports.
+//! The results of a run, which you can save as JSON or format as a [report](crate::report).
 
 use std::collections::BTreeMap;
 
@@ -17,6 +17,7 @@ pub struct Results {
     pub measurements: Vec<Measurement>,
 }
 
+/// The machine on which the clients ran.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Machine {
     pub cpus: usize,
@@ -25,11 +26,12 @@ pub struct Machine {
     pub system: String,
 }
 
+/// The number of rounds and the durations that a run used.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Settings {
-    /// How often each contender had its turn.
+    /// The number of times that each contender was measured.
     pub rounds: usize,
-    /// How long one turn is, in seconds.
+    /// How long each contender was measured in a round, in seconds.
     pub seconds: f64,
     /// Whether client and server of the uncontended workload shared one core.
     pub pinned: bool,
@@ -44,6 +46,7 @@ pub struct Settings {
     pub crash_ttl: f64,
 }
 
+/// A server that was measured.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Server {
     /// The backend's name: `redis`, `etcd`, …
@@ -58,7 +61,7 @@ pub struct Server {
     pub topology: String,
 }
 
-/// One contender on one server in one workload.
+/// The outcome of one workload for one contender on one server.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Measurement {
     /// Index into [`Results::servers`].
@@ -68,22 +71,23 @@ pub struct Measurement {
     pub outcome: Outcome,
 }
 
+/// A pattern of lock use that the benchmark can measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Workload {
-    /// One client, one name: acquire, release.
+    /// One task acquires and releases a free lock.
     Uncontended,
-    /// 64 tasks of one process, a name each.
+    /// 64 tasks in one process each acquire and release their own lock.
     Throughput,
-    /// 16 waiters on one name in one process.
+    /// 16 waiters in one process compete for one lock.
     HandoverWithin,
-    /// 16 waiters on one name in four processes.
+    /// 16 waiters in four processes compete for one lock.
     HandoverBetween,
-    /// 100 waiters on a name that is held.
+    /// 100 tasks wait for a lock that stays held.
     Waiting,
-    /// 1,000 names held and renewed.
+    /// One process holds and renews 1,000 locks.
     Holding,
-    /// 10,000 names held and renewed.
+    /// One process holds and renews 10,000 locks.
     HoldingMany,
     /// The holder's process is killed while another one waits.
     Crash,
@@ -118,6 +122,7 @@ impl Workload {
     }
 }
 
+/// A lock implementation that was measured.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Contender {
     /// `polylock`, `raw`, `cheapest`, or a peer's name.
@@ -127,17 +132,21 @@ pub struct Contender {
     pub version: String,
 }
 
+/// The role of a contender in the comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
+    /// polylock itself.
     Ours,
     /// The same statements that our backend sends for a single lock, on the bare driver.
     Raw,
     /// The cheapest sequence that locks, without a fencing token and a queue.
     Cheapest,
+    /// Another lock library, or a stand-in for one.
     Peer,
 }
 
+/// The figures of a measurement, or the reason why there are none.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
@@ -148,6 +157,7 @@ pub enum Outcome {
     Absent(String),
 }
 
+/// The figures that a workload produces.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "figures")]
 pub enum Figures {
@@ -211,11 +221,12 @@ pub enum Since {
     Lease,
 }
 
+/// The timing of one take-over after a holder was killed.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Takeover {
-    /// What was left of the server's lease at the kill.
+    /// The time that remained of the lease on the server when the holder was killed.
     pub lease_left_ms: f64,
-    /// From the kill to the next acquire's return.
+    /// The time from killing the holder until the waiter had the lock.
     pub took_ms: f64,
 }
 

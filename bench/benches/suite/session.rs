@@ -145,7 +145,7 @@ impl Session {
 
     fn command(&mut self, running: &Running) -> Result {
         let Some(polylock) = env::var_os("POLYLOCK_PROGRAM") else {
-            eprintln!("bench: the command is left out: POLYLOCK_PROGRAM names no program");
+            eprintln!("bench: the command is left out: POLYLOCK_PROGRAM is not set");
             return Ok(());
         };
         let time = |link: Option<&Link>| -> Result<_> {

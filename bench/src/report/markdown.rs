@@ -10,8 +10,8 @@ use super::{
 const INTRODUCTION: &str = "\
 # Benchmarks
 
-polylock on real servers, beside the bare driver and other lock libraries. The figures are of one machine and of these
-settings. Before you rely on them, measure your own servers.
+This report compares polylock with other locks on the same servers. The figures depend on the machine and the settings
+that are listed at the end, so measure your own servers before you rely on them.
 ";
 
 pub(crate) fn write(sections: &[Section]) -> String {

@@ -20,38 +20,38 @@ pub(crate) mod terminal;
 pub use crate::suite::page::{manual, suite_tables, write_manual};
 use crate::{comparison::Comparison, results::Results};
 
-/// Plain text for a terminal of 100 columns.
+/// Formats the results as plain text for a terminal that is 100 columns wide.
 #[must_use]
 pub fn table(results: &Results) -> String {
     Comparison::from(results.clone()).table()
 }
 
-/// All tables, in Markdown.
+/// Formats the results as Markdown tables.
 #[must_use]
 pub fn markdown(results: &Results) -> String {
     Comparison::from(results.clone()).markdown()
 }
 
-/// One file for a browser, with plots. It loads nothing.
+/// Formats the results as a self-contained HTML page with charts.
 #[must_use]
 pub fn html(results: &Results) -> String {
     Comparison::from(results.clone()).html()
 }
 
 impl Comparison {
-    /// Like [`table()`], with the guarantees and the warnings.
+    /// Like [`table()`], but includes the servers' guarantees and the warnings.
     #[must_use]
     pub fn table(&self) -> String {
         terminal::write(&self.sections())
     }
 
-    /// Like [`markdown()`], with the guarantees and the warnings.
+    /// Like [`markdown()`], but includes the servers' guarantees and the warnings.
     #[must_use]
     pub fn markdown(&self) -> String {
         markdown::write(&self.sections())
     }
 
-    /// Like [`html()`], with the guarantees and the warnings.
+    /// Like [`html()`], but includes the servers' guarantees and the warnings.
     #[must_use]
     pub fn html(&self) -> String {
         html::write(&self.sections())

@@ -97,14 +97,14 @@ fn how_to_read() -> Section {
         ),
         (
             "to the best other",
-            "the same for hand-overs, where the cheapest may not wait: as a multiple of the most hand-overs a second that a \
-             lock other than polylock reached on the same server without ever having two holders, fenced or not",
+            "a contender's hand-over rate as a multiple of the most hand-overs per second that any lock other than \
+             polylock reached on the same server; a lock that ever had two holders does not count",
         ),
         (
             "shares",
-            "the smallest and the largest part that a waiter had, in percent of an even share; 100-100 is fair",
+            "the fewest and the most acquisitions of any waiter, as a percentage of an equal share; 100-100 is fair",
         ),
-        ("p50, p99", "half, and 99 of 100, took no longer"),
+        ("p50, p99", "the median and the 99th percentile"),
     ];
     pairs("How to read it", words.map(|(word, meaning)| (word, meaning.to_owned())).into())
 }
@@ -133,36 +133,29 @@ fn section(workload: Workload, rows: Vec<Row>) -> Section {
 fn meaning(workload: Workload) -> &'static str {
     match workload {
         Workload::Uncontended => {
-            "One client locks and unlocks a name that nobody else wants: what a lock adds to a request in the\n\
-             usual case."
+            "One task acquires and releases a free lock. This is the time that a lock usually adds to your work."
         }
         Workload::Throughput => {
-            "64 tasks of one process lock and unlock a name each: how many locks a second one process can take,\n\
-             and the processor time that each costs it."
+            "64 tasks in one process each acquire and release their own lock. A pair is one acquisition and its\n\
+             release."
         }
         Workload::HandoverWithin => {
-            "16 tasks of one process want one name: how fast it goes from one to the next, and whether each\n\
-             gets its turn; and the processor time that each acquisition with its release costs the server."
+            "16 tasks in one process compete for one lock. The table shows how quickly and fairly the lock passes\n\
+             between them, and the server's CPU time for each acquisition and release."
         }
         Workload::HandoverBetween => {
-            "16 waiters in four processes want one name: the same, where the processes meet only at the server."
+            "16 waiters in four processes compete for one lock, so they have to coordinate through the server."
         }
         Workload::Waiting => {
-            "100 waiters want a name that is held all the time: what waiting costs while nothing happens.\n\
-             Commands are the server's own count: Redis counts what scripts call, too; MySQL and MariaDB, the\n\
-             statements that clients send (Questions), of which the kinds may count some twice; etcd, gRPC\n\
-             messages; ZooKeeper, packets."
+            "100 tasks wait for a lock that stays held. The commands come from the server's own statistics.\n\
+             Redis includes what scripts call, etcd counts gRPC messages, and ZooKeeper counts packets. MySQL and\n\
+             MariaDB count client statements (Questions), and their list by kind may count some twice."
         }
-        Workload::Holding => {
-            "1,000 names are held and renewed: what holding costs the server and the holder."
-        }
-        Workload::HoldingMany => {
-            "10,000 names are held and renewed: the same at ten times the size, and whether renewals still come\n\
-             in time."
-        }
+        Workload::Holding => "One process holds and renews 1,000 locks.",
+        Workload::HoldingMany => "One process holds and renews 10,000 locks.",
         Workload::Crash => {
-            "The holder's process is killed while another one waits: how long after the end of its lease (or\n\
-             before it, if negative) the waiter has the lock. On ZooKeeper, the session is the lease."
+            "The holder is killed while another process waits. The time after the lease is negative if the waiter\n\
+             got the lock before the holder's lease ended. On ZooKeeper, the session is the lease."
         }
     }
 }

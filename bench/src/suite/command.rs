@@ -42,7 +42,8 @@ pub async fn time_programs(programs: Vec<Program>, runs: usize) -> Result<Vec<(&
 
 async fn finish(command: &mut Command) -> Result {
     let output = timeout(TIMEOUT, command.stdin(Stdio::null()).kill_on_drop(true).output()).await;
-    let output = output.map_err(|_| Failure::new(format!("no end within {TIMEOUT:?}")))??;
+    let output =
+        output.map_err(|_| Failure::new(format!("the program did not exit within {TIMEOUT:?}")))??;
     if output.status.success() {
         return Ok(());
     }

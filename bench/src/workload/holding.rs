@@ -37,7 +37,8 @@ pub(crate) async fn holding(
 async fn turn(harness: &Harness<'_>, locks: usize, probe: &mut dyn Probe) -> Result<Figures> {
     let (ttl, span) = (harness.plan.ttl, harness.plan.holding);
     let mut child = Child::start(harness.target, Instruction::HoldMany { locks, ttl, span }).await?;
-    match child.receive(Duration::from_secs(120)).await? {
+    let ready = child.receive(Duration::from_secs(120)).await;
+    match ready.map_err(|failure| Failure::new(format!("could not acquire {locks} locks: {failure}")))? {
         Message::Ready => {}
         other => return Err(Failure::new(format!("unexpected message from a child: {other:?}"))),
     }

@@ -75,7 +75,7 @@ async fn look(
         return Err(Failure::new("a waiter acquired a lock that is already held"));
     }
     tasks.shutdown().await;
-    timeout(PAIR, held.release()).await.map_err(|_| Failure::new("no release"))??;
+    timeout(PAIR, held.release()).await.map_err(|_| Failure::new("the holder's release timed out"))??;
     let commands = before.zip(after).map(|(before, after)| after.since(&before, seconds));
     let percent = |cpu: Duration| cpu.as_secs_f64() * 100.0 / seconds;
     Ok(Figures::Waiting {

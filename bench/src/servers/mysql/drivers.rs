@@ -121,7 +121,7 @@ impl Lock for GetLock {
     }
 
     async fn release(&mut self) -> Result {
-        let mut lent = self.lent.take().ok_or_else(|| Failure::new("not held"))?;
+        let mut lent = self.lent.take().ok_or_else(|| Failure::new("the lock is not held"))?;
         let release = sqlx::query("SELECT RELEASE_LOCK(?)").bind(&self.name);
         one(release.fetch_one(&mut lent.connection).await?)?;
         self.pool.give_back(lent);
@@ -145,7 +145,7 @@ async fn polled(target: &Target) -> Result<Arc<dyn Client>> {
     );
     let release = format!("UPDATE `{table}` SET deadline = '1970-01-01' WHERE owner = UNHEX(?) AND name = ?");
     let statements = Statements { create: create.into(), acquire: acquire.into(), release: release.into() };
-    let pool = Pool::new(target, target.budget.pool(), |target| Box::pin(dial(target)));
+    let pool = Pool::<MySqlConnection>::new(target, target.budget.pool(), |target| Box::pin(dial(target)));
     Ok(lease_row::client(pool, statements))
 }
 

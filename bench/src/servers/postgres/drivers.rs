@@ -110,7 +110,7 @@ impl Lock for AdvisoryLock {
     }
 
     async fn release(&mut self) -> Result {
-        let held = self.held.take().ok_or_else(|| Failure::new("not held"))?;
+        let held = self.held.take().ok_or_else(|| Failure::new("the lock is not held"))?;
         self.pool.give_back(held.release_now().await?);
         Ok(())
     }
@@ -127,7 +127,7 @@ async fn polled(target: &Target) -> Result<Arc<dyn Client>> {
     let release =
         format!("UPDATE {schema}.locks SET deadline = 'epoch' WHERE owner = $1::uuid AND name = $2");
     let statements = Statements { create: create.into(), acquire: acquire.into(), release: release.into() };
-    let pool = Pool::new(target, target.budget.pool(), |target| Box::pin(dial(target)));
+    let pool = Pool::<PgConnection>::new(target, target.budget.pool(), |target| Box::pin(dial(target)));
     Ok(lease_row::client(pool, statements))
 }
 

@@ -140,6 +140,6 @@ impl Lock for Recipe {
     }
 
     async fn release(&mut self) -> Result {
-        self.held.take().map(drop).ok_or_else(|| Failure::new("not held"))
+        self.held.take().map(drop).ok_or_else(|| Failure::new("the lock is not held"))
     }
 }

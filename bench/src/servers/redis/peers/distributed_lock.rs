@@ -65,7 +65,7 @@ impl Lock for DistributedLock {
     }
 
     async fn release(&mut self) -> Result {
-        let handle = self.handle.take().ok_or_else(|| Failure::new("not held"))?;
+        let handle = self.handle.take().ok_or_else(|| Failure::new("the lock is not held"))?;
         Ok(handle.release().await?)
     }
 }

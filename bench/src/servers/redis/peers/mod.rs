@@ -61,7 +61,7 @@ impl Lock for Rslock {
     }
 
     async fn release(&mut self) -> Result {
-        let guard = self.guard.take().ok_or_else(|| Failure::new("not held"))?;
+        let guard = self.guard.take().ok_or_else(|| Failure::new("the lock is not held"))?;
         guard.release().await;
         Ok(())
     }
