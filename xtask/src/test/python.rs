@@ -8,7 +8,7 @@ use std::{
 
 use crate::{
     report::Report,
-    setup,
+    servers, setup,
     step::{Result, cargo, lean, run},
     wheel::{self, Environment},
     workspace,
@@ -37,6 +37,7 @@ const OTHER_WHEEL: &str = "POLYLOCK_WHEEL";
 
 pub(super) fn test(report: &mut Report) -> Option<()> {
     report.step("Python's servers", |_| setup::install(&["redis".into(), "postgres".into()]))?;
+    report.step("SQLite for the tutorial", |_| servers::install_program("sqlite3", "sqlite3"))?;
     report.step("features of the wheel", |_| super::python_features::check());
     let wheel = report.step("wheel", |_| match std::env::var_os(OTHER_WHEEL) {
         Some(wheel) => Ok(fs::canonicalize(wheel)?),
