@@ -62,14 +62,15 @@ impl Keys {
 impl Prefix {
     pub(crate) fn new(prefix: impl Into<String>) -> Result<Self> {
         let prefix = prefix.into();
+        // The errors do not repeat the prefix, because it may be the end of a password that was not percent-encoded.
         if prefix.is_empty() || prefix.len() > 255 || prefix.contains(char::is_control) {
-            return Err(Error::invalid_input(format!(
-                "invalid etcd prefix {prefix:?}: expected 1 to 255 bytes without control characters"
-            )));
+            return Err(Error::invalid_input(
+                "invalid etcd prefix: expected 1 to 255 bytes without control characters",
+            ));
         }
         if prefix.replace(SCRATCH, "-").split('/').any(|part| part == LAST_PART) {
             return Err(Error::invalid_input(format!(
-                "invalid etcd prefix {prefix:?}: leave out {LAST_PART:?}, which is added to every prefix"
+                "invalid etcd prefix: leave out {LAST_PART:?}, which is added to every prefix"
             )));
         }
         Ok(Self([&prefix, "/", LAST_PART].concat()))

@@ -41,6 +41,12 @@ pub const DRIVER: Driver = Driver {
     example: "etcd://127.0.0.1:2379",
     guarantees: guarantees::least,
     remedies: &[],
-    connect: |url| connecting(async { EtcdBackend::connect(EtcdOptions::from_url(url)?).await }),
+    connect: |url| {
+        connecting(async {
+            let options = EtcdOptions::from_url(url)?;
+            let login = options.login.clone();
+            EtcdBackend::connect(options).await.map_err(|error| login.redact(error))
+        })
+    },
     key: |url, name| Ok(EtcdOptions::from_url(url.clone())?.prefix.lock(name)),
 };

@@ -37,13 +37,12 @@ struct KeyRange {
 #[async_trait]
 impl Namespace for KeyRange {
     fn location(&self) -> String {
-        // The text before an `@` may be the end of a password whose `/` was not percent-encoded.
-        let masked = self.prefix.rsplit_once('@').map(|(_, rest)| format!("***@{rest}"));
-        format!("the keys that begin with {}", masked.as_ref().unwrap_or(&self.prefix))
+        format!("the keys that begin with {}", self.options.login.redact_path(&self.prefix))
     }
 
     async fn remove(&self) -> Result<Option<String>> {
-        let backend = EtcdBackend::connect(self.options.clone()).await?;
+        let connected = EtcdBackend::connect(self.options.clone()).await;
+        let backend = connected.map_err(|error| self.options.login.redact(error))?;
         let deleted = self.delete(backend.requests()).await;
         backend.close().await;
         deleted?;

@@ -33,16 +33,17 @@ struct Subtree {
 #[async_trait]
 impl Namespace for Subtree {
     fn location(&self) -> String {
-        // The text before an `@` may be the end of a password whose `/` was not percent-encoded.
-        let masked = self.path.rsplit_once('@').map(|(_, rest)| format!("***@{rest}"));
-        format!("the node {}", masked.as_ref().unwrap_or(&self.path))
+        format!("the node {}", self.options.login.redact_path(&self.path))
     }
 
     async fn remove(&self) -> Result<Option<String>> {
         // A session of the backend would create nodes of its own in the namespace.
         let (connector, servers) = self.options.driver_connector().await?;
         let deleted = async { self.delete(&connector.connect(&servers).await?).await };
-        deleted.await.map(|()| None).map_err(|failure| error::from_driver(&failure))
+        deleted
+            .await
+            .map(|()| None)
+            .map_err(|failure| self.options.login.redact(error::from_driver(&failure)))
     }
 }
 

@@ -19,6 +19,8 @@ pub struct Authority {
     pub servers: String,
     /// The part after the first slash.
     pub path: String,
+    /// Whether the servers and the start of the path could also be the end of a password, as in `me:p@ss/word@host`.
+    pub(super) is_ambiguous: bool,
 }
 
 impl Authority {
@@ -33,13 +35,15 @@ impl Authority {
             password: unless_empty(decoded(password)?),
             servers: servers.into(),
             path: decoded(path)?,
+            is_ambiguous: path.contains('@') && (!login.is_empty() || servers.contains(':')),
         })
     }
 }
 
 /// Splits `[login@]servers[/path]` at the `@`.
 ///
-/// A path may have an `@` and a password a `/`. It is the password's if no valid servers stand before it.
+/// A path may contain `@`, and a password may contain `/`. The first slash starts the path if it follows a valid list of
+/// servers, and is otherwise part of the password.
 pub(super) fn split_login(text: &str) -> (&str, &str) {
     let first = text.split('/').next().unwrap_or_default();
     let at = first.rfind('@');
@@ -54,9 +58,10 @@ pub(super) fn are_servers(text: &str) -> bool {
 
 impl fmt::Debug for Authority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authority")
-            .field("servers", &self.servers)
-            .field("path", &self.path)
-            .finish_non_exhaustive()
+        let mut out = f.debug_struct("Authority");
+        if !self.is_ambiguous {
+            out.field("servers", &self.servers).field("path", &self.path);
+        }
+        out.finish_non_exhaustive()
     }
 }

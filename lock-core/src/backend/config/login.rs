@@ -1,7 +1,7 @@
-use std::{fmt, time::Duration};
+use std::{error::Error as _, fmt, io, iter, time::Duration};
 
 use crate::{
-    Result,
+    Error, Result,
     backend::{Authority, MaskedUrl, Password, Tls, TlsMode, TlsSpelling, Url},
 };
 
@@ -38,6 +38,8 @@ pub struct Login {
     spellings: Vec<TlsSpelling>,
     /// The schemes without and with TLS, if the scheme chooses.
     schemes: Option<[String; 2]>,
+    /// Whether the URL's servers and path could be part of its password.
+    is_ambiguous: bool,
 }
 
 impl Login {
@@ -57,6 +59,7 @@ impl Login {
             url,
             spellings: vec![TlsSpelling::OWN],
             schemes,
+            is_ambiguous: false,
         }
     }
 
@@ -70,6 +73,7 @@ impl Login {
     pub fn read(mut self, url: &mut Url, authority: &Authority, spellings: &[TlsSpelling]) -> Result<Self> {
         self.url = Some(url.masked());
         self.spellings = [spellings, &[TlsSpelling::OWN]].concat();
+        self.is_ambiguous = authority.is_ambiguous;
         self.user.clone_from(&authority.user);
         self.password = url.take_password(authority.password.clone())?;
         self.tls = Tls::take(url, &self.spellings)?;
@@ -117,13 +121,45 @@ impl Login {
             }
             _ => return Ok(()),
         };
-        Err(crate::Error::invalid_input(format!("{problem}; {}", self.advice(TlsMode::Verify))))
+        Err(Error::invalid_input(format!("{problem}; {}", self.advice(TlsMode::Verify))))
     }
 
     /// The URL that this was read from.
     #[must_use]
     pub fn url(&self) -> Option<MaskedUrl> {
         self.url.clone()
+    }
+
+    /// Removes the details from a connection error if they could reveal part of the password.
+    ///
+    /// `me:p@ss/word@host` is a valid URL for the server `ss` and the path `word@host`, but its author may have meant the
+    /// password `p@ss/word`. For such a URL, the returned error explains how to encode it, and keeps only the kinds of the
+    /// error and of its I/O error. For any other URL, the error is returned unchanged.
+    #[must_use]
+    pub fn redact(&self, error: Error) -> Error {
+        if !self.is_ambiguous {
+            return error;
+        }
+        let redacted = Error::new(
+            error.kind(),
+            "could not connect (details are hidden, because the URL has an @ after a /, so part of the password \
+             may have been read as the server; write / as %2F in a password, and @ as %40 in a path)",
+        );
+        let kind = iter::successors(error.source(), |&cause| cause.source())
+            .find_map(|cause| cause.downcast_ref::<io::Error>().map(io::Error::kind));
+        match kind {
+            Some(kind) => redacted.with_source(io::Error::from(kind)),
+            None => redacted,
+        }
+    }
+
+    /// Returns a path or key prefix from the URL, with `***` for any part that [could be a password](Self::redact).
+    #[must_use]
+    pub fn redact_path(&self, path: &str) -> String {
+        match path.rsplit_once('@') {
+            Some((_, rest)) if self.is_ambiguous => format!("***@{rest}"),
+            _ => path.to_owned(),
+        }
     }
 
     /// Tells how to get this mode, for the end of an error: `use postgres://me:***@db/app?sslmode=disable`.
@@ -233,6 +269,26 @@ mod tests {
         ] {
             let error = read(url).unwrap_err().to_string();
             assert!(error.contains(text), "{url}: {error}");
+        }
+    }
+
+    #[test]
+    fn only_an_ambiguous_url_is_redacted() {
+        for (url, is_ambiguous) in [
+            ("etcd://me:p@ss/word@host", true),
+            ("etcd://me:1234/word@host", true),
+            ("etcd://me:p@ss%2Fword@host", false),
+            ("etcd://me:p@ss/word%40host", false),
+            ("etcd://me:pass/word@host", false),
+            ("etcd://ss/word@host", false),
+        ] {
+            let login = read(url).unwrap();
+            let cause = io::Error::new(io::ErrorKind::ConnectionRefused, "word@host");
+            let error =
+                login.redact(Error::new(crate::ErrorKind::Unavailable, "word@host").with_source(cause));
+            assert!(error.is_unreachable(), "{url}");
+            assert_eq!(format!("{error:?}").contains("word@host"), !is_ambiguous, "{url}");
+            assert_eq!(login.redact_path("word@host"), if is_ambiguous { "***@host" } else { "word@host" });
         }
     }
 

@@ -302,6 +302,9 @@ mod tests {
     #[test]
     fn a_path_and_an_option_may_have_an_at_sign() {
         assert_eq!(read("etcd://host:2379/a@b").unwrap().path, "a@b");
+        let ambiguous = read("etcd://me:p@host/team@prod").unwrap();
+        assert_eq!((&*ambiguous.servers, &*ambiguous.path), ("host", "team@prod"));
+        assert_eq!(format!("{ambiguous:?}"), "Authority { .. }");
         for url in ["postgres:///app?user=a@b", "postgres://me:p@h:1/app?user=a@b", "mysql://h?user=a@b"] {
             assert_eq!(Url::parse(url).unwrap().option("user"), Some("a@b"), "{url}");
         }
