@@ -1,4 +1,4 @@
-//! A database that refuses late writes, because their fencing token is smaller than the largest it has seen.
+//! Shows how a database uses fencing tokens to reject writes from a process that has lost its lock.
 //!
 //! ```text
 //! cargo run --example fenced_write

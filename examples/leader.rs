@@ -1,4 +1,5 @@
-//! A web service with three replicas. One of them does the background work, and `/leader` on each says which.
+//! Elects a leader among three replicas of a web service. The leader does the background work, and every replica
+//! reports the leader's address at `/leader`.
 //!
 //! ```text
 //! cargo run --example leader                                        # three replicas in one process

@@ -1,4 +1,4 @@
-//! Numbers for Prometheus: how long locks are waited for and held, and how many are lost.
+//! Exports Prometheus metrics for wait times, hold times and lost locks.
 //!
 //! ```text
 //! cargo run --example metrics --features metrics

@@ -1,5 +1,5 @@
-//! A web service with three replicas. One of them sends a report at each time of a schedule, and `/runs` on each shows
-//! the last runs.
+//! Sends a scheduled report from one of three replicas of a web service. Every replica lists the recent runs at
+//! `/runs`.
 //!
 //! ```text
 //! cargo run --example scheduled --features schedule                 # three replicas in one process

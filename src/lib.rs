@@ -159,7 +159,7 @@ pub use lock_core::{
 /// The attribute also works on methods under `#[async_trait]`. There, the name cannot use a variable from a parameter's
 /// pattern, such as the `id` of `Path(id): Path<u64>`.
 ///
-/// A function that calls another one with the same lock waits for ever.
+/// A function that calls another one with the same lock waits forever.
 ///
 /// A function that is not `async`, or an invalid argument, is an error at compile time:
 ///
@@ -179,6 +179,7 @@ pub use lock_macros::locked;
 #[doc = include_str!("../docs/library.md")]
 #[doc = include_str!("../docs/fencing.md")]
 #[doc = include_str!("../docs/testing.md")]
+#[doc = include_str!("../docs/conformance.md")]
 #[doc = include_str!("../docs/choosing.md")]
 mod documents {}
 
@@ -213,7 +214,7 @@ pub async fn connect(url: &str) -> Result<Locks> {
     connect_with(url, Options::default()).await
 }
 
-/// Connects to a server by URL, with other defaults than those of [`Options`].
+/// Connects to a server by URL, using your own default [`Options`].
 ///
 /// An option in the URL overrides `options`, so that operators can change what the program sets.
 ///

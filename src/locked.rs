@@ -1,4 +1,4 @@
-//! What the code of `#[polylock::locked]` uses. Not a part of the public API.
+//! Support code for `#[polylock::locked]`. This module is not part of the public API.
 //!
 //! A function keeps its result while it waits for the release. A result that is not `Send` would make the function's
 //! future not `Send`, so such a result is returned without waiting. The compiler chooses: it prefers the inherent

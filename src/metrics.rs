@@ -1,4 +1,5 @@
-//! Reports [events](crate::events) to the crate [`metrics`], and so to Prometheus, StatsD or OpenTelemetry.
+//! Reports [events](crate::events) to the [`metrics`] crate, which can export them to Prometheus, StatsD or
+//! OpenTelemetry.
 //!
 //! | metric | labels | |
 //! | --- | --- | --- |

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use crate::{Error, Result};
 
-/// Parses a duration as URLs and the command's flags take it: `500ms`, `1h 30m`, `1H`, a number of seconds, `hourly`,
+/// Parses a duration in the syntax of URLs and flags, such as `500ms`, `1h 30m`, `1H`, a number of seconds, `hourly`,
 /// `daily` or `weekly`.
 ///
 /// Units may be in upper case. But `M` is a month unless another unit is in upper case too, as in `1H30M`.

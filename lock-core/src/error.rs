@@ -5,7 +5,8 @@ use crate::Loss;
 /// A `Result` with polylock's [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// An error of polylock: a [kind](ErrorKind) for the program, a text for people, and the cause.
+/// The error type for lock operations. It has a [kind](ErrorKind) that you can match on, a message, and an optional
+/// source.
 ///
 /// A busy lock is not an error: it is returned as `None`. Only `#[polylock::locked]`, which cannot do that, returns an
 /// error that [is busy](Self::is_busy). After an error from the server it is unknown whether the request had an effect;
@@ -22,7 +23,7 @@ struct Inner {
     source: Option<Arc<dyn StdError + Send + Sync>>,
 }
 
-/// What kind of error occurred.
+/// The category of an [`Error`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
@@ -32,15 +33,15 @@ pub enum ErrorKind {
     Denied,
     /// The server stores something else where the lock should be.
     ForeignData,
-    /// A bug in polylock, or the operating system refused random numbers or a timer.
+    /// polylock has a bug, or the operating system failed to provide random numbers or a timer.
     Internal,
     /// A name, an option, a URL or a path is not valid.
     InvalidInput,
     /// The lock was lost. [`Loss`] says why.
     Lost,
-    /// There is no Tokio runtime here, or it has shut down.
+    /// The call was made outside a Tokio runtime, or the runtime has shut down.
     NoRuntime,
-    /// The backend does not guarantee what was required, or the lock is held for less time than required.
+    /// The backend lacks a required guarantee, or too little of the lock's lease remains.
     NotGuaranteed,
     /// The server did not answer in time, or the lock [stayed busy](Error::is_busy).
     Timeout,
@@ -53,19 +54,19 @@ pub enum ErrorKind {
 }
 
 impl Error {
-    /// Makes an error. The text says what failed and, if possible, what to do.
+    /// Creates an error. The message should say what failed and, if possible, how to fix it.
     #[must_use]
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self(Arc::new(Inner { kind, is_busy: false, message: message.into(), lock_name: None, source: None }))
     }
 
-    /// Makes an [`ErrorKind::InvalidInput`].
+    /// Creates an error of the kind [`ErrorKind::InvalidInput`].
     #[must_use]
     pub fn invalid_input(message: impl Into<String>) -> Self {
         Self::new(ErrorKind::InvalidInput, message)
     }
 
-    /// Makes the error for a lock that stayed busy. Its kind is [`ErrorKind::Timeout`].
+    /// Creates the error for a lock that stayed busy. Its kind is [`ErrorKind::Timeout`].
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -89,7 +90,7 @@ impl Error {
         }))
     }
 
-    /// Adds the cause. Its text must not contain a password.
+    /// Attaches the underlying error, whose message must not contain a password.
     #[must_use]
     pub fn with_source(mut self, source: impl StdError + Send + Sync + 'static) -> Self {
         Arc::make_mut(&mut self.0).source = Some(Arc::new(source));
@@ -111,13 +112,13 @@ impl Error {
         self.0.lock_name.as_deref()
     }
 
-    /// What kind of error occurred.
+    /// Returns the category of this error.
     #[must_use]
     pub fn kind(&self) -> ErrorKind {
         self.0.kind
     }
 
-    /// Returns `true` if the server answered, and somebody else held the lock until the time to wait was over.
+    /// Returns `true` if the wait timed out because someone else held the lock.
     ///
     /// A web service answers this with 409, and other [transient](Self::is_transient) errors with 503.
     #[must_use]

@@ -1,4 +1,4 @@
-//! What happens to each lock, and how long it takes. See [`Locks::with_observer`](crate::Locks::with_observer).
+//! Events for measuring waits, holds and jobs. See [`Locks::with_observer`](crate::Locks::with_observer).
 
 use std::time::Duration;
 
@@ -8,11 +8,12 @@ use crate::{Ended, Loss, Name, outcome::Outcome};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Event {
-    /// The name of the lock. If all choices of an [`AnyLock`](crate::recipes::AnyLock) were busy, that of the first.
+    /// The name of the lock. If all choices of an [`AnyLock`](crate::recipes::AnyLock) were busy, this is the name of
+    /// the first choice.
     pub name: Name,
     /// What has happened.
     pub kind: EventKind,
-    /// How long the wait, the hold or the job took that has ended with it.
+    /// The duration of the wait, hold or job that ended with this event.
     pub duration: Duration,
 }
 
@@ -26,7 +27,7 @@ pub enum EventKind {
     Busy,
     /// The guard was released or dropped while it held the lock.
     Released,
-    /// The lock was lost. The answer to a [release](crate::Guard::release) can show that, too.
+    /// The lock was lost. This includes a loss that was only discovered during the [release](crate::Guard::release).
     Lost(Loss),
     /// A run of a job has ended in this process.
     Job(Outcome),

@@ -13,20 +13,19 @@ use std::fmt;
 pub struct FencingToken(u64);
 
 impl FencingToken {
-    /// Makes a token of a number that a server assigned.
+    /// Creates a token from a number that a server has assigned.
     #[must_use]
     pub const fn new(value: u64) -> Self {
         Self(value)
     }
 
-    /// The number to send with a write.
+    /// Returns the number to send with a write.
     #[must_use]
     pub const fn value(self) -> u64 {
         self.0
     }
 
-    /// The same number as a signed integer, for `BIGINT` columns. No backend assigns a number that does not
-    /// fit.
+    /// Returns the token as a signed integer, for `BIGINT` columns. The tokens of every backend fit into this type.
     #[must_use]
     pub fn to_i64(self) -> i64 {
         i64::try_from(self.0).unwrap_or(i64::MAX)

@@ -4,7 +4,7 @@ use std::{fmt, time::Duration};
 
 use crate::{Error, ErrorKind, Result};
 
-/// What a backend guarantees, with the server configured as it is.
+/// The guarantees that a backend provides with its server's current configuration.
 ///
 /// [`Locks::require`](crate::Locks::require) checks it at the start of a program. The conformance suite tests
 /// every guarantee on a real server, with the fault that it names. A backend does not guarantee what depends
@@ -19,15 +19,15 @@ use crate::{Error, ErrorKind, Result};
 pub struct Guarantees {
     /// The name of the backend, such as `"Redis"`.
     pub backend: &'static str,
-    /// Where the processes may run that share a lock.
+    /// Whether locks are shared within a process, a machine or a network. A wider scope compares as greater.
     pub scope: Scope,
-    /// The faults that exclusion survives.
+    /// The faults during which the lock still provides mutual exclusion.
     pub exclusion: Faults,
     /// The faults through which fencing tokens keep growing.
     pub fencing: Faults,
     /// When others can acquire the lock of a process that was killed.
     pub takeover: Takeover,
-    /// How long after the end of a lease the lock may still be taken.
+    /// The longest time for which a lock can remain unavailable after its lease has ended.
     pub expiry_lag: Duration,
     /// Which process gets the lock next. Within a process, tasks always get it in order.
     pub fairness: Fairness,
@@ -37,14 +37,14 @@ pub struct Guarantees {
     pub records: bool,
     /// How an [`Observer`](crate::recipes::Observer) learns that there is a new leader.
     pub record_wakeup: Wakeup,
-    /// Whether people can see who holds a lock, and [evict](crate::Lock::evict) the holder.
+    /// Whether you can look up the holder of a lock and [evict](crate::Lock::evict) it.
     pub inspection: bool,
     /// Whether several guards can [share](crate::Lock::shared) a lock.
     pub shares: bool,
 }
 
 impl Guarantees {
-    /// Guarantees nothing. A backend adds what it can prove.
+    /// Creates an empty set of guarantees, to which a backend adds those that it provides.
     #[must_use]
     pub const fn nothing(backend: &'static str, scope: Scope) -> Self {
         Self {
@@ -76,7 +76,7 @@ impl Guarantees {
         Err(Error::new(ErrorKind::Unsupported, text))
     }
 
-    /// Returns `true` if this is guaranteed.
+    /// Returns `true` if these guarantees include the given promise.
     #[must_use]
     pub fn meets(&self, promise: Promise) -> bool {
         match promise {
@@ -94,7 +94,7 @@ impl Guarantees {
     }
 }
 
-/// Where the processes may run that share a lock. A wider scope is greater.
+/// Whether locks are shared within a process, a machine or a network. A wider scope compares as greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Scope {
@@ -115,7 +115,7 @@ impl Scope {
     }
 }
 
-/// A fault that a guarantee survives or does not survive.
+/// A kind of failure that can affect a guarantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Fault {
@@ -176,10 +176,10 @@ impl fmt::Display for Fault {
 pub struct Faults(u16);
 
 impl Faults {
-    /// No fault.
+    /// The empty set.
     pub const NONE: Self = Self(0);
 
-    /// A set of these faults.
+    /// Creates a set that contains the given faults.
     #[must_use]
     pub const fn of(faults: &[Fault]) -> Self {
         let mut bits = 0;
@@ -191,7 +191,7 @@ impl Faults {
         Self(bits)
     }
 
-    /// The set with one more fault.
+    /// Returns this set with the given fault added.
     #[must_use]
     pub const fn with(self, fault: Fault) -> Self {
         Self(self.0 | fault.bit())
@@ -203,7 +203,7 @@ impl Faults {
         self.0 & fault.bit() != 0
     }
 
-    /// The faults in the set, in the order of [`Fault::ALL`].
+    /// Returns the faults in the set, in the order of [`Fault::ALL`].
     pub fn iter(self) -> impl Iterator<Item = Fault> {
         Fault::ALL.iter().copied().filter(move |fault| self.contains(*fault))
     }
@@ -219,19 +219,19 @@ impl fmt::Debug for Faults {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Takeover {
-    /// When its lease has ended, and [`Guarantees::expiry_lag`] is over.
+    /// The lock is free once its lease and the [`Guarantees::expiry_lag`] have passed.
     AfterLease,
-    /// Immediately, because the operating system reports that the process has ended.
+    /// The lock is free immediately, because the operating system reports that the process has ended.
     Immediate,
 }
 
-/// Which process gets a lock that several wait for.
+/// The order in which waiting processes get a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Fairness {
-    /// The first that asks after the release.
+    /// The lock goes to whichever process asks first after the release.
     None,
-    /// The one that has waited longest.
+    /// The lock goes to the process that has waited longest.
     Fifo,
 }
 
@@ -239,9 +239,9 @@ pub enum Fairness {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Wakeup {
-    /// It asks the server again and again.
+    /// The process polls the server.
     Poll,
-    /// The server notifies it. It also asks now and then, in case a notification was lost.
+    /// The server notifies the process. The process also polls occasionally, in case a notification was lost.
     Push,
 }
 
@@ -253,7 +253,7 @@ pub enum Promise {
     Exclusion(Fault),
     /// Fencing tokens keep growing through this fault.
     Fencing(Fault),
-    /// Processes share locks at least this widely.
+    /// Locks are shared within this scope or a wider one.
     Scope(Scope),
     /// The lock of a killed process is free immediately.
     ImmediateTakeover,
@@ -265,7 +265,7 @@ pub enum Promise {
     Records,
     /// The server notifies each [`Observer`](crate::recipes::Observer) of an election, so it need not poll.
     RecordPush,
-    /// People can see who holds a lock, and evict the holder.
+    /// You can look up the holder of a lock and evict it.
     Inspection,
     /// Several guards can share a lock, as readers or with the permits of a semaphore.
     Shares,

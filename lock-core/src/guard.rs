@@ -61,39 +61,41 @@ impl Guard {
         Self { lock }
     }
 
-    /// The name of the lock.
+    /// Returns the name of the lock.
     #[must_use]
     pub fn name(&self) -> &Name {
         &self.lock.claim.name
     }
 
-    /// The number to send with every write that this lock protects. It never changes.
+    /// Returns the fencing token, which you should send with every write that this lock protects. The token stays the
+    /// same for the life of the guard.
     #[must_use]
     pub fn fencing_token(&self) -> FencingToken {
         self.lock.token
     }
 
-    /// The random identifier of this acquisition, as the server stores it.
+    /// Returns the random identifier of this acquisition, as the server stores it.
     #[must_use]
     pub fn owner(&self) -> Owner {
         self.lock.claim.owner
     }
 
-    /// Tells people who holds the lock: `host:pid`, unless [`Options::label`](crate::Options::label) is set.
+    /// Returns the human-readable name of the holder, which is `host:pid` unless you set
+    /// [`Options::label`](crate::Options::label).
     #[must_use]
     pub fn label(&self) -> &str {
         &self.lock.claim.label
     }
 
-    /// How long the lock is held after each confirmed renewal. It is less than the server's lease by the
-    /// grace, the clock drift and the margin that the [`Options`](crate::Options) set.
+    /// Returns how long the guard stays valid after each renewal. This is the server's lease minus the grace period,
+    /// clock drift and margin from the [`Options`](crate::Options).
     #[must_use]
     pub fn ttl(&self) -> Duration {
         self.lock.usable()
     }
 
-    /// How long the server keeps the lock, at least, after it has expired here. Work that was not stopped by
-    /// then can overlap with that of the next holder.
+    /// Returns how long your work has to stop after the guard expires. After this time, the server may give the lock to
+    /// another process.
     ///
     /// This is the [`grace`](crate::Options::grace) of the options, or less if the server granted a shorter
     /// lease than it was asked for.
@@ -108,7 +110,7 @@ impl Guard {
         self.lock.ended().is_none()
     }
 
-    /// How long the lock is still held if no further renewal succeeds. Zero if it is lost.
+    /// Returns how long the lock will stay held if no further renewal succeeds, or zero if it is already lost.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         let remaining = self.lock.remaining();
@@ -124,7 +126,7 @@ impl Guard {
         self.lock.renewal_error()
     }
 
-    /// Returns an error if the lock is held for less than `min_remaining` without a further renewal.
+    /// Returns an error if the lock could expire within `min_remaining`.
     ///
     /// Call it before a step that must not be interrupted. A step can still take longer than expected; only
     /// the [fencing token](Self::fencing_token) protects against that.
@@ -138,7 +140,7 @@ impl Guard {
             return Err(loss.into());
         }
         if remaining < min_remaining {
-            let text = format!("the lock is held for {remaining:?} more; {min_remaining:?} were required");
+            let text = format!("the lock may expire in {remaining:?}, but is needed for {min_remaining:?}");
             return Err(Error::new(ErrorKind::NotGuaranteed, text));
         }
         Ok(())
@@ -164,7 +166,7 @@ impl Guard {
         }
     }
 
-    /// A token that is cancelled when the lock is lost, released or dropped.
+    /// Returns a token that is cancelled when the lock is lost, released or dropped.
     #[must_use]
     pub fn cancellation(&self) -> CancellationToken {
         self.lock.end_token().child_token()
@@ -253,20 +255,21 @@ impl Guard {
         value: impl AsRef<[u8]> + Send,
     ) -> Result<RecordVersion> {
         let written = self.lock.write_record(key, value.as_ref(), None).await?;
-        written
-            .ok_or_else(|| Error::new(ErrorKind::Lost, "a later holder of the lock has written its record"))
+        written.ok_or_else(|| {
+            Error::new(ErrorKind::Lost, "a later holder has already written the lock's record")
+        })
     }
 
-    /// As [`write_record`](Self::write_record), but only if the record has the version `expected`. Returns
-    /// `None` if it has another one.
+    /// Like [`write_record`](Self::write_record), but writes only if the record has the version `expected`. Returns
+    /// `None` if the version differs.
     ///
     /// # Errors
     ///
-    /// As [`write_record`](Self::write_record).
+    /// Returns the same errors as [`write_record`](Self::write_record).
     ///
     /// # Cancel safety
     ///
-    /// As [`write_record`](Self::write_record).
+    /// Cancellation has the same effect as for [`write_record`](Self::write_record).
     pub async fn replace_record(
         &self,
         expected: RecordVersion,

@@ -15,7 +15,7 @@ const HELPER_TTL: Duration = Duration::from_secs(30);
 /// A lock, identified by its name. It is cheap to create and to clone.
 ///
 /// Tasks of one process get the lock in the order in which they ask. A lock is not reentrant: a task that acquires it
-/// again while it has a guard can wait for ever. In a [`LockScope`](crate::recipes::LockScope) it gets the same guard.
+/// again while it has a guard can wait forever. In a [`LockScope`](crate::recipes::LockScope) it gets the same guard.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -41,7 +41,7 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// The name of the lock.
+    /// Returns the name of the lock.
     #[must_use]
     pub fn name(&self) -> &Name {
         &self.name
@@ -74,7 +74,7 @@ impl Lock {
         Ok(Self { name, engine: self.engine.clone(), settings: Arc::new(Settings::new(options)?) })
     }
 
-    /// The same lock with another [`ttl`](crate::Options::ttl) than its [`Locks`](crate::Locks) have.
+    /// Returns this lock with a different [`ttl`](crate::Options::ttl).
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -95,8 +95,8 @@ impl Lock {
         Ok(self)
     }
 
-    /// The same lock for readers. Any number of readers can hold it at the same time, but never together with a writer,
-    /// which acquires the lock itself.
+    /// Returns a handle that acquires this lock for reading. Any number of readers can hold the lock at the same time,
+    /// but never together with a writer. Writers use the original handle.
     ///
     /// A writer waits until the readers before it have released the lock. Readers that come later wait behind the
     /// writer. A reader cannot become a writer: release the guard first. Readers cannot write
@@ -125,7 +125,7 @@ impl Lock {
         self.with_shares(Shares::ONE)
     }
 
-    /// The same [semaphore](crate::Locks::semaphore), with guards that take `count` permits each.
+    /// Returns a handle that acquires `count` permits of this [semaphore](crate::Locks::semaphore) at a time.
     ///
     /// # Errors
     ///
@@ -200,12 +200,12 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer in time. If it granted the lock all the same,
+    /// The server refused the request or did not answer in time. If it granted the lock anyway,
     /// polylock releases it in the background.
     ///
     /// # Cancel safety
     ///
-    /// As [`acquire`](Self::acquire).
+    /// Cancellation has the same effect as for [`acquire`](Self::acquire).
     pub async fn try_acquire(&self) -> Result<Option<Guard>> {
         let stopwatch = self.stopwatch();
         let lock = self.engine.try_acquire(&self.name, &self.settings).await?;
@@ -243,7 +243,8 @@ impl Lock {
         requests.ask("reading the status of", &self.name, requests.backend().status(&self.name)).await
     }
 
-    /// Asks all holders of the lock to release it, and returns them. Returns an empty list if the lock is free.
+    /// Asks all holders to release the lock, and returns a list of those holders. The list is empty if the lock is
+    /// free.
     ///
     /// The holder's guard ends with [`Loss::Evicted`](crate::Loss::Evicted) at its next renewal, so its work
     /// stops. Nobody else gets the lock before the holder has dropped the guard, or its lease has ended.

@@ -43,7 +43,7 @@ pub struct Locks {
 }
 
 impl Locks {
-    /// Uses a backend with the default [`Options`].
+    /// Creates a `Locks` from a backend, with the default [`Options`].
     ///
     /// # Errors
     ///
@@ -52,7 +52,7 @@ impl Locks {
         Self::with_options(backend, Options::default())
     }
 
-    /// Uses a backend with these options.
+    /// Creates a `Locks` from a backend, with the given options.
     ///
     /// If the backend is a [`Memory`] store and a test has paused Tokio's time, the locks follow that time.
     ///
@@ -93,13 +93,13 @@ impl Locks {
         Self::with_options(LazyBackend::new(connect, current_runtime()?), options)
     }
 
-    /// Uses a backend with another clock, for tests with paused time.
+    /// Creates a `Locks` that uses the given clock, for tests with paused time.
     ///
     /// Everything runs on the current runtime: there is no background thread.
     ///
     /// # Errors
     ///
-    /// As [`with_options`](Self::with_options).
+    /// Returns the same errors as [`with_options`](Self::with_options).
     pub fn with_clock(backend: impl Backend, options: Options, clock: Arc<dyn Clock>) -> Result<Self> {
         let application = current_runtime()?;
         let settings = Settings::new(options)?;
@@ -107,7 +107,7 @@ impl Locks {
         Ok(Self { engine: Arc::new(Engines::new(engine, None)), settings: Arc::new(settings) })
     }
 
-    /// Returns a clone whose locks have another [`max_hold`](Options::max_hold). It shares the connection.
+    /// Returns a clone with a different [`max_hold`](Options::max_hold). The clone shares this connection.
     ///
     /// # Errors
     ///
@@ -117,8 +117,8 @@ impl Locks {
         Ok(Self { engine: self.engine.clone(), settings: Arc::new(settings) })
     }
 
-    /// Returns a clone whose locks tell `observer` of each acquisition, busy answer, release, loss and job. It shares the
-    /// connection, and replaces an earlier observer.
+    /// Returns a clone that calls `observer` whenever a lock is acquired, found busy, released or lost, and whenever a
+    /// job ends. The clone shares this connection, but does not call any earlier observer.
     ///
     /// The observer runs on a thread of its own, and gets the events in order. If it is slow or panics, no lock is lost or
     /// delayed. Up to 10,000 events wait for it, and [`Statistics::dropped_events`] counts those that found no room.
@@ -181,13 +181,13 @@ impl Locks {
     /// Acquiring fails with [`ErrorKind::Unsupported`] if the backend does not [guarantee](Promise::Shares) it.
     pub fn semaphore(&self, name: impl AsRef<str>, permits: u32) -> Result<Lock> {
         let shares = Shares::permit_of(permits)
-            .ok_or_else(|| Error::invalid_input("a semaphore has between 1 and 65536 permits"))?;
+            .ok_or_else(|| Error::invalid_input("a semaphore must have between 1 and 65536 permits"))?;
         Ok(self.lock(name)?.with_shares(shares))
     }
 
-    /// Returns the names of all locks that are held or waited for and begin with `prefix`, in order.
+    /// Returns the sorted names of all locks that have a holder or a waiter and start with `prefix`.
     ///
-    /// This may read everything on the server. It is for people, not for programs that run all the time.
+    /// This may read everything on the server. Use it for diagnostics, and avoid calling it regularly.
     ///
     /// # Errors
     ///
@@ -201,8 +201,8 @@ impl Locks {
         self.names_with_progress(prefix, |_| {}).await
     }
 
-    /// Like [`names`](Self::names), and calls `progress` with the number of locks, held or free, that have been examined
-    /// so far. Only a backend that reads its list in pages reports that.
+    /// Like [`names`](Self::names), but also calls `progress` with the number of locks examined so far, whether held or
+    /// free. Only backends that read the list in pages report progress.
     ///
     /// # Errors
     ///
@@ -222,8 +222,8 @@ impl Locks {
         Ok(names)
     }
 
-    /// Describes the server for people: its version, the protection of the connection, and each missing right or
-    /// risky setting. `polylock check` prints it.
+    /// Returns the server's version, the connection's TLS mode, and any missing permissions or risky settings.
+    /// `polylock check` prints this information.
     ///
     /// # Errors
     ///
@@ -256,7 +256,7 @@ impl Locks {
         }
     }
 
-    /// What the backend guarantees, as its server is configured.
+    /// Returns the guarantees that the backend provides with its server's current configuration.
     ///
     /// Locks that were opened lazily guarantee nothing until they have [connected](Self::ensure_connected).
     #[must_use]
@@ -301,25 +301,25 @@ impl Locks {
         Err(Error::new(ErrorKind::NotGuaranteed, text))
     }
 
-    /// Counters and times since the locks were opened.
+    /// Returns the counters and timings collected since this `Locks` was opened.
     #[must_use]
     pub fn statistics(&self) -> Statistics {
         self.engine.statistics()
     }
 
-    /// Closes the locks, for the end of a program.
+    /// Shuts down gracefully by signalling all holders to stop, releasing their locks and closing the connections.
     ///
     /// New and waiting acquires fail with [`ErrorKind::Closed`]. Guards end with
     /// [`Loss::Closed`](crate::Loss::Closed), which tells their holders to stop. Each lock is still renewed until its
     /// guard is dropped or `timeout` is over, and is released then. Until then its holder can write records, so a
-    /// [job](crate::recipes::Job::complete) that finishes is marked as done. At last the connections are closed.
+    /// [job](crate::recipes::Job::complete) that finishes is marked as done. Finally, the connections are closed.
     ///
     /// Returns the names whose release the server did not confirm in time. Those locks stay taken until their
     /// leases end.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the locks are closed all the same.
+    /// If the future is dropped, the locks are closed anyway.
     pub async fn close(&self, timeout: Duration) -> Vec<Name> {
         let unconfirmed = self.engine.close(timeout).await;
         if let Some(observer) = &self.settings.observer {

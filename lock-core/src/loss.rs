@@ -21,16 +21,16 @@ pub enum Loss {
     Expired,
     /// The server no longer has the lock: it was deleted, or lost with the server's data.
     Revoked,
-    /// Somebody asked the holder to release it, with [`Lock::evict`](crate::Lock::evict) or
-    /// `polylock release --force`. Nobody else gets the lock before the guard is dropped or the lease ends.
+    /// Someone asked the holder to release the lock, with [`Lock::evict`](crate::Lock::evict) or
+    /// `polylock release --force`. Nobody else gets the lock until the guard is dropped or the lease ends.
     Evicted,
-    /// It was held for as long as [`max_hold`](crate::Options::max_hold) allows.
+    /// The lock reached its [`max_hold`](crate::Options::max_hold) limit.
     MaxHold,
     /// [`Locks::close`](crate::Locks::close) was called.
     Closed,
-    /// The runtime that renewed it has shut down.
+    /// The runtime that was renewing the lock has shut down.
     RuntimeGone,
-    /// Not a loss. Only the deprecated `Guard::lost` returns it, after a release.
+    /// The lock was released rather than lost. Only the deprecated `Guard::lost` returns this variant.
     #[doc(hidden)]
     #[deprecated = "use `Guard::ended` and `Ended::Released`"]
     Released,

@@ -20,7 +20,7 @@ impl Name {
     /// Maximum length of a name in bytes.
     pub const MAX_LEN: usize = 255;
 
-    /// Makes a name of a text.
+    /// Validates a string and converts it into a name.
     ///
     /// # Errors
     ///
@@ -46,7 +46,7 @@ impl Name {
         Ok(Self(name.into()))
     }
 
-    /// The name as text.
+    /// Returns the name as a string slice.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0

@@ -2,7 +2,7 @@ use std::{sync::Arc, time::Duration};
 
 use crate::{Error, Result, duration::parse_duration};
 
-/// How long locks are leased, and other limits.
+/// Settings for leases, timeouts and limits.
 ///
 /// Each option can also be set in a URL, where durations are written `500ms`, `30s` or `2m`, or as a number of
 /// seconds.
@@ -26,32 +26,43 @@ use crate::{Error, Result, duration::parse_duration};
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Options {
-    /// How long a lock is held without a renewal. After its holder disappears, the server frees it within
-    /// `ttl` plus `grace`. Held locks are renewed at every third of it. URL: `ttl`. Default: 30 s. Allowed:
-    /// 50 ms to 24 h.
+    /// How long a lock stays held without a renewal.
+    ///
+    /// polylock renews a held lock three times per `ttl`. If the holder disappears, the server frees the lock within
+    /// `ttl` plus `grace`. The default is 30 s, and the allowed range is 50 ms to 24 h. The URL option is `ttl`.
     pub ttl: Duration,
-    /// Time that work has to stop after its lock is lost, before anybody else can get the lock. The server
-    /// keeps the lock for this much longer than `ttl`. Chubby and Consul call it the lock delay. URL:
-    /// `grace`. Default: a tenth of `ttl`, at least 100 ms.
+    /// How long your work has to stop after its lock expires, before anyone else can acquire the lock.
+    ///
+    /// The server keeps the lock for this much longer than `ttl`. Chubby and Consul call this the lock delay. The
+    /// default is a tenth of `ttl`, but at least 100 ms. The URL option is `grace`.
     pub grace: Option<Duration>,
-    /// Maximum clock drift between client and server, as a fraction of the lease. NTP adjusts a clock by at
-    /// most 0.0005, chrony by up to 0.083 if it is configured to. URL: `drift`. Default: 0.01. Allowed: less
-    /// than 0.5.
+    /// The maximum clock drift between client and server, as a fraction of the lease.
+    ///
+    /// NTP adjusts a clock by at most 0.0005, and chrony can be configured for up to 0.083. The default is 0.01, and
+    /// the value must be less than 0.5. The URL option is `drift`.
     pub drift: f64,
-    /// Subtracted from every lease, because timers fire late. URL: `margin`. Default: 3 ms.
+    /// A safety margin that is subtracted from every lease, because timers can fire late.
+    ///
+    /// The default is 3 ms. The URL option is `margin`.
     pub margin: Duration,
-    /// Maximum time to hold a lock, so that a hung task cannot keep it for ever. The lock is lost when it is
-    /// over. URL: `max_hold`. Default: no limit.
+    /// The longest time for which a guard may hold its lock, so that a hung task cannot keep it forever.
+    ///
+    /// The lock is lost after this time. There is no limit by default. The URL option is `max_hold`.
     pub max_hold: Option<Duration>,
-    /// Timeout of one request to the server. URL: `request_timeout`. Default: a sixth of `ttl`, at least 50
-    /// ms and at most 2 s. A release that is repeated in the background gets up to four times as long. If a request
-    /// needs several round trips, as on Kubernetes and S3, each has this time.
+    /// The timeout for one request to the server.
+    ///
+    /// If a request needs several round trips, as on Kubernetes and S3, the timeout applies to each of them. A release
+    /// that is retried in the background gets up to four times as long. The default is a sixth of `ttl`, but at least
+    /// 50 ms and at most 2 s. The URL option is `request_timeout`.
     pub request_timeout: Option<Duration>,
-    /// Maximum number of tasks of this process that wait for one lock. Ten times as many may wait for all
-    /// locks. URL: `max_waiters`. Default: 10,000.
+    /// The maximum number of tasks in this process that may wait for one lock.
+    ///
+    /// The limit across all locks is ten times as high. The default is 10,000. The URL option is `max_waiters`.
     pub max_waiters: usize,
-    /// Tells people who holds a lock: the server stores it with the lock. At most 64 printable ASCII
-    /// characters, no spaces. URL: `label`. Default: `host:pid`.
+    /// A human-readable name for this process, which the server stores with each lock.
+    ///
+    /// A label has at most 64 printable ASCII characters and no spaces. The default is `host:pid`. The URL option is
+    /// `label`.
     pub label: Option<Arc<str>>,
 }
 

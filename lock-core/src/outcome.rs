@@ -1,30 +1,30 @@
 use std::fmt;
 
-/// How a run has ended.
+/// The result of one run of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Outcome {
-    /// It has not ended yet.
+    /// The run has not ended yet.
     Running,
-    /// It has completed the job.
+    /// The run completed the job.
     Done,
-    /// It has failed, with this exit code if it was a command.
+    /// The run failed. If the job is a command, this contains its exit code.
     Failed(Option<u8>),
-    /// The signal with this number has killed its command.
+    /// The command was killed by the signal with this number.
     Killed(i32),
-    /// It was asked to stop, so its work may not be done.
+    /// The run was asked to stop, so its work may be incomplete.
     Interrupted,
-    /// It was stopped because it took too long.
+    /// The run was stopped because it took too long.
     TimedOut,
-    /// It has lost the lock.
+    /// The run lost its lock.
     Lost,
-    /// It no longer holds the lock, and has recorded no result. Its process was killed, has lost the lock, or has
-    /// dropped the [`Job`](crate::recipes::Job).
+    /// The run no longer holds the lock, but recorded no result. Its process was killed, lost the lock, or dropped the
+    /// [`Job`](crate::recipes::Job).
     Abandoned,
 }
 
 impl Outcome {
-    /// One word for programs, such as `failed` or `timed-out`.
+    /// Returns a machine-readable name for the outcome, such as `failed` or `timed-out`.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {

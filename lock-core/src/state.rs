@@ -1,3 +1,3 @@
-//! What a server stores of a lock: who holds it, who waits for it, and its records.
+//! Types that describe a lock's holders, waiters and records.
 
 pub use crate::backend::contract::state::{ClaimStatus, LockStatus, Record, RecordVersion};

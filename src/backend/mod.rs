@@ -1,4 +1,4 @@
-//! The backends of this build, and everything that the author of another one needs.
+//! The built-in backends, and everything that you need to write your own.
 //!
 //! # A backend of your own
 //!
@@ -170,15 +170,15 @@ pub use lock_kubernetes as kubernetes;
 #[cfg_attr(docsrs, doc(cfg(feature = "s3")))]
 pub use lock_s3 as s3;
 
-/// Makes a backend of any store that keeps versioned documents.
+/// Turns any store of versioned documents into a backend.
 #[cfg(feature = "document")]
 #[cfg_attr(docsrs, doc(cfg(feature = "document")))]
 pub use lock_document as document;
 
 pub(crate) use self::registry::is_memory;
 
-/// The backends of this build, in the order of their features in `Cargo.toml`. Those that were [registered](register)
-/// are not among them.
+/// Returns the drivers of the built-in backends, in the order of their features in `Cargo.toml`. The list excludes
+/// drivers that were added with [`register`].
 ///
 /// ```
 /// for driver in polylock::backend::drivers() {

@@ -21,11 +21,11 @@ pub fn register(driver: &'static Driver) -> Result<()> {
         let refuse =
             |problem| Err(Error::invalid_input(format!("cannot register the scheme {scheme:?}: {problem}")));
         if !Url::parse(&format!("{scheme}:")).is_ok_and(|url| url.scheme() == *scheme) {
-            return refuse("it may have lower-case letters, digits, +, - and .".to_owned());
+            return refuse("a scheme may contain only lower-case letters, digits, +, - and .".to_owned());
         }
         let is_rival = |other: &&&Driver| other.name != driver.name && other.schemes.contains(scheme);
         if let Some(other) = registered.iter().find(is_rival) {
-            return refuse(format!("the driver {:?} has it", other.name));
+            return refuse(format!("the driver {:?} already uses it", other.name));
         }
     }
     if !registered.iter().any(|other| (other.name, other.schemes) == (driver.name, driver.schemes)) {

@@ -3,7 +3,7 @@ use std::time::Duration;
 use super::{Guard, Lock, Locks};
 use crate::{Result, recipes};
 
-/// Several locks, of which any one is acquired. See [`Locks::lock_any`].
+/// A pool of locks from which you acquire whichever is free. See [`Locks::lock_any`].
 #[derive(Clone, Debug)]
 pub struct AnyLock {
     any: recipes::AnyLock,
@@ -11,28 +11,28 @@ pub struct AnyLock {
 }
 
 impl Locks {
-    /// Returns several locks, of which a guard holds any one. See [`crate::Locks::lock_any`].
+    /// Returns a pool of locks from which you acquire whichever is free. See [`crate::Locks::lock_any`].
     ///
     /// # Errors
     ///
-    /// As [`crate::Locks::lock_any`].
+    /// Returns the same errors as [`crate::Locks::lock_any`].
     pub fn lock_any<N: AsRef<str>>(&self, names: impl IntoIterator<Item = N>) -> Result<AnyLock> {
         Ok(AnyLock { any: self.locks.lock_any(names)?, locks: self.clone() })
     }
 }
 
 impl AnyLock {
-    /// The locks to choose from. See [`crate::recipes::AnyLock::choices`].
+    /// Returns the locks to choose from. See [`crate::recipes::AnyLock::choices`].
     #[must_use]
     pub fn choices(&self) -> Vec<Lock> {
         self.any.choices().iter().map(|lock| Lock::new(lock.clone(), &self.locks)).collect()
     }
 
-    /// The same locks with another ttl. See [`crate::recipes::AnyLock::with_ttl`].
+    /// Returns this pool with a different ttl. See [`crate::recipes::AnyLock::with_ttl`].
     ///
     /// # Errors
     ///
-    /// As [`crate::recipes::AnyLock::with_ttl`].
+    /// Returns the same errors as [`crate::recipes::AnyLock::with_ttl`].
     pub fn with_ttl(self, ttl: Duration) -> Result<Self> {
         Ok(Self { any: self.any.with_ttl(ttl)?, locks: self.locks })
     }
@@ -41,7 +41,7 @@ impl AnyLock {
     ///
     /// # Errors
     ///
-    /// As [`crate::recipes::AnyLock::acquire`].
+    /// Returns the same errors as [`crate::recipes::AnyLock::acquire`].
     pub fn acquire(&self) -> Result<Guard> {
         Ok(Guard::new(self.locks.block_on(self.any.acquire())?, &self.locks))
     }
@@ -52,7 +52,7 @@ impl AnyLock {
     ///
     /// # Errors
     ///
-    /// As [`crate::recipes::AnyLock::acquire_within`].
+    /// Returns the same errors as [`crate::recipes::AnyLock::acquire_within`].
     pub fn acquire_within(&self, timeout: Duration) -> Result<Option<Guard>> {
         let guard = self.locks.block_on(self.any.acquire_within(timeout))?;
         Ok(guard.map(|guard| Guard::new(guard, &self.locks)))
@@ -63,7 +63,7 @@ impl AnyLock {
     ///
     /// # Errors
     ///
-    /// As [`crate::recipes::AnyLock::try_acquire`].
+    /// Returns the same errors as [`crate::recipes::AnyLock::try_acquire`].
     pub fn try_acquire(&self) -> Result<Option<Guard>> {
         self.acquire_within(Duration::ZERO)
     }

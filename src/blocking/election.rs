@@ -9,27 +9,28 @@ use crate::{
     recipes::{self, Leader},
 };
 
-/// Elects one leader among many processes, and tells all who it is. See [`recipes::Election`].
+/// An election that chooses one leader among many processes and publishes the leader's address. See
+/// [`recipes::Election`].
 #[derive(Clone, Debug)]
 pub struct Election {
     election: recipes::Election,
     locks: Locks,
 }
 
-/// A new leader, or none: see [`Observer::next`].
+/// Watches an election for changes of leader. Call [`Observer::next`] to wait for a change.
 #[derive(Debug)]
 pub struct Observer {
     observer: recipes::Observer,
     locks: Locks,
 }
 
-/// This process leads. It can be used as the [`crate::Guard`] of the lock. Dropping it resigns.
+/// Proof that this process is the leader. It dereferences to the lock's [`crate::Guard`], and dropping it resigns.
 #[derive(Debug)]
 #[must_use = "dropping it resigns immediately"]
 pub struct Leadership(Held<recipes::Leadership>);
 
 impl Election {
-    /// An election in which the holder of this lock leads.
+    /// Creates an election whose leader is the holder of the given lock.
     #[must_use]
     pub fn new(lock: Lock) -> Self {
         Self { election: recipes::Election::new(lock.lock), locks: lock.locks }
@@ -39,22 +40,23 @@ impl Election {
     ///
     /// # Errors
     ///
-    /// As [`crate::recipes::Election::campaign`].
+    /// Returns the same errors as [`crate::recipes::Election::campaign`].
     pub fn campaign(&self, address: &str) -> Result<Leadership> {
         let leadership = self.locks.block_on(self.election.campaign(address))?;
         Ok(Leadership(Held::new(leadership, &self.locks)))
     }
 
-    /// Returns the present leader. See [`crate::recipes::Election::leader`].
+    /// Returns the current leader. See [`crate::recipes::Election::leader`].
     ///
     /// # Errors
     ///
-    /// As [`crate::recipes::Election::leader`].
+    /// Returns the same errors as [`crate::recipes::Election::leader`].
     pub fn leader(&self) -> Result<Option<Leader>> {
         self.locks.block_on(self.election.leader())
     }
 
-    /// Observes who leads, from the present leader on. See [`crate::recipes::Election::observe`].
+    /// Returns an observer that reports the current leader and then watches for changes. See
+    /// [`crate::recipes::Election::observe`].
     #[must_use]
     pub fn observe(&self) -> Observer {
         Observer { observer: self.election.observe(), locks: self.locks.clone() }
@@ -67,7 +69,7 @@ impl Observer {
     ///
     /// # Errors
     ///
-    /// As [`crate::recipes::Observer::next`].
+    /// Returns the same errors as [`crate::recipes::Observer::next`].
     #[allow(clippy::should_implement_trait, reason = "it never ends, and has the name of the async method")]
     pub fn next(&mut self) -> Result<Option<Leader>> {
         self.locks.block_on(self.observer.next())
@@ -75,11 +77,11 @@ impl Observer {
 }
 
 impl Leadership {
-    /// Publishes another address. See [`crate::recipes::Leadership::proclaim`].
+    /// Replaces the leader's published address. See [`crate::recipes::Leadership::proclaim`].
     ///
     /// # Errors
     ///
-    /// As [`crate::recipes::Leadership::proclaim`].
+    /// Returns the same errors as [`crate::recipes::Leadership::proclaim`].
     pub fn proclaim(&self, address: &str) -> Result<()> {
         self.0.locks.block_on(self.0.proclaim(address))
     }
@@ -88,7 +90,7 @@ impl Leadership {
     ///
     /// # Errors
     ///
-    /// As [`crate::recipes::Leadership::resign`].
+    /// Returns the same errors as [`crate::recipes::Leadership::resign`].
     pub fn resign(self) -> Result<Ended> {
         self.0.finish(|leadership, locks| locks.block_on(leadership.resign()))
     }

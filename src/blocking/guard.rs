@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{Ended, Result, backend::BackgroundThread, state::RecordVersion};
 
-/// A held lock. Has all methods of [`crate::Guard`]; [`GuardExt`] has the blocking forms of the async ones.
+/// A held lock. It has all methods of [`crate::Guard`], and [`GuardExt`] adds blocking versions of the async ones.
 ///
 /// No code is stopped when the lock is lost: call [`ensure`](crate::Guard::ensure) before each step. If the
 /// lock has expired, [`renewal_error`](crate::Guard::renewal_error) tells you why.
@@ -34,14 +34,14 @@ pub trait GuardExt: sealed::Sealed {
     ///
     /// # Errors
     ///
-    /// As [`crate::Guard::write_record`].
+    /// Returns the same errors as [`crate::Guard::write_record`].
     fn blocking_write_record(&self, value: impl AsRef<[u8]>) -> Result<RecordVersion>;
 
     /// Writes the record if it has the version `expected`. See [`crate::Guard::replace_record`].
     ///
     /// # Errors
     ///
-    /// As [`crate::Guard::replace_record`].
+    /// Returns the same errors as [`crate::Guard::replace_record`].
     fn blocking_replace_record(
         &self,
         expected: RecordVersion,
@@ -65,7 +65,7 @@ impl Guard {
     ///
     /// # Errors
     ///
-    /// As [`crate::Guard::release`].
+    /// Returns the same errors as [`crate::Guard::release`].
     pub fn release(self) -> Result<Ended> {
         self.0.finish(|guard, locks| locks.block_on(guard.release()))
     }

@@ -36,7 +36,7 @@ pub enum Once {
     Done(Completion),
     /// The lock was not available before the following slot ended.
     TooLate,
-    /// The job was started this often for the slot, and never completed.
+    /// The job has used up its attempts for this slot without completing. The value is the number of attempts.
     TooManyAttempts(u32),
     /// The job is not done, and must not start now.
     Skipped(recipes::Skip),
@@ -50,11 +50,11 @@ pub enum Once {
 pub struct Job(Held<recipes::Job>);
 
 impl Guard {
-    /// Begins the job of a slot under this guard, if it is not done yet. See [`crate::Guard::begin`].
+    /// Starts the job for a slot with this guard, if the job is due. See [`crate::Guard::begin`].
     ///
     /// # Errors
     ///
-    /// As [`crate::Guard::begin`].
+    /// Returns the same errors as [`crate::Guard::begin`].
     pub fn begin(self, slot: &Slot) -> Result<Once> {
         self.0.finish(|guard, locks| Once::new(locks.block_on(guard.begin(slot))?, locks))
     }
@@ -78,7 +78,7 @@ impl Job {
     ///
     /// # Errors
     ///
-    /// As [`crate::recipes::Job::complete`].
+    /// Returns the same errors as [`crate::recipes::Job::complete`].
     pub fn complete(self) -> Result<()> {
         self.0.finish(|job, locks| locks.block_on(job.complete()))
     }
@@ -87,17 +87,19 @@ impl Job {
     ///
     /// # Errors
     ///
-    /// As [`crate::recipes::Job::fail`].
+    /// Returns the same errors as [`crate::recipes::Job::fail`].
     pub fn fail(self, outcome: recipes::Outcome) -> Result<crate::Ended> {
         self.0.finish(|job, locks| locks.block_on(job.fail(outcome)))
     }
 
-    /// Leaves the job to the next machine, and returns the guard of the lock. See [`crate::recipes::Job::into_guard`].
+    /// Returns the lock's guard without completing the job, so the job remains due. See
+    /// [`crate::recipes::Job::into_guard`].
     pub fn into_guard(self) -> Guard {
         self.0.finish(|job, locks| Guard::new(job.into_guard(), locks))
     }
 
-    /// How often the job was started for this slot. See [`crate::recipes::Job::attempts`].
+    /// Returns how many times the job has been started for this slot, including this attempt. See
+    /// [`crate::recipes::Job::attempts`].
     #[must_use]
     pub fn attempts(&self) -> u32 {
         self.0.attempts()

@@ -19,7 +19,7 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// As [`crate::Locks::lock`].
+    /// Returns the same errors as [`crate::Locks::lock`].
     pub fn lock(&self, name: impl AsRef<str>) -> Result<Lock> {
         Ok(Lock::new(self.locks.lock(name)?, self))
     }
@@ -28,7 +28,7 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// As [`crate::Locks::semaphore`].
+    /// Returns the same errors as [`crate::Locks::semaphore`].
     pub fn semaphore(&self, name: impl AsRef<str>, permits: u32) -> Result<Lock> {
         Ok(Lock::new(self.locks.semaphore(name, permits)?, self))
     }
@@ -39,32 +39,32 @@ impl Lock {
         Self { lock, locks: locks.clone() }
     }
 
-    /// The name of the lock.
+    /// Returns the name of the lock.
     #[must_use]
     pub fn name(&self) -> &Name {
         self.lock.name()
     }
 
-    /// The same lock with another ttl. See [`crate::Lock::with_ttl`].
+    /// Returns this lock with a different ttl. See [`crate::Lock::with_ttl`].
     ///
     /// # Errors
     ///
-    /// As [`crate::Lock::with_ttl`].
+    /// Returns the same errors as [`crate::Lock::with_ttl`].
     pub fn with_ttl(self, ttl: Duration) -> Result<Self> {
         Ok(Self { lock: self.lock.with_ttl(ttl)?, locks: self.locks })
     }
 
-    /// The same lock for readers, which hold it together. See [`crate::Lock::shared`].
+    /// Returns a handle that acquires this lock for reading, together with other readers. See [`crate::Lock::shared`].
     #[must_use]
     pub fn shared(&self) -> Self {
         Self::new(self.lock.shared(), &self.locks)
     }
 
-    /// The same semaphore, with guards that take `count` permits each. See [`crate::Lock::permits`].
+    /// Returns a handle that acquires `count` permits of this semaphore at a time. See [`crate::Lock::permits`].
     ///
     /// # Errors
     ///
-    /// As [`crate::Lock::permits`].
+    /// Returns the same errors as [`crate::Lock::permits`].
     pub fn permits(&self, count: u32) -> Result<Self> {
         Ok(Self::new(self.lock.permits(count)?, &self.locks))
     }
@@ -73,7 +73,7 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// As [`crate::Lock::acquire`].
+    /// Returns the same errors as [`crate::Lock::acquire`].
     pub fn acquire(&self) -> Result<Guard> {
         Ok(Guard::new(self.locks.block_on(self.lock.acquire())?, &self.locks))
     }
@@ -83,7 +83,7 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// As [`crate::Lock::acquire_within`].
+    /// Returns the same errors as [`crate::Lock::acquire_within`].
     pub fn acquire_within(&self, timeout: Duration) -> Result<Option<Guard>> {
         let guard = self.locks.block_on(self.lock.acquire_within(timeout))?;
         Ok(guard.map(|guard| Guard::new(guard, &self.locks)))
@@ -94,17 +94,18 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// As [`crate::Lock::try_acquire`].
+    /// Returns the same errors as [`crate::Lock::try_acquire`].
     pub fn try_acquire(&self) -> Result<Option<Guard>> {
         let guard = self.locks.block_on(self.lock.try_acquire())?;
         Ok(guard.map(|guard| Guard::new(guard, &self.locks)))
     }
 
-    /// Waits until a job is done, or must be done by this process. See [`crate::Lock::once`].
+    /// Waits until either another process has completed the job for this slot, or it is this process's turn to run it.
+    /// See [`crate::Lock::once`].
     ///
     /// # Errors
     ///
-    /// As [`crate::Lock::once`].
+    /// Returns the same errors as [`crate::Lock::once`].
     pub fn once(&self, slot: &Slot) -> Result<Once> {
         Once::new(self.locks.block_on(self.lock.once(slot))?, &self.locks)
     }
@@ -126,16 +127,16 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// As [`crate::Lock::completion`].
+    /// Returns the same errors as [`crate::Lock::completion`].
     pub fn completion(&self, slot: &Slot) -> Result<Option<Completion>> {
         self.locks.block_on(self.lock.completion(slot))
     }
 
-    /// Returns who last completed the job, for any slot of time. See [`crate::Lock::last_completion`].
+    /// Returns the job's most recent completion for a time slot. See [`crate::Lock::last_completion`].
     ///
     /// # Errors
     ///
-    /// As [`crate::Lock::last_completion`].
+    /// Returns the same errors as [`crate::Lock::last_completion`].
     pub fn last_completion(&self) -> Result<Option<Completion>> {
         self.locks.block_on(self.lock.last_completion())
     }
@@ -144,25 +145,25 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// As [`crate::Lock::history`].
+    /// Returns the same errors as [`crate::Lock::history`].
     pub fn history(&self) -> Result<History> {
         self.locks.block_on(self.lock.history())
     }
 
-    /// Returns what a start of the job would do now. See [`crate::Lock::dry_run`].
+    /// Returns what would happen if you started the job now. See [`crate::Lock::dry_run`].
     ///
     /// # Errors
     ///
-    /// As [`crate::Lock::dry_run`].
+    /// Returns the same errors as [`crate::Lock::dry_run`].
     pub fn dry_run(&self, slot: &Slot) -> Result<Verdict> {
         self.locks.block_on(self.lock.dry_run(slot))
     }
 
-    /// Keeps the job from starting on all machines. See [`crate::Lock::pause`].
+    /// Prevents this job from starting on any machine. See [`crate::Lock::pause`].
     ///
     /// # Errors
     ///
-    /// As [`crate::Lock::pause`].
+    /// Returns the same errors as [`crate::Lock::pause`].
     pub fn pause(&self, duration: Option<Duration>) -> Result<Pause> {
         self.locks.block_on(self.lock.pause(duration))
     }
@@ -171,7 +172,7 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// As [`crate::Lock::resume`].
+    /// Returns the same errors as [`crate::Lock::resume`].
     pub fn resume(&self) -> Result<Option<Pause>> {
         self.locks.block_on(self.lock.resume())
     }
@@ -180,7 +181,7 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// As [`crate::Lock::forget`].
+    /// Returns the same errors as [`crate::Lock::forget`].
     pub fn forget(&self, guard: &Guard) -> Result<bool> {
         self.locks.block_on(self.lock.forget(guard))
     }
@@ -189,7 +190,7 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// As [`crate::Lock::copy_to`].
+    /// Returns the same errors as [`crate::Lock::copy_to`].
     pub fn copy_to(&self, target: &Locks, timeout: Duration) -> Result<Option<Copied>> {
         self.locks.block_on(self.lock.copy_to(&target.locks, timeout))
     }
@@ -198,7 +199,7 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// As [`crate::Lock::status`].
+    /// Returns the same errors as [`crate::Lock::status`].
     pub fn status(&self) -> Result<LockStatus> {
         self.locks.block_on(self.lock.status())
     }
@@ -207,7 +208,7 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// As [`crate::Lock::evict`].
+    /// Returns the same errors as [`crate::Lock::evict`].
     pub fn evict(&self) -> Result<Vec<ClaimStatus>> {
         self.locks.block_on(self.lock.evict())
     }
@@ -216,7 +217,7 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// As [`crate::Lock::read_record`].
+    /// Returns the same errors as [`crate::Lock::read_record`].
     pub fn read_record(&self) -> Result<Option<Record>> {
         self.locks.block_on(self.lock.read_record())
     }

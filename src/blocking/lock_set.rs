@@ -23,7 +23,7 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// As [`crate::Locks::lock_all`].
+    /// Returns the same errors as [`crate::Locks::lock_all`].
     pub fn lock_all<N: AsRef<str>>(&self, names: impl IntoIterator<Item = N>) -> Result<LockSet> {
         Ok(LockSet { set: self.locks.lock_all(names)?, locks: self.clone() })
     }
@@ -34,7 +34,7 @@ impl LockSet {
     ///
     /// # Errors
     ///
-    /// As [`crate::recipes::LockSet::acquire`].
+    /// Returns the same errors as [`crate::recipes::LockSet::acquire`].
     pub fn acquire(&self) -> Result<GuardSet> {
         Ok(GuardSet(Held::new(self.locks.block_on(self.set.acquire())?, &self.locks)))
     }
@@ -45,7 +45,7 @@ impl LockSet {
     ///
     /// # Errors
     ///
-    /// As [`crate::recipes::LockSet::acquire_within`].
+    /// Returns the same errors as [`crate::recipes::LockSet::acquire_within`].
     pub fn acquire_within(&self, timeout: Duration) -> Result<Option<GuardSet>> {
         let guards = self.locks.block_on(self.set.acquire_within(timeout))?;
         Ok(guards.map(|guards| GuardSet(Held::new(guards, &self.locks))))
@@ -53,7 +53,7 @@ impl LockSet {
 }
 
 impl GuardSet {
-    /// The guards, sorted by the names of their locks.
+    /// Returns the guards, sorted by the names of their locks.
     pub fn guards(&self) -> &[crate::Guard] {
         self.0.guards()
     }
@@ -62,7 +62,7 @@ impl GuardSet {
     ///
     /// # Errors
     ///
-    /// As [`crate::recipes::GuardSet::release`].
+    /// Returns the same errors as [`crate::recipes::GuardSet::release`].
     pub fn release(self) -> Result<()> {
         self.0.finish(|guards, locks| locks.block_on(guards.release()))
     }

@@ -16,38 +16,38 @@ pub struct Locks {
 }
 
 impl Locks {
-    /// Uses a backend with the default [`Options`]. See [`crate::Locks::new`].
+    /// Creates a `Locks` from a backend, with the default [`Options`]. See [`crate::Locks::new`].
     ///
     /// # Errors
     ///
-    /// As [`crate::Locks::new`].
+    /// Returns the same errors as [`crate::Locks::new`].
     pub fn new(backend: impl Backend) -> Result<Self> {
         Self::with_options(backend, Options::default())
     }
 
-    /// Uses a backend with these options. See [`crate::Locks::with_options`].
+    /// Creates a `Locks` from a backend, with the given options. See [`crate::Locks::with_options`].
     ///
     /// # Errors
     ///
-    /// As [`crate::Locks::with_options`].
+    /// Returns the same errors as [`crate::Locks::with_options`].
     pub fn with_options(backend: impl Backend, options: Options) -> Result<Self> {
         Self::open(async { crate::Locks::with_options(backend, options) })
     }
 
-    /// Returns a clone whose locks have another `max_hold`. See [`crate::Locks::with_max_hold`].
+    /// Returns a clone with a different `max_hold`. See [`crate::Locks::with_max_hold`].
     ///
     /// # Errors
     ///
-    /// As [`crate::Locks::with_max_hold`].
+    /// Returns the same errors as [`crate::Locks::with_max_hold`].
     pub fn with_max_hold(&self, max_hold: Duration) -> Result<Self> {
         Ok(Self { locks: self.locks.with_max_hold(max_hold)?, thread: self.thread.clone() })
     }
 
-    /// Returns a clone whose locks tell `observer` what happens to them. See [`crate::Locks::with_observer`].
+    /// Returns a clone that reports its lock events to `observer`. See [`crate::Locks::with_observer`].
     ///
     /// # Errors
     ///
-    /// As [`crate::Locks::with_observer`].
+    /// Returns the same errors as [`crate::Locks::with_observer`].
     pub fn with_observer(&self, observer: impl FnMut(Event) + Send + 'static) -> Result<Self> {
         Ok(Self { locks: self.locks.with_observer(observer)?, thread: self.thread.clone() })
     }
@@ -56,7 +56,7 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// As [`crate::Locks::names`].
+    /// Returns the same errors as [`crate::Locks::names`].
     pub fn names(&self, prefix: &str) -> Result<Vec<Name>> {
         self.block_on(self.locks.names(prefix))
     }
@@ -65,16 +65,17 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// As [`crate::Locks::jobs`].
+    /// Returns the same errors as [`crate::Locks::jobs`].
     pub fn jobs(&self) -> Result<Vec<Name>> {
         self.block_on(self.locks.jobs())
     }
 
-    /// Describes the server for people. See [`crate::Locks::server_info`].
+    /// Returns the server's version, the connection's TLS mode, and any missing permissions or risky settings.
+    /// `polylock check` prints this information. See [`crate::Locks::server_info`].
     ///
     /// # Errors
     ///
-    /// As [`crate::Locks::server_info`].
+    /// Returns the same errors as [`crate::Locks::server_info`].
     pub fn server_info(&self) -> Result<ServerInfo> {
         self.block_on(self.locks.server_info())
     }
@@ -88,7 +89,8 @@ impl Locks {
         self.block_on(self.locks.ensure_connected())
     }
 
-    /// What the backend guarantees, as its server is configured. See [`crate::Locks::guarantees`].
+    /// Returns the guarantees that the backend provides with its server's current configuration. See
+    /// [`crate::Locks::guarantees`].
     #[must_use]
     pub fn guarantees(&self) -> Guarantees {
         self.locks.guarantees()
@@ -98,19 +100,20 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// As [`crate::Locks::require`].
+    /// Returns the same errors as [`crate::Locks::require`].
     pub fn require(self, promises: impl IntoIterator<Item = Promise>) -> Result<Self> {
         self.locks.clone().require(promises)?;
         Ok(self)
     }
 
-    /// Counters and times since the locks were opened. See [`crate::Locks::statistics`].
+    /// Returns the counters and timings collected since this `Locks` was opened. See [`crate::Locks::statistics`].
     #[must_use]
     pub fn statistics(&self) -> Statistics {
         self.locks.statistics()
     }
 
-    /// Closes the locks, for the end of a program. See [`crate::Locks::close`].
+    /// Shuts down gracefully by signalling all holders to stop, releasing their locks and closing the connections. See
+    /// [`crate::Locks::close`].
     #[must_use = "the locks that were not released stay taken until their leases end"]
     pub fn close(&self, timeout: Duration) -> Vec<Name> {
         self.block_on(self.locks.close(timeout))

@@ -43,16 +43,16 @@ use crate::{Options, Result};
 ///
 /// # Errors
 ///
-/// As [`crate::connect`].
+/// Returns the same errors as [`crate::connect`].
 pub fn connect(url: &str) -> Result<Locks> {
     connect_with(url, Options::default())
 }
 
-/// Connects to a server by URL, with other defaults than those of [`Options`]. See [`crate::connect_with`].
+/// Connects to a server by URL, using your own default [`Options`]. See [`crate::connect_with`].
 ///
 /// # Errors
 ///
-/// As [`crate::connect_with`].
+/// Returns the same errors as [`crate::connect_with`].
 pub fn connect_with(url: &str, options: Options) -> Result<Locks> {
     Locks::open(crate::connect_with(url, options))
 }

@@ -6,7 +6,8 @@ use super::{
 };
 use crate::{Result, recipes};
 
-/// The locks of one piece of work, whose parts may need the same lock. See [`recipes::LockScope`].
+/// A scope in which locks are reentrant, so that several parts of one request or job can acquire the same lock. See
+/// [`recipes::LockScope`].
 #[derive(Clone, Debug)]
 pub struct LockScope {
     scope: recipes::LockScope,
@@ -32,7 +33,7 @@ impl LockScope {
     ///
     /// # Errors
     ///
-    /// As [`crate::recipes::LockScope::acquire`].
+    /// Returns the same errors as [`crate::recipes::LockScope::acquire`].
     pub fn acquire(&self, name: impl AsRef<str>) -> Result<ScopedGuard> {
         let guard = self.locks.block_on(self.scope.acquire(name.as_ref()))?;
         Ok(ScopedGuard(Held::new(guard, &self.locks)))

@@ -24,7 +24,7 @@ fn a_registered_scheme_is_opened_and_cannot_be_taken_by_another_driver() {
     assert!(drivers().iter().all(|driver| driver.name != "own"));
 
     let error = register(&Driver { name: "rival", schemes: &["rival", "own"], ..OWN }).unwrap_err();
-    assert!(error.to_string().contains("the driver \"own\" has it"), "{error}");
+    assert!(error.to_string().contains("the driver \"own\" already uses it"), "{error}");
     assert!(driver_for("rival:").is_err());
     assert!(register(&Driver { schemes: &["Upper"], ..OWN }).is_err());
     assert!(register(&Driver { schemes: &["colon:"], ..OWN }).is_err());

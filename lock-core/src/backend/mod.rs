@@ -70,7 +70,7 @@ use crate::{
     state::{LockStatus, Record},
 };
 
-/// A coordination server, as polylock uses it: three requests on a claim that the client has named.
+/// The interface through which polylock acquires, renews and releases locks on a server.
 ///
 /// polylock does everything else, the same for every backend: waiting, timeouts, retries, renewal, loss,
 /// cleanup after cancellation, statistics and tracing. It relies on these laws. Each is a case of the
@@ -121,7 +121,7 @@ use crate::{
 #[async_trait]
 #[allow(unused_variables, reason = "the defaults of the optional requests use none")]
 pub trait Backend: fmt::Debug + Send + Sync + 'static {
-    /// What is guaranteed, as far as the server's configuration can be read.
+    /// Returns the backend's guarantees, based on as much of the server's configuration as it can read.
     fn guarantees(&self) -> Guarantees;
 
     /// Waits until the backend can send a request for the lock `name`. A backend that connects to a server must
@@ -145,7 +145,7 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
     /// The server refused the request or did not answer.
     async fn acquire(&self, claim: &Claim) -> Result<Attempt>;
 
-    /// Keeps a held claim for a further lease.
+    /// Extends the lease of a claim that holds the lock.
     ///
     /// # Errors
     ///
@@ -159,7 +159,7 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
     /// The server refused the request or did not answer.
     async fn release(&self, claim: &Claim) -> Result<Release>;
 
-    /// Reads a record of a lock. `key` is that of [`RecordWrite`].
+    /// Reads the lock's record with the given [key](RecordWrite::key).
     ///
     /// # Errors
     ///
@@ -168,7 +168,8 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
         Err(unsupported(self.guarantees(), "records"))
     }
 
-    /// Subscribes to a record of a lock. Returns `None` if the server cannot notify: polylock polls then.
+    /// Subscribes to changes of a record. Returns `None` if the server has no notifications, in which case polylock
+    /// polls.
     ///
     /// # Errors
     ///
@@ -186,8 +187,8 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
         Err(unsupported(self.guarantees(), "records"))
     }
 
-    /// Lists the keys of the records of a lock, in any order. It may name one that has expired. This may read everything
-    /// on the server, so only [`Lock::copy_to`](crate::Lock::copy_to) asks for it.
+    /// Lists the keys of a lock's records in any order, possibly including expired ones. This may scan the whole
+    /// server, so only [`Lock::copy_to`](crate::Lock::copy_to) calls it.
     ///
     /// # Errors
     ///
@@ -227,9 +228,9 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
         Err(unsupported(self.guarantees(), "the status of a lock"))
     }
 
-    /// Lists the locks that are held or waited for and whose names begin with `prefix`, in any order. This may
-    /// read everything on the server, so only people should ask for it. A backend that reads it in pages calls
-    /// [`locks_examined`] after each.
+    /// Lists the locks that have a holder or a waiter and whose names start with `prefix`, in any order. This may scan
+    /// the whole server, so it is meant for interactive use. If your backend reads the list in pages, call
+    /// [`locks_examined`] after each page.
     ///
     /// # Errors
     ///
@@ -250,8 +251,8 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
         Err(unsupported(self.guarantees(), "eviction"))
     }
 
-    /// Describes the server for people: its version, the protection of the connection, and each missing right or
-    /// risky setting. Changes nothing.
+    /// Returns the server's version, the connection's TLS mode, and any missing permissions or risky settings. This
+    /// must not change anything on the server.
     ///
     /// # Errors
     ///
@@ -260,7 +261,7 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
         Ok(ServerInfo::default())
     }
 
-    /// Ends the connections with a goodbye, if the protocol has one, so that the server logs no aborted connection.
+    /// Closes the connections gracefully if the protocol allows it, so that the server does not log them as aborted.
     ///
     /// polylock calls this when it has nothing more to send, on any runtime, and gives it 500 ms. The
     /// application's runtime may be shutting down then, and run no task any more. It may be called more than once. A

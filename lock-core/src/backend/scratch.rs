@@ -93,7 +93,7 @@ impl Scratch {
         }
         // If a backend ignored the change, clients would use the application's namespace, and `remove` would delete it.
         if !namespace.location().contains(&id) || !url.with_secrets().contains(&id) {
-            return Err(url.invalid("it cannot be changed to select a scratch namespace"));
+            return Err(url.invalid("a scratch namespace cannot be added to this URL"));
         }
         Ok(Self { driver, id, url, namespace })
     }

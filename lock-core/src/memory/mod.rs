@@ -83,13 +83,13 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Makes an empty store.
+    /// Creates an empty store.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Returns the store with this name, which `memory:NAME` connects to. Makes it if nobody uses it now.
+    /// Returns the store that `memory:NAME` connects to, creating it if it is not in use.
     #[must_use]
     pub fn named(name: &str) -> Self {
         let mut named = NAMED.lock();
@@ -113,13 +113,13 @@ impl Memory {
         Ok(if name.is_empty() { Self::new() } else { Self::named(name) })
     }
 
-    /// Makes an empty store that uses the same clock as its [`Locks`](crate::Locks).
+    /// Creates an empty store that uses the same clock as its [`Locks`](crate::Locks).
     #[must_use]
     pub fn with_clock(clock: Arc<dyn Clock>) -> Self {
         Self { store: Arc::default(), clock: Some(clock), paused: None }
     }
 
-    /// How many locks are held or waited for.
+    /// Returns the number of locks that have a holder or a waiter.
     #[must_use]
     pub fn lock_count(&self) -> usize {
         self.store.lock().lock_count()

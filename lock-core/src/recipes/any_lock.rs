@@ -33,7 +33,7 @@ const PACE_AT_THE_GATE: Duration = Duration::from_secs(2);
 /// A caller stands in at most 100 queues for each second of its ttl, because it repeats each claim three times in a ttl.
 const TTL_PER_QUEUE: Duration = Duration::from_millis(10);
 
-/// Several locks, of which any one is acquired. See [`Locks::lock_any`].
+/// A pool of locks from which you acquire whichever is free. See [`Locks::lock_any`].
 #[derive(Clone, Debug)]
 pub struct AnyLock {
     /// Never empty.
@@ -42,10 +42,13 @@ pub struct AnyLock {
 }
 
 impl Locks {
-    /// Returns several locks, of which a guard holds any one. [`Guard::name`] tells which.
+    /// Returns a pool of locks from which you acquire whichever is free. Call [`Guard::name`] to find out which lock
+    /// you got.
     ///
-    /// They are ordinary locks, each with its own fencing tokens. If the backend [has a queue](Promise::Fifo), callers with the same
-    /// names, in any order, wait in line. One that finds a lock free for which nobody is queued takes it out of turn.
+    /// The pool consists of ordinary locks, each with its own fencing tokens. If the backend
+    /// [has a queue](Promise::Fifo), callers that pass the same names, in any order, wait in line. A caller that finds
+    /// a free lock with an empty queue takes it out of turn. If the server has no notifications, a waiting caller
+    /// queues for 32 of the locks and polls the others.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -61,7 +64,7 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// As [`AnyLock::check_names`].
+    /// Returns the same errors as [`AnyLock::check_names`].
     pub fn lock_any<N: AsRef<str>>(&self, names: impl IntoIterator<Item = N>) -> Result<AnyLock> {
         let names = AnyLock::check_names(names)?;
         let choices = names.iter().map(|name| self.lock(name)).collect::<Result<_>>()?;
@@ -70,10 +73,10 @@ impl Locks {
 }
 
 impl AnyLock {
-    /// The largest number of choices.
+    /// The maximum number of locks in a pool.
     pub const MAX_CHOICES: usize = 1000;
 
-    /// Returns these names if [`Locks::lock_any`] takes them. This needs no connection.
+    /// Validates a list of names for [`Locks::lock_any`] and returns them, without needing a connection.
     ///
     /// # Errors
     ///
@@ -94,17 +97,17 @@ impl AnyLock {
         Err(Error::invalid_input(problem))
     }
 
-    /// The locks to choose from, in the order of their names in [`Locks::lock_any`].
+    /// Returns the locks in the pool, in the order in which you passed them to [`Locks::lock_any`].
     #[must_use]
     pub fn choices(&self) -> &[Lock] {
         &self.choices
     }
 
-    /// The same locks with another ttl.
+    /// Returns this pool with a different ttl.
     ///
     /// # Errors
     ///
-    /// As [`Lock::with_ttl`].
+    /// Returns the same errors as [`Lock::with_ttl`].
     pub fn with_ttl(self, ttl: Duration) -> Result<Self> {
         let model = self.first().clone().with_ttl(ttl)?;
         let choices = self.choices.iter().map(|lock| Lock { name: lock.name.clone(), ..model.clone() });
@@ -121,7 +124,7 @@ impl AnyLock {
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::acquire`].
+    /// Cancellation has the same effect as for [`Lock::acquire`].
     pub async fn acquire(&self) -> Result<Guard> {
         let stopwatch = self.first().stopwatch();
         loop {
@@ -137,11 +140,11 @@ impl AnyLock {
     ///
     /// # Errors
     ///
-    /// As [`Lock::acquire_within`].
+    /// Returns the same errors as [`Lock::acquire_within`].
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::acquire_within`].
+    /// Cancellation has the same effect as for [`Lock::acquire_within`].
     pub async fn acquire_within(&self, timeout: Duration) -> Result<Option<Guard>> {
         let stopwatch = self.first().stopwatch();
         let waited =
@@ -162,7 +165,7 @@ impl AnyLock {
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::acquire`].
+    /// Cancellation has the same effect as for [`Lock::acquire`].
     pub async fn try_acquire(&self) -> Result<Option<Guard>> {
         self.acquire_within(Duration::ZERO).await
     }
@@ -215,7 +218,7 @@ impl AnyLock {
     }
 }
 
-/// For example `gpu/polylock-any-5f0c…`. It begins as the choices do, so that the same rights cover it. Clients of all
+/// For example `gpu/polylock-any-5f0c…`. It begins as the choices do, so that the same permissions cover it. Clients of all
 /// releases must find the same name.
 fn gate_name(mut names: Vec<Name>) -> Result<Name> {
     names.sort();

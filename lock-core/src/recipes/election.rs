@@ -12,7 +12,7 @@ use crate::{
 /// Which record of the lock has the leader's address.
 const RECORD: &str = "leader";
 
-/// Elects one leader among many processes, and tells all who it is.
+/// An election that chooses one leader among many processes and publishes the leader's address.
 ///
 /// The leader is the process that holds the lock. It publishes a text, usually its address. While it leads, it
 /// reads the text once in each ttl. It writes it again once a day, so that it does not expire, and if the server has
@@ -43,14 +43,14 @@ pub struct Election {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Leader {
-    /// What the leader has published.
+    /// The address that the leader has published.
     pub address: String,
     /// The fencing token of the leader. A later leader has a larger one.
     pub token: FencingToken,
 }
 
 impl Election {
-    /// An election in which the holder of this lock leads.
+    /// Creates an election whose leader is the holder of the given lock.
     #[must_use]
     pub fn new(lock: Lock) -> Self {
         Self { lock }
@@ -65,12 +65,13 @@ impl Election {
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::acquire`].
+    /// Cancellation has the same effect as for [`Lock::acquire`].
     pub async fn campaign(&self, address: &str) -> Result<Leadership> {
         self.lead(self.lock.acquire().await?, address).await
     }
 
-    /// Publishes the address under a guard of the election's lock. Use it to acquire that lock in another way.
+    /// Becomes the leader with a guard that you have already acquired for the election's lock, and publishes the
+    /// address.
     ///
     /// # Errors
     ///
@@ -82,7 +83,7 @@ impl Election {
     /// If the future is dropped, the lock is released in the background.
     pub async fn lead(&self, guard: Guard, address: &str) -> Result<Leadership> {
         if guard.name() != self.lock.name() {
-            return Err(crate::Error::invalid_input("the guard is that of another lock")
+            return Err(crate::Error::invalid_input("the guard belongs to another lock")
                 .during("leading", self.lock.name()));
         }
         let leadership = Leadership { guard, address: Arc::default() };
@@ -92,13 +93,13 @@ impl Election {
         Ok(leadership)
     }
 
-    /// Returns the present leader. `None` if there is none, or it has not published its address yet.
+    /// Returns the current leader, or `None` if there is no leader or it has not published its address yet.
     ///
     /// A leader that was just lost is still returned until its lease ends on the server.
     ///
     /// # Errors
     ///
-    /// As [`Lock::read_record`].
+    /// Returns the same errors as [`Lock::read_record`].
     ///
     /// # Cancel safety
     ///
@@ -107,14 +108,14 @@ impl Election {
         Ok(self.lock.read_record_of(RECORD).await?.and_then(leader))
     }
 
-    /// Observes who leads, from the present leader on.
+    /// Returns an observer that reports the current leader and then watches for changes.
     #[must_use]
     pub fn observe(&self) -> Observer {
         Observer { election: self.clone(), last: None }
     }
 }
 
-/// A new leader, or none: see [`Observer::next`].
+/// Watches an election for changes of leader. Call [`Observer::next`] to wait for a change.
 #[derive(Debug)]
 pub struct Observer {
     election: Election,
@@ -151,7 +152,7 @@ impl Observer {
                 }
                 Ok(_) => {}
                 Err(error) if error.is_transient() => {
-                    debug!(%error, "the leader is not known now");
+                    debug!(%error, "could not look up the leader");
                     notification = None;
                 }
                 Err(error) => return Err(error),
@@ -172,7 +173,8 @@ impl Observer {
     }
 }
 
-/// This process leads. It can be used as the [`Guard`] of the lock. Dropping it resigns in the background.
+/// Proof that this process is the leader. It dereferences to the lock's [`Guard`], and dropping it resigns in the
+/// background.
 #[derive(Debug)]
 #[must_use = "dropping it resigns immediately"]
 pub struct Leadership {
@@ -182,15 +184,15 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// Publishes another address.
+    /// Replaces the leader's published address.
     ///
     /// # Errors
     ///
-    /// As [`Guard::write_record`].
+    /// Returns the same errors as [`Guard::write_record`].
     ///
     /// # Cancel safety
     ///
-    /// As [`Guard::write_record`].
+    /// Cancellation has the same effect as for [`Guard::write_record`].
     pub async fn proclaim(&self, address: &str) -> Result<()> {
         self.guard.write_record_of(RECORD, address).await?;
         *self.address.lock() = address.into();
@@ -201,11 +203,11 @@ impl Leadership {
     ///
     /// # Errors
     ///
-    /// As [`Guard::release`].
+    /// Returns the same errors as [`Guard::release`].
     ///
     /// # Cancel safety
     ///
-    /// As [`Guard::release`].
+    /// Cancellation has the same effect as for [`Guard::release`].
     pub async fn resign(self) -> Result<Ended> {
         self.guard.release().await
     }

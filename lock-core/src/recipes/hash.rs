@@ -1,4 +1,4 @@
-/// The 64-bit FNV-1a hash of a text. Stored names depend on it, so it must never change.
+/// Returns the 64-bit FNV-1a hash of a text. Stored names depend on it, so it must never change.
 #[doc(hidden)]
 #[must_use]
 pub fn stable_hash(text: &str) -> u64 {

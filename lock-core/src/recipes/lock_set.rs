@@ -41,7 +41,7 @@ impl Locks {
     pub fn lock_all<N: AsRef<str>>(&self, names: impl IntoIterator<Item = N>) -> Result<LockSet> {
         let mut locks = names.into_iter().map(|name| self.lock(name)).collect::<Result<Vec<_>>>()?;
         if locks.is_empty() {
-            return Err(Error::invalid_input("there is no name to lock"));
+            return Err(Error::invalid_input("the list of lock names is empty"));
         }
         locks.sort_by(|one, other| one.name().cmp(other.name()));
         locks.dedup_by(|one, other| one.name() == other.name());
@@ -72,11 +72,11 @@ impl LockSet {
     ///
     /// # Errors
     ///
-    /// As [`Lock::acquire_within`].
+    /// Returns the same errors as [`Lock::acquire_within`].
     ///
     /// # Cancel safety
     ///
-    /// As [`acquire`](Self::acquire).
+    /// Cancellation has the same effect as for [`acquire`](Self::acquire).
     pub async fn acquire_within(&self, timeout: Duration) -> Result<Option<GuardSet>> {
         self.acquire_until(Some(self.locks[0].now() + timeout)).await
     }
@@ -109,7 +109,7 @@ pub struct GuardSet {
 }
 
 impl GuardSet {
-    /// The guards, sorted by the names of their locks.
+    /// Returns the guards, sorted by the names of their locks.
     pub fn guards(&self) -> &[Guard] {
         &self.guards
     }

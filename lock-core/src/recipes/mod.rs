@@ -1,4 +1,4 @@
-//! Common jobs, built on locks and their records.
+//! Scheduled jobs, leader election and other patterns that are built on locks.
 //!
 //! - [`Lock::once`](crate::Lock::once): a job that runs once per hour, day or key, on any number of machines.
 //!   With the feature `schedule`, `Lock::repeat` starts it at the times of a cron expression.

@@ -7,9 +7,9 @@ use std::{
 
 use crate::{Guard, Locks, Name, Result, backend::Mutex};
 
-/// The locks of one piece of work, such as a request or a job, whose parts may need the same lock.
+/// A scope in which locks are reentrant, so that several parts of one request or job can acquire the same lock.
 ///
-/// A lock is not reentrant: a function that has a guard and calls another one that acquires the same lock waits for ever.
+/// A lock is not reentrant: a function that has a guard and calls another one that acquires the same lock waits forever.
 /// In a scope, the second function gets the same guard. The lock is released when all of them have dropped it.
 ///
 /// ```
@@ -36,7 +36,7 @@ use crate::{Guard, Locks, Name, Result, backend::Mutex};
 /// ```
 ///
 /// Make a new scope for each piece of work, and pass it on. Tasks that share a scope share its guards, so the lock does not
-/// keep them apart. Two scopes that acquire two locks in different orders can wait for each other for ever.
+/// keep them apart. Two scopes that acquire two locks in different orders can wait for each other forever.
 /// [`Locks::lock_all`] prevents that, but do not use it for locks that the scope already has.
 #[derive(Clone)]
 pub struct LockScope {
@@ -55,7 +55,7 @@ struct Entries {
 type Entry = Arc<tokio::sync::Mutex<Weak<Guard>>>;
 
 impl Locks {
-    /// Makes a scope, in which a lock can be acquired again by who has it. See [`LockScope`].
+    /// Creates a scope in which the holder of a lock can acquire it again. See [`LockScope`].
     #[must_use]
     pub fn scope(&self) -> LockScope {
         LockScope { locks: self.clone(), guards: Arc::default() }

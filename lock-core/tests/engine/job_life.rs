@@ -202,7 +202,7 @@ async fn a_pause_lets_the_run_finish_and_no_burst_follows() {
     calendar.sleep_to(3200).await;
     assert_eq!([&starts.lock()[2..], &later.lock()].concat(), [3000]);
     assert!(
-        log.text().contains("is not started for 2027-07-05T00:20:00Z: it was paused by "),
+        log.text().contains("was not started for 2027-07-05T00:20:00Z: it was paused by "),
         "{}",
         log.text()
     );
@@ -227,7 +227,7 @@ async fn a_replica_tells_of_missed_times_and_of_an_outage() {
     calendar.repeat(&[lock], &cron("0,1,2,3,30 * * * *"), |_| Some(200));
     calendar.sleep_to(1700).await;
     let missed =
-        "missed the times from 2027-07-05T00:01:00Z to 2027-07-05T00:02:00Z: the run before took 3m 20s";
+        "missed the times from 2027-07-05T00:01:00Z to 2027-07-05T00:02:00Z: the previous run took 3m 20s";
     assert!(log.text().contains(missed), "{}", log.text());
     script.always(RequestKind::Read, Injection::Refuse);
     calendar.sleep_to(1900).await;
@@ -289,7 +289,7 @@ async fn an_edit_keeps_what_is_due_at_a_time_of_both_schedules_and_tells_of_the_
     let runs = async |rule, until, fails| replica(&calendar, &locks[0], &cron(rule), until, fails).await;
     assert_eq!(runs("10 * * * *", 700, true).await, [600]);
     assert!(
-        log.text().contains("attempt 1 for 2027-07-05T00:10:00Z has not done the job; without"),
+        log.text().contains("attempt 1 for 2027-07-05T00:10:00Z did not complete the job; without"),
         "{}",
         log.text()
     );
@@ -300,7 +300,7 @@ async fn an_edit_keeps_what_is_due_at_a_time_of_both_schedules_and_tells_of_the_
     calendar.sleep_to(HOUR + 2500).await;
     assert_eq!(runs("41 * * * *", HOUR + 2600, false).await, [0; 0]);
     assert_eq!(log.text().matches("now has a new schedule").count(), 1, "{}", log.text());
-    assert!(log.text().contains("is not done for 2027-07-05T01:40:00Z"), "{}", log.text());
+    assert!(log.text().contains("was not completed for 2027-07-05T01:40:00Z"), "{}", log.text());
 }
 
 #[tokio::test(start_paused = true)]

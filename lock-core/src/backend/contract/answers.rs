@@ -11,7 +11,7 @@ use crate::{
 pub enum Attempt {
     /// The claim holds the lock.
     Held(Grant),
-    /// Another claim holds it, or has held it during the request.
+    /// Another claim holds the lock, or held it at some point during the request.
     Busy(Busy),
 }
 
@@ -19,23 +19,23 @@ pub enum Attempt {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Grant {
-    /// A number larger than in every earlier grant of this lock.
+    /// The fencing token, which is larger than that of every earlier grant of this lock.
     pub token: FencingToken,
     /// How long the server keeps the lock for this claim.
     pub lease: Lease,
-    /// Notified by the backend when the lease may have ended early, for example because a session was lost.
-    /// The lock is renewed immediately then, instead of at the next third of its lease.
+    /// A signal that the backend sends when the lease may have ended early, for example because a session was lost.
+    /// polylock then renews the lock immediately.
     pub renew_signal: Option<RenewSignal>,
 }
 
 impl Grant {
-    /// A grant without a [`RenewSignal`].
+    /// Creates a grant without a [`RenewSignal`].
     #[must_use]
     pub const fn new(token: FencingToken, lease: Lease) -> Self {
         Self { token, lease, renew_signal: None }
     }
 
-    /// Adds a signal on which the lock is renewed immediately.
+    /// Adds a signal that triggers an immediate renewal.
     #[must_use]
     pub fn with_renew_signal(mut self, signal: RenewSignal) -> Self {
         self.renew_signal = Some(signal);
@@ -43,18 +43,18 @@ impl Grant {
     }
 }
 
-/// Another claim was in the way. Says when to ask again.
+/// The server's answer that a lock is busy, with advice on when to retry.
 #[non_exhaustive]
 pub struct Busy {
-    /// Resolves when the lock may be free. Without one, polylock polls, with growing pauses.
+    /// A future that resolves when the lock may be free. If this is `None`, polylock polls with backoff.
     pub notification: Option<Notification>,
-    /// When to ask again at the latest, counted from the answer: when the holder's lease ends, or earlier if
-    /// the claim would lose its place in the queue.
+    /// The longest time to wait before retrying. This is the rest of the holder's lease, or less if the claim would
+    /// lose its place in the queue by then.
     pub retry_within: Duration,
 }
 
 impl Busy {
-    /// A busy lock. The notification must have been subscribed to before the server was asked.
+    /// Creates the answer for a busy lock. You must subscribe to the notification before you send the request.
     #[must_use]
     pub fn new(notification: Option<Notification>, retry_within: Duration) -> Self {
         Self { notification, retry_within }
@@ -70,8 +70,8 @@ impl fmt::Debug for Busy {
     }
 }
 
-/// Resolves when the lock may be free: with the grant if a release handed the lock to this claim, else with
-/// `None`.
+/// A future that resolves when the lock may be free. Its output is the grant if the server handed the lock to this
+/// claim, and `None` otherwise.
 ///
 /// Dropping it does no I/O.
 pub type Notification = Pin<Box<dyn Future<Output = Option<Grant>> + Send>>;
@@ -98,7 +98,7 @@ pub enum Renewal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Release {
-    /// The claim was there, held or queued, and is removed.
+    /// The server removed the claim, which was either holding the lock or waiting for it.
     Removed,
     /// There was no such claim.
     Absent,

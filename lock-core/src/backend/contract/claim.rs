@@ -19,29 +19,29 @@ pub struct Claim {
     /// How long the server is asked to keep the claim after each `acquire` and `renew`: ttl plus grace. A
     /// backend rounds it up to what its server supports, and returns the real length.
     pub lease: Duration,
-    /// `true` if the caller waits: a backend with a queue keeps the claim in it. `false` for a single try,
-    /// which leaves nothing on the server when the lock is busy.
+    /// Whether the caller will wait for a busy lock. If so, a backend with a queue keeps the claim in it. Otherwise, a
+    /// request for a busy lock must leave nothing on the server.
     pub queue: bool,
-    /// `true` in the first request of a claim. The server certainly has nothing of it then, so a backend need
-    /// not look for what an earlier request has left.
+    /// Whether this is the claim's first request. If so, the backend does not need to look for anything that an earlier
+    /// request left on the server.
     pub fresh: bool,
     /// How much of the lock the caller asks for: [`Shares::ALL`], unless the backend
     /// [guarantees](crate::guarantees::Guarantees::shares) that locks can be shared.
     pub shares: Shares,
-    /// Tells people who this is: `host:pid` by default, at most 64 printable ASCII characters, no spaces. The
-    /// server only stores it.
+    /// A human-readable name for the process, which is `host:pid` by default. It has at most 64 printable ASCII
+    /// characters and no spaces. The server stores the label without interpreting it.
     pub label: Arc<str>,
 }
 
 impl Claim {
-    /// An exclusive claim for a single try, with the label `-`.
+    /// Creates an exclusive claim that does not wait in the queue, with the label `-`.
     #[must_use]
     pub fn new(name: Name, owner: Owner, lease: Duration) -> Self {
         Self { name, owner, lease, queue: false, fresh: false, shares: Shares::ALL, label: "-".into() }
     }
 
-    /// The owner and, unless it is exclusive, the shares of the claim, such as `8c1f….1`. For the names of keys and nodes
-    /// from which a server's other clients must learn both.
+    /// Returns a string that encodes the owner and, for a shared claim, its shares, such as `8c1f….1`. Use it to name a
+    /// key or node from which other clients need to read both.
     #[must_use]
     pub fn id(&self) -> String {
         match self.shares {

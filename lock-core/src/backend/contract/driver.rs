@@ -13,13 +13,13 @@ pub struct Driver {
     pub name: &'static str,
     /// The URL schemes of the backend, without `:`.
     pub schemes: &'static [&'static str],
-    /// An example for help texts.
+    /// An example URL for help and error messages.
     pub example: &'static str,
-    /// What is guaranteed if nothing is known about the server.
+    /// Returns the guarantees that hold when the server's configuration is unknown.
     pub guarantees: fn() -> Guarantees,
-    /// What to change, for people whose server does not guarantee these.
+    /// Advice on how to obtain each of these guarantees if the server does not provide it.
     pub remedies: &'static [(Promise, &'static str)],
-    /// Connects. [`Options`](crate::Options) were taken out of the URL before.
+    /// Connects to the server. The common [`Options`](crate::Options) have already been removed from the URL.
     pub connect: fn(Url) -> Connecting,
     /// Returns the key, node, row or file of a lock, for operators who look at the server. Does no I/O.
     pub key: fn(&Url, &Name) -> Result<String>,
@@ -28,7 +28,7 @@ pub struct Driver {
 /// The future of [`Driver::connect`].
 pub type Connecting = Pin<Box<dyn Future<Output = Result<Box<dyn Backend>>> + Send>>;
 
-/// Makes the future of [`Driver::connect`] from one that connects to this backend.
+/// Converts a future that returns your backend into the type that [`Driver::connect`] returns.
 pub fn connecting<B: Backend>(backend: impl Future<Output = Result<B>> + Send + 'static) -> Connecting {
     Box::pin(async move { Ok(Box::new(backend.await?) as Box<dyn Backend>) })
 }

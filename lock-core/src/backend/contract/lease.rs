@@ -5,14 +5,14 @@ use crate::backend::Moment;
 /// How long the server keeps a claim.
 ///
 /// The backend reads the clock *before* it sends the request, so the server keeps the claim at least until
-/// `since + length`. If a heartbeat or a batch that was already under way renews the claim, `since` is the
+/// `since + length`. If a heartbeat or a batch that was already in flight renews the claim, `since` is the
 /// time before that one was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Lease {
     /// A time before the request that started or renewed the lease was sent.
     pub since: Moment,
-    /// How long the server keeps the claim, as it answered.
+    /// The length of the lease that the server granted.
     pub length: Duration,
     /// Whether the store keeps the claim until it is released. Only `memory:` on paused time does so, because a test
     /// can jump over the renewals.
@@ -20,20 +20,21 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// A lease of this length, counted from a time before the request was sent.
+    /// Creates a lease that starts at `since`, which you must read from the clock before you send the request.
     #[must_use]
     pub const fn new(since: Moment, length: Duration) -> Self {
         Self { since, length, is_pinned: false }
     }
 
-    /// When the server may remove the claim, by the local clock.
+    /// Returns the earliest time at which the server may remove the claim, according to the local clock.
     #[must_use]
     pub fn end(&self) -> Moment {
         self.since + self.length
     }
 }
 
-/// The length of a lease for a server that counts in this unit: rounded up, at least 1, and at most a hundred years.
+/// Converts the length of a lease into a number of `unit`s. The result is rounded up, is at least 1, and is capped at a
+/// hundred years.
 #[must_use]
 pub fn lease_in(length: Duration, unit: Duration) -> u64 {
     const LONGEST: Duration = Duration::from_hours(100 * 365 * 24);

@@ -23,13 +23,13 @@ impl Owner {
         Ok(Self(bytes))
     }
 
-    /// Makes an owner of its bytes, for backends that read it from their server.
+    /// Creates an owner from the bytes that a backend has read from its server.
     #[must_use]
     pub const fn from_bytes(bytes: [u8; 16]) -> Self {
         Self(bytes)
     }
 
-    /// The owner's bytes.
+    /// Returns the owner's bytes.
     #[must_use]
     pub const fn as_bytes(&self) -> &[u8; 16] {
         &self.0

@@ -6,9 +6,10 @@ use crate::state::RecordVersion;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct RecordWrite {
-    /// Which record of the lock: at most 255 bytes of UTF-8 without control characters, often empty.
+    /// The key that selects one of the lock's records. It has at most 255 bytes, has no control characters, and may be
+    /// empty.
     pub key: Arc<str>,
-    /// At most [`Record::MAX_LEN`](crate::state::Record::MAX_LEN) bytes.
+    /// The new value, which has at most [`Record::MAX_LEN`](crate::state::Record::MAX_LEN) bytes.
     pub value: Arc<[u8]>,
     /// The version that the record gets. It contains the fencing token under which the claim holds the lock.
     pub version: RecordVersion,
@@ -18,7 +19,7 @@ pub struct RecordWrite {
 }
 
 impl RecordWrite {
-    /// A write without a condition.
+    /// Creates an unconditional write.
     #[must_use]
     pub fn new(key: impl Into<Arc<str>>, value: impl Into<Arc<[u8]>>, version: RecordVersion) -> Self {
         Self { key: key.into(), value: value.into(), version, expected: None }
@@ -31,14 +32,15 @@ impl RecordWrite {
         self
     }
 
-    /// What to do if the claim holds the lock, and the record has the version `present`.
+    /// Decides whether to apply this write to a record with the version `present`, assuming that the claim holds the
+    /// lock.
     ///
     /// This is the rule that every backend follows. One whose server cannot decide it reads the record first,
     /// and makes the write depend on the record being unchanged.
     ///
     /// A write never replaces a later write of the same holder. It does replace a record with a larger fencing token.
     /// No later holder can exist while this claim holds the lock, so such a record comes from a backup or from another
-    /// server, and refusing to replace it would block the lock's jobs for ever.
+    /// server, and refusing to replace it would block the lock's jobs forever.
     #[must_use]
     pub fn decide(&self, present: RecordVersion) -> WriteDecision {
         let is_late = present.token == self.version.token && present > self.version;
@@ -51,7 +53,8 @@ impl RecordWrite {
         }
     }
 
-    /// Format 1 for a server that stores a record as one string: for example `1 7.2 `, and then the value.
+    /// Encodes the record in format 1, for servers that store it as one string. The result is a header such as
+    /// `1 7.2 `, followed by the value.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         [format!("1 {} ", self.version).as_bytes(), &self.value].concat()
@@ -70,7 +73,7 @@ impl RecordWrite {
 pub enum WriteDecision {
     /// Replace the record.
     Write,
-    /// An earlier request has written it already, and its answer was lost.
+    /// An earlier request has already applied this write, but its response was lost.
     AlreadyWritten,
     /// The record has changed.
     Refuse,

@@ -9,7 +9,7 @@ pub struct RenewNotifier(watch::Sender<()>);
 pub struct RenewSignal(watch::Receiver<()>);
 
 impl RenewNotifier {
-    /// A notifier without any signal yet.
+    /// Creates a notifier that has no signals yet.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -20,7 +20,7 @@ impl RenewNotifier {
         self.0.send_replace(());
     }
 
-    /// Makes a signal for a new claim.
+    /// Creates a signal for a new claim.
     #[must_use]
     pub fn signal(&self) -> RenewSignal {
         RenewSignal(self.0.subscribe())

@@ -1,31 +1,32 @@
 use crate::backend::TlsMode;
 
-/// What people should know about a server. See [`Locks::server_info`](crate::Locks::server_info).
+/// A human-readable description of a server. See [`Locks::server_info`](crate::Locks::server_info).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ServerInfo {
     /// The product and its version, such as `PostgreSQL 17.2`.
     pub version: Option<String>,
-    /// How the connection is protected; never [`TlsMode::Prefer`]. `None` if no network is used, or it is not known.
+    /// The TLS mode of the connection, which is never [`TlsMode::Prefer`]. This is `None` if the mode is unknown or the
+    /// backend uses no network.
     pub tls: Option<TlsMode>,
-    /// Missing rights and risky settings.
+    /// The missing permissions and risky settings that were found.
     pub findings: Vec<Finding>,
 }
 
-/// A missing right or a risky setting of a server.
+/// A missing permission or a risky setting on a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Finding {
-    /// What is wrong, and what follows from it.
+    /// A description of the problem and its consequences.
     pub problem: String,
-    /// The statement, command or setting that mends it.
+    /// The statement, command or setting that fixes the problem.
     pub remedy: String,
-    /// Whether some request fails because of it. Otherwise it is only a risk.
+    /// Whether the problem makes requests fail, as opposed to being only a risk.
     pub is_error: bool,
 }
 
 impl ServerInfo {
-    /// A server without findings.
+    /// Creates a description that has no findings.
     #[must_use]
     pub fn new(version: Option<String>, tls: Option<TlsMode>) -> Self {
         Self { version, tls, findings: Vec::new() }
@@ -33,13 +34,13 @@ impl ServerInfo {
 }
 
 impl Finding {
-    /// Something that makes a request fail, such as a missing right.
+    /// Creates a finding for a problem that makes requests fail, such as a missing permission.
     #[must_use]
     pub fn error(problem: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self { problem: problem.into(), remedy: remedy.into(), is_error: true }
     }
 
-    /// A setting with which locks work, but may be lost or slow.
+    /// Creates a finding for a setting that can cause slow or lost locks.
     #[must_use]
     pub fn risk(problem: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self { is_error: false, ..Self::error(problem, remedy) }

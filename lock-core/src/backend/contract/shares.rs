@@ -10,13 +10,13 @@ use std::fmt;
 pub struct Shares(u64);
 
 impl Shares {
-    /// All shares: an exclusive claim.
+    /// All shares of a lock, which an exclusive claim takes.
     pub const ALL: Self = Self(1 << 32);
 
-    /// One share: a reader.
+    /// A single share, which a reader takes.
     pub const ONE: Self = Self(1);
 
-    /// This many shares. `None` for zero, or for more than a lock has.
+    /// Creates the given number of shares. Returns `None` if the number is zero or more than a lock has.
     #[must_use]
     pub fn new(count: u64) -> Option<Self> {
         (1..=Self::ALL.0).contains(&count).then_some(Self(count))
@@ -25,19 +25,20 @@ impl Shares {
     /// The most permits that a semaphore can have.
     pub const MAX_PERMITS: u32 = 1 << 16;
 
-    /// The shares of one permit of a semaphore with this many. `None` for zero, or for more than
-    /// [`MAX_PERMITS`](Self::MAX_PERMITS): rounding would let in too many.
+    /// Returns the shares that make up one permit of a semaphore of the given size. Returns `None` if the size is zero
+    /// or above [`MAX_PERMITS`](Self::MAX_PERMITS), where rounding would admit too many holders.
     #[must_use]
     pub fn permit_of(permits: u32) -> Option<Self> {
         (1..=Self::MAX_PERMITS).contains(&permits).then(|| Self(Self::ALL.0 / u64::from(permits)))
     }
 
-    /// Returns `true` if claims that want this much of a lock can hold it together.
+    /// Returns `true` if claims with these shares can hold a lock at the same time.
     pub fn fit(claims: impl IntoIterator<Item = Self>) -> bool {
         claims.into_iter().map(|claim| claim.0).sum::<u64>() <= Self::ALL.0
     }
 
-    /// Returns how many of the first claims hold a lock, if each of them wants this much of it, the oldest first.
+    /// Returns how many claims at the front of a queue hold the lock, given the shares of each claim from oldest to
+    /// newest.
     pub fn count_holders(claims: impl IntoIterator<Item = Self>) -> usize {
         let mut taken = 0;
         let holds = |claim: &Self| {
@@ -47,7 +48,7 @@ impl Shares {
         claims.into_iter().take_while(holds).count()
     }
 
-    /// As a number, from 1 to 2³².
+    /// Returns the number of shares, from 1 to 2³².
     #[must_use]
     pub const fn count(self) -> u64 {
         self.0

@@ -10,7 +10,7 @@ use crate::{
     backend::{Owner, Shares},
 };
 
-/// Who holds a lock, and who waits for it. See [`Lock::status`](crate::Lock::status).
+/// The holders and waiters of a lock, as returned by [`Lock::status`](crate::Lock::status).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LockStatus {
@@ -22,7 +22,7 @@ pub struct LockStatus {
 }
 
 impl LockStatus {
-    /// The status of a lock with these holders and these waiting claims.
+    /// Creates a status from the holders and the waiting claims.
     #[must_use]
     pub fn new(holders: impl IntoIterator<Item = ClaimStatus>, waiting: Vec<ClaimStatus>) -> Self {
         Self { holders: holders.into_iter().collect(), waiting }
@@ -42,8 +42,8 @@ pub struct ClaimStatus {
     pub token: Option<FencingToken>,
     /// How long the server keeps the claim if it is not renewed.
     pub remaining: Option<Duration>,
-    /// Since when the claim holds the lock or waits for it. If the server does not know when the lock was
-    /// granted, this is when the claim was made.
+    /// The time at which the claim acquired the lock or started waiting. If the server does not record when it granted
+    /// the lock, this is the time at which the claim was created.
     pub since: Option<SystemTime>,
     /// Whether the holder was told to [release](crate::Lock::evict) the lock.
     pub evicted: bool,
@@ -52,7 +52,7 @@ pub struct ClaimStatus {
 }
 
 impl ClaimStatus {
-    /// An exclusive claim of which only the label is known.
+    /// Creates the status of an exclusive claim with the given label and no other details.
     #[must_use]
     pub fn new(label: impl Into<String>) -> Self {
         Self {
@@ -80,7 +80,7 @@ impl fmt::Display for ClaimStatus {
     }
 }
 
-/// A small value beside a lock, which only the holder of the lock can replace.
+/// A small value that is stored with a lock. Only the holder of the lock can replace it.
 ///
 /// It stays when the lock is released or lost, for [`Record::LIFETIME`] after the last write. The server
 /// checks in the same step that the writer holds the lock. So a process that has lost the lock cannot replace
@@ -88,7 +88,7 @@ impl fmt::Display for ClaimStatus {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Record {
-    /// What was written.
+    /// The stored bytes.
     pub value: Vec<u8>,
     /// Identifies the write.
     pub version: RecordVersion,
@@ -100,10 +100,10 @@ impl Record {
     /// Maximum length of a value in bytes.
     pub const MAX_LEN: usize = 4096;
 
-    /// How long a server keeps a record after the last write, at least: 100 days.
+    /// The minimum time for which a server keeps a record after its last write, which is 100 days.
     pub const LIFETIME: Duration = Duration::from_hours(100 * 24);
 
-    /// A record, for backends that read it from their server.
+    /// Creates a record from the data that a backend has read from its server.
     #[must_use]
     pub fn new(value: impl Into<Vec<u8>>, version: RecordVersion, writer_holds: bool) -> Self {
         Self { value: value.into(), version, writer_holds }
@@ -121,7 +121,7 @@ impl Record {
 pub struct RecordVersion {
     /// The fencing token of the guard that wrote the record, as a number.
     pub token: u64,
-    /// Counts the writes of that guard.
+    /// The sequence number of this write among the writes of the same guard.
     pub write: u32,
 }
 
@@ -129,7 +129,7 @@ impl RecordVersion {
     /// The version of a record that does not exist.
     pub const NONE: Self = Self { token: 0, write: 0 };
 
-    /// A version, for backends that read it from their server.
+    /// Creates a version from the numbers that a backend has read from its server.
     #[must_use]
     pub const fn new(token: FencingToken, write: u32) -> Self {
         Self { token: token.value(), write }

@@ -5,13 +5,13 @@ use std::sync::{MutexGuard, PoisonError};
 pub struct Mutex<T>(std::sync::Mutex<T>);
 
 impl<T> Mutex<T> {
-    /// A mutex with this value.
+    /// Creates a mutex that protects the given value.
     #[must_use]
     pub const fn new(value: T) -> Self {
         Self(std::sync::Mutex::new(value))
     }
 
-    /// Waits until no other thread has the lock.
+    /// Locks the mutex, blocking the current thread until it is available.
     pub fn lock(&self) -> MutexGuard<'_, T> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -13,7 +13,7 @@ pub(crate) fn fill(bytes: &mut [u8]) -> Result<(), getrandom::Error> {
     Ok(())
 }
 
-/// A random number from 0 up to 1, to keep clients from acting in step.
+/// Returns a random number between 0 and 1, for adding jitter to delays.
 #[must_use]
 pub fn random_part() -> f64 {
     let mut bytes = [0; 4];

@@ -2,19 +2,19 @@ use tokio::runtime::Handle;
 
 use crate::{Error, ErrorKind, Result};
 
-/// Returns the runtime that is entered here.
+/// Returns a handle to the current Tokio runtime.
 ///
 /// # Errors
 ///
 /// [`ErrorKind::NoRuntime`] if there is none.
 pub fn current_runtime() -> Result<Handle> {
     Handle::try_current().map_err(|e| {
-        let text = "there is no Tokio runtime here; open locks inside one";
+        let text = "no Tokio runtime is running on this thread; connect from inside a runtime";
         Error::new(ErrorKind::NoRuntime, text).with_source(e)
     })
 }
 
-/// The error for a task that its runtime has dropped.
+/// Returns the error to report when a task was dropped because its runtime shut down.
 #[must_use]
 pub fn runtime_shut_down() -> Error {
     Error::new(ErrorKind::NoRuntime, "the runtime in which the locks were opened has shut down")

@@ -39,7 +39,7 @@ struct Shared {
 static SHARED: OnceLock<Box<Shared>> = OnceLock::new();
 
 impl BackgroundThread {
-    /// The background thread of this process.
+    /// Returns the background thread of this process, starting it if necessary.
     ///
     /// # Errors
     ///
@@ -86,7 +86,7 @@ impl BackgroundThread {
         Ok(Self { runtime: runtime.map_err(failed)?, id, _stop: stop })
     }
 
-    /// The runtime of this thread.
+    /// Returns the runtime of this thread.
     #[must_use]
     pub fn runtime(&self) -> &Handle {
         &self.runtime

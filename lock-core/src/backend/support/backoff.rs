@@ -4,7 +4,7 @@ use crate::backend::random_part;
 
 /// A pause that doubles with every use up to a cap, shortened by up to half at random.
 ///
-/// The jitter keeps processes that were woken by one event from asking in step for ever after.
+/// The jitter keeps processes that were woken by one event from asking in step forever.
 #[derive(Clone, Debug)]
 pub(crate) struct Backoff {
     first: Duration,
@@ -28,7 +28,7 @@ impl Backoff {
     }
 }
 
-/// How long to wait before connecting after this many failures in a row.
+/// Returns how long to wait before reconnecting after the given number of consecutive failures.
 ///
 /// A server that is down is asked rarely, and one that is back is found soon. The pause is random within its upper
 /// half, so that clients do not connect at the same moment.

@@ -30,13 +30,13 @@ impl<C> Connections<C> {
         Ok(Self { application, background, thread })
     }
 
-    /// The connection for a request that is made on this thread.
+    /// Returns the connection that requests on the current thread should use.
     #[must_use]
     pub fn here(&self) -> &C {
         if self.thread.is_current() { &self.background } else { &self.application }
     }
 
-    /// Both connections.
+    /// Returns both connections.
     pub fn both(&self) -> [&C; 2] {
         [&self.application, &self.background]
     }

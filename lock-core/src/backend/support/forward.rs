@@ -1,4 +1,4 @@
-/// Implements `Backend` for a type that only contains one: `forward_backend!(impl for Outer, self => self.0)`.
+/// Implements `Backend` for a wrapper around another backend: `forward_backend!(impl for Outer, self => self.0)`.
 ///
 /// The calling crate needs `async-trait`.
 #[doc(hidden)]

@@ -2,7 +2,7 @@ use std::collections::HashMap;
 
 use crate::{Name, backend::Mutex};
 
-/// What a backend remembers about the locks that it has used, to save a request the next time.
+/// A cache of information about recently used locks, which lets a backend skip some requests.
 ///
 /// It forgets everything when it is full. So the requests must be right without it, and right if it is out of date.
 #[derive(Debug)]
@@ -12,7 +12,7 @@ pub struct Hints<T> {
 }
 
 impl<T> Hints<T> {
-    /// Has room for this many locks.
+    /// Creates a cache with room for the given number of locks.
     #[must_use]
     pub fn new(capacity: usize) -> Self {
         Self { hints: Mutex::default(), capacity }

@@ -4,8 +4,8 @@ thread_local! {
     static EXAMINED: Cell<Option<usize>> = const { Cell::new(None) };
 }
 
-/// Tells polylock that [`Backend::names`](crate::backend::Backend::names) has got a part of its list, with `count` more locks,
-/// held or free. The timeout of the list begins again, so a list of any length can be read in pages.
+/// Reports that [`Backend::names`](crate::backend::Backend::names) has examined `count` more locks, whether held or
+/// free. This restarts the request's timeout, so you can read a list of any length in pages.
 ///
 /// Call it in the future of the request, not in another task.
 pub fn locks_examined(count: usize) {

@@ -7,7 +7,7 @@ use crate::{Name, backend::Mutex};
 /// After this time the release has most probably had its effect, even if it is not answered yet.
 const WAIT_AT_MOST: Duration = Duration::from_millis(1);
 
-/// The releases of this process that are not answered yet, for a backend with a pool of connections or threads.
+/// Tracks the releases that are in flight, for backends with a pool of connections or threads.
 ///
 /// The request of the next task that wants the lock could overtake the release there. It would find the lock busy,
 /// which costs more requests. Waiting only saves that work: every order is correct.
@@ -23,7 +23,7 @@ pub struct PendingRelease<'a> {
 }
 
 impl PendingReleases {
-    /// Marks that a release of this lock is about to be sent.
+    /// Records that a release of this lock is about to be sent.
     #[must_use = "the release counts as answered when this is dropped"]
     pub fn begin<'a>(&'a self, name: &'a Name) -> PendingRelease<'a> {
         let (_ended, end) = oneshot::channel();

@@ -4,8 +4,8 @@ thread_local! {
     static IS_DONE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Tells polylock that the server has answered one round trip of a request that needs more. The request's timeout
-/// begins again, at most seven times.
+/// Reports that one of a request's several round trips has completed. This restarts the request's timeout, up to seven
+/// times per request.
 ///
 /// Without this, a server that answers everything, but slowly, would never answer such a request in time. Call it in
 /// the future of the request, not in another task.

@@ -25,13 +25,13 @@ where
         Self(receiver)
     }
 
-    /// The outcome, or `None` if there is none yet.
+    /// Returns the result of the attempt, or `None` if it is still in flight.
     #[must_use]
     pub fn outcome(&self) -> Option<Result<T, E>> {
         self.look(|outcome| outcome.cloned())
     }
 
-    /// Shows the outcome to `look`, without a clone of it.
+    /// Calls `look` with a reference to the result, which avoids cloning it.
     pub fn look<R>(&self, look: impl FnOnce(Option<&Result<T, E>>) -> R) -> R {
         look(self.0.borrow().as_ref())
     }

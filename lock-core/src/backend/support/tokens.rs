@@ -9,6 +9,6 @@ pub fn check_token_floor(floor: FencingToken) -> Result<()> {
     if floor.value() < 1 << 62 {
         return Ok(());
     }
-    let text = format!("fencing tokens can be raised only to less than 2^62, not to {floor}");
+    let text = format!("cannot raise fencing tokens to {floor}: the value must be less than 2^62");
     Err(Error::new(ErrorKind::Unsupported, text))
 }

@@ -114,7 +114,7 @@ impl Job {
     ///
     /// # Cancel safety
     ///
-    /// As [`complete`](Self::complete).
+    /// Cancellation has the same effect as for [`complete`](Self::complete).
     pub async fn detach(self) -> Result<DetachedJob> {
         let Self { guard, mut state } = self.mark().await?;
         if let Some(journal) = &mut state.journal {
@@ -142,15 +142,15 @@ impl Job {
         Ok(self)
     }
 
-    /// Records in the [history](Lock::history) how this attempt has ended, and releases the lock. The next machine does
-    /// the job.
+    /// Records the failed attempt in the [history](Lock::history) and releases the lock, so that another machine can
+    /// retry the job.
     ///
     /// After a loss, this acquires the lock again for a moment. If it is busy, the run shows as [`Outcome::Abandoned`].
     /// It waits for the list of jobs as [`complete`](Self::complete) does, unless the job was interrupted.
     ///
     /// # Errors
     ///
-    /// As [`Guard::release`].
+    /// Returns the same errors as [`Guard::release`].
     ///
     /// # Cancel safety
     ///
@@ -164,9 +164,11 @@ impl Job {
         Ok(ended)
     }
 
-    /// Takes the wait for the list of jobs out of [`complete`](Self::complete) and [`fail`](Self::fail), and returns it.
+    /// Returns a future that waits until this job has been added to the list of jobs. After this call,
+    /// [`complete`](Self::complete) and [`fail`](Self::fail) no longer wait for that.
     ///
-    /// A program can then end that wait at a signal. One that goes on running can drop it: the job is listed all the same.
+    /// This lets you interrupt the wait, for example on a signal. If your program keeps running, you can drop the
+    /// future, and the job is listed in the background.
     pub fn take_wait_for_list(&mut self) -> impl Future<Output = ()> + Send + use<> {
         let (listing, slot_end) = (self.state.listing.take(), self.state.slot.end_or_never());
         async move {
@@ -176,18 +178,18 @@ impl Job {
         }
     }
 
-    /// Leaves the job to the next machine, and returns the guard of the lock.
+    /// Returns the lock's guard without completing the job, so the job remains due.
     pub fn into_guard(self) -> Guard {
         self.guard
     }
 
-    /// How often the job was started for this slot, including this attempt.
+    /// Returns how many times the job has been started for this slot, including this attempt.
     #[must_use]
     pub fn attempts(&self) -> u32 {
         self.state.progress.attempts(&self.state.slot)
     }
 
-    /// The slot that the job is done for.
+    /// Returns the slot that this run belongs to.
     #[must_use]
     pub fn slot(&self) -> &Slot {
         &self.state.slot
@@ -213,7 +215,7 @@ impl State {
             journal.runs.first().filter(|_| self.slot.repeats() && outcome != Outcome::Interrupted)
         {
             let (time, attempt, next) = (shown(self.slot.start), run.attempt, after_failure(&self.slot, run));
-            warn!(target: MESSAGES, name = %guard.name(), "attempt {attempt} for {time} has not done the job; {next}");
+            warn!(target: MESSAGES, name = %guard.name(), "attempt {attempt} for {time} did not complete the job; {next}");
         }
         let is_recorded = journal.write(&guard).await;
         let ended = guard.release().await?;
@@ -227,9 +229,9 @@ impl State {
 /// What a replica does after this run has failed.
 fn after_failure(slot: &Slot, run: &Run) -> String {
     match RetryRule::of(slot).after(run.attempt, Some(run)) {
-        Retry::UsedUp => "it was the last one".into(),
-        Retry::AfterTheSlot(_) => "its next time comes before another attempt".into(),
-        Retry::At(at) => format!("the next one is at {}", shown(at)),
+        Retry::UsedUp => "no attempts are left".into(),
+        Retry::AfterTheSlot(_) => "there is no time to retry before the next scheduled run".into(),
+        Retry::At(at) => format!("the next attempt is at {}", shown(at)),
         Retry::WithoutDelay => "without retry-after, only another replica tries again".into(),
     }
 }

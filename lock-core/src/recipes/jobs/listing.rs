@@ -73,7 +73,7 @@ impl Listing {
             warn!(
                 target: MESSAGES,
                 name = %self.name,
-                "the job is not in the list of jobs yet; its next run tries again"
+                "the job is not in the list of jobs yet; its next run will try to add it"
             );
         }
     }

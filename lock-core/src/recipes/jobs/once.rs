@@ -34,14 +34,14 @@ pub enum Once {
     Done(Completion),
     /// The lock was not available before the following slot ended.
     TooLate,
-    /// The job was started this often for the slot, and never completed.
+    /// The job has used up its attempts for this slot without completing. The value is the number of attempts.
     TooManyAttempts(u32),
     /// The job is not done, and must not start now.
     Skipped(Skip),
 }
 
 impl Lock {
-    /// Waits until a job is done, or must be done by this process.
+    /// Waits until either another process has completed the job for this slot, or it is this process's turn to run it.
     ///
     /// Call this on every machine. One gets [`Once::Due`] and does the job, while the others wait. When it has
     /// called [`Job::complete`], they get [`Once::Done`]. If it fails, dies or loses the lock, the next one
@@ -79,7 +79,7 @@ impl Lock {
     ///
     /// # Cancel safety
     ///
-    /// As [`acquire`](Self::acquire).
+    /// Cancellation has the same effect as for [`acquire`](Self::acquire).
     pub async fn once(&self, slot: &Slot) -> Result<Once> {
         let once = self.once_with(slot, None, |timeout| self.acquire_for(timeout)).await?;
         Ok(once.unwrap_or(Once::TooLate))
@@ -117,7 +117,7 @@ impl Lock {
     ///
     /// # Cancel safety
     ///
-    /// As [`begin`](Self::begin).
+    /// Cancellation has the same effect as for [`begin`](Self::begin).
     pub async fn once_with<F, E>(
         &self,
         slot: &Slot,
@@ -162,23 +162,24 @@ impl Lock {
         }
     }
 
-    /// Begins the job of a slot under a guard of this lock, if it is not done yet. Otherwise releases the lock.
+    /// Starts the job for a slot, using a guard that you have already acquired for this lock. Releases the lock if the
+    /// job is not due.
     ///
     /// [`once`](Self::once) does this after it has acquired the lock. Use it to acquire the lock in another way.
     ///
     /// # Errors
     ///
-    /// As [`Guard::begin`].
+    /// Returns the same errors as [`Guard::begin`].
     ///
     /// # Cancel safety
     ///
-    /// As [`Guard::begin`].
+    /// Cancellation has the same effect as for [`Guard::begin`].
     pub async fn begin(&self, guard: Guard, slot: &Slot) -> Result<Once> {
         let lock = (self.name() == guard.name()).then_some(self);
         begin(guard, slot, lock).await
     }
 
-    /// Returns who completed the slot or a later one. `None` if nobody has.
+    /// Returns the completion of this slot or a later one, or `None` if there is none.
     ///
     /// # Errors
     ///
@@ -199,11 +200,11 @@ impl Lock {
         Ok(progress.completion(slot))
     }
 
-    /// Returns who last completed the job, for any slot of time. The [history](Self::history) also counts keys.
+    /// Returns the job's most recent completion for a time slot. To include keys, use [`history`](Self::history).
     ///
     /// # Errors
     ///
-    /// As [`read_record`](Self::read_record).
+    /// Returns the same errors as [`read_record`](Self::read_record).
     ///
     /// # Cancel safety
     ///
@@ -214,7 +215,7 @@ impl Lock {
 }
 
 impl Guard {
-    /// As [`Lock::begin`], but the job is not added to [`Locks::jobs`](crate::Locks::jobs).
+    /// Like [`Lock::begin`], but does not add the job to [`Locks::jobs`](crate::Locks::jobs).
     ///
     /// # Errors
     ///

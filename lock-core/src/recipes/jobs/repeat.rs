@@ -15,20 +15,21 @@ use tracing::error;
 use super::{MESSAGES, job::Job, ticker::Ticker, time::schedule::Schedule};
 use crate::{FencingToken, Lock, Result, outcome::Outcome};
 
-/// What the work of [`Lock::repeat`] is started for.
+/// Information about the current run, which [`Lock::repeat`] passes to your closure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Attempt {
-    /// The time of the schedule.
+    /// The scheduled time of this run.
     pub scheduled: SystemTime,
-    /// How often the job was started for this time, including this attempt.
+    /// The number of this attempt for the scheduled time, starting at 1.
     pub number: u32,
     /// The fencing token of the lock.
     pub fencing_token: FencingToken,
 }
 
 impl Lock {
-    /// Does `work` at each time of a schedule, on one of the replicas that call this, until `stop` resolves.
+    /// Runs `work` on a schedule until `stop` resolves. If several replicas call this method, one of them runs the work
+    /// at each scheduled time.
     ///
     /// If the work returns an error or panics, or its replica dies, another replica takes over. Each tries once for each time,
     /// unless the schedule has [retries](Schedule::with_retry_after).
@@ -134,7 +135,7 @@ impl Lock {
         })
     }
 
-    /// The timer of [`repeat`](Self::repeat), for a loop of your own.
+    /// Returns the timer that [`repeat`](Self::repeat) uses, so that you can write your own loop.
     #[must_use]
     pub fn ticker(&self, schedule: &Schedule) -> Ticker {
         Ticker::new(self, schedule)

@@ -23,29 +23,29 @@ use crate::{
     state::{Record, RecordVersion},
 };
 
-/// What a start of a job would do now. See [`Lock::dry_run`].
+/// What would happen if you started a job now. See [`Lock::dry_run`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Verdict {
-    /// It would run the job, as the attempt with this number.
+    /// The job would run. The value is the number of the attempt.
     Due(u32),
-    /// As [`Once::Done`](crate::recipes::Once::Done).
+    /// The job is already done. See [`Once::Done`](crate::recipes::Once::Done).
     Done(Completion),
-    /// As [`Once::TooLate`](crate::recipes::Once::TooLate).
+    /// The slot is too old to start. See [`Once::TooLate`](crate::recipes::Once::TooLate).
     TooLate,
-    /// As [`Once::TooManyAttempts`](crate::recipes::Once::TooManyAttempts).
+    /// The job has no attempts left. See [`Once::TooManyAttempts`](crate::recipes::Once::TooManyAttempts).
     TooManyAttempts(u32),
-    /// As [`Once::Skipped`](crate::recipes::Once::Skipped).
+    /// The job would be skipped. See [`Once::Skipped`](crate::recipes::Once::Skipped).
     Skipped(Skip),
 }
 
-/// Why a job is not started, although it is not done.
+/// The reason for skipping a job that is not completed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Skip {
-    /// The job is [paused](Lock::pause), or was at the time of the slot.
+    /// The job is [paused](Lock::pause), or was paused at the scheduled time.
     Paused(Pause),
-    /// The job has had this schedule only since this time, which is after that of the slot.
+    /// The slot began before the job's current schedule took effect. The value is the time at which it took effect.
     NewSchedule(SystemTime),
     /// The [next attempt](Slot::with_retry_after) is at this time. [`Lock::once`] waits for it.
     RetryAt(SystemTime),
@@ -91,11 +91,11 @@ impl fmt::Display for Skip {
 }
 
 impl Lock {
-    /// Returns what [`begin`](Self::begin) would answer now. It neither acquires the lock nor writes anything.
+    /// Returns what [`begin`](Self::begin) would decide now, without acquiring the lock or writing anything.
     ///
     /// # Errors
     ///
-    /// As [`completion`](Self::completion).
+    /// Returns the same errors as [`completion`](Self::completion).
     ///
     /// # Cancel safety
     ///

@@ -11,7 +11,7 @@ pub use system::SystemClock;
 
 /// A clock with timers. polylock uses the [`SystemClock`], except in tests with paused time.
 pub trait Clock: fmt::Debug + Send + Sync + 'static {
-    /// The current time.
+    /// Returns the current time.
     fn now(&self) -> Moment;
 
     /// Resolves at the deadline or soon after, and immediately if it has passed.
@@ -21,7 +21,7 @@ pub trait Clock: fmt::Debug + Send + Sync + 'static {
     /// Dropping the future cancels the timer.
     fn sleep_until(&self, deadline: Moment) -> Sleep;
 
-    /// The date and the time of day, for schedules and for people. It may jump, so no lease depends on it.
+    /// Returns the wall-clock time, for schedules and messages. This time can jump, so leases never depend on it.
     fn wall_time(&self) -> SystemTime {
         SystemTime::now()
     }

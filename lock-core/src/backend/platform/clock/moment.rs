@@ -12,25 +12,25 @@ use std::{
 pub struct Moment(Duration);
 
 impl Moment {
-    /// The current time of the system's clock.
+    /// Returns the current time of the system's clock.
     #[must_use]
     pub fn now() -> Self {
         Self(since_start())
     }
 
-    /// The time this long after the start of the clock.
+    /// Returns the moment that lies the given duration after the start of the clock.
     #[must_use]
     pub const fn from_start(since_start: Duration) -> Self {
         Self(since_start)
     }
 
-    /// The time since the start of the clock, which is the boot of the machine on Linux.
+    /// Returns the time since the start of the clock, which is the boot of the machine on Linux.
     #[must_use]
     pub const fn since_start(self) -> Duration {
         self.0
     }
 
-    /// The time since `earlier`. Zero if `earlier` is later.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is after this moment.
     #[must_use]
     pub const fn saturating_since(self, earlier: Self) -> Duration {
         self.0.saturating_sub(earlier.0)

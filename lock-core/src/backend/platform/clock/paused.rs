@@ -24,7 +24,7 @@ pub struct PausedClock {
 }
 
 impl PausedClock {
-    /// Follows the time of the current runtime.
+    /// Creates a clock that follows the time of the current runtime.
     #[must_use]
     pub fn new() -> Self {
         Self { runtime: Handle::try_current().ok(), start: Instant::now(), suspended: Arc::default() }

@@ -55,7 +55,7 @@ impl Copier {
     ///
     /// # Errors
     ///
-    /// As [`Lock::copy_to`].
+    /// Returns the same errors as [`Lock::copy_to`].
     ///
     /// # Cancel safety
     ///

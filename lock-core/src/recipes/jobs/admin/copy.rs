@@ -18,21 +18,21 @@ const OWN: &str = "";
 /// The key under which the target keeps the value of [`OWN`] that was copied last.
 const LAST_COPIED: &str = "copied";
 
-/// What [`Lock::copy_to`] has done.
+/// The result of [`Lock::copy_to`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Copied {
-    /// How many records were written. Those that the target has already, or has newer, do not count.
+    /// The number of records written. Records that were already up to date on the target are not counted.
     pub records: usize,
     /// The last fencing token of the source.
     pub source_token: FencingToken,
-    /// The last fencing token of the target. It is the larger one, unless the target cannot raise its tokens.
+    /// The last fencing token of the target. It is larger than the source's, unless the target cannot raise its tokens.
     pub target_token: FencingToken,
 }
 
 impl Lock {
-    /// Copies the marks, the history and the pause of the job under this lock to another server, so that a move there
-    /// repeats no run. It also makes the lock's fencing tokens there larger than here, if that server can.
+    /// Copies this job's completions, history and pause to another server, so that no run is repeated when you move
+    /// there. If the target supports it, this also raises the lock's fencing tokens above those of the source.
     ///
     /// The copy holds the lock on both servers, and returns `None` if one of them stays busy for `timeout`. You can
     /// repeat it: it never sets a mark of the target back, and it updates the lock's own [record](Guard::write_record)
@@ -87,7 +87,7 @@ impl Lock {
             let request = requests.backend().raise_token(self.name(), floor);
             match requests.ask("raising the token of", self.name(), request).await {
                 Err(error) if error.kind() == ErrorKind::Unsupported => {
-                    warn!(%error, "the fencing tokens are not raised");
+                    warn!(%error, "could not raise the fencing tokens");
                     return self.acquire_within(timeout).await;
                 }
                 raised => raised?,

@@ -18,29 +18,33 @@ use crate::{
     },
 };
 
-/// The last runs of a job, and what comes next. See [`Lock::history`].
+/// The recent runs of a job and the time at which it is next due. See [`Lock::history`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct History {
     /// Up to [`MAX_RUNS`](Self::MAX_RUNS) runs, the latest first.
     pub runs: Vec<Run>,
-    /// Who last completed the job, for a slot of time or a key, even if that run is no longer among the others.
+    /// The most recent completion for any time slot or key, even if that run is too old to be listed.
     pub last_done: Option<Completion>,
     /// The period or cron expression of the job, if it has a `Schedule`.
     pub schedule: Option<String>,
-    /// When the job is due again. `None` if that is not known, as after the completion for a key, or in a pause.
+    /// When the job is next due. This is `None` if the time is unknown, for example for a paused job or a completed
+    /// key.
     pub next: Option<Next>,
     /// The time zone of the schedule, if its times depend on one and it has a name.
     pub time_zone: Option<String>,
-    /// Whether replicas start the job themselves, with `Lock::repeat`. Otherwise a [`Next::Attempt`] needs a start.
+    /// Whether replicas start the job automatically with `Lock::repeat`. If not, a [`Next::Attempt`] happens only when
+    /// something starts the job again.
     pub repeats: bool,
     /// The earliest time of a [`Next::Attempt`], if the job [waits between attempts](crate::recipes::Slot::with_retry_after).
     pub retry_at: Option<SystemTime>,
-    /// The attempt that a replica would make if it started now, although those that run wait for the next slot.
+    /// The attempt that a newly started replica would make, while the replicas that are already running wait for the
+    /// next slot.
     pub attempt_of_new_replica: Option<u32>,
-    /// Who has paused the job, while the pause lasts.
+    /// The current pause, if the job is paused.
     pub pause: Option<Pause>,
-    /// Whether the latest run was made by a process that obeys no pause: an earlier release, or a user who may not read it.
+    /// Whether the latest run came from a process that ignores pauses, because it uses an older release or lacks
+    /// permission to read them.
     pub ignores_pauses: bool,
 }
 
@@ -48,9 +52,10 @@ pub struct History {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Next {
-    /// When its next slot begins. If that is in the past, nobody has started the job since.
+    /// The job is due at this time, when its next slot begins. A time in the past means that nobody has started the job
+    /// since then.
     At(SystemTime),
-    /// Now or at [`History::retry_at`], because its slot is not done.
+    /// The current slot is not completed, so another attempt is due now or at [`History::retry_at`].
     Attempt {
         /// The number that the attempt will have.
         number: u32,
@@ -60,7 +65,7 @@ pub enum Next {
 }
 
 impl History {
-    /// How many runs are kept: 20.
+    /// The number of runs that the history keeps, which is 20.
     pub const MAX_RUNS: usize = Journal::MAX_RUNS;
 }
 

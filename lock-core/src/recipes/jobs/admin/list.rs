@@ -6,15 +6,15 @@ use crate::{
 };
 
 impl Locks {
-    /// Returns the names of the jobs that were started with [`Lock::once`], in order. [`Lock::history`] tells how each
-    /// of them went. It is empty for a job that has not run for [100 days](crate::state::Record::LIFETIME).
+    /// Returns the sorted names of the jobs that were started with [`Lock::once`]. Use [`Lock::history`] to see a job's
+    /// runs. The history is empty if the job has not run for [100 days](crate::state::Record::LIFETIME).
     ///
     /// The names are in the records of the lock `polylock.jobs`, and beyond some hundred also of locks whose names
     /// begin with that. A job that may not acquire these runs, but is not listed. There is room for at least 5,000.
     ///
     /// # Errors
     ///
-    /// As [`Lock::read_record`].
+    /// Returns the same errors as [`Lock::read_record`].
     ///
     /// # Cancel safety
     ///
@@ -25,8 +25,8 @@ impl Locks {
 }
 
 impl Lock {
-    /// Removes a retired job from the [list of jobs](Locks::jobs), under a guard of this lock. Returns `false` if it was
-    /// not listed.
+    /// Removes a retired job from the [list of jobs](Locks::jobs). You must pass a guard for this lock. Returns `false`
+    /// if the job was not listed.
     ///
     /// Its marks and its history stay. So a machine that still has the job repeats nothing, and lists it again with its
     /// next run. A repeating job that comes back later counts as new, and waits for its next time.
@@ -43,7 +43,7 @@ impl Lock {
     pub async fn forget(&self, guard: &Guard) -> Result<bool> {
         if guard.name() != self.name() {
             return Err(
-                Error::invalid_input("the guard is that of another lock").during("forgetting", self.name())
+                Error::invalid_input("the guard belongs to another lock").during("forgetting", self.name())
             );
         }
         if let Some(mut journal) = Journal::read(guard).await {

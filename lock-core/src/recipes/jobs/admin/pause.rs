@@ -11,7 +11,8 @@ use crate::{
 };
 
 impl Lock {
-    /// Keeps the job under this lock from starting on all machines, for a time or until it is [resumed](Self::resume).
+    /// Prevents this job from starting on any machine, either for a given duration or until you [resume](Self::resume)
+    /// it.
     ///
     /// A run that has begun goes on. The times of a schedule that pass meanwhile are not caught up. The pause is kept
     /// under the lock `NAME.polylock-pause`: a process that may not read its records does not obey it. It ends if the job is
@@ -33,11 +34,11 @@ impl Lock {
         Ok(pause)
     }
 
-    /// Ends the [pause](Self::pause) of the job, and returns it. `None` if the job is not paused.
+    /// Resumes the job and returns the [pause](Self::pause) that has ended, or `None` if the job was not paused.
     ///
     /// # Errors
     ///
-    /// As [`pause`](Self::pause).
+    /// Returns the same errors as [`pause`](Self::pause).
     ///
     /// # Cancel safety
     ///

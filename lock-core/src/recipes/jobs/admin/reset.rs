@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl Guard {
-    /// Forgets for which slots of time the job was done and started, so that it is due again. Its runs stay in the
+    /// Makes the job due again by clearing its completions and attempts for time slots. Past runs stay in the
     /// [history](crate::Lock::history).
     ///
     /// Returns what was forgotten, or `None` if nothing was recorded.
@@ -32,7 +32,7 @@ impl Guard {
         self.reset(&Slot::of_times(WallTime::EPOCH, WallTime::EPOCH)).await
     }
 
-    /// As [`reset_slots`](Self::reset_slots), for the slot of a [key](Slot::key).
+    /// Like [`reset_slots`](Self::reset_slots), but resets the job for one [key](Slot::key).
     ///
     /// # Errors
     ///
@@ -65,14 +65,14 @@ impl Guard {
     }
 }
 
-/// What [`Guard::reset_slots`] or [`Guard::reset_key`] has forgotten.
+/// The state that [`Guard::reset_slots`] or [`Guard::reset_key`] has cleared.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Forgotten {
-    /// When the latest slot begins for which the job was started. `None` for a key.
+    /// The start of the latest slot in which the job ran, or `None` if a key was reset.
     pub slot: Option<SystemTime>,
-    /// Who completed the job for it, if somebody did.
+    /// The completion of that slot or key, if there was one.
     pub completion: Option<Completion>,
-    /// How often the job was started for it.
+    /// The number of attempts for that slot or key.
     pub attempts: u32,
 }

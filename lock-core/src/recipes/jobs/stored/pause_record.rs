@@ -23,7 +23,7 @@ const KEY: &str = "pause";
 /// Follows the name of the job, so that a user who may use a prefix may use both locks.
 const SUFFIX: &str = ".polylock-pause";
 
-/// Who has [paused](Lock::pause) a job, and for how long.
+/// The details of a job's [pause](Lock::pause).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Pause {
@@ -31,7 +31,7 @@ pub struct Pause {
     pub by: String,
     /// When the pause began, by the clock of that process.
     pub since: SystemTime,
-    /// When it ends. `None` if it lasts until the job is [resumed](Lock::resume).
+    /// When the pause ends, or `None` if it lasts until the job is [resumed](Lock::resume).
     pub until: Option<SystemTime>,
 }
 
@@ -65,7 +65,7 @@ impl Lock {
         if !job_index::is_fresh(record.written, now)
             && let Err(error) = refresh.await
         {
-            debug!(name = %self.name(), %error, "could not write the pause again");
+            debug!(name = %self.name(), %error, "could not refresh the job's pause");
         }
     }
 }

@@ -15,13 +15,13 @@ use crate::{
 /// By how much the clocks of two machines may differ before people are told.
 pub(crate) const CLOCK_SKEW: Duration = Duration::from_secs(60);
 
-/// Who completed a job, and when.
+/// A record of which process completed a job, and when.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Completion {
     /// The [label](crate::Options::label) of the process.
     pub by: String,
-    /// When, by the clock of that process.
+    /// When the job was completed, according to that process's clock.
     pub at: SystemTime,
 }
 
@@ -119,7 +119,7 @@ impl Progress {
             }
             [FORMAT, newer, ..] if newer != VERSION => {
                 let text =
-                    format!("a newer polylock has written the record, in format {newer}; update this one");
+                    format!("a newer polylock has written the record, in format {newer}; upgrade polylock");
                 return Err(Error::new(ErrorKind::Unsupported, text));
             }
             _ => None,
@@ -185,8 +185,8 @@ impl Progress {
             return Ok(());
         }
         Err(Error::invalid_input(format!(
-            "{} has completed the job for a time that is {} ahead of this machine's clock. Set the clocks right. \
-             If that machine's was wrong, run `{}`",
+            "{} has completed the job for a time that is {} ahead of this machine's clock. Correct the clocks. \
+             If the other machine's clock was wrong, run `{}`",
             completed.by,
             whole_seconds(completed.slot.since(now)),
             reset_command(name)
@@ -226,7 +226,7 @@ impl Progress {
         let unnamed = "a time zone without a name";
         Err(Error::invalid_input(format!(
             "{} runs this job by the days of {}, but this machine by those of {}. Use the same time zone on all \
-             machines, for example with --time-zone {}. If all have changed, run `{}`",
+             machines, for example with --time-zone {}. If you changed the time zone everywhere, run `{}`",
             started.by,
             theirs.unwrap_or(unnamed),
             ours.unwrap_or(unnamed),

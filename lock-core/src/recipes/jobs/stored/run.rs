@@ -5,30 +5,30 @@ use crate::{outcome::Outcome, state::Record};
 /// Keeps a job that fails immediately from using up a processor.
 pub(crate) const MIN_DELAY: Duration = Duration::from_millis(100);
 
-/// One start of a job, in its [`History`](crate::recipes::History).
+/// One run of a job, as listed in its [`History`](crate::recipes::History).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Run {
     /// The [label](crate::Options::label) of the process.
     pub by: String,
-    /// When it started, by the clock of that process. Of a run by an earlier release, only the end is known.
+    /// When the run started, according to that process's clock. Older releases recorded only the end of a run.
     pub started: SystemTime,
-    /// How long it took, if that is known.
+    /// The duration of the run, if it is known.
     pub took: Option<Duration>,
-    /// How it ended.
+    /// The result of the run.
     pub outcome: Outcome,
-    /// Counts the starts for its slot, from 1.
+    /// The number of this attempt within its slot, starting at 1.
     pub attempt: u32,
-    /// When its slot begins. `None` for a key.
+    /// The start of the run's slot, or `None` if the run was for a key.
     pub slot: Option<SystemTime>,
-    /// Its [key](crate::recipes::Slot::key). A long one is shortened, except in the latest run.
+    /// The run's [key](crate::recipes::Slot::key). Long keys are truncated, except in the latest run.
     pub key: Option<String>,
     /// The fencing token, which identifies the run.
     pub(crate) token: u64,
 }
 
 impl Run {
-    /// When it ended, or started if that is not known.
+    /// Returns when the run ended, or when it started if the end is unknown.
     #[must_use]
     pub fn ended(&self) -> SystemTime {
         self.started + self.took.unwrap_or_default()

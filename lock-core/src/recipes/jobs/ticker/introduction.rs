@@ -55,7 +55,7 @@ impl Ticker {
         let owed = journal.next_slot.filter(|next| *next <= self.since).or(unfinished);
         if let Some(owed) = owed.filter(|owed| *owed != slot.start) {
             let owed = shown(owed);
-            warn!(target: MESSAGES, name = %self.lock.name(), "the job is not done for {owed}, and now has a new schedule");
+            warn!(target: MESSAGES, name = %self.lock.name(), "the job was not completed for {owed}, and now has a new schedule");
         }
         if journal.since.is_none() {
             journal.plan(slot, since);

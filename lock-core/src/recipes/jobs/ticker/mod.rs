@@ -32,7 +32,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// How long a job that has its lock may still take to begin after it was told to stop.
 const BEGIN_AFTER_STOP: Duration = Duration::from_secs(1);
 
-/// Waits for the times of a schedule. See [`Lock::ticker`].
+/// A timer that waits for a job's scheduled times. See [`Lock::ticker`].
 #[derive(Debug)]
 pub struct Ticker {
     lock: Lock,
@@ -85,8 +85,8 @@ impl Ticker {
         Self { after_refusal: Some(delay.max(MIN_DELAY)), ..self }
     }
 
-    /// Waits until this process must do the job: [`next`](Self::next) and [`start`](Self::start) in a loop. Returns `None`
-    /// when `stop` is cancelled.
+    /// Waits until it is this process's turn to run the job, by calling [`next`](Self::next) and [`start`](Self::start)
+    /// in a loop. Returns `None` when `stop` is cancelled.
     ///
     /// # Errors
     ///
@@ -94,7 +94,7 @@ impl Ticker {
     ///
     /// # Cancel safety
     ///
-    /// As [`start`](Self::start).
+    /// Cancellation has the same effect as for [`start`](Self::start).
     pub async fn next_job(&mut self, stop: &CancellationToken) -> Result<Option<Job>> {
         while let Some(slot) = stop.run_until_cancelled(self.next()).await {
             if let Some(job) = self.start(&slot?, stop).await? {
@@ -104,8 +104,8 @@ impl Ticker {
         Ok(None)
     }
 
-    /// As [`Lock::once`], for a slot of [`next`](Self::next). Returns `None` if this process need not do the job now, or
-    /// `stop` is cancelled.
+    /// Like [`Lock::once`], but for a slot that [`next`](Self::next) has returned. Returns `None` if this process does
+    /// not need to run the job now, or if `stop` is cancelled.
     ///
     /// It logs errors, each time that is left out, and the beginning and the end of an outage, with the target
     /// `polylock::jobs`. After an outage or a refusal, `next` returns the slot again.
@@ -154,7 +154,7 @@ impl Ticker {
         Ok(None)
     }
 
-    /// Waits for the next time of the schedule, and returns its slot.
+    /// Waits for the next scheduled time and returns its slot.
     ///
     /// If times have passed since the last call, this returns the latest one immediately. So does the first call, unless
     /// the job, or this schedule of it, is newer than that time. A new job is added to
@@ -228,7 +228,8 @@ impl Ticker {
         self.retry_after(RETRY);
     }
 
-    /// As [`Lock::dry_run`], for a replica that starts now. Also returns the slot of the latest time.
+    /// Like [`Lock::dry_run`], but reports what a newly started replica would do. Also returns the slot of the most
+    /// recent scheduled time.
     ///
     /// # Errors
     ///

@@ -58,7 +58,7 @@ impl Ticker {
 
     pub(super) fn report_left_out(&self, slot: &Slot, why: &str) {
         let time = shown(slot.start);
-        warn!(target: MESSAGES, name = %self.lock.name(), "the job is not started for {time}: {why}");
+        warn!(target: MESSAGES, name = %self.lock.name(), "the job was not started for {time}: {why}");
     }
 
     /// Only the replica that begins the next run knows that no other has run the times before it.
@@ -74,7 +74,7 @@ impl Ticker {
             (first, last) => format!("the times from {first} to {last}"),
         };
         let why = match before.filter(|run| WallTime::from(run.ended()) > first).and_then(|run| run.took) {
-            Some(took) => format!("the run before took {}", whole_seconds(took)),
+            Some(took) => format!("the previous run took {}", whole_seconds(took)),
             None => "no replica could start it".into(),
         };
         warn!(target: MESSAGES, name = %self.lock.name(), "the job has missed {times}: {why}");

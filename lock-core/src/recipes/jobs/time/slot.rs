@@ -6,7 +6,7 @@ use std::{
 use super::wall_time::{WallTime, millis};
 use crate::{Error, Name, Result, backend::time_of_day};
 
-/// What a job must run once for: an hour, a day, or a key such as a version or the name of a file.
+/// The period or key for which a job runs once, such as an hour, a day, a version number or a file name.
 ///
 /// ```
 /// # fn main() -> lock_core::Result<()> {
@@ -77,17 +77,17 @@ pub(crate) enum Part {
 pub(crate) const TIMED: &str = "once";
 
 impl Slot {
-    /// The shortest slot.
+    /// The minimum length of a slot.
     pub const MIN_PERIOD: Duration = Duration::from_secs(1);
 
-    /// The longest slot: 31 days.
+    /// The maximum length of a slot, which is 31 days.
     pub const MAX_PERIOD: Duration = Duration::from_hours(31 * 24);
 
     /// Maximum length of a [key](Self::key) in bytes.
     pub const MAX_KEY_LEN: usize = 250;
 
-    /// The slot of now, of this length. All machines agree about its limits, because they are counted from
-    /// midnight UTC of 1 January 1970.
+    /// Returns the current slot for a job that runs once per period. Periods are counted from the Unix epoch, so all
+    /// machines agree on their boundaries.
     ///
     /// A slot begins [a little early](Self::tolerance). So a job that a timer starts at 13:59:59 is that of
     /// 14:00.
@@ -104,7 +104,7 @@ impl Slot {
     pub(crate) fn period_at(period: Duration, now: WallTime, early: Duration) -> Result<Self> {
         if !(Self::MIN_PERIOD..=Self::MAX_PERIOD).contains(&period) {
             return Err(Error::invalid_input(format!(
-                "a job can run once per second, up to once per 31 days, but not once per {}",
+                "the period must be between 1 second and 31 days, so a job cannot run once per {}",
                 humantime::format_duration(period)
             )));
         }
@@ -113,14 +113,14 @@ impl Slot {
         Ok(Self::of_times(start, start + period))
     }
 
-    /// How long before its nominal start a slot of this length begins, because clocks differ and timers fire
-    /// early: a tenth of its length, but at most 30 seconds.
+    /// Returns how early a slot of the given length begins, to allow for clock differences and early timers. The
+    /// tolerance is a tenth of the length, but at most 30 seconds.
     #[must_use]
     pub fn tolerance(period: Duration) -> Duration {
         (period / 10).min(Duration::from_secs(30))
     }
 
-    /// A slot with these limits, such as a day of the calendar.
+    /// Creates a slot with the given start and end, such as a calendar day.
     ///
     /// # Errors
     ///
@@ -133,7 +133,7 @@ impl Slot {
         Ok(Self::of_times(start, end))
     }
 
-    /// A slot for a key of your own. Each key has a record of its own, which the server keeps for
+    /// Creates a slot for a key that you choose. The server remembers each key separately, for
     /// [`Record::LIFETIME`](crate::state::Record::LIFETIME).
     ///
     /// # Errors
@@ -155,8 +155,8 @@ impl Slot {
         })
     }
 
-    /// Names the time zone of a day of the calendar. Machines that use different ones get an error if
-    /// their days begin at different times. A space in the name counts as `_`.
+    /// Records the time zone of a slot that is a calendar day. Machines in different time zones get an error if their
+    /// days begin at different times. A space in the name is treated as `_`.
     #[must_use]
     pub fn in_time_zone(mut self, name: impl Into<Arc<str>>) -> Self {
         // Spaces separate the fields of the record.
@@ -164,15 +164,15 @@ impl Slot {
         self
     }
 
-    /// Limits how often the job is started for this slot, on all machines together.
+    /// Limits the total number of attempts for this slot, across all machines.
     #[must_use]
     pub fn with_max_attempts(mut self, attempts: u32) -> Self {
         self.max_attempts = Some(attempts);
         self
     }
 
-    /// Lets this time pass after the first attempt has failed, on all machines together. It doubles with each further
-    /// attempt, up to 64 times its length. It is at least 100 ms.
+    /// Sets how long all machines wait before retrying a failed job. The delay is at least 100 ms, and doubles after
+    /// each further attempt, up to 64 times the initial delay.
     ///
     /// A run that was [interrupted](crate::recipes::Outcome::Interrupted) is repeated immediately. No attempt is put off
     /// beyond the end of its slot.
@@ -182,7 +182,7 @@ impl Slot {
         self
     }
 
-    /// Makes the job due although it is done for this slot, or its attempts are used up.
+    /// Forces the job to run even if it is already completed for this slot or has no attempts left.
     ///
     /// Every call with such a slot runs the job, so use it on one machine only.
     #[must_use]
@@ -191,13 +191,15 @@ impl Slot {
         self
     }
 
-    /// When the slot begins, and how a job learns which hour it is for. `None` for a key.
+    /// Returns the start of the slot, or `None` for a key. A job can use this to find out which period it should
+    /// process.
     #[must_use]
     pub fn start(&self) -> Option<SystemTime> {
         self.end.map(|_| self.part_start().system_time())
     }
 
-    /// How much time is left to start the job: until the end of the following slot. `None` for a key.
+    /// Returns how much time is left to start the job, or `None` for a key. A job can start until the end of the
+    /// following slot.
     ///
     /// Whoever still waits for the lock then gives up, so that slow jobs do not pile up.
     #[must_use]

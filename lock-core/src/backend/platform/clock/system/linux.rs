@@ -61,7 +61,7 @@ struct Waiting {
 impl Timers {
     fn start(runtime: &Handle) -> Result<(Arc<Self>, AbortHandle)> {
         let failed =
-            |e: std::io::Error| Error::new(ErrorKind::Internal, "no timer could be made").with_source(e);
+            |e: std::io::Error| Error::new(ErrorKind::Internal, "could not create a timer").with_source(e);
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
         let timer = timerfd_create(TimerfdClockId::Boottime, flags).map_err(|e| failed(e.into()))?;
         // Its replacement needs `unsafe` to promise that the descriptor stays the same and open: an

@@ -14,7 +14,7 @@ use crate::Result;
 pub struct SystemClock(Sleeper);
 
 impl SystemClock {
-    /// Creates the clock. On Linux, that is a timer and a task for it on the current runtime.
+    /// Creates the clock. On Linux, this also creates a timer and spawns a task on the current runtime to drive it.
     ///
     /// # Errors
     ///

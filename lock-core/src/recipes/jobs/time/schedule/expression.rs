@@ -54,7 +54,9 @@ pub(super) fn parse(expression: &str) -> Result<Cron, String> {
         [name] if name.starts_with('@') => {
             return Err(format!("expected one of {}", NICKNAMES.map(|(name, _)| name).join(", ")));
         }
-        [_] => return Err("it has one field of five; put it in quotes, as in '0 9,17 * * 1-5'".into()),
+        [_] => {
+            return Err("expected five fields but found one; put it in quotes, as in '0 9,17 * * 1-5'".into());
+        }
         _ => {
             return Err(format!(
                 "it has {} fields, but needs five: minute, hour, day of the month, month and day of the week",
@@ -118,7 +120,7 @@ impl Field {
             return Err(format!("the {name} {range:?} goes backwards; write {from}-{last},{first}-{to}"));
         }
         let step = step.map_or(Ok(1), str::parse).ok().filter(|step| *step > 0);
-        let step = step.ok_or_else(|| format!("the step of the {name} {item:?} is not a number from 1"))?;
+        let step = step.ok_or_else(|| format!("the step of the {name} {item:?} must be 1 or more"))?;
         Ok((from..=to).step_by(step).map(|value| value.to_string()).collect::<Vec<_>>().join(","))
     }
 

@@ -61,7 +61,7 @@ enum Times {
 }
 
 impl Schedule {
-    /// The times of a cron expression, such as `0 9,17 * * 1-5` or `@daily`. If there are six fields, the
+    /// Creates a schedule from a cron expression, such as `0 9,17 * * 1-5` or `@daily`. If there are six fields, the
     /// first one specifies seconds.
     ///
     /// It means what it means to cron. A day must match both of its fields if one of them begins with `*`, and otherwise
@@ -84,7 +84,7 @@ impl Schedule {
     ///
     /// # Errors
     ///
-    /// As [`cron`](Self::cron).
+    /// Returns the same errors as [`cron`](Self::cron).
     pub fn validate(expression: &str) -> Result<()> {
         expression::parse(&rule_of(expression)?).map(drop).map_err(Error::invalid_input)
     }
@@ -93,7 +93,8 @@ impl Schedule {
         Self { times, rule: rule.into(), zone: None, max_attempts: None, retry_after: None, catch_up: None }
     }
 
-    /// Once per day, per week from Monday, or per shorter period.
+    /// Creates a schedule that runs once per period. The period can be a day, a week (starting on Monday), or less than
+    /// a day.
     ///
     /// Shorter periods are those of [`Slot::every`], and so the same in all time zones. But when the clocks are set
     /// forward, a local timer fires twice within one of them. That period has two slots, so that no run is skipped.
@@ -109,7 +110,7 @@ impl Schedule {
             period if period < DAY => Slot::every(period).map(|_| Times::Period(period))?,
             _ => {
                 return Err(Error::invalid_input(
-                    "a period is a time below a day, 1d or 7d; for others, use a schedule such as @monthly",
+                    "the period must be 1d, 7d or less than a day; otherwise, use a schedule like @monthly",
                 ));
             }
         };
@@ -125,14 +126,14 @@ impl Schedule {
         Ok(Self { zone: Some(zone::named(name)?), ..self })
     }
 
-    /// As [`Slot::with_max_attempts`], for each slot.
+    /// Limits the number of attempts for each scheduled time. See [`Slot::with_max_attempts`].
     #[must_use]
     pub fn with_max_attempts(self, attempts: u32) -> Self {
         Self { max_attempts: Some(attempts), ..self }
     }
 
-    /// As [`Slot::with_retry_after`], for each slot. With it, [`Lock::repeat`](crate::Lock::repeat) makes these attempts
-    /// itself.
+    /// Sets the delay after a failed attempt, as [`Slot::with_retry_after`] does. With this setting,
+    /// [`Lock::repeat`](crate::Lock::repeat) retries failed runs automatically.
     #[must_use]
     pub fn with_retry_after(self, delay: Duration) -> Self {
         Self { retry_after: Some(delay), ..self }
@@ -148,13 +149,14 @@ impl Schedule {
         Self { catch_up: Some(limit.max(Duration::from_secs(1))), ..self }
     }
 
-    /// The times of the schedule after this one. There are none if the time zone of the machine cannot be loaded.
+    /// Returns the scheduled times after the given time. The result is empty if the machine's time zone cannot be
+    /// loaded.
     pub fn times_after(&self, time: SystemTime) -> impl Iterator<Item = SystemTime> {
         let next = |after: &WallTime| self.containing(*after).ok()?.end;
         std::iter::successors(next(&WallTime::from(time)), next).map(WallTime::system_time)
     }
 
-    /// The slot of now. It begins [a little early](Slot::tolerance).
+    /// Returns the current slot. A slot begins [slightly early](Slot::tolerance) to allow for clock differences.
     ///
     /// # Errors
     ///
@@ -163,7 +165,7 @@ impl Schedule {
         self.slot_at(time_of_day())
     }
 
-    /// The slot of a job that a timer starts at this time.
+    /// Returns the slot that a job would belong to if it were started at the given time.
     ///
     /// # Errors
     ///
@@ -191,7 +193,7 @@ impl Schedule {
     /// The slot from the latest time of the schedule to the next one.
     pub(crate) fn containing(&self, time: WallTime) -> Result<Slot> {
         let zone = self.zone()?;
-        let outside = || Error::invalid_input("the clock shows a time outside the calendar");
+        let outside = || Error::invalid_input("the date is outside the supported range");
         // Cron expressions know only whole seconds.
         let second =
             Timestamp::from_second((time.as_millis() / 1000).cast_signed()).map_err(|_| outside())?;
@@ -234,7 +236,7 @@ impl Schedule {
 fn rule_of(expression: &str) -> Result<String> {
     let rule = expression.split_whitespace().collect::<Vec<_>>().join(" ");
     if rule.len() > Slot::MAX_KEY_LEN {
-        return Err(Error::invalid_input(format!("a schedule has at most {} bytes", Slot::MAX_KEY_LEN)));
+        return Err(Error::invalid_input(format!("a schedule can have at most {} bytes", Slot::MAX_KEY_LEN)));
     }
     Ok(rule)
 }
