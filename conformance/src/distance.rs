@@ -2,7 +2,7 @@ use std::{io, net::SocketAddr, time::Duration};
 
 use crate::link::Link;
 
-/// A TCP proxy that puts a server at a distance. Dropping it resets its connections.
+/// A TCP proxy that adds latency to a server's connections. Dropping it resets its connections.
 #[derive(Debug)]
 pub struct Distance {
     link: Link,
@@ -22,7 +22,7 @@ impl Distance {
         Ok(distance)
     }
 
-    /// Where clients connect.
+    /// The address that clients connect to.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address

@@ -34,7 +34,7 @@ pub struct DriverFixture {
 type Serve = dyn Fn() -> io::Result<Box<dyn Server>> + Send + Sync;
 
 impl DriverFixture {
-    /// Creates a fixture whose servers `start` starts. It expects the guarantees of the driver.
+    /// Creates a fixture that calls `start` for each server, and expects the driver's guarantees.
     pub fn new<S: Server + 'static>(
         name: &'static str,
         driver: Driver,

@@ -167,7 +167,7 @@ pub trait Server: fmt::Debug + Send + Sync {
     }
 }
 
-/// Something that is done to a server, most of them faults.
+/// A fault that the suite causes on a server, or a step that recovers from one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ServerAction<'a> {

@@ -14,7 +14,7 @@ use tokio::{
 /// A proxy that forwards connections and can hold back the server's replies.
 #[derive(Debug)]
 pub struct Relay {
-    /// Where clients connect.
+    /// The address that clients connect to.
     pub address: String,
     held: watch::Sender<bool>,
 }

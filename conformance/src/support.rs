@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::{process::wait_until_stopped, servers::free_address};
 
-/// Longer than anything takes here. A test that reaches it has failed.
+/// A generous timeout for operations that should succeed. A test fails if it reaches it.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 const PAUSE: Duration = Duration::from_millis(10);

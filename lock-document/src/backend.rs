@@ -19,12 +19,12 @@ use crate::{
     testing,
 };
 
-/// Locks in the documents of a [`Store`].
+/// A backend that keeps each lock in a document of a [`Store`].
 #[derive(Clone, Debug)]
 pub struct DocumentBackend(Arc<Protocol>);
 
 impl DocumentBackend {
-    /// A backend that sends all requests through one store, such as a client that the application has made.
+    /// Creates a backend that sends all requests through one store, such as your application's client.
     ///
     /// If the store's connections run on the application's runtime, a task that blocks it delays renewals.
     #[must_use]
@@ -32,13 +32,13 @@ impl DocumentBackend {
         Self::with_clock(store, options, Arc::new(CallersClock))
     }
 
-    /// As [`new`](Self::new), with the clock of [`Locks::with_clock`](lock_core::Locks::with_clock).
+    /// Like [`new`](Self::new), but uses the clock of [`Locks::with_clock`](lock_core::Locks::with_clock).
     #[must_use]
     pub fn with_clock(store: impl Store, options: StoreOptions, clock: Arc<dyn Clock>) -> Self {
         Self(Arc::new(Protocol::new(Stores::One(Arc::new(store)), options, clock)))
     }
 
-    /// A backend with a store of its own for renewals, which go on while the application's runtime is blocked.
+    /// Creates a backend with a second store for renewals, which continue while the application's runtime is blocked.
     ///
     /// Calls `open` twice: inside the current runtime, and inside that of the background thread. The two stores must
     /// not share connections.
@@ -110,7 +110,7 @@ impl Backend for DocumentBackend {
             let document = match parse(&snapshot) {
                 Ok(document) => document.or_else(|| snapshot.name.clone().map(Document::free)),
                 Err(error) => {
-                    warn!(name = ?snapshot.name, %error, "a document is left out of the list of locks");
+                    warn!(name = ?snapshot.name, %error, "skipping an unreadable lock in the list");
                     None
                 }
             };

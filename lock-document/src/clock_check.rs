@@ -40,7 +40,7 @@ impl ClockCheck {
 
 fn ahead(lead: Duration) -> Finding {
     let problem = format!(
-        "the Date of the server's answers is about {:.0} s ahead of the time that it gives to writes, so leases end \
+        "the Date of the server's answers is about {:.0} s ahead of its write timestamps, so leases end \
          that much too early, and two clients can hold a lock",
         lead.as_secs_f64()
     );
@@ -49,7 +49,7 @@ fn ahead(lead: Duration) -> Finding {
 
 fn behind(lag: Duration) -> Finding {
     let problem = format!(
-        "the Date of the server's answers is about {:.0} s behind the time that it gives to writes, so a single try \
+        "the Date of the server's answers is about {:.0} s behind its write timestamps, so a single try \
          finds the lock of a dead holder busy for that much longer",
         lag.as_secs_f64()
     );

@@ -5,7 +5,7 @@ use std::{
 
 use lock_core::{FencingToken, Name, backend::Owner, state::RecordVersion};
 
-/// Everything that is stored of one lock.
+/// The stored state of one lock: its holder, last fencing token and records.
 #[derive(Clone, Debug)]
 pub struct Document {
     pub(crate) name: Name,
@@ -26,7 +26,7 @@ impl Document {
         &self.name
     }
 
-    /// The claim that holds the lock. It is there in every grant and renewal.
+    /// Returns the holder of the lock. A document that grants or renews a lock always has one.
     #[must_use]
     pub fn holder(&self) -> Option<&Holder> {
         self.holder.as_ref()
@@ -56,20 +56,20 @@ pub(crate) struct Entry {
 pub struct Holder {
     /// Identifies the claim.
     pub owner: Owner,
-    /// Tells people who this is.
+    /// A human-readable name for the holder, such as `web-2:4711`.
     pub label: String,
     /// The fencing token of the grant.
     pub token: FencingToken,
     /// The length of the lease: a multiple of the resolution, and at most `i32::MAX` seconds.
     pub lease: Duration,
-    /// When the lock was granted, by the holder's clock. Only for people.
+    /// When the lock was granted, by the holder's clock. It is used only for display.
     pub since: SystemTime,
     /// Whether the holder was told to release the lock.
     pub evicted: bool,
 }
 
 impl Holder {
-    /// The label and the owner, such as `web-2:4711_8c1f…`, for the field of an [`Occupant`](crate::Occupant).
+    /// Returns the label and the owner, such as `web-2:4711_8c1f…`, for the field of an [`Occupant`](crate::Occupant).
     #[must_use]
     pub fn identity(&self) -> String {
         format!("{}_{}", self.label, self.owner.to_hex())

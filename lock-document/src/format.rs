@@ -57,7 +57,7 @@ struct StoredRecord {
 }
 
 impl Document {
-    /// The text to store, and to return as [`Snapshot::body`](crate::Snapshot::body): at most 240 KiB of JSON.
+    /// Returns the text that a store writes and later reads as [`Snapshot::body`](crate::Snapshot::body): at most 240 KiB of JSON.
     #[must_use]
     pub fn to_json(&self) -> String {
         encode(self)

@@ -29,7 +29,7 @@ pub struct StoreOptions {
 }
 
 impl StoreOptions {
-    /// The default options. Of `guarantees`, the store declares the name, the scope, the faults and `wakeup`.
+    /// Creates the default options. In `guarantees`, you only need to set the name, the scope, the faults and `wakeup`.
     #[must_use]
     pub const fn new(guarantees: Guarantees) -> Self {
         let second = Duration::from_secs(1);
@@ -43,7 +43,7 @@ impl StoreOptions {
         }
     }
 
-    /// What the store has declared, together with what follows from the protocol and from these options.
+    /// Returns the store's declared guarantees, plus those that follow from the protocol and these options.
     #[must_use]
     pub fn guarantees(&self) -> Guarantees {
         let mut guarantees = self.declared;

@@ -5,7 +5,7 @@ use std::{
 
 use lock_core::Name;
 
-/// What a [`Store`](crate::Store) has read. Make it with [`new`](Self::new), and set what else the server tells.
+/// A document as a [`Store`](crate::Store) read it. Call [`new`](Self::new), then set the fields that you know.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Snapshot {
@@ -20,16 +20,16 @@ pub struct Snapshot {
     ///
     /// Without it, or without `now`, a lease only ends after this process has seen the same version for a whole lease.
     pub stamp: Option<SystemTime>,
-    /// The least fencing token for a grant that replaces this version. It lets tokens grow after a document was deleted.
+    /// The minimum fencing token for a grant that replaces this version. It lets tokens grow after a document was deleted.
     pub token_floor: u64,
-    /// Whom the server names as the holder, outside the body.
+    /// The holder according to the server's own fields, rather than the body.
     pub occupant: Occupant,
     /// The name of the lock. Only [`Store::list`](crate::Store::list) needs it, for an object without a body.
     pub name: Option<Name>,
 }
 
 impl Snapshot {
-    /// A snapshot without times and without a floor for the token.
+    /// Creates a snapshot without timestamps or a token floor.
     #[must_use]
     pub fn new(version: Version, body: Option<Vec<u8>>) -> Self {
         Self {
@@ -69,13 +69,13 @@ pub enum Occupant {
 pub struct Version(Arc<str>);
 
 impl Version {
-    /// Makes a version of the server's text.
+    /// Wraps the version string that the server returned.
     #[must_use]
     pub fn new(text: impl Into<Arc<str>>) -> Self {
         Self(text.into())
     }
 
-    /// The server's text.
+    /// Returns the server's version string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0

@@ -113,7 +113,7 @@ pub enum Change {
     Renewal,
     /// The lock becomes free.
     Release,
-    /// Only a record, the eviction mark or the nonce changes. The [`Occupant`](crate::Occupant) must stay as it is,
+    /// Only a record, the eviction flag or the nonce changes. The [`Occupant`](crate::Occupant) must stay as it is,
     /// and so must the stamp of an occupant that is another program. For a holder of polylock the stamp may move,
     /// because the document carries the old one.
     Annotation,
@@ -130,6 +130,6 @@ pub enum Outcome {
         /// further read.
         token_floor: Option<u64>,
     },
-    /// Nothing was written, because the condition did not hold or another write was under way.
+    /// Nothing was written, because the condition did not hold or another write was in flight.
     Conflict,
 }

@@ -27,7 +27,7 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(10);
 /// polylock's own timeout, so that the caller gets the error that names the other process.
 const LONGEST_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// Locks in a directory, for the processes of one machine.
+/// A backend that keeps locks in a directory, for the processes of one machine.
 ///
 /// Clones share one directory handle, one liveness file and one inotify instance. When the process ends, its
 /// locks are free. When only the last clone is dropped, locks that were not released stay taken until their

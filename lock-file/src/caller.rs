@@ -18,7 +18,7 @@ impl Caller {
     /// undo what a later request has written.
     pub(crate) fn check_is_waiting(&self) -> Result<()> {
         match self.0.strong_count() {
-            0 => Err(Error::new(ErrorKind::Timeout, "the request was given up")),
+            0 => Err(Error::new(ErrorKind::Timeout, "the request was cancelled")),
             _ => Ok(()),
         }
     }

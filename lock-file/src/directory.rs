@@ -58,7 +58,7 @@ impl Directory {
         {
             let quoted = advice::quoted(&path);
             let text =
-                format!("does not exist; run `install -d -m 2770 -g {group} {quoted}`, as root if need be");
+                format!("does not exist; run `install -d -m 2770 -g {group} {quoted}`, as root if needed");
             return Err(refused(&path, &text));
         }
         safe_path::create(&path, sharing)?;
@@ -96,7 +96,7 @@ impl Directory {
             FileSystem::Network(kind) if !allow_network => Err(Error::new(
                 ErrorKind::Unsupported,
                 format!(
-                    "{path} is on a network file system ({kind}), where locks work at most between \
+                    "{path} is on a network file system ({kind}), where locks can work only between \
                      processes of one machine; use a local directory, or set `force_network=true`"
                 ),
             )),

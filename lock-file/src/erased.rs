@@ -43,7 +43,7 @@ pub(crate) fn read_for_grant(locked: &StateFile<'_>, processes: &Processes) -> R
     };
     let problem = format!(
         "{cause}, so polylock cannot tell whether the lock is held. Give that program a lock file outside this \
-         directory, wait until nothing works under this lock, and then remove the file"
+         directory, wait until the work under this lock has stopped, and then remove the file"
     );
     Err(locked.foreign(&problem).into())
 }

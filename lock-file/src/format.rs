@@ -23,7 +23,7 @@ pub(crate) type Corrupt = &'static str;
 
 pub(crate) const FOREIGN: Corrupt = "was not written by polylock";
 const OTHER_VERSION: Corrupt = "was written by another version of polylock, in a format that this one does \
-                               not know; update this one";
+                               not know; upgrade polylock";
 
 /// Returns an error if a line does not begin as this or an earlier version of the format does.
 pub(crate) fn check_version(line: &[u8]) -> Result<(), Corrupt> {

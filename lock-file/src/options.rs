@@ -6,7 +6,7 @@ use std::{
 use lock_core::{Result, backend::Url};
 use percent_encoding::percent_decode_str;
 
-/// The directory of the locks.
+/// Options that select the lock directory and who may use it.
 ///
 /// ```
 /// let options = lock_file::FileOptions::new("/var/lib/locks");
@@ -21,7 +21,7 @@ pub struct FileOptions {
 }
 
 impl FileOptions {
-    /// Locks in this directory. It is created with mode 0700 if it does not exist. The path must be absolute.
+    /// Creates options for the directory at this absolute path. Connecting creates it with mode 0700 if it is missing.
     #[must_use]
     pub fn new(directory: impl Into<PathBuf>) -> Self {
         Self { directory: directory.into(), allow_network: false, group: None, trusts_users: false }
@@ -44,7 +44,7 @@ impl FileOptions {
         Ok(options)
     }
 
-    /// Shares the directory with the members of this group, a name or a number. URL: `group=deploy`.
+    /// Shares the directory with the members of a group, given by name or number. URL: `group=deploy`.
     ///
     /// The directory must exist, belong to the group, and have the mode 2770. All members are trusted: each
     /// can take, evict and break the locks of the others.
@@ -75,7 +75,7 @@ impl FileOptions {
         self
     }
 
-    /// The directory.
+    /// Returns the path of the lock directory.
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory

@@ -18,7 +18,7 @@ const SHARED: [&str; 4] = ["/run", "/run/lock", "/var/run", "/var/lock"];
 
 /// Processes that use different directories do not exclude each other.
 const BEFORE_MOVING: &str =
-    "stop every process that uses these locks, keep tokens and job marks with `polylock copy`, and";
+    "stop every process that uses these locks, copy tokens and job results with `polylock copy`, and";
 
 /// With fewer free bytes, the next large write of another program may fill the disk.
 const LITTLE_SPACE: u64 = 16 * 1024 * 1024;
@@ -52,7 +52,7 @@ fn risky_file_system(file_system: FileSystem, better: &str) -> Option<Finding> {
     let (problem, remedy) = match file_system {
         FileSystem::Disk(_) => return None,
         FileSystem::Overlay => (
-            "in a container, other containers do not see these locks, and a new one has no tokens and no records",
+            "in a container, other containers do not see these locks, and replacing it loses all tokens and records",
             "use a directory in a volume".into(),
         ),
         FileSystem::Memory => (

@@ -233,7 +233,7 @@ impl Store {
         } else {
             0
         };
-        let token = state.next_token(floor).ok_or_else(|| locked.foreign("has no larger fencing token"))?;
+        let token = state.next_token(floor).ok_or_else(|| locked.foreign("has no fencing tokens left"))?;
         let holder = Entry::new(claim, state::Lease::new(token, &self.liveness.id, lease));
         let grant = state::Grant::new(&claim.name, &holder, &self.boot);
         match state.newest_grant().zip(snapshot.claims.common_lease(token)) {

@@ -13,7 +13,7 @@ use crate::{
     store::Leases,
 };
 
-/// Locks in the Leases of a Kubernetes namespace.
+/// A backend that keeps locks in the Leases of a Kubernetes namespace.
 ///
 /// The [crate's documentation](crate) lists the guarantees and the rights that it needs.
 #[derive(Clone, Debug)]

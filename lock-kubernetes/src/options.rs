@@ -8,7 +8,7 @@ use crate::{
     prefix::{Prefix, is_label},
 };
 
-/// Which cluster and namespace to use, and how.
+/// Options for connecting to a Kubernetes cluster.
 #[derive(Clone, Debug)]
 pub struct KubernetesOptions {
     pub(crate) given: Option<Given>,
@@ -30,7 +30,7 @@ pub(crate) enum Given {
 impl KubernetesOptions {
     const URL_KEYS: &[&str] = &["connect_timeout", "context", "kubeconfig", "prefix", "skew"];
 
-    /// The cluster and the namespace that `kubectl` would use: those of the kubeconfig, or else those of the pod.
+    /// Creates options that take the cluster and namespace from your kubeconfig, or from the pod if there is none.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -44,7 +44,7 @@ impl KubernetesOptions {
         }
     }
 
-    /// Reads the options from a URL. The crate's page lists them.
+    /// Parses a `kubernetes:` URL. The [crate documentation](crate#setup) lists its options.
     ///
     /// # Errors
     ///

@@ -36,7 +36,7 @@ pub(crate) async fn read(api: &Api) -> Result<ServerInfo> {
     info.findings.extend(check_creation(api).await?);
     info.findings.extend(check_times(api).await?);
     if api.pool.is_none() {
-        let problem = "the client is the application's, so no lock is renewed while its runtime is blocked";
+        let problem = "polylock uses your client, so no lock is renewed while your runtime is blocked";
         info.findings.push(Finding::risk(problem, "use `KubernetesOptions::config` instead of `client`"));
     }
     Ok(info)
@@ -73,7 +73,7 @@ async fn check_times(api: &Api) -> Result<Option<Finding>> {
     let Ok(page) = api.parse::<Page>(&answer, "list") else { return Ok(None) };
     Ok(page.items.iter().find_map(|lease| lease.name_if_untimed()).map(|name| {
         let problem = format!(
-            "the server keeps no times for the Lease {name:?}, so after a crash only a client that waits for a whole \
+            "the server has no write times for the Lease {name:?}, so after a crash only a client that waits for a whole \
              lease gets its lock"
         );
         Finding::risk(problem, "while no process uses it, create it again with a label; keep its annotations, or jobs that are done run \

@@ -34,7 +34,7 @@ const MOMENT: u64 = EARLY + 1;
 /// The mode `add`.
 const ONLY_IF_ABSENT: &str = "ME";
 
-/// Locks on a memcached server.
+/// A backend that keeps locks on a memcached server.
 ///
 /// A lock is an item that expires with the lease. The [crate's documentation](crate) lists the guarantees, which are
 /// weak.

@@ -50,7 +50,7 @@ impl Connector {
         let (socket, stats) = self.open().await?;
         self.check_settings(&stats.settings)?;
         let (time, uptime) = stats.number("time").zip(stats.number("uptime")).ok_or_else(|| {
-            let text = format!("memcached at {} does not say how long it has run", self.server);
+            let text = format!("memcached at {} does not report its uptime", self.server);
             Error::new(ErrorKind::Unsupported, text)
         })?;
         Ok(Connection::new(self.server.clone(), socket, time, uptime))

@@ -7,7 +7,7 @@ use lock_core::{
 
 use crate::key::Prefix;
 
-/// Which memcached to use, and how.
+/// Options for connecting to a memcached server.
 #[derive(Clone, Debug)]
 pub struct MemcachedOptions {
     pub(crate) server: Address,
@@ -20,7 +20,7 @@ const DEFAULT_PORT: u16 = 11211;
 impl MemcachedOptions {
     const URL_KEYS: &[&str] = &["ca", "cert", "connect_timeout", "key", "prefix", "tls"];
 
-    /// The memcached on this host, with its usual port 11211.
+    /// Creates options for the given host and the default port, 11211.
     #[must_use]
     pub fn new(host: impl Into<String>) -> Self {
         Self {
@@ -30,7 +30,7 @@ impl MemcachedOptions {
         }
     }
 
-    /// Reads the options from a URL. The crate's page lists them.
+    /// Parses a `memcached://` URL. The [crate documentation](crate#setup) lists its options.
     ///
     /// # Errors
     ///

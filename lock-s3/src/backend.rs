@@ -13,7 +13,7 @@ use crate::{
     store::{S3Store, Server},
 };
 
-/// Locks in an S3 bucket.
+/// A backend that keeps locks in an S3 bucket.
 ///
 /// A lock is an object that is replaced with conditional writes. The [crate's documentation](crate) lists the guarantees
 /// and the cost.
@@ -21,7 +21,7 @@ use crate::{
 pub struct S3Backend(DocumentBackend);
 
 impl S3Backend {
-    /// Connects to the store, and checks that it honours the conditions of writes.
+    /// Connects to the store, and checks that it supports conditional writes.
     ///
     /// # Errors
     ///

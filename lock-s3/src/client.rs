@@ -80,7 +80,7 @@ impl Client {
         let region = setting(Key::Region).unwrap_or_else(|| "us-east-1".into());
         if !is_plain_name(bucket) || !is_plain_name(&region) {
             return Err(Error::invalid_input(
-                "an S3 bucket and a region may have letters, digits, -, _ and .",
+                "an S3 bucket or region may contain only letters, digits, -, _ and .",
             ));
         }
         let chosen = setting(Key::S3Endpoint).or_else(|| setting(Key::Endpoint));
@@ -157,7 +157,7 @@ fn is_virtual_hosted(
         (Some(_), None) => Err(Error::invalid_input(
             "AWS_VIRTUAL_HOSTED_STYLE_REQUEST is set, so this machine would keep its locks in another place than one \
              without it. Add `bucket_in_endpoint=true` to the URL if the endpoint names the bucket, and otherwise \
-             `bucket_in_endpoint=false`. polylock 0.1.2 with this variable uses the place of `true`; stop it before \
+             `bucket_in_endpoint=false`. polylock 0.1.2 with this variable behaves like `true`; stop it before \
              you choose `false`",
         )),
         (None, Some(true)) => Err(Error::invalid_input("`bucket_in_endpoint` needs an endpoint")),

@@ -132,7 +132,7 @@ async fn is_listed(objects: &Objects, keys: &Keys, key: &Path) -> Result<bool> {
 
 fn unreadable(objects: &Objects, key: &Path) -> Error {
     let text = format!(
-        "{objects:?} calls the object {key} missing, but it has existed. MinIO does that without a read quorum, so \
+        "{objects:?} reports the object {key} as missing, but it existed before. MinIO does that without a read quorum, so \
          bring back its drives. Only if you know that the object was deleted, delete {} too; otherwise that can \
          give the lock a second holder",
         Keys::marker(key)

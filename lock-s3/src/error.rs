@@ -204,11 +204,11 @@ impl KeyService {
             Self::Sts { url, role } => {
                 let advice = "; check AWS_WEB_IDENTITY_TOKEN_FILE, AWS_ROLE_ARN and the role's trust policy";
                 let advice = if is_transient { "" } else { advice };
-                format!("STS at {url} gave no keys for the role {role} ({answer}){advice}")
+                format!("STS at {url} issued no credentials for the role {role} ({answer}){advice}")
             }
             Self::Container { .. } => {
                 format!(
-                    "the container's credentials service (AWS_CONTAINER_CREDENTIALS_*) gave no keys ({answer})"
+                    "the container's credentials service (AWS_CONTAINER_CREDENTIALS_*) issued no keys ({answer})"
                 )
             }
         }

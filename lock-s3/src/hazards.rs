@@ -33,7 +33,7 @@ impl Hazard {
     }
 
     pub(crate) fn finding(self) -> Finding {
-        const QUORUM: &str = "without a read quorum it calls an object missing and ignores the conditions of writes; \
+        const QUORUM: &str = "without a read quorum it reports objects as missing and ignores the conditions of writes; \
                               polylock cannot always notice that, so two clients can hold a lock, and a job can run \
                               again";
         const ONE_DRIVE: &str = "let MinIO heal a drive that was away before you take another one out; or stop all \
@@ -56,7 +56,7 @@ impl Hazard {
                  is held here"
                     .into(),
                 "make sure that all clients use this bucket, and stop them all before you switch to the other one; \
-                 jobs whose marks were not yet replicated then run again",
+                 jobs whose completion was not yet replicated then run again",
             ),
             Self::Cache => (
                 "a cache answers reads, so clients can see an old state of a lock".into(),
@@ -69,7 +69,7 @@ impl Hazard {
                 ONE_DRIVE,
             ),
             Self::EndpointInVariable => (
-                "the endpoint comes from a variable such as AWS_ENDPOINT_URL, so this URL names other locks on a \
+                "the endpoint comes from a variable such as AWS_ENDPOINT_URL, so this URL refers to different locks on a \
                  machine with another value"
                     .into(),
                 "add the option `endpoint` to the URL, with the value that all clients use today",

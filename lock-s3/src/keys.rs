@@ -21,7 +21,7 @@ impl Keys {
             Ok(path) if path.as_ref().is_empty() => Ok(Self::default()),
             Ok(path) if path.as_ref().len() <= MAX_PREFIX => Ok(Self { prefix: path }),
             _ => Err(Error::invalid_input(format!(
-                "an S3 prefix may have {MAX_PREFIX} bytes, no control characters, and no part that is empty, `.` or `..`"
+                "an S3 prefix must have at most {MAX_PREFIX} bytes, no control characters, and no part that is empty, `.` or `..`"
             ))),
         }
     }

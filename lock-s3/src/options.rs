@@ -9,7 +9,7 @@ use object_store::ObjectStore;
 
 use crate::{guarantees, keys::Keys, syntax::is_plain_name};
 
-/// Which bucket to use, and how.
+/// Options for connecting to an S3 bucket.
 ///
 /// What is not set here comes from the variables `AWS_*`, when the backend connects. `Debug` shows no secret.
 #[derive(Clone, Debug)]
@@ -36,13 +36,13 @@ impl S3Options {
     const URL_KEYS: &[&str] =
         &["bucket_in_endpoint", "endpoint", "poll_interval", "region", "session_token", "skew"];
 
-    /// Locks in this bucket, which must exist.
+    /// Creates options for an existing bucket.
     #[must_use]
     pub fn new(bucket: impl Into<String>) -> Self {
         Self::of(Source::Bucket(bucket.into()))
     }
 
-    /// Locks in a store that the application has built. [The crate's page](crate#a-store-of-your-own) says what it needs.
+    /// Creates options for your own `ObjectStore`, which must meet [these requirements](crate#a-store-of-your-own).
     ///
     /// The store has its own endpoint, keys and TLS settings, so those of these options have no effect.
     #[must_use]
@@ -50,7 +50,7 @@ impl S3Options {
         Self::of(Source::Store(store))
     }
 
-    /// Reads the options from a URL. The crate's page lists them.
+    /// Parses an `s3://` URL. The [crate documentation](crate#urls) lists its options.
     ///
     /// # Errors
     ///
@@ -89,7 +89,7 @@ impl S3Options {
         Ok(options)
     }
 
-    /// Sets the folder of all objects. URL: the path. Default: `polylock`.
+    /// Sets the prefix under which locks are stored. URL: the path. Default: `polylock`.
     ///
     /// # Errors
     ///
@@ -107,7 +107,7 @@ impl S3Options {
         self
     }
 
-    /// Says whether the endpoint is that of the bucket itself, such as `https://my-bucket.storage.example`. If not, the
+    /// Sets whether the endpoint already names the bucket, as in `https://my-bucket.storage.example`. If not, the
     /// bucket is added to its path. URL: `bucket_in_endpoint`. Default: `false`.
     #[must_use]
     pub fn bucket_in_endpoint(mut self, is_included: bool) -> Self {

@@ -169,7 +169,7 @@ impl Store for S3Store {
         // Nothing is below this key, so the list is short.
         match objects.list(&key, "", None).await {
             Err(error) if error.kind() == ErrorKind::Denied => {
-                let problem = "these keys may not list locks, nor on AWS acquire one that was never used";
+                let problem = "these credentials cannot list locks, and on AWS cannot acquire new ones";
                 info.findings.push(Finding::error(problem, objects.context.grant(Action::List)));
             }
             result => drop(result?),

@@ -9,7 +9,7 @@ use super::{Scratch, output_of, scratch};
 pub struct Certificates(Scratch);
 
 impl Certificates {
-    /// Makes a certificate `server` for `localhost` that has signed itself, and is no authority.
+    /// Creates a self-signed certificate `server` for `localhost`, which is not a certificate authority.
     ///
     /// # Errors
     ///

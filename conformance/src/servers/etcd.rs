@@ -27,7 +27,7 @@ struct Member {
 }
 
 impl Etcd {
-    /// What a fixture with this server can offer.
+    /// The faults and features that this server supports.
     pub const OFFERS: &'static [Need] = &[Need::Wire, Need::ServerProcess, Need::DeleteRecord];
 
     /// Starts the `etcd` that is installed, and waits until it is healthy.

@@ -54,7 +54,7 @@ impl Kubernetes {
     /// The token of the user `admin`, who may do everything.
     pub const ADMIN_TOKEN: &'static str = "admin-token";
 
-    /// The token of the user `app`, who has no rights until a test binds a role.
+    /// The token of the user `app`, who has no permissions until a test binds a role.
     pub const APP_TOKEN: &'static str = "app-token";
 
     /// Starts a server that nobody else uses. This takes several seconds.

@@ -18,7 +18,7 @@ pub struct Memcached {
 }
 
 impl Memcached {
-    /// What a fixture with this server can offer.
+    /// The faults and features that this server supports.
     pub const OFFERS: &'static [Need] =
         &[Need::Wire, Need::ServerProcess, Need::DeleteRecord, Need::LoseData];
 

@@ -17,7 +17,7 @@ pub struct Minio {
 }
 
 impl Minio {
-    /// What a fixture with this server can offer. Without [`Need::LoseData`], because whether tokens grow after that
+    /// The faults and features that this server supports. Without [`Need::LoseData`], because whether tokens grow after that
     /// depends on whether a new second has begun.
     pub const OFFERS: &'static [Need] =
         &[Need::Wire, Need::ServerProcess, Need::DeleteRecord, Need::ReadsFirst, Need::RecreatesKeys];

@@ -21,7 +21,7 @@ pub struct Mysql {
 }
 
 impl Mysql {
-    /// What a fixture with this server can offer.
+    /// The faults and features that this server supports.
     pub const OFFERS: &'static [Need] = &[
         Need::Wire,
         Need::ServerProcess,
@@ -86,7 +86,7 @@ impl Mysql {
         })
     }
 
-    /// Where clients connect.
+    /// The address that clients connect to.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address

@@ -25,7 +25,7 @@ pub(super) const PROGRAM: &str = "redis-server";
 const USER: [&str; 5] = ["locks", "on", "allkeys", "allchannels", "allcommands"];
 
 impl Redis {
-    /// What a fixture with this server can offer.
+    /// The faults and features that this server supports.
     pub const OFFERS: &'static [Need] = &[
         Need::Wire,
         Need::ServerProcess,
@@ -118,7 +118,7 @@ impl Redis {
         })
     }
 
-    /// Where clients connect.
+    /// The address that clients connect to.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address

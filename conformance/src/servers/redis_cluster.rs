@@ -19,7 +19,7 @@ const SLOTS: [[&str; 2]; 3] = [["0", "5460"], ["5461", "10922"], ["10923", "1638
 const MOVED_AT_ONCE: usize = 50;
 
 impl RedisCluster {
-    /// What a fixture with these servers can offer.
+    /// The faults and features that these servers support.
     pub const OFFERS: &'static [Need] =
         &[Need::DeleteRecord, Need::LoseData, Need::KillClients, Need::MoveLocks];
 

@@ -12,7 +12,7 @@ pub struct RedisQuorum {
 }
 
 impl RedisQuorum {
-    /// What a fixture with these servers can offer. Data loss is left out, because tokens would decrease only
+    /// The faults and features that these servers support. Data loss is left out, because tokens would decrease only
     /// if the clients' clocks differ.
     pub const OFFERS: &'static [Need] = &[Need::ServerProcess, Need::DeleteRecord, Need::KillClients];
 

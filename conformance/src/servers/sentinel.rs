@@ -24,7 +24,7 @@ struct Sentinel {
 const NAME: &str = "mymaster";
 
 impl SentinelGroup {
-    /// What a fixture with these servers can offer.
+    /// The faults and features that these servers support.
     pub const OFFERS: &'static [Need] = &[Need::ServerProcess, Need::DeleteRecord, Need::LoseData];
 
     /// Starts a primary, a replica and their sentinels, and waits until a failover is possible.

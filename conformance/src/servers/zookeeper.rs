@@ -32,7 +32,7 @@ struct Member {
 }
 
 impl ZooKeeper {
-    /// What a fixture with this server can offer. Deleting a node is left out, because it needs a client.
+    /// The faults and features that this server supports. Deleting a node is left out, because it needs a client.
     pub const OFFERS: &'static [Need] = &[Need::Wire, Need::ServerProcess];
 
     /// The server's tick, for URLs.
@@ -72,7 +72,7 @@ impl ZooKeeper {
         })
     }
 
-    /// Starts a server that also has a port with TLS, and returns that address. It proves itself with `server` of these
+    /// Starts a server that also has a port with TLS, and returns that address. It presents `server` from these
     /// certificates, and requires a client certificate that `ca` has signed.
     ///
     /// # Errors

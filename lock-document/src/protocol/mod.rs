@@ -204,7 +204,7 @@ impl Protocol {
 pub(crate) fn document_of(name: &Name, snapshot: &Snapshot) -> Result<Document> {
     let document = parse(snapshot)?.unwrap_or_else(|| Document::free(name.clone()));
     if document.name != *name {
-        let text = format!("the document in its place belongs to the lock {:?}", document.name);
+        let text = format!("the stored document belongs to the lock {:?}", document.name);
         return Err(Error::new(ErrorKind::ForeignData, text));
     }
     Ok(document)

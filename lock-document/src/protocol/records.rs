@@ -1,4 +1,11 @@
 //! Records, which are in the document of their lock so that one write checks the holder and stores them.
+//!
+//! A record waits while its holder's renewal is in flight, so that the renewal meets at most one conflict. If a renewal
+//! changes the document after a record has read it, the record is written as a renewal too. A lock that is lost during
+//! that write can stay busy for one more lease.
+//!
+//! A stale read cannot grant a lock, but it could hide the completion of a job. So while this process holds a lock,
+//! reading a record fails if the document is missing or has a smaller token than the grant.
 
 use std::time::SystemTime;
 
@@ -114,8 +121,8 @@ fn full(document: &Document, now: SystemTime) -> Error {
     let wait = if hours < 48 { format!("{hours} h") } else { format!("{} days", hours.div_ceil(24)) };
     let text = format!(
         "the lock is full: its {} records, one for each key of a job, must fit 240 KiB, and the oldest stays for \
-         another {wait}; give further keys to a job with another name, such as one for each month, but keep the \
-         earlier keys with this one, or they run again",
+         another {wait}; run new keys under another job name, such as one for each month, but keep the \
+         earlier keys under this name, or they run again",
         document.records.len()
     );
     Error::new(ErrorKind::Unsupported, text)

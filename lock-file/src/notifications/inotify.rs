@@ -85,7 +85,7 @@ impl Watcher {
             Err(Errno::NOENT) => None,
             Err(error) => {
                 self.warning.call_once(|| {
-                    warn!(%error, "no file notifications, so waiters poll; check /proc/sys/fs/inotify");
+                    warn!(%error, "inotify is unavailable, so waiters poll; check /proc/sys/fs/inotify");
                 });
                 None
             }
@@ -96,7 +96,7 @@ impl Watcher {
     pub(crate) fn check(&self, process: &str) -> Option<Finding> {
         let error = self.try_subscribe(&[], &BTreeSet::from([process.to_owned()])).err()?;
         Some(Finding::risk(
-            format!("this user gets no more file notifications, so waiting processes poll: {error}"),
+            format!("this user cannot get file notifications, so waiting processes poll: {error}"),
             "raise fs.inotify.max_user_instances and fs.inotify.max_user_watches with sysctl; each watch in use takes \
              some kernel memory",
         ))

@@ -87,7 +87,7 @@ async fn load(config: Arc<Config>, of_plugin: Option<Identity>) -> Result<lock_t
         .filter(|chain| !chain.is_empty())
         .ok_or_else(|| Error::invalid_input("the client certificate for Kubernetes is not in PEM format"))?;
     let key = PrivateKeyDer::from_pem_slice(&key).map_err(|_| {
-        Error::invalid_input("the client key for Kubernetes is no PEM key without a passphrase")
+        Error::invalid_input("the client key for Kubernetes must be a PEM key without a passphrase")
     })?;
     connector.with_identity(chain, key, ["the client certificate", "the client key for Kubernetes"])
 }

@@ -28,7 +28,7 @@ pub struct Postgres {
 }
 
 impl Postgres {
-    /// What a fixture with this server can offer.
+    /// The faults and features that this server supports.
     pub const OFFERS: &'static [Need] = &[
         Need::Wire,
         Need::ServerProcess,
@@ -122,7 +122,7 @@ impl Postgres {
         })
     }
 
-    /// Where clients connect.
+    /// The address that clients connect to.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address

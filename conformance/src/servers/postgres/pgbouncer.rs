@@ -24,7 +24,7 @@ pub struct PgBouncer {
 }
 
 impl PgBouncer {
-    /// What a fixture with this server can offer.
+    /// The faults and features that this server supports.
     pub const OFFERS: &'static [Need] = &[
         Need::Wire,
         Need::ServerProcess,
@@ -47,7 +47,7 @@ impl PgBouncer {
         })
     }
 
-    /// Where clients connect.
+    /// The address that clients connect to.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
