@@ -33,21 +33,22 @@ fn overview() -> String {
     row(&mut out, "**one holder at a time, even if**", |_, _| String::new());
     fault_rows(&mut out, Promise::Exclusion);
     row(&mut out, "**waiting**", |_, _| String::new());
-    row(&mut out, "in order between processes", |driver, _| tick(driver, Promise::Fifo));
-    row(&mut out, "notified of a release", |driver, _| tick(driver, Promise::Push));
+    row(&mut out, "processes get the lock in order", |driver, _| tick(driver, Promise::Fifo));
+    row(&mut out, "waiters are notified of a release", |driver, _| tick(driver, Promise::Push));
     row(&mut out, "after a crash the lock is free", |_, guaranteed| takeover(guaranteed));
-    row(&mut out, "**more**", |_, _| String::new());
-    row(&mut out, "jobs that run once, elections", |_, guaranteed| mark(guaranteed.records).into());
-    row(&mut out, "notified of a new leader", |driver, _| tick(driver, Promise::RecordPush));
+    row(&mut out, "**features**", |_, _| String::new());
+    row(&mut out, "scheduled jobs and elections", |_, guaranteed| mark(guaranteed.records).into());
+    row(&mut out, "observers are notified of a new leader", |driver, _| tick(driver, Promise::RecordPush));
     row(&mut out, "show and evict the holder", |_, guaranteed| mark(guaranteed.inspection).into());
-    row(&mut out, "readers and writers, semaphores", |_, guaranteed| mark(guaranteed.shares).into());
+    row(&mut out, "shared locks and semaphores", |_, guaranteed| mark(guaranteed.shares).into());
     out + FOOTNOTE
 }
 
 const FOOTNOTE: &str = "
-✗ not guaranteed, – cannot happen. ¹ Depends on the server's settings, or for `file:` on whether the directory is on a
-disk. `polylock guarantees URL` reads them and shows what yours guarantees. ² No test causes this fault: the guarantee
-[follows from the design](#guarantees-that-follow-from-the-design).
+- ✓ means guaranteed, ✗ means not guaranteed, and – means that the fault cannot happen on this backend.
+- ¹ The guarantee depends on the server's settings. For `file:`, the directory must be on a disk.
+- ² The guarantee [follows from the design](#guarantees-that-follow-from-the-design), but no test causes this fault.
+  Every other ✓ is tested on the real backend.
 ";
 
 fn fault_rows(out: &mut String, promise: fn(Fault) -> Promise) {
@@ -139,23 +140,26 @@ const PREFACE: &str = "\
 
 # Guarantees
 
-polylock gives two separate guarantees:
+This page shows which [faults](#the-faults) each backend survives. polylock makes two separate guarantees:
 
-- *One holder at a time* (exclusion): no two guards of the same lock are held at the same time, unless
-  they share it.
-- *Growing tokens* (fencing): the fencing token of a lock is larger each time the lock is acquired.
+- **Exclusion:** a lock has only one holder at a time, unless you ask for a shared lock or a semaphore.
+- **Fencing:** each new holder gets a larger [fencing token](concepts.md#fencing-tokens) than the previous one.
 
-Exclusion cannot stop a process that has checked its lock, is paused, and writes when it continues. A database that
-checks the fencing token can: see [fencing.md](fencing.md).
+Exclusion alone cannot stop a process that checks its lock, freezes until the lock has expired, and then writes. To
+reject that write, [let your database check the token](fencing.md).
 
-Each guarantee is listed with the faults that it survives. Unless its tick has the footnote ², a test causes the fault
-on a real server and checks the guarantee. In a program, `Locks::require` checks at the start that the server guarantees
-what you need.
+Some guarantees depend on your server's settings. Run `polylock guarantees URL` to see what yours provides, and
+[require the guarantees that you depend on](choosing.md#enforce-your-choice) when your program starts.
+
+## Exclusion and features
 
 ";
 
 const TOKENS: &str = "
-## Fencing tokens grow, even if
+## Fencing tokens
+
+A ✓ in this table means that tokens keep growing despite the fault. A database that checks tokens can then reject the
+earlier holder's late writes, even if the fault has left the lock with two holders.
 
 ";
 
@@ -169,19 +173,24 @@ const DESIGN: &str = "
 const REMARKS: &str = "
 ## The faults
 
-- *The holder crashes*: its process is killed.
-- *The holder is paused* for longer than its lease: by SIGSTOP, a long garbage collection, or suspend. When it continues, its
-  guard says that the lock is lost.
-- *The network fails*: the holder cannot reach the server, or gets no answers.
-- *The server restarts*: its process is killed and started again with its data. This does not include a loss of power.
-- *Another server takes over*, possibly without the last writes.
-- *The server's clock jumps* forwards or back.
-- *The server's memory is full*, and it evicts keys.
-- *The server's data is lost*: it is flushed, or the server starts empty.
+| Fault | Name in `polylock guarantees` | What happens |
+| --- | --- | --- |
+| The holder crashes | holder crash | The holder's process is killed. |
+| The holder is paused | holder pause | The process freezes for longer than its [lease](concepts.md#leases), for example on a suspended machine. When it resumes, polylock reports the lock as lost. |
+| The network fails | partition | The holder cannot reach the server, or gets no replies. |
+| The server restarts | server restart | The server's process is killed and restarted with its data. This does not include a power failure. |
+| Another server takes over | failover | A replica, which may lack the latest writes, replaces the server. |
+| The server's clock jumps | server clock step | The server's system clock is set forward or back. |
+| The server's memory is full | eviction | The server may delete keys to make room. |
+| The server's data is lost | data loss | The server is flushed, or restarts empty. |
 
-`memory:` is for tests. It ends with its process, so there is no fault that it could survive.
+The `memory:` backend is meant for tests. Its locks disappear with the process, so it makes no guarantees about faults.
 
-Two assumptions are behind all of this. The clocks of client and server run at the same speed, except for the option
-`drift` (1 % by default). And nobody changes the lock's keys or files in another way: whoever may write them can break a
-lock.
+## Assumptions
+
+All guarantees assume that the clocks of client and server run at nearly the same speed. The `drift` option sets the
+tolerated difference, which is 1% by default.
+
+The guarantees also assume that only polylock changes a lock's keys, rows or files. Each backend's page lists its
+further assumptions.
 ";

@@ -53,7 +53,7 @@ pub(crate) const BY_DESIGN: &[ByDesign] = &[
         backend: "etcd",
         fault: ServerClockStep,
         reason: "etcd measures leases on a monotonic clock, and tokens are its revisions. The tests move a server's \
-                 clock through the C library, which etcd does not use for that.",
+                 clock through the C library, which etcd bypasses when it reads the time.",
     },
     ByDesign {
         backend: "kubernetes",
@@ -71,7 +71,7 @@ pub(crate) const BY_DESIGN: &[ByDesign] = &[
         backend: "kubernetes",
         fault: Eviction,
         reason: "Leases are in etcd, which evicts nothing and refuses writes when it is full. The tests fill an etcd, \
-                 but none below an API server.",
+                 but not one that an API server uses.",
     },
 ];
 
