@@ -48,13 +48,14 @@ impl Namespace for MarkedKeys {
             let deleted = async { self.delete(&primary.route().await?.connection).await };
             result = result.and(deleted.await);
         }
-        result.map(|()| None)
+        result.map(|()| None).map_err(|error| self.servers[0].login.redact(error))
     }
 
     async fn free_connections(&self) -> Result<Option<u32>> {
         let mut free = Vec::new();
         for primary in self.primaries().await? {
-            let settings = Settings::read(&primary.route().await?.connection).await?;
+            let route = primary.route().await.map_err(|error| self.servers[0].login.redact(error))?;
+            let settings = Settings::read(&route.connection).await?;
             let counts = settings.number("maxclients").zip(settings.number("connected_clients"));
             free.extend(counts.and_then(|(limit, used)| u32::try_from(limit.saturating_sub(used)).ok()));
         }
