@@ -35,7 +35,7 @@ pub struct EtcdOptions {
 }
 
 impl EtcdOptions {
-    /// The options of a URL that only this backend has.
+    /// The URL options that this backend accepts in addition to the common ones.
     pub const URL_KEYS: &'static [&'static str] = Login::URL_KEYS;
 
     /// Creates options for a cluster with these members.
@@ -99,8 +99,8 @@ impl EtcdOptions {
         self.tls_mode(TlsMode::Verify)
     }
 
-    /// Sets how the connection is protected. The default is no TLS. etcd cannot be asked whether it has TLS, so
-    /// [`TlsMode::Prefer`] is [`TlsMode::Encrypt`].
+    /// Sets how the connection is protected. The default is no TLS. etcd cannot negotiate TLS, so
+    /// [`TlsMode::Prefer`] behaves like [`TlsMode::Encrypt`].
     #[must_use]
     pub fn tls_mode(mut self, mode: TlsMode) -> Self {
         self.login.tls.mode = Some(if mode == TlsMode::Prefer { TlsMode::Encrypt } else { mode });
@@ -136,7 +136,7 @@ impl EtcdOptions {
         self
     }
 
-    /// Sets the file that contains the password of the user. A line end after the password is ignored.
+    /// Sets the file that contains the password of the user. A trailing newline is ignored.
     ///
     /// The file is read for every new connection, so the password can change at any time.
     #[must_use]

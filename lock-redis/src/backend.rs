@@ -50,7 +50,7 @@ pub(crate) enum Primaries {
 }
 
 impl RedisBackend {
-    /// Connects, and reads from the server's configuration what can be guaranteed.
+    /// Connects to Redis, and reads its configuration to determine the guarantees.
     ///
     /// The connection runs on the current Tokio runtime.
     ///

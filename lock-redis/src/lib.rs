@@ -30,7 +30,7 @@ pub use scratch::scratch;
 pub use topologies::quorum::{QuorumOptions, RedisQuorum};
 
 /// Connects to `redis://`, `redis-sentinel://`, `redis-cluster://` and `redis-quorum://` URLs. With TLS, they begin
-/// with `rediss`. The [crate's documentation](crate#urls) has the schemes of other clients.
+/// with `rediss`. The [crate's documentation](crate#urls) describes the options.
 pub const DRIVER: Driver = Driver {
     name: "redis",
     schemes: &[

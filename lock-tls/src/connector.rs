@@ -15,12 +15,13 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::{files, verifier::Verifier};
 
-/// Does TLS handshakes as a client.
+/// Performs the client side of TLS handshakes.
 #[derive(Clone, Debug)]
 pub struct Connector(Arc<ClientConfig>);
 
 impl Connector {
-    /// Reads the files of these settings. Without a mode, servers are verified. `protocols` are offered with ALPN.
+    /// Creates a connector, loading the certificate files. It verifies servers unless the settings choose another
+    /// mode. `protocols` are offered with ALPN.
     ///
     /// # Errors
     ///
@@ -43,7 +44,7 @@ impl Connector {
         connector.with_identity(chain, key, [&format!("{certificate:?}"), &format!("the key in {file:?}")])
     }
 
-    /// Trusts these authorities, or else those of the system, and has no client certificate.
+    /// Creates a connector without a client certificate that trusts the given CAs, or by default the system's.
     ///
     /// # Errors
     ///
@@ -64,8 +65,8 @@ impl Connector {
             Some(authorities) => Verifier::private(mode, authorities, algorithms),
             None if mode == TlsMode::VerifyCa => {
                 return Err(Error::invalid_input(
-                    "verifying only the authority needs its certificate, because anybody can get one of a public \
-                     authority; set the option `ca` to its PEM file",
+                    "without a host name check, anyone could use a certificate from a public \
+                     authority; set the option `ca` to the PEM file of your own authority",
                 ));
             }
             None => Verifier::public(mode, files::system_certificates().await?, algorithms),
@@ -78,7 +79,7 @@ impl Connector {
         Ok(Self(Arc::new(config.with_no_client_auth())))
     }
 
-    /// Presents this client certificate, also one of version 1. `names` are those of `chain` and `key` in errors.
+    /// Adds a client certificate, which may be X.509 version 1. Error messages use `names` for `chain` and `key`.
     ///
     /// # Errors
     ///
@@ -97,19 +98,19 @@ impl Connector {
         let identity = CertifiedKey::new(chain, key);
         // Any other error means that rustls does not parse the certificate. The server may.
         if identity.keys_match() == Err(InconsistentKeys::KeyMismatch.into()) {
-            return Err(Error::invalid_input(format!("{key_name} is not that of {chain_name}")));
+            return Err(Error::invalid_input(format!("{key_name} does not belong to {chain_name}")));
         }
         Arc::make_mut(&mut self.0).client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(identity));
         Ok(self)
     }
 
-    /// The settings, for a driver that does its own handshakes.
+    /// Returns the rustls configuration, for a driver that performs its own handshakes.
     #[must_use]
     pub fn config(&self) -> ClientConfig {
         ClientConfig::clone(&self.0)
     }
 
-    /// Does the handshake with the server of this name.
+    /// Performs the handshake with the server that has this host name.
     ///
     /// With TLS 1.3, a server refuses a client's certificate after the handshake. The first read fails then.
     ///

@@ -11,7 +11,7 @@ use crate::{Connector, Problem};
 /// The first byte of a TLS record with an alert.
 const ALERT: u8 = 21;
 
-/// Finds out on new connections whether TLS is why a server has closed a connection, for drivers that do not tell.
+/// Probes a server to find out whether a connection failed because of TLS. Use it if a driver hides the cause.
 ///
 /// `tls` is what the failed connection has used. `greeting` is a harmless request that the server answers without TLS.
 /// The caller sets a time limit: a server that accepts the handshake may then stay silent.

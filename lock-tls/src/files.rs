@@ -9,7 +9,7 @@ use lock_core::{
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use x509_cert::{Certificate, der::Decode};
 
-/// The certificates in a PEM file, which may be indented, or the one in a DER file.
+/// Reads the certificates from a PEM or DER file. The PEM text may be indented.
 ///
 /// # Errors
 ///
@@ -38,7 +38,7 @@ pub async fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     Ok(found)
 }
 
-/// The private key in a PEM file, which may be indented, or in a DER file.
+/// Reads a private key from a PEM or DER file. The PEM text may be indented.
 ///
 /// # Errors
 ///
@@ -59,7 +59,7 @@ pub async fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>> {
     })
 }
 
-/// The root certificates of the system.
+/// Loads the system's root certificates.
 ///
 /// # Errors
 ///
@@ -80,7 +80,7 @@ pub async fn system_certificates() -> Result<Vec<CertificateDer<'static>>> {
     Ok(found)
 }
 
-/// Checks the size of the file that replaces the root certificates of the system. Their reader has no limit.
+/// Checks the size of the file in `SSL_CERT_FILE`, because the library that reads it has no size limit.
 ///
 /// # Errors
 ///

@@ -3,13 +3,13 @@
 use base64::{Engine, prelude::BASE64_STANDARD};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-/// These certificates in PEM format.
+/// Encodes certificates in PEM format.
 #[must_use]
 pub fn certificates(certificates: &[CertificateDer<'_>]) -> String {
     certificates.iter().map(|certificate| section("CERTIFICATE", certificate)).collect()
 }
 
-/// This key in PEM format.
+/// Encodes a private key in PEM format.
 #[must_use]
 pub fn private_key(key: &PrivateKeyDer<'_>) -> String {
     let label = match key {

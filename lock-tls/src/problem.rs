@@ -3,7 +3,7 @@ use std::{error::Error as StdError, io};
 use lock_core::backend::{Login, TlsMode};
 use rustls::{AlertDescription as Alert, CertificateError as Certificate, Error};
 
-/// Why TLS failed, in the cases that only the user can fix.
+/// A TLS failure that the user has to fix, such as an untrusted certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Problem {
@@ -83,7 +83,7 @@ impl Problem {
         }
     }
 
-    /// Names the cause, and the URL to use instead.
+    /// Describes the problem, and suggests a corrected URL where one would help.
     #[must_use]
     pub fn explain(self, login: &Login) -> String {
         let unverified = format!(

@@ -36,11 +36,11 @@ pub struct ZookeeperOptions {
 }
 
 impl ZookeeperOptions {
-    /// The options of a URL that only this backend has.
+    /// The URL options that this backend accepts in addition to the common ones.
     pub const URL_KEYS: &'static [&'static str] =
         &["ca", "cert", "connect_timeout", "key", "password_file", "tick", "tls"];
 
-    /// Connects to these servers of one ensemble. Each is `host`, `host:port` or `[IPv6]:port`. The default
+    /// Creates options for an ensemble with these servers. Each is `host`, `host:port` or `[IPv6]:port`. The default
     /// port is 2181.
     #[must_use]
     pub fn new(servers: impl IntoIterator<Item: AsRef<str>>) -> Self {
@@ -85,7 +85,7 @@ impl ZookeeperOptions {
         Ok(options)
     }
 
-    /// Sets the node below which all locks are. It is created if it does not exist. The default is the root
+    /// Sets the parent node of all locks. It is created if it does not exist. The default is the root
     /// node of the servers.
     ///
     /// # Errors
@@ -111,7 +111,7 @@ impl ZookeeperOptions {
         self
     }
 
-    /// Sets the file that contains the password of the user. A line end after the password is ignored.
+    /// Sets the file that contains the password of the user. A trailing newline is ignored.
     ///
     /// The file is read whenever a connection is opened, and again when the servers deny a request.
     #[must_use]

@@ -170,7 +170,7 @@ impl Sentinels {
             let listen = async move {
                 loop {
                     if let Err(error) = sentinels.receive_announcements(&sentinel).await {
-                        tracing::debug!(%error, "a sentinel cannot announce another primary");
+                        tracing::debug!(%error, "not receiving failover announcements from a sentinel");
                     }
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -273,7 +273,7 @@ async fn check_is_primary(connection: &Connection) -> Result<()> {
     if let Ok(Role::Primary { .. }) = redis::from_redis_value(role) {
         return Ok(());
     }
-    let text = format!("Redis at {} is not the primary yet, or not any more", connection.server());
+    let text = format!("Redis at {} is not the primary at the moment", connection.server());
     Err(Error::new(ErrorKind::Unavailable, text))
 }
 

@@ -76,26 +76,26 @@ impl RedisOptions {
         "tls",
     ];
 
-    /// A server on this host, at port 6379, without TLS and password.
+    /// Creates options for a server on port 6379 of `host`, without TLS or a password.
     #[must_use]
     pub fn new(host: impl Into<String>) -> Self {
         Self::at(Servers::one(host))
     }
 
-    /// A server on this Unix socket, without a password. URL: `unix:///path`.
+    /// Creates options for a server on a Unix socket, without a password. URL: `unix:///path`.
     #[must_use]
     pub fn unix(path: impl AsRef<Path>) -> Self {
         Self::at(Servers::One(Endpoint::Unix(path.as_ref().into())))
     }
 
-    /// The primary that these sentinels name, without TLS and password.
+    /// Creates options for the primary that these sentinels monitor, without TLS or a password.
     #[must_use]
     pub fn sentinel(sentinels: SentinelOptions) -> Self {
         Self::at(Servers::Sentinels(sentinels))
     }
 
-    /// The Redis Cluster of these nodes, without TLS and password. Each node is `host`, `host:port` or
-    /// `[IPv6]:port`. They know the other nodes, so one is enough if it answers.
+    /// Creates options for a Redis Cluster, without TLS or a password. Each node is `host`, `host:port` or
+    /// `[IPv6]:port`. One reachable node is enough to discover the others.
     ///
     /// # Errors
     ///
@@ -220,7 +220,7 @@ impl RedisOptions {
         self
     }
 
-    /// Sets how many replicas must have a grant, a renewal or a record before it counts. Default: 0. URL:
+    /// Sets how many replicas must confirm each acquisition, renewal and record write. Default: 0. URL:
     /// `replicas`.
     ///
     /// This makes it less likely that a failover loses a lock. [Replicas](crate#replicas) says what remains.
@@ -230,7 +230,7 @@ impl RedisOptions {
         self
     }
 
-    /// Sends each acquire and release alone. URL: `batches=off`.
+    /// Disables batching, so that each acquire and release is a separate request. URL: `batches=off`.
     ///
     /// [Batches](crate#batches) says which proxies need this.
     #[must_use]

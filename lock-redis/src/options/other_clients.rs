@@ -126,7 +126,7 @@ pub(super) fn take_once(
         if let Some(value) = url.take_option(key).filter(|value| !value.is_empty())
             && given.replace(value.clone()).is_some_and(|before| before != value)
         {
-            return Err(url.invalid(&format!("`{key}` contradicts the {what} that it already has")));
+            return Err(url.invalid(&format!("`{key}` contradicts the {what} given elsewhere in the URL")));
         }
     }
     Ok(given)

@@ -41,7 +41,7 @@ impl SentinelOptions {
         "sentinel_username",
     ];
 
-    /// The name under which the sentinels monitor the primary, and their addresses: each is `host`,
+    /// Creates options from the primary's name and the sentinels' addresses. Each address is `host`,
     /// `host:port` or `[IPv6]:port`. The default port is 26379.
     ///
     /// # Errors
@@ -59,7 +59,7 @@ impl SentinelOptions {
                 Ok(Self { primary, sentinels, tls: false, user: None, password: None })
             }
             _ => Err(Error::invalid_input(
-                "Redis Sentinel needs the name of the primary, and the sentinels written host, host:port or \
+                "Redis Sentinel needs the name of the primary, and each sentinel as host, host:port or \
                  [IPv6]:port",
             )),
         }
@@ -69,7 +69,7 @@ impl SentinelOptions {
     pub(crate) fn from_url(url: &mut Url, sentinels: &str, primary: &str, tls: bool) -> Result<Self> {
         let mut options = Self::new(primary, sentinels.split(',').map(str::trim)).map_err(|_| {
             let form = "://host,host:port,…/NAME, where NAME is the name of the primary";
-            url.invalid(&format!("it must be written {}{form}", url.scheme()))
+            url.invalid(&format!("expected {}{form}", url.scheme()))
         })?;
         options.tls = match url.take_option("sentinel_tls").as_deref() {
             None => tls,

@@ -34,7 +34,7 @@ impl Servers {
         match nodes.collect::<Option<Vec<_>>>() {
             Some(nodes) if !nodes.is_empty() => Ok(Self::Cluster(nodes)),
             _ => Err(Error::invalid_input(
-                "a Redis Cluster needs nodes written host, host:port or [IPv6]:port",
+                "a Redis Cluster needs nodes in the form host, host:port or [IPv6]:port",
             )),
         }
     }
@@ -61,16 +61,15 @@ impl Servers {
                 Ok((Self::Sentinels(sentinels), take_database(url, database, "")?))
             }
             Topology::Cluster => {
-                let nodes = Address::parse_list(servers, PORT).ok_or_else(|| {
-                    url.invalid(&format!("it must be written {scheme}-cluster://host,host:port,…"))
-                })?;
+                let nodes = Address::parse_list(servers, PORT)
+                    .ok_or_else(|| url.invalid(&format!("expected {scheme}-cluster://host,host:port,…")))?;
                 if take_database(url, path, "")? != 0 {
                     return Err(url.invalid("a Redis Cluster has only the database 0"));
                 }
                 Ok((Self::Cluster(nodes), 0))
             }
             Topology::Unix if path.is_empty() || !matches!(&**servers, "" | "localhost") => {
-                Err(url.invalid(&format!("it must be written {}:///path/to/redis.sock", url.scheme())))
+                Err(url.invalid(&format!("expected {}:///path/to/redis.sock", url.scheme())))
             }
             Topology::Unix => {
                 // django-environ writes the database behind the socket.
@@ -80,7 +79,7 @@ impl Servers {
             }
             Topology::One | Topology::Quorum => {
                 let server = Address::parse(servers, PORT).ok_or_else(|| {
-                    url.invalid("the server must be written host, host:port or [IPv6]:port")
+                    url.invalid("the server must have the form host, host:port or [IPv6]:port")
                 })?;
                 let hint = format!(
                     "; the URL of a server behind Redis Sentinel is {scheme}-sentinel://SENTINEL,…/NAME"

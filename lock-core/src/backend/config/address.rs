@@ -11,7 +11,7 @@ pub struct Address {
 }
 
 impl Address {
-    /// An address with this host and port.
+    /// Creates an address from a host and port.
     #[must_use]
     pub fn new(host: impl Into<String>, port: u16) -> Self {
         Self { host: host.into(), port }

@@ -5,7 +5,7 @@ use crate::{
     backend::{Authority, MaskedUrl, Password, Tls, TlsMode, TlsSpelling, Url},
 };
 
-/// Who logs in to a server, how the connection is protected, and how long connecting may take.
+/// The credentials, TLS settings and timeout for connecting to a server.
 ///
 /// `Debug` shows no password.
 ///
@@ -32,7 +32,7 @@ pub struct Login {
     pub tls: Tls,
     /// How long each step of connecting may take. URL: `connect_timeout`, where 0 leaves the default.
     pub connect_timeout: Duration,
-    /// The URL that this was read from.
+    /// The URL that these settings came from, with its secrets masked.
     url: Option<MaskedUrl>,
     /// How the URL may spell its TLS options. Advice uses the first that has the mode.
     spellings: Vec<TlsSpelling>,
@@ -47,7 +47,7 @@ impl Login {
     pub const URL_KEYS: &'static [&'static str] =
         &["ca", "cert", "connect_timeout", "key", "password_file", "tls"];
 
-    /// No user, no password and no choice of TLS.
+    /// Creates a login without credentials or TLS settings.
     #[must_use]
     pub fn new(connect_timeout: Duration) -> Self {
         let (user, password, url, schemes) = (None, None, None, None);
@@ -63,7 +63,7 @@ impl Login {
         }
     }
 
-    /// Sets what a URL says, and removes those options from it. The TLS options may have one of these spellings, or
+    /// Reads the settings from a URL, and removes their options from it. TLS options may use one of these spellings, or
     /// [polylock's own](TlsSpelling::OWN).
     ///
     /// # Errors
@@ -83,7 +83,7 @@ impl Login {
         Ok(self)
     }
 
-    /// For servers that have one scheme without TLS and one with it. Call it after [`read`](Self::read).
+    /// Lets the URL's scheme enable TLS, as `rediss` does for `redis`. Call it after [`read`](Self::read).
     ///
     /// The scheme with TLS verifies the server unless an option says otherwise. An option can also turn TLS on for the
     /// other scheme.
@@ -95,14 +95,14 @@ impl Login {
         self.schemes = Some([plain.into(), secure.into()]);
         if url.scheme() == secure && *self.tls.mode.get_or_insert(TlsMode::Verify) == TlsMode::Off {
             let advice = self.advice(TlsMode::Off);
-            return Err(
-                url.invalid(&format!("its scheme asks for TLS and an option for none. For none, {advice}"))
-            );
+            return Err(url.invalid(&format!(
+                "its scheme requires TLS, but an option disables it. Without TLS, {advice}"
+            )));
         }
         Ok(self)
     }
 
-    /// The mode, for backends that use no TLS by default.
+    /// Returns the TLS mode, or [`TlsMode::Off`] if none was chosen.
     #[must_use]
     pub fn tls_mode(&self) -> TlsMode {
         self.tls.mode.unwrap_or(TlsMode::Off)
@@ -124,7 +124,7 @@ impl Login {
         Err(Error::invalid_input(format!("{problem}; {}", self.advice(TlsMode::Verify))))
     }
 
-    /// The URL that this was read from.
+    /// The URL that these settings came from, with its secrets masked.
     #[must_use]
     pub fn url(&self) -> Option<MaskedUrl> {
         self.url.clone()
@@ -162,7 +162,7 @@ impl Login {
         }
     }
 
-    /// Tells how to get this mode, for the end of an error: `use postgres://me:***@db/app?sslmode=disable`.
+    /// Returns advice on selecting a TLS mode, such as `use postgres://me:***@db/app?sslmode=disable`.
     #[must_use]
     pub fn advice(&self, mode: TlsMode) -> String {
         let (key, value) = self.option_for(mode);
@@ -183,13 +183,13 @@ impl Login {
         format!("use {url}")
     }
 
-    /// Tells how to trust another authority.
+    /// Returns advice on trusting another certificate authority, for an error message.
     #[must_use]
     pub fn advice_for_ca(&self) -> String {
         self.advice_for_files(&[(|s| s.ca, "/path/to/ca.pem")])
     }
 
-    /// Tells how to send a client certificate.
+    /// Returns advice on sending a client certificate, for an error message.
     #[must_use]
     pub fn advice_for_client_certificate(&self) -> String {
         self.advice_for_files(&[(|s| s.cert, "/path/to/client.pem"), (|s| s.key, "/path/to/client.key")])

@@ -4,7 +4,7 @@ use percent_encoding::percent_decode_str;
 
 const MASK: &str = "***";
 
-/// A URL as it was written, with `***` for its secrets. An error changes it into the URL that would work, and prints it.
+/// A URL as it was written, with `***` for its secrets. Error messages use it to suggest a corrected URL.
 ///
 /// ```
 /// # fn main() -> lock_core::Result<()> {

@@ -14,7 +14,7 @@ const MAX_FILE: u64 = 64 * 1024;
 pub enum Password {
     /// The password.
     Text(String),
-    /// A file that contains the password. A line end after it is ignored.
+    /// A file that contains the password. A trailing newline is ignored.
     File(PathBuf),
 }
 
@@ -30,7 +30,7 @@ pub fn hide_password(error: Error, password: Option<&str>, text: &str) -> Error 
 }
 
 impl Password {
-    /// Returns the password. Reads the file, if there is one, without the line end.
+    /// Returns the password. Reads the file, if there is one, without its trailing newline.
     ///
     /// # Errors
     ///
@@ -54,7 +54,7 @@ impl Password {
         }
     }
 
-    /// The password in this file.
+    /// Creates a password that is read from this file whenever it is needed.
     #[must_use]
     pub fn in_file(path: impl AsRef<Path>) -> Self {
         Self::File(path.as_ref().into())

@@ -6,11 +6,11 @@ use crate::{Result, backend::Url};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Tls {
-    /// `None` if nobody has chosen one. Each backend has a default.
+    /// The TLS mode, or `None` for the backend's default.
     pub mode: Option<TlsMode>,
     /// A PEM file with the certificates to trust. Without one, those of the system are trusted. URL: `ca`.
     pub ca: Option<PathBuf>,
-    /// How the client proves who it is. URL: `cert` and `key`.
+    /// The client certificate and its key. URL: `cert` and `key`.
     pub client: Option<ClientCertificate>,
 }
 
@@ -20,11 +20,11 @@ pub struct Tls {
 pub enum TlsMode {
     /// No TLS. URL: `off`.
     Off,
-    /// Like `Encrypt` if the server offers TLS, else like `Off`. Only SQL servers can be asked that.
+    /// Like `Encrypt` if the server offers TLS, else like `Off`. Only SQL servers support this negotiation.
     Prefer,
     /// TLS with any certificate. It protects against eavesdropping, not against a fake server. URL: `encrypt`.
     Encrypt,
-    /// The certificate must be trusted, but may be that of another host. URL: `verify-ca`.
+    /// The certificate must be trusted, but the host name is not checked. URL: `verify-ca`.
     VerifyCa,
     /// The certificate must be trusted, and name the host. URL: `verify`.
     Verify,
@@ -33,7 +33,7 @@ pub enum TlsMode {
 /// The PEM files of a client's certificate and its private key. Both may be the same file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientCertificate {
-    /// The certificate, and after it those of its intermediate authorities.
+    /// The certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
     /// The private key, without a passphrase.
     pub key: PathBuf,
@@ -42,15 +42,15 @@ pub struct ClientCertificate {
 /// The names of the TLS options in the URLs of some client, such as `sslmode` and `sslrootcert` of libpq.
 #[derive(Clone, Copy, Debug)]
 pub struct TlsSpelling {
-    /// The option of the mode.
+    /// The name of the option that selects the mode.
     pub mode: &'static str,
-    /// Its values, in any case. Advice uses the first one of each mode.
+    /// The accepted values, ignoring case. Error messages suggest the first value of each mode.
     pub modes: &'static [(&'static str, TlsMode)],
-    /// The option of [`Tls::ca`].
+    /// The name of the option for [`Tls::ca`].
     pub ca: &'static str,
-    /// The option of the client's certificate.
+    /// The name of the option for the client's certificate.
     pub cert: &'static str,
-    /// The option of the client's key.
+    /// The name of the option for the client's key.
     pub key: &'static str,
 }
 
@@ -101,7 +101,7 @@ impl Tls {
             (Some(certificate), key) => {
                 Some(ClientCertificate { key: key.unwrap_or_else(|| certificate.clone()), certificate })
             }
-            (None, Some(_)) => return Err(url.invalid("it has the key of a client, but not its certificate")),
+            (None, Some(_)) => return Err(url.invalid("it names a client key, but not its certificate")),
         };
         let mut modes = Vec::new();
         for spelling in spellings {

@@ -24,7 +24,7 @@ pub struct Url {
 }
 
 impl Url {
-    /// Parses a URL. White space around it is ignored, such as the line end of a variable that was made with `echo`.
+    /// Parses a URL. Surrounding white space, such as a trailing newline, is ignored.
     ///
     /// # Errors
     ///
@@ -92,7 +92,9 @@ impl Url {
 
     /// Parses the part of a server's URL before the options.
     ///
-    /// A password may have an `@`, and a `/` unless what stands before that is a valid list of servers.
+    /// A password may contain `@`. It may also contain `/`, unless the text before the slash looks like a list of
+    /// servers. Pass connection errors through [`Login::redact`](crate::backend::Login::redact) to protect such a
+    /// password.
     ///
     /// # Errors
     ///
@@ -102,7 +104,7 @@ impl Url {
         self.authority_by(split_login)
     }
 
-    /// Like [`authority`](Self::authority), for URLs whose path never has an `@`. Their password may have any `/`.
+    /// Like [`authority`](Self::authority), but the login ends at the last `@`. Use it if paths cannot contain `@`.
     ///
     /// # Errors
     ///
@@ -182,7 +184,7 @@ impl Url {
         read.map_err(|_| self.invalid(&format!("`{key}` must be a duration such as `2s`")))
     }
 
-    /// An error that says what is wrong with this URL. It does not repeat the URL.
+    /// Creates an error that describes a problem with this URL, without repeating the URL.
     #[must_use]
     pub fn invalid(&self, problem: &str) -> Error {
         Error::invalid_input(format!("invalid {} URL: {problem}", self.scheme()))

@@ -109,7 +109,7 @@ async fn wait(connection: &Connection, wanted: u16, batch: &[Request]) -> Result
     let query = connection.query_all(&commands, Moment::now());
     let answers = timeout(WAIT_TIMEOUT * 2, query).await.map_err(|_| {
         let text =
-            format!("Redis at {} did not answer whether its replicas know the lock", connection.server());
+            format!("Redis at {} did not confirm that its replicas have the lock", connection.server());
         Error::new(ErrorKind::Unavailable, text)
     })?;
     let mut answers = answers.map_err(|error| connection.error(&error))?;
@@ -135,6 +135,6 @@ fn is_held(connection: &Connection, answer: RedisResult<Value>) -> Result<()> {
     if answer.map_err(|error| connection.error(&error))? == Value::Int(1) {
         return Ok(());
     }
-    let text = format!("Redis at {} does not have the lock that it has granted", connection.server());
+    let text = format!("Redis at {} has lost a lock that it just granted", connection.server());
     Err(Error::new(ErrorKind::Unavailable, text))
 }

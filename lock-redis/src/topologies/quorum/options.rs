@@ -25,8 +25,8 @@ impl QuorumOptions {
     /// The options that can be set in a URL, besides those of [one server](RedisOptions::URL_KEYS).
     pub const URL_KEYS: &'static [&'static str] = &["max_lease"];
 
-    /// Three servers, five, or another odd number. They must be independent: no replicas of each other, and on
-    /// different machines.
+    /// Creates options for an odd number of servers, at least three. They must not replicate each other, and must
+    /// run on different machines.
     ///
     /// # Errors
     ///
@@ -42,7 +42,7 @@ impl QuorumOptions {
             return Err(Error::invalid_input(text));
         }
         if servers.iter().any(|server| server.replicas > 0) {
-            return Err(Error::invalid_input("the servers of a Redis quorum have no `replicas`"));
+            return Err(Error::invalid_input("a Redis quorum does not support `replicas`"));
         }
         Ok(Self { servers, max_lease: Duration::from_mins(1) })
     }
@@ -70,7 +70,7 @@ impl QuorumOptions {
         })
     }
 
-    /// Sets the longest lease that any client of these servers uses: its `ttl` and `grace`. Default: 1 minute. URL:
+    /// Sets the longest lease that any client of these servers uses (`ttl` plus `grace`). Default: 1 minute. URL:
     /// `max_lease`.
     ///
     /// For this time after a restart, a server that does not keep its data grants no locks, because it may have
