@@ -1,8 +1,14 @@
 //! Backups and restores of the database that contains the locks.
 
-use std::{process::Command, time::Duration};
+use std::{
+    process::Command,
+    time::{Duration, Instant},
+};
 
-use lock_core::backend::{Backend, Renewal, Shares};
+use lock_core::{
+    Locks, Options,
+    backend::{Backend, Renewal, Shares},
+};
 use tokio::time::timeout;
 
 use crate::support::{Kind, Server, TIMEOUT, busy, held, lasting};
@@ -26,6 +32,28 @@ async fn the_table_lock_of_a_backup_is_named_with_the_ways_out(kind: Kind) {
         sqlx::raw_sql("UNLOCK TABLES").execute(&mut backup).await.unwrap();
         assert!(matches!(backend.renew(&ours).await.unwrap(), Renewal::Kept(_)));
     }
+}
+
+on_both!(a_single_try_outlasts_a_short_table_lock_and_names_a_long_one);
+async fn a_single_try_outlasts_a_short_table_lock_and_names_a_long_one(kind: Kind) {
+    let server = Server::start(kind, &[]);
+    // This is shorter than the four waits together, so each wait must restart the timeout.
+    let request_timeout = Duration::from_millis(3900);
+    let options = Options::default().with_ttl(4 * TIMEOUT).with_request_timeout(request_timeout);
+    let locks = Locks::with_options(server.backend().await, options).unwrap();
+    let (first, second) = (locks.lock("a").unwrap(), locks.lock("b").unwrap());
+    let mut backup = server.application().await;
+    sqlx::raw_sql("LOCK TABLES polylock READ").execute(&mut backup).await.unwrap();
+
+    let since = Instant::now();
+    let error = first.try_acquire().await.unwrap_err();
+    assert!(error.to_string().contains("--single-transaction"), "{error}");
+    assert!(since.elapsed() >= request_timeout, "gave up after {:?}", since.elapsed());
+
+    let unlock = sqlx::raw_sql("DO SLEEP(1.5); UNLOCK TABLES").execute(&mut backup);
+    let (unlocked, guard) = tokio::join!(unlock, second.try_acquire());
+    unlocked.unwrap();
+    assert!(guard.unwrap().is_some());
 }
 
 /// The renewal of a short lease times out in less than the second for which other statements wait.

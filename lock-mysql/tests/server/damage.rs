@@ -102,6 +102,42 @@ async fn each_damage_fails_a_request_and_has_a_repair_that_works(kind: Kind) {
     assert!(matches!(&findings[..], [one] if one.problem.contains("column `evicted`")), "{findings:#?}");
 }
 
+on_both!(an_extra_unique_key_is_refused_only_if_two_rows_can_collide_on_it);
+async fn an_extra_unique_key_is_refused_only_if_two_rows_can_collide_on_it(kind: Kind) {
+    let server = Server::start(kind, &[]);
+    server.sql(&server.options().migration());
+    for (table, columns) in [
+        ("polylock", "(owner)"),
+        ("polylock", "(name(2))"),
+        ("polylock", "(tenant), ADD tenant INT DEFAULT 1"),
+        ("polylock", "(copied), ADD copied BIGINT AS (fence) STORED"),
+        ("polylock_queue", "(name, label)"),
+    ] {
+        server.sql(&format!("ALTER TABLE {table} ADD UNIQUE KEY extra {columns}"));
+        assert_names(&MysqlBackend::connect(server.options()).await.expect_err(columns), table);
+        server.sql(&format!("ALTER TABLE {table} DROP KEY extra"));
+    }
+
+    server.sql(
+        "ALTER TABLE polylock ADD id SERIAL, ADD note INT UNIQUE, ADD UNIQUE KEY (fence, name);
+         ALTER TABLE polylock_queue ADD id SERIAL, ADD UNIQUE KEY (owner, name);
+         ALTER TABLE polylock_share ADD id SERIAL;
+         ALTER TABLE polylock_record ADD id CHAR(36) NOT NULL UNIQUE;
+         ALTER TABLE polylock_record ALTER id SET DEFAULT (UUID())",
+    );
+    let backend = server.backend().await;
+    for name in ["a", "b"] {
+        let (first, second) = (lasting(name), lasting(name));
+        let token = held(&backend, &first).await.token;
+        written(&backend, &first, "").await;
+        busy(&backend, &second).await;
+        backend.release(&first).await.unwrap();
+        assert!(held(&backend, &second).await.token > token);
+        held(&backend, &lasting("shared").sharing(Shares::ONE)).await;
+    }
+    assert_eq!(backend.server_info().await.unwrap().findings, []);
+}
+
 on_both!(a_changed_key_gives_no_second_holder_before_the_catalog_is_read_again);
 async fn a_changed_key_gives_no_second_holder_before_the_catalog_is_read_again(kind: Kind) {
     let server = Server::start(kind, &[]);

@@ -9,7 +9,7 @@ use lock_conformance::{
 };
 use lock_core::{
     Locks, Result,
-    backend::{Backend, RecordWrite, Renewal, Written},
+    backend::{Backend, RecordWrite, Release, Renewal, Written},
     state::RecordVersion,
 };
 use lock_postgres::{Fence, PostgresBackend};
@@ -275,13 +275,31 @@ async fn a_holder_replaces_a_record_that_is_ahead_of_the_tokens() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_with_a_new_name_is_reported_with_the_ways_out() {
-    let server = Postgres::start(&[]).unwrap();
-    let backend = connect(&server, "locks").await.unwrap();
-    server.sql("ALTER INDEX polylock.locks_pkey RENAME TO other").unwrap();
-    let error = backend.acquire(&claim("a")).await.unwrap_err();
-    assert!(error.is_transient() && error.to_string().contains("restart this client"), "{error}");
-    held(&connect(&server, "locks").await.unwrap(), &claim("b")).await;
-    server.sql("ALTER INDEX polylock.other RENAME TO locks_pkey").unwrap();
+async fn a_running_client_follows_a_key_that_is_renamed_or_replaced() {
+    let server = &with_old_procedures();
+    let backend = connect(server, "guest").await.unwrap();
+    let rename = |old: &str, new: &str| {
+        server.sql(&format!("ALTER INDEX polylock.{old} RENAME TO {new}")).unwrap();
+    };
+    warm_up(&backend, "a").await;
+    let ours = claim("a").fresh(true);
+    rename("locks_pkey", "key_1");
+    let token = held(&backend, &ours).await.token;
+    rename("key_1", "key_2");
+    assert!(matches!(backend.renew(&ours).await.unwrap(), Renewal::Kept(_)));
+    rename("records_pkey", "key_3");
+    let write = RecordWrite::new("", *b"done", RecordVersion::new(token, 1));
+    assert_eq!(backend.write_record(&ours, &write).await.unwrap(), Written::Written);
+    rename("shared_claims_pkey", "key_4");
+    held(&backend, &reader("b")).await;
+    rename("queue_pkey", "key_5");
+    assert_eq!(backend.release(&ours).await.unwrap(), Release::Removed);
+    busy(&backend, &claim("b").queued(false)).await;
+
+    // The prepared statements use the new name, and still notice when the key is dropped.
+    warm_up(&backend, "a").await;
+    server.sql("ALTER TABLE polylock.locks DROP CONSTRAINT key_2").unwrap();
+    assert_names_repair(backend.acquire(&claim("a").fresh(true)).await, "locks");
+    repair(server);
     held(&backend, &claim("a")).await;
 }
