@@ -9,6 +9,7 @@ use crate::{
     statements::{
         layout::{FENCES, LOCKS, Layout, QUEUES, RECORDS, SHARES},
         table::Table,
+        table_check::unsafe_keys,
     },
 };
 
@@ -46,10 +47,11 @@ async fn inspect(
     layout: &Layout,
 ) -> sqlx::Result<Option<Damage>> {
     let (name, text) = (layout.name(table), on_one_line(include_str!("../statements/describe_layout.sql")));
-    let query = on_primary(with_literals(&text, &[name.as_str(); 4]).0);
+    let query = on_primary(with_literals(&text, &[&name, &name, &unsafe_keys(table, layout), &name]).0);
     let Some(row) = query.fetch_optional(connection).await? else { return Ok(None) };
     let field = |index: usize| row.try_get_unchecked::<Option<&str>, _>(index).map(Option::unwrap_or_default);
-    let (engine, columns, indexes, key) = (field(0)?, field(1)?, field(2)?, field(3)?);
+    let (engine, columns, indexes) = (field(0)?, field(1)?, field(2)?);
+    let has_unsafe_key = row.try_get_unchecked::<i64, _>(3)? != 0;
     let lacks = |list: &str, wanted: &str| !list.split(',').any(|item| item == wanted);
 
     Ok(if let Some(column) = layout.columns.split(',').find(|column| lacks(columns, column)) {
@@ -58,7 +60,7 @@ async fn inspect(
             &format!("has no column `{column}`"),
             "add the column as `polylock schema` defines it",
         ))
-    } else if key != layout.key || lacks(indexes, "PRIMARY") {
+    } else if has_unsafe_key || lacks(indexes, "PRIMARY") {
         Some(Damage::of_key(table, layout))
     } else if !engine.eq_ignore_ascii_case("InnoDB") {
         let repair = format!("run: ALTER TABLE `{name}` ENGINE=InnoDB;");
@@ -72,7 +74,7 @@ async fn inspect(
 }
 
 impl Damage {
-    /// The primary key is missing or changed. The table may contain duplicates, so the repair copies it.
+    /// The primary key is missing, or a key is unsafe. The table may contain duplicates, so the repair copies it.
     ///
     /// The text contains no `DROP`, because a console would run that even after the copy has failed.
     pub(crate) fn of_key(table: &Table, layout: &Layout) -> Self {
@@ -82,7 +84,9 @@ impl Damage {
              IGNORE INTO `{name}` SELECT {columns} FROM polylock_damaged ORDER BY {newest_first}; Keep the table \
              polylock_damaged until that INSERT has succeeded"
         );
-        Self::new(&name, &format!("does not have PRIMARY KEY ({key}) as its only unique key"), &repair)
+        let problem =
+            format!("does not have PRIMARY KEY ({key}), or has another unique key on which rows can collide");
+        Self::new(&name, &problem, &repair)
     }
 
     fn new(name: &str, problem: &str, repair: &str) -> Self {

@@ -5,7 +5,7 @@ use crate::statements::table::Table;
 pub(crate) struct Layout {
     /// The end of the table's name.
     pub(crate) suffix: &'static str,
-    /// The columns of the primary key, which must be the only unique key.
+    /// The columns of the primary key.
     pub(crate) key: &'static str,
     pub(crate) columns: &'static str,
     /// The name and the columns of a secondary index that the statements force.

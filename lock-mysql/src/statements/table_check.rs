@@ -33,6 +33,13 @@ pub(crate) fn complete(table: &Table, layouts: &[&Layout]) -> String {
     format!("SET {}, {}", primary_keys(table, layouts), catalog("@unused", table, layouts))
 }
 
+/// Returns a query that finds a changed primary key, and unique keys on which different rows can collide.
+pub(crate) fn unsafe_keys(table: &Table, layout: &Layout) -> String {
+    let (name, key_length) = (layout.name(table), layout.key.split(',').count().to_string());
+    let text = on_one_line(include_str!("unsafe_keys.sql"));
+    with_literals(&text, &[layout.key, &name, layout.key, &key_length, &name, layout.columns]).0
+}
+
 /// Returns assignments that fail if a table has no primary key.
 fn primary_keys(table: &Table, layouts: &[&Layout]) -> String {
     let probe = |name| format!("@unused = (SELECT 0 FROM `{name}` FORCE INDEX (PRIMARY) WHERE FALSE)");
@@ -42,10 +49,8 @@ fn primary_keys(table: &Table, layouts: &[&Layout]) -> String {
 /// Returns an assignment of the current time to `variable`. A damaged table adds a second row, which makes it fail.
 fn catalog(variable: &str, table: &Table, layouts: &[&Layout]) -> String {
     let text = on_one_line(include_str!("check_catalog.sql"));
-    let query = |layout: &&Layout| {
-        let name = layout.name(table);
-        with_literals(&text, &[&name, layout.key, &name]).0
-    };
+    let query =
+        |layout: &&Layout| with_literals(&text, &[&unsafe_keys(table, layout), &layout.name(table)]).0;
     let damage = layouts.iter().map(query).collect::<Vec<_>>().join(" UNION ALL ");
     format!("{variable} = (SELECT UNIX_TIMESTAMP() UNION ALL {damage})")
 }
