@@ -35,6 +35,12 @@ use crate::{
     statements::Dialect,
 };
 
+/// How often a single try is repeated while the table is locked, so that it outlasts a short backup.
+///
+/// Each attempt waits a second (see `session.sql`). One longer wait would exceed the request timeout, whose error cannot
+/// name the cause. If only the row is locked, `checkout_for` ends the first retry.
+const TABLE_LOCK_RETRIES: u32 = 3;
+
 // Acquire
 impl Requests {
     /// Acquires the lock, or enters the queue. `since` is a time before the call. The lease counts from then,
@@ -50,7 +56,10 @@ impl Requests {
         if !is_shared(claim) && !self.contended.contains(&claim.name) {
             self.releases.wait_for(&claim.name, self.background().runtime()).await;
         }
-        self.retry(Retries::IDEMPOTENT.about(claim), || self.try_acquire(claim, since, pending)).await
+        // The engine retries a waiting claim until the caller's deadline.
+        let count = if claim.queue { 0 } else { TABLE_LOCK_RETRIES };
+        let retries = Retries::IDEMPOTENT.about(claim).after_lock_timeout(count);
+        self.retry(retries, || self.try_acquire(claim, since, pending)).await
     }
 
     /// Takes a free lock with `acquire.sql`, and falls back to the transaction if that matches no row.

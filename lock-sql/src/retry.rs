@@ -4,7 +4,7 @@ use lock_core::{
     backend::{Address, Claim},
 };
 
-use crate::{Class, Connector, Dialect, Failure, Pools, is_shared};
+use crate::{Class, Connector, Dialect, Failure, Pools, is_shared, round_trips::round_trip_done};
 
 /// Repeats the requests of a backend where that is safe.
 #[async_trait]
@@ -74,7 +74,9 @@ pub trait Retry: Sync {
             }
             Class::LockedRow => {
                 self.pools().locked_rows().timed_out();
-                return Err(failure.into_error(self.server()));
+                // The server has answered, so a retry gets a new timeout.
+                round_trip_done();
+                &mut retries.after_lock_timeout
             }
             _ => return Err(self.explain(failure).await),
         };
@@ -88,6 +90,7 @@ pub trait Retry: Sync {
 pub struct Retries {
     after_disconnect: u32,
     after_rollback: u32,
+    after_lock_timeout: u32,
     /// Whether the request needs the table of records besides those of locks.
     pub records: bool,
     /// Whether it needs the table of shared claims.
@@ -97,7 +100,7 @@ pub struct Retries {
 impl Retries {
     /// For a request that returns the same if it is repeated.
     pub const IDEMPOTENT: Self =
-        Self { after_disconnect: 1, after_rollback: 5, records: false, shares: false };
+        Self { after_disconnect: 1, after_rollback: 5, after_lock_timeout: 0, records: false, shares: false };
 
     /// The same for a request about a record.
     pub const OF_RECORDS: Self = Self { records: true, ..Self::IDEMPOTENT };
@@ -109,5 +112,11 @@ impl Retries {
     #[must_use]
     pub fn about(self, claim: &Claim) -> Self {
         Self { shares: is_shared(claim), ..self }
+    }
+
+    /// Allows `count` retries after the server has timed out waiting for a locked table or row.
+    #[must_use]
+    pub fn after_lock_timeout(self, count: u32) -> Self {
+        Self { after_lock_timeout: count, ..self }
     }
 }
