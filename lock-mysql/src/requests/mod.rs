@@ -36,7 +36,11 @@ use crate::{
         pending_acquires::PendingAcquires,
         transaction::{Committed, Transaction, put_back_after},
     },
-    schema::{damage, setup::create_tables, unused_rows::delete_unused},
+    schema::{
+        damage,
+        setup::{create_tables, may_retry},
+        unused_rows::delete_unused,
+    },
     statements::{Statements, locked_rows::locked_rows},
 };
 
@@ -155,7 +159,12 @@ impl Retry for Requests {
         let created =
             create_tables(&mut connection, pool.connector(), table, more.into_iter().flatten().collect())
                 .await;
-        created.map_err(|failure| failure.into_error(self.server()))?;
+        // After a conflict, the request is retried, and comes back here if its table is still missing.
+        if let Err(failure) = created
+            && !may_retry(&failure)
+        {
+            return Err(failure.into_error(self.server()));
+        }
         connection.put_back();
         Ok(())
     }

@@ -48,8 +48,7 @@ pub(crate) async fn set_up(pools: &Pools, table: &Table) -> Result<(Guarantees, 
         let mut retries_left = RETRIES;
         let (guarantees, statements) = loop {
             match prepare(&mut connection, connector, table).await {
-                // Galera can report a conflict while other clients create the tables. Every step is safe to repeat.
-                Err(failure) if failure.class() == Class::Conflict && retries_left > 0 => retries_left -= 1,
+                Err(failure) if may_retry(&failure) && retries_left > 0 => retries_left -= 1,
                 outcome => break outcome?,
             }
         };
@@ -58,6 +57,12 @@ pub(crate) async fn set_up(pools: &Pools, table: &Table) -> Result<(Guarantees, 
         Ok::<_, Failure>((guarantees, statements))
     };
     Ok(tokio::try_join!(prepared, for_renewals)?.0)
+}
+
+/// Returns `true` for the failures that occur while other clients create the same tables, as on Galera. Every step of
+/// the setup is safe to repeat.
+pub(crate) fn may_retry(failure: &Failure) -> bool {
+    matches!(failure.class(), Class::Conflict | Class::LockedRow)
 }
 
 async fn prepare(
@@ -101,14 +106,16 @@ pub(crate) async fn create_tables(
     // `IF NOT EXISTS` needs the right to create a table even if it exists.
     let existing = connector.step(existing_tables(connection, [table.locks(), &table.queues()])).await?;
     let text = if existing.len() < 2 { table.create_locks() + &more } else { more };
-    let created = match create(connection, connector, text).await {
-        // Locks need no right on the table of fences.
-        Ok(()) => create(connection, connector, table.create_fences())
-            .await
-            .or_else(|failure| if failure.class() == Class::MissingRight { Ok(()) } else { Err(failure) }),
-        failed => failed,
+    // The table of fences comes first, because a retry creates nothing once the other tables exist.
+    let created = match create(connection, connector, table.create_fences()).await {
+        // Locks need no permission on that table.
+        Err(failure) if failure.class() != Class::MissingRight => Err(failure),
+        _ => create(connection, connector, text).await,
     };
     created.map_err(|failure| {
+        if may_retry(&failure) {
+            return failure;
+        }
         let error = failure.during("the table setup", connector.server());
         if error.kind() != ErrorKind::Denied {
             return error.into();
@@ -129,17 +136,7 @@ async fn create(
     if text.is_empty() {
         return Ok(());
     }
-    let mut retries_left = RETRIES;
-    loop {
-        match connector.step(sqlx::raw_sql(AssertSqlSafe(text.clone())).execute(&mut **connection)).await {
-            Err(failure)
-                if matches!(failure.class(), Class::Conflict | Class::LockedRow) && retries_left > 0 =>
-            {
-                retries_left -= 1
-            }
-            outcome => return outcome.map(drop),
-        }
-    }
+    connector.step(sqlx::raw_sql(AssertSqlSafe(text)).execute(&mut **connection)).await.map(drop)
 }
 
 /// Keeps an administrator from changing the tables of a replica.
