@@ -1,3 +1,6 @@
+use std::sync::Arc;
+
+use lock_core::backend::Mutex;
 use sqlx::AssertSqlSafe;
 
 use crate::{
@@ -12,32 +15,44 @@ use crate::{
 /// It casts the name of each key's index to `regclass`, which fails if there is no such index. That needs no extra round
 /// trip or permission, and it also protects calls of the procedures of earlier releases, which check nothing. The
 /// server parses a prepared statement again when an index of its table is dropped.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct KeyCheck(String);
+///
+/// The check also fails after an index was renamed. The request then [updates](Self::update) it and tries again.
+#[derive(Debug)]
+pub(crate) struct KeyCheck {
+    keys: &'static [Key],
+    condition: Mutex<Arc<str>>,
+}
 
 impl KeyCheck {
-    pub(crate) fn new(schema: &Schema, catalog: &Catalog, keys: &[Key]) -> Self {
+    pub(crate) fn new(schema: &Schema, catalog: &Catalog, keys: &'static [Key]) -> Self {
+        let check = Self { keys, condition: Mutex::default() };
+        check.update(schema, catalog);
+        check
+    }
+
+    /// Takes the names of the indexes from this catalog.
+    pub(crate) fn update(&self, schema: &Schema, catalog: &Catalog) {
         let exists = |key: &Key| {
             // A key that is created later gets PostgreSQL's default name.
             let index = catalog.index(*key).map_or_else(|| format!("{}_pkey", key.table), str::to_owned);
             format!("{}::regclass IS NOT NULL", text(&format!("{}.{index}", schema.quoted())))
         };
-        Self(keys.iter().map(exists).collect::<Vec<_>>().join(" AND "))
+        *self.condition.lock() = self.keys.iter().map(exists).collect::<Vec<_>>().join(" AND ").into();
     }
 
     /// A condition that either is true or raises an error.
-    pub(crate) fn condition(&self) -> &str {
-        &self.0
+    pub(crate) fn condition(&self) -> Arc<str> {
+        self.condition.lock().clone()
     }
 
     /// Adds the check to the argument of a call. A procedure that commits must be the only statement of its message.
     pub(crate) fn in_argument(&self, argument: &str) -> String {
-        format!("CASE WHEN {} THEN {argument} END", self.0)
+        format!("CASE WHEN {} THEN {argument} END", self.condition())
     }
 
     /// Appends the check to statements, and routes them to the primary. They have locked their tables by then, so a key
     /// cannot be dropped in between. If the check fails, the server rolls them back.
     pub(crate) fn after(&self, AssertSqlSafe(statements): AssertSqlSafe<String>) -> AssertSqlSafe<String> {
-        on_primary(&format!("{statements}; SELECT 1 WHERE NOT ({})", self.0))
+        on_primary(&format!("{statements}; SELECT 1 WHERE NOT ({})", self.condition()))
     }
 }

@@ -8,7 +8,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use lock_core::backend::{Claim, Hints};
+use lock_core::backend::{Claim, Hints, Mutex};
 use lock_sql::{Class, is_shared, lease_in_microseconds};
 use sqlx::{
     AssertSqlSafe, Postgres,
@@ -38,24 +38,43 @@ pub(crate) struct Prepared {
     /// The locks that this process got at once when it last asked. For others, a statement would cost a round trip
     /// before the procedure.
     uncontended: Hints<()>,
+    texts: Mutex<Texts>,
+}
+
+/// The SQL of the statements, which contains the name of the primary key.
+#[derive(Debug)]
+struct Texts {
     acquire: Arc<str>,
     release: Arc<str>,
     acquire_batch: Arc<str>,
     release_batch: Arc<str>,
 }
 
-impl Prepared {
-    pub(crate) fn new(statements: &Statements, is_on: bool) -> Self {
+impl Texts {
+    fn new(statements: &Statements) -> Self {
         // The subquery converts the owners once, and not for each row.
         let (names, owners) = ("$1", "(SELECT $2::uuid[])::uuid[]");
         Self {
-            is_on: is_on.into(),
-            uncontended: Hints::new(MAX_NAMES),
             acquire: statements.prepared(include_str!("statements/prepared/acquire.sql")),
             release: statements.prepared(include_str!("statements/prepared/release.sql")),
             acquire_batch: statements.acquire_many(names, owners, "$3", "$4").into(),
             release_batch: statements.release_many(names, owners).into(),
         }
+    }
+}
+
+impl Prepared {
+    pub(crate) fn new(statements: &Statements, is_on: bool) -> Self {
+        Self {
+            is_on: is_on.into(),
+            uncontended: Hints::new(MAX_NAMES),
+            texts: Mutex::new(Texts::new(statements)),
+        }
+    }
+
+    /// Rebuilds the SQL after [`Statements::update_keys`].
+    pub(crate) fn update_keys(&self, statements: &Statements) {
+        *self.texts.lock() = Texts::new(statements);
     }
 
     /// Counts a request that could be a prepared statement, and returns whether it is to be one.
@@ -107,23 +126,23 @@ impl Prepared {
 
     /// Returns the token, or no row if the procedure has to decide.
     pub(crate) fn acquire(&self, claim: &Claim) -> Query {
-        let query = query(&self.acquire).bind(claim.name.as_str()).bind(claim.owner.to_hex());
+        let query = query(&self.texts.lock().acquire).bind(claim.name.as_str()).bind(claim.owner.to_hex());
         query.bind(&*claim.label).bind(lease(claim))
     }
 
     /// Returns a row, or none if the procedure has to decide.
     pub(crate) fn release(&self, claim: &Claim) -> Query {
-        query(&self.release).bind(claim.name.as_str()).bind(claim.owner.to_hex())
+        query(&self.texts.lock().release).bind(claim.name.as_str()).bind(claim.owner.to_hex())
     }
 
     /// Does what [`Statements::acquire_batch`] does.
     pub(crate) fn acquire_batch(&self, claims: &[Claim]) -> Query {
-        with_claims(&self.acquire_batch, claims).bind(&*claims[0].label).bind(lease(&claims[0]))
+        with_claims(&self.texts.lock().acquire_batch, claims).bind(&*claims[0].label).bind(lease(&claims[0]))
     }
 
     /// Does what [`Statements::release_batch`] does.
     pub(crate) fn release_batch(&self, claims: &[Claim]) -> Query {
-        with_claims(&self.release_batch, claims)
+        with_claims(&self.texts.lock().release_batch, claims)
     }
 }
 

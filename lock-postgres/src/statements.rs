@@ -69,7 +69,7 @@ impl Statements {
         let deletions = deletions
             .into_iter()
             .filter(|(key, ..)| catalog.owns(key.table) && catalog.index(*key).is_some());
-        let check = |keys| KeyCheck::new(schema, catalog, keys);
+        let check = |keys: &'static [Key]| KeyCheck::new(schema, catalog, keys);
         let fresh_read = |file: &str| text(&(file.to_owned() + FAIL_ON_STANDBY));
         Self {
             schema: schema.clone(),
@@ -103,15 +103,16 @@ impl Statements {
         &self.schema
     }
 
-    /// Returns `true` if the keys in this catalog have the names that the statements check for.
-    pub(crate) fn knows_keys(&self, catalog: &Catalog) -> bool {
-        let check = |keys| KeyCheck::new(&self.schema, catalog, keys);
-        self.check_shares == check(Key::FOR_SHARES) && self.check_records == check(Key::FOR_RECORDS)
+    /// Makes the statements check for the keys under the names that they have in this catalog.
+    pub(crate) fn update_keys(&self, catalog: &Catalog) {
+        for check in [&self.check_row, &self.check_locks, &self.check_shares, &self.check_records] {
+            check.update(&self.schema, catalog);
+        }
     }
 
     /// Turns a file of the folder `statements/prepared` into a statement.
     pub(crate) fn prepared(&self, file: &str) -> Arc<str> {
-        with_literals(&self.schema.rename_in(&on_one_line(file)), &[self.check_row.condition()]).0.into()
+        with_literals(&self.schema.rename_in(&on_one_line(file)), &[&self.check_row.condition()]).0.into()
     }
 
     /// Returns the fencing token if the claim holds the lock, whether the lock is new, the place in the queue,
@@ -164,7 +165,7 @@ impl Statements {
 
     /// The statement of [`release_batch`](Self::release_batch), with these expressions.
     pub(crate) fn release_many(&self, names: &str, owners: &str) -> String {
-        with_literals(&self.release_batch, &[names, owners, self.check_row.condition()]).0
+        with_literals(&self.release_batch, &[names, owners, &self.check_row.condition()]).0
     }
 
     /// Returns whether the holder is evicted, or no row if the claim does not hold the lock.

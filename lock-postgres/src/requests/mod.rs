@@ -11,7 +11,7 @@ use std::sync::{Arc, atomic::AtomicBool};
 
 use async_trait::async_trait;
 use lock_core::{
-    Error, ErrorKind, Name, Result,
+    Name, Result,
     backend::{Address, Owner},
     guarantees::{Guarantees, Wakeup},
 };
@@ -119,15 +119,10 @@ impl Retry for Requests {
         let schema = self.statements.schema();
         let catalog = setup::create(&mut connection, pool.connector(), schema, keys).await?;
         connection.put_back();
-        if self.statements.knows_keys(&catalog) {
-            return Ok(());
-        }
-        let text = format!(
-            "a primary key in the schema {} has been renamed or replaced since polylock connected; give its index the \
-             old name with `ALTER INDEX ... RENAME TO`, or restart this client",
-            schema.quoted()
-        );
-        Err(Error::new(ErrorKind::Unavailable, text))
+        // The request may have failed only because the index of a key has a new name.
+        self.statements.update_keys(&catalog);
+        self.prepared.update_keys(&self.statements);
+        Ok(())
     }
 }
 
