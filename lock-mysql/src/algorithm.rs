@@ -320,7 +320,7 @@ impl Requests {
         if has_blocked_readers {
             let admit = async { self.release_shares(self.checkout_for(&claim.name).await?, claim).await };
             if let Err(error) = admit.await {
-                debug!(?error, "could not admit the shared claims that wait; they ask by themselves");
+                debug!(?error, "could not admit the waiting readers; they will poll");
             }
         }
         let was_there: i64 = row.try_get_unchecked(0)?;

@@ -24,7 +24,7 @@ use crate::{
     schema::setup::set_up,
 };
 
-/// Locks in a table of a MySQL or MariaDB server.
+/// A backend that keeps locks in a MySQL or MariaDB database.
 ///
 /// A lock is a row with its owner, its fencing token, and its deadline by the server's clock. The [crate's
 /// documentation](crate) says what is guaranteed, which permissions the user needs, and what operators see.

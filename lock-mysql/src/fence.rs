@@ -28,8 +28,8 @@ use crate::{
 /// [`MysqlOptions::migration`](crate::MysqlOptions::migration) creates.
 #[async_trait]
 pub trait Fence {
-    /// Returns an error if a later holder of the lock has called this in a transaction that was committed. Otherwise
-    /// this transaction can commit, and earlier holders get the error from now on.
+    /// Stores this guard's fencing token in the transaction, or fails if a later holder of the lock has committed a
+    /// larger token. Once you commit, this call fails for all earlier holders.
     ///
     /// Call it before the transaction reads what it will change. A later holder waits here until the transaction ends.
     ///
@@ -81,8 +81,7 @@ fn to_error(name: &str, error: sqlx::Error) -> Error {
         return damaged();
     }
     let (kind, text) = if failure.class() == Class::MissingObject {
-        let text =
-            "the database has no table `polylock_fence`; run the statements of `MysqlOptions::migration`";
+        let text = "the database has no table `polylock_fence`; run the SQL from `polylock schema` or `MysqlOptions::migration`";
         (ErrorKind::InvalidInput, text.to_owned())
     } else if failure.class() == Class::MissingRight {
         (ErrorKind::Denied, "the user may not use the table `polylock_fence`".to_owned())

@@ -32,8 +32,8 @@ pub struct MysqlOptions {
 }
 
 impl MysqlOptions {
-    /// The main options of a URL, besides those of [`Options`](lock_core::Options). The [crate's
-    /// documentation](crate) has all.
+    /// The main URL options of this backend, in addition to the common [`Options`](lock_core::Options). See the
+    /// [crate documentation](crate) for the others.
     pub const URL_KEYS: &'static [&'static str] = &[
         "ca",
         "cert",
@@ -52,7 +52,7 @@ impl MysqlOptions {
         "user",
     ];
 
-    /// A server on port 3306, without a password, and the table `polylock` in this database.
+    /// Creates options with the defaults: port 3306, no password, and the table `polylock`.
     #[must_use]
     pub fn new(host: impl Into<String>, database: impl Into<String>, user: impl Into<String>) -> Self {
         Self {
@@ -63,7 +63,7 @@ impl MysqlOptions {
         }
     }
 
-    /// Connects as the pool of an application does, with the options that it has at that time.
+    /// Reuses the login of your application's pool. Each new connection uses the pool's current connect options.
     ///
     /// Locks have connections of their own all the same. Their sessions have other settings, and user-level locks by
     /// which the server finds them, and the application must not find those in its connections.
@@ -142,8 +142,8 @@ impl MysqlOptions {
         self
     }
 
-    /// Uses TLS, and proves who the client is with the certificate and the key in these PEM files. They are read for
-    /// each new connection.
+    /// Enables TLS, and authenticates the client with the certificate and key in these PEM files. The files are
+    /// read again for each new connection.
     #[must_use]
     pub fn client_certificate(mut self, certificate: impl AsRef<Path>, key: impl AsRef<Path>) -> Self {
         self.sql.set_client(certificate.as_ref(), key.as_ref());
@@ -158,16 +158,16 @@ impl MysqlOptions {
         self
     }
 
-    /// Uses no TLS. A fake server at the same address, or anybody who listens, can learn the password: the
-    /// server chooses how a client logs in, and may ask for the password in plain text.
+    /// Disables TLS. An eavesdropper or a fake server can then learn the password, because a server may ask the
+    /// client to send it in plain text.
     #[must_use]
     pub fn without_tls(mut self) -> Self {
         self.sql.set_tls(TlsMode::Off, None);
         self
     }
 
-    /// Sets the table. The default is `polylock`. Four more tables have the same name with `_queue`, `_record`,
-    /// `_share` and `_fence` behind it.
+    /// Sets the name of the lock table, which is `polylock` by default. The other four tables use this name with
+    /// the suffixes `_queue`, `_record`, `_share` and `_fence`.
     ///
     /// # Errors
     ///
@@ -178,9 +178,9 @@ impl MysqlOptions {
         Ok(self)
     }
 
-    /// Sets how many requests can be sent at the same time, each on a connection of its own. The default is
-    /// 10. Renewals have as many connections again, and so have releases in the background. While a task
-    /// waits for a lock, there are two connections more.
+    /// Sets the maximum number of concurrent requests, each of which uses one connection. The default is 10. The
+    /// limit applies separately to ordinary requests, renewals and background releases, and does not include the
+    /// connections that receive notifications.
     ///
     /// # Errors
     ///
@@ -197,8 +197,8 @@ impl MysqlOptions {
         self
     }
 
-    /// Returns the statements that create the tables, to run them in a migration. Otherwise the first client
-    /// that needs a table creates it.
+    /// Returns the SQL that creates the tables, for use in your migrations. If you do not run it, polylock creates
+    /// each table when it first needs it.
     ///
     /// ```
     /// # use lock_mysql::MysqlOptions;
@@ -209,7 +209,8 @@ impl MysqlOptions {
         self.table.migration()
     }
 
-    /// The options with which the driver logs in. They are for polylock's benchmark, and no part of the API.
+    /// Returns the driver's connect options. This method exists for polylock's benchmark and is not part of the
+    /// API.
     #[doc(hidden)]
     pub async fn driver_options(&self) -> Result<MySqlConnectOptions> {
         let access = self.access();

@@ -13,8 +13,8 @@ use crate::{
     statements::table::Table,
 };
 
-/// Chooses a [`Scratch`] namespace: new tables, for which the user needs `CREATE` and `DROP` as well as the usual
-/// permissions, all on the whole database.
+/// Chooses new tables as a temporary [`Scratch`] namespace. The user needs `CREATE`, `DROP` and the usual
+/// permissions on the whole database.
 ///
 /// # Errors
 ///

@@ -6,7 +6,7 @@ use sqlx::PgPool;
 
 use crate::{PostgresOptions, connector::Connector, pool::Pools, requests::Requests, setup::set_up};
 
-/// Locks in a table of a PostgreSQL server.
+/// A backend that keeps locks in a PostgreSQL database.
 ///
 /// A lock is a row with its owner, its fencing token, and its deadline by the server's clock. The [crate's
 /// documentation](crate) says what is guaranteed, which rights the user needs, and what operators see.

@@ -143,7 +143,7 @@ impl lock_sql::Connector for Connector {
                 return Ok(Connection::Lent(lent));
             }
             // A rollback would erase a lock that is acquired there. Only the application may end its transaction.
-            debug!(in_transaction, "a connection of the application's pool is not fit for locks");
+            debug!(in_transaction, "a connection of the application's pool cannot be used for locks");
             lent.put_back();
         }
         Ok(Connection::own(self.connect_own().await?.0))

@@ -77,7 +77,7 @@ pub(crate) fn deny_other_protection() -> Result<()> {
     let demanded = demands.into_iter().find(|(name, value)| variable(name).is_some_and(|set| set == *value));
     match demanded.map(|(name, _)| name).or_else(|| any.into_iter().find(|name| variable(name).is_some())) {
         Some(name) => Err(Error::invalid_input(format!(
-            "polylock cannot give the protection that `{name}` asks for; unset it, and verify the server with \
+            "polylock does not support the security setting in `{name}`; unset it, and verify the server with \
              sslmode=verify-full"
         ))),
         None => Ok(()),
@@ -135,12 +135,12 @@ fn read_passwords(file: &Path) -> Option<String> {
     let metadata = fs::metadata(file).ok().filter(fs::Metadata::is_file)?;
     #[cfg(unix)]
     if std::os::unix::fs::MetadataExt::mode(&metadata) & 0o077 != 0 {
-        warn!(?file, "the file of passwords is ignored, because others have access to it; use `chmod 600`");
+        warn!(?file, "ignoring the password file, because other users can access it; use `chmod 600`");
         return None;
     }
     let contents = read_limited(file, MAX_PASSWORDS);
     let contents =
-        contents.inspect_err(|error| warn!(?file, %error, "the file of passwords is ignored")).ok()?;
+        contents.inspect_err(|error| warn!(?file, %error, "ignoring the unusable password file")).ok()?;
     Some(String::from_utf8_lossy(&contents).into())
 }
 

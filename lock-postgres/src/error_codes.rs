@@ -43,12 +43,12 @@ pub(crate) fn hint(code: &str) -> &'static str {
         // PgBouncer uses this code for all errors of its own.
         "08P01" => "; if a pooler or proxy is in front of the server, check its settings and its log",
         "28P01" => "; check the user and the password",
-        "3D000" => "; create the database, or name another one",
+        "3D000" => "; create the database, or correct its name in the URL",
         "53300" => {
             "; set a smaller `connections`, or allow more connections (`max_connections` needs a restart)"
         }
         "42703" | "42804" | "42809" | "23502" => {
-            "; the schema was not created by polylock: set another one with `schema`, in the URL of every client"
+            "; the schema was not created by polylock: choose another `schema` in the URL of every client"
         }
         "22P05" => "; use a database with the encoding UTF8",
         "55P03" => "; another transaction has locked the row",

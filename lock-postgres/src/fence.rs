@@ -28,8 +28,8 @@ use crate::{
 /// programs, call its function: `SELECT locks.fence('orders/42', 1797972442202579)`.
 #[async_trait]
 pub trait Fence {
-    /// Makes the transaction fail if a later holder of the lock has called this. Otherwise it can commit, and
-    /// earlier holders fail from now on.
+    /// Stores this guard's fencing token in the transaction, or aborts the transaction if a later holder of the
+    /// lock has committed a larger token. Once you commit, this call fails for all earlier holders.
     ///
     /// Call it before the transaction reads what it will change. A later holder waits here until the transaction
     /// ends. So set `idle_in_transaction_session_timeout` on the server, or a process that is stopped in the middle
@@ -63,11 +63,11 @@ impl Fence for Guard {
                     return Error::new(ErrorKind::Lost, text);
                 }
                 Some("3F000" | "42P01" | "42883") => {
-                    let text = "the database has no schema `polylock`; run the statements of `PostgresOptions::migration`";
+                    let text = "the database has no schema `polylock`; run the SQL from `polylock schema` or `PostgresOptions::migration`";
                     (ErrorKind::InvalidInput, text.to_owned())
                 }
                 Some("42P10") => return Key::FENCES.error(&Schema::default()),
-                Some("42501") => (ErrorKind::Denied, "the user may not fence transactions".to_owned()),
+                Some("42501") => (ErrorKind::Denied, "the user lacks the permissions for fenced transactions".to_owned()),
                 _ => {
                     let text = format!("PostgreSQL did not check the fencing token of the lock {name:?}");
                     (ErrorKind::Unavailable, text)

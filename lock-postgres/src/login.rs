@@ -172,7 +172,8 @@ impl Login {
 }
 
 impl PostgresOptions {
-    /// The options with which the driver logs in. They are for polylock's benchmark, and no part of the API.
+    /// Returns the driver's connect options. This method exists for polylock's benchmark and is not part of the
+    /// API.
     #[doc(hidden)]
     pub async fn driver_options(&self) -> Result<PgConnectOptions> {
         let login = Login::new(self)?;

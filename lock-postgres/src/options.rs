@@ -44,8 +44,8 @@ pub struct PostgresOptions {
 }
 
 impl PostgresOptions {
-    /// The main options of a URL, besides those of [`Options`](lock_core::Options). The [crate's
-    /// documentation](crate) has all.
+    /// The main URL options of this backend, in addition to the common [`Options`](lock_core::Options). See the
+    /// [crate documentation](crate) for the others.
     pub const URL_KEYS: &'static [&'static str] = &[
         "application_name",
         "ca",
@@ -72,7 +72,7 @@ impl PostgresOptions {
         "user",
     ];
 
-    /// A server on port 5432, without a password, and the schema `polylock` in this database.
+    /// Creates options with the defaults: port 5432, no password, and the schema `polylock`.
     #[must_use]
     pub fn new(host: impl Into<String>, database: impl Into<String>, user: impl Into<String>) -> Self {
         Self {
@@ -87,8 +87,8 @@ impl PostgresOptions {
         }
     }
 
-    /// Uses the connections of an application's pool to acquire and release locks: at most half of them at the same
-    /// time, and never more than 10.
+    /// Acquires and releases locks on the connections of your application's pool. polylock borrows at most half of
+    /// the pool at a time, and never more than 10 connections.
     ///
     /// Renewals, and notifications of tasks that wait, have connections of their own with the same options. So a lock
     /// is renewed even if the application has taken all connections of its pool.
@@ -205,8 +205,8 @@ impl PostgresOptions {
         self
     }
 
-    /// Uses TLS, and proves who the client is with the certificate and the key in these PEM files. They are read for
-    /// each new connection.
+    /// Enables TLS, and authenticates the client with the certificate and key in these PEM files. The files are
+    /// read again for each new connection.
     #[must_use]
     pub fn client_certificate(mut self, certificate: impl AsRef<Path>, key: impl AsRef<Path>) -> Self {
         self.sql.set_client(certificate.as_ref(), key.as_ref());
@@ -221,16 +221,16 @@ impl PostgresOptions {
         self
     }
 
-    /// Uses no TLS. A fake server at the same address, or anybody who listens, can learn the password: the
-    /// server chooses how a client logs in, and may ask for the password in plain text.
+    /// Disables TLS. An eavesdropper or a fake server can then learn the password, because a server may ask the
+    /// client to send it in plain text.
     #[must_use]
     pub fn without_tls(mut self) -> Self {
         self.sql.set_tls(TlsMode::Off, None);
         self
     }
 
-    /// Sets the schema that has the tables and procedures. The default is `polylock`. polylock does not create
-    /// them by itself beside other tables of the same names.
+    /// Sets the schema for polylock's tables and procedures, which is `polylock` by default. polylock creates
+    /// nothing in a schema where your own objects already use its names.
     ///
     /// # Errors
     ///
@@ -241,7 +241,8 @@ impl PostgresOptions {
         Ok(self)
     }
 
-    /// Receives notifications on this server. It must be the same database without a pooler in front of it.
+    /// Sets a separate address for notifications. It must lead to the same database, and bypass any pooler in
+    /// transaction mode.
     ///
     /// This is for programs that connect through a pooler in transaction mode. Such a pooler loses
     /// notifications, so waiting claims would poll.
@@ -251,9 +252,9 @@ impl PostgresOptions {
         self
     }
 
-    /// Sets how many requests can be sent at the same time, each on a connection of its own. The default is
-    /// 10. Renewals have as many connections again, and so have releases in the background. While a task
-    /// waits for a lock, there is one connection more.
+    /// Sets the maximum number of concurrent requests, each of which uses one connection. The default is 10. The
+    /// limit applies separately to ordinary requests, renewals and background releases, and does not include the
+    /// connections that receive notifications.
     ///
     /// # Errors
     ///
@@ -270,8 +271,8 @@ impl PostgresOptions {
         self
     }
 
-    /// Returns the statements that create the schema, to run them in a migration. Otherwise the first client
-    /// creates it.
+    /// Returns the SQL that creates the schema, for use in your migrations. If you do not run it, the first client
+    /// creates the schema.
     ///
     /// ```
     /// # use lock_postgres::PostgresOptions;

@@ -6,7 +6,7 @@ use crate::{connection::Connection, connector::Connector, error::is_about_the_re
 
 pub(crate) type Pools = lock_sql::Pools<Connector>;
 
-/// Connections for requests, one for each that is under way.
+/// Connections for requests, one for each that is in flight.
 pub(crate) type Pool = lock_sql::Pool<Connector>;
 
 pub(crate) type PooledConnection = lock_sql::PooledConnection<Connector>;

@@ -12,7 +12,7 @@ use crate::{
     sql_text::{on_one_line, on_primary},
 };
 
-/// Chooses a [`Scratch`] namespace: a new schema, for which the user needs the permission `CREATE` on the database.
+/// Chooses a new schema as a temporary [`Scratch`] namespace. The user needs `CREATE` on the database.
 ///
 /// # Errors
 ///

@@ -161,7 +161,7 @@ fn foreign(connector: &Connector, schema: &Schema, name: &str) -> Error {
 /// What to do if this user may not create what is missing.
 async fn remedy(connection: &mut PgConnection, schema: &Schema, catalog: &Catalog) -> sqlx::Result<String> {
     let migrate = "run the SQL from `polylock schema` (in a program: `PostgresOptions::migration`), and then grant the \
-                   rights that `polylock check` prints";
+                   permissions that `polylock check` prints";
     if !catalog.is_empty() {
         // No right lets a user replace the procedures of another one.
         return Ok(format!("to add what the schema lacks, let its owner {migrate}"));

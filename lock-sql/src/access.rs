@@ -36,24 +36,24 @@ pub enum Source<O> {
 }
 
 impl<D: Dialect> Access<D> {
-    /// Reads no file yet.
+    /// Stores the login settings. Password and certificate files are read later, for each connection.
     pub fn new(login: Login, source: Source<D::Options>) -> Self {
         Self { login, source, needs_relay: AtomicBool::new(false), relays: TaskTracker::new() }
     }
 
-    /// Waits until the relays have passed on the goodbyes of all connections. Call it after these were closed.
+    /// Waits until the TLS relays have forwarded their last messages. Call this after closing all connections.
     pub async fn close(&self) {
         self.relays.close();
         self.relays.wait().await;
     }
 
-    /// Who logs in, and how.
+    /// The user, password and TLS settings.
     pub fn login(&self) -> &Login {
         &self.login
     }
 
-    /// How to log in to this server. The password is read each time, so that it can be changed while the program
-    /// runs. By default, it leaves this machine only for a server whose certificate is verified.
+    /// Loads the current password and chooses the TLS mode for this server. By default, a password is sent to
+    /// another machine only if its certificate is verified.
     ///
     /// # Errors
     ///
@@ -86,7 +86,8 @@ impl<D: Dialect> Access<D> {
         self.open(target, |options| connect::<D>(adjust(options))).await
     }
 
-    /// Like [`connect`](Self::connect), but `open` makes the connection. The options are good for only one.
+    /// Like [`connect`](Self::connect), but lets `open` make the connection. The options that `open` receives are
+    /// valid for a single connection.
     ///
     /// # Errors
     ///
@@ -119,8 +120,8 @@ impl<D: Dialect> Access<D> {
         outcome.map_err(|failure| failure.into_login_error(target, &self.login))
     }
 
-    /// Options with which the driver can open one connection now. Connect once before, because only that shows whether
-    /// the driver takes the certificate of the server.
+    /// Returns driver options that are valid for a single connection. Call [`connect`](Self::connect) first, which
+    /// detects whether the driver accepts the server's certificate.
     ///
     /// # Errors
     ///
@@ -129,7 +130,7 @@ impl<D: Dialect> Access<D> {
         self.open(target, |options| async { Ok(options) }).await
     }
 
-    /// How the connections to this target are protected. `None` if they cross no network.
+    /// Returns the TLS mode that connections to this target use, or `None` if they do not cross a network.
     ///
     /// The server cannot tell: behind a pooler, it knows only the pooler's connection.
     pub async fn protection(&self, target: &Target) -> Option<TlsMode> {

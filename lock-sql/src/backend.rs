@@ -18,7 +18,8 @@ use crate::{
 /// What one try of a request returns.
 type Tried<R, T> = Result<T, Failure<<R as Retry>::Dialect>>;
 
-/// One try of each request of [`Backend`] that is about records and tokens. [`SqlBackend`] repeats it where that is safe.
+/// The requests of [`Backend`] for records and tokens. Each method makes one attempt, and [`SqlBackend`] retries it
+/// where that is safe.
 #[allow(missing_docs, reason = "`Backend` describes them")]
 pub trait RecordRequests: Retry {
     fn read_record(&self, name: &Name, key: &str)
@@ -32,7 +33,8 @@ pub trait RecordRequests: Retry {
     fn raise_token(&self, name: &Name, floor: FencingToken) -> impl Future<Output = Tried<Self, ()>> + Send;
 }
 
-/// The same for the other requests. `server_info` and `close` are not repeated.
+/// The requests of [`Backend`] that inspect and manage locks. [`SqlBackend`] retries all of them except
+/// `server_info` and `close`.
 #[allow(missing_docs, reason = "`Backend` describes them")]
 pub trait OperatorRequests: Retry {
     fn status(&self, name: &Name) -> impl Future<Output = Tried<Self, LockStatus>> + Send;
@@ -42,7 +44,7 @@ pub trait OperatorRequests: Retry {
     fn close(&self) -> impl Future<Output = ()> + Send;
 }
 
-/// Makes a backend of the requests to one kind of database.
+/// Implements [`Backend`] on top of the requests for one kind of database.
 pub struct SqlBackend<R: LockRequests + Renew> {
     requests: Arc<R>,
     locks: LockBatches<R>,
@@ -51,7 +53,7 @@ pub struct SqlBackend<R: LockRequests + Renew> {
 }
 
 impl<R: LockRequests + Renew> SqlBackend<R> {
-    /// Call it on the runtime on which the pools were opened.
+    /// Creates the backend. Call this on the runtime that opened the pools.
     ///
     /// # Errors
     ///

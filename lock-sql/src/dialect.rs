@@ -12,25 +12,25 @@ use sqlx::{ConnectOptions, error::DatabaseError};
 
 use crate::{Handshake, TlsStream};
 
-/// What differs between the databases when a client logs in, or gets an error.
+/// The database-specific parts of logging in and handling errors.
 #[async_trait]
 pub trait Dialect: fmt::Debug + Send + Sync + 'static {
     /// The driver's options for a connection.
     type Options: ConnectOptions<Connection: Sized + 'static>;
 
-    /// What errors call the server.
+    /// The name of the database product in error messages.
     const NAME: &'static str;
 
-    /// Tells what polylock does about an error of the server.
+    /// Classifies a server error, which determines how polylock handles it.
     fn class(error: &dyn DatabaseError) -> Class;
 
     /// Returns the code of an error, its kind, and a hint that is empty or begins with `; `.
     fn describe(error: &dyn DatabaseError) -> (String, ErrorKind, &'static str);
 
-    /// Sets what is given, and keeps the other options.
+    /// Applies the settings that are present, and leaves the other options unchanged.
     fn configure(options: Self::Options, settings: Settings<'_>) -> Self::Options;
 
-    /// The protection that these options ask for.
+    /// Returns the TLS mode of these options.
     fn mode(options: &Self::Options) -> TlsMode;
 
     /// Returns the address by which the driver finds a Unix socket in this folder, and the path of that socket. A
@@ -41,7 +41,7 @@ pub trait Dialect: fmt::Debug + Send + Sync + 'static {
     async fn start_tls(handshake: Handshake<'_>) -> io::Result<Option<TlsStream>>;
 }
 
-/// The groups of a server's errors that polylock tells apart.
+/// The kinds of server error that polylock handles differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Class {
@@ -51,11 +51,11 @@ pub enum Class {
     Conflict,
     /// Only the statement was ended, by another session or by a limit for its duration.
     Interruption,
-    /// Another transaction has kept a row locked for too long.
+    /// Another session has kept a row or table locked for too long.
     LockedRow,
     /// A schema, table or procedure does not exist.
     MissingObject,
-    /// The user lacks a right on a table.
+    /// The user lacks a permission on a table.
     MissingRight,
     /// The session that a statement should end does not exist.
     UnknownSession,
@@ -71,14 +71,14 @@ pub enum Class {
     RefusesTls,
 }
 
-/// What [`Dialect::configure`] sets.
+/// The settings that [`Dialect::configure`] applies.
 #[derive(Default)]
 pub struct Settings<'a> {
     /// The server. A host that begins with a slash is a Unix socket.
     pub server: Option<&'a Address>,
     /// The password.
     pub password: Option<&'a str>,
-    /// The protection.
+    /// The TLS mode.
     pub mode: Option<TlsMode>,
     /// The certificates to trust besides those of the system, in PEM format.
     pub ca: Option<Vec<u8>>,
@@ -108,7 +108,7 @@ pub fn is_local(server: &Address) -> bool {
         || server.host.parse().is_ok_and(is_loopback)
 }
 
-/// What errors call this server.
+/// Returns the name of this server for error messages.
 #[must_use]
 pub fn server_name<D: Dialect>(server: &Address) -> String {
     let place: &dyn fmt::Display = if is_socket(server) { &server.host } else { server };

@@ -14,14 +14,14 @@ pub(crate) const NO_TLS: &str = "server does not support TLS";
 /// Why a request failed.
 #[derive(Debug)]
 pub enum Failure<D> {
-    /// An error that the server returned, or that the connection failed.
+    /// The server returned an error, or the connection failed.
     Sql(sqlx::Error, PhantomData<D>),
     /// Anything else.
     Other(Error),
 }
 
 impl<D: Dialect> Failure<D> {
-    /// What polylock does about the error.
+    /// Returns the class of the error, which determines how polylock handles it.
     #[must_use]
     pub fn class(&self) -> Class {
         match self {
@@ -42,7 +42,7 @@ impl<D: Dialect> Failure<D> {
         matches!(self.class(), Class::Conflict | Class::Interruption | Class::LockedRow)
     }
 
-    /// The error that polylock returns. It contains the server's own text.
+    /// Converts the failure to a polylock error that includes the server's message.
     #[must_use]
     pub fn into_error(self, server: &Address) -> Error {
         self.during("a request", server)

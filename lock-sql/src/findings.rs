@@ -4,14 +4,16 @@ use std::time::Duration;
 
 use lock_core::backend::Finding;
 
-/// The pauses between the looks of a check at locked rows. Only what all looks find is reported.
+/// The pauses between the probes with which `polylock check` finds locked rows. A row is reported only if every
+/// probe finds it locked.
 pub const CHECK_PAUSES: [Duration; 3] =
     [Duration::from_millis(20), Duration::from_millis(100), Duration::from_millis(400)];
 
 /// A process may need this many connections for one lock that it waits for.
 const CONNECTIONS_OF_A_PROCESS: i64 = 4;
 
-/// The risk if the last fencing token is this many microseconds ahead of the server's clock.
+/// Returns a warning if the last fencing token is too far ahead of the server's clock. The difference is given in
+/// microseconds.
 #[must_use]
 pub fn clock_behind_tokens(microseconds: i64) -> Option<Finding> {
     let seconds = Duration::from_micros(u64::try_from(microseconds).ok()?).as_secs();
@@ -23,7 +25,7 @@ pub fn clock_behind_tokens(microseconds: i64) -> Option<Finding> {
     (seconds > 0).then(|| Finding::risk(problem, remedy))
 }
 
-/// The risk if a limit of connections is nearly reached. A limit below one means that there is none.
+/// Returns a warning if a connection limit is nearly reached. A limit below one means unlimited.
 #[must_use]
 pub fn few_connections(setting: &str, limit: i64, used: i64) -> Option<Finding> {
     let problem = format!(

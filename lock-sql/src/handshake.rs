@@ -9,7 +9,7 @@ use tokio::net::UnixStream;
 /// A connection to a server with TLS.
 pub type TlsStream = lock_tls::TlsStream<TcpStream>;
 
-/// What [`Dialect::start_tls`](crate::Dialect::start_tls) works with. Nothing was sent on either connection.
+/// The input of [`Dialect::start_tls`](crate::Dialect::start_tls). Nothing has been sent on either connection yet.
 pub struct Handshake<'a> {
     /// The connection from the driver.
     pub driver: &'a mut UnixStream,

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use lock_core::backend::{Claim, Lease, Moment, lease_in};
 
-/// The length of a lease as statements take it, rounded up.
+/// Converts the length of a lease to microseconds, rounding up.
 #[must_use]
 pub fn lease_in_microseconds(lease: Duration) -> u64 {
     lease_in(lease, Duration::from_micros(1))

@@ -16,7 +16,7 @@ use crate::{
 
 /// Acquires and releases the locks of [`LockBatches`].
 pub trait LockRequests: Retry + fmt::Debug + Send + 'static {
-    /// Keeps the release of a claim from being overtaken by its request to acquire.
+    /// Tracks an acquire in flight, so that it cannot take effect after the claim's release.
     type Pending: Send + Sync + 'static;
 
     /// Notes that these claims are about to ask for their locks. `sent` must be set when something is sent.
@@ -54,8 +54,8 @@ pub trait LockRequests: Retry + fmt::Debug + Send + 'static {
     ) -> impl Future<Output = Result<HashSet<Owner>, Failure<Self::Dialect>>> + Send;
 }
 
-/// Sends acquires and releases. Those that wait while others are under way share a statement and its commit, see
-/// [`Batches`].
+/// Sends acquires and releases. Requests that queue up while others are in flight share one statement and one
+/// commit; see [`Batches`].
 #[derive(Debug)]
 pub struct LockBatches<R: LockRequests> {
     statements: Statements<R>,

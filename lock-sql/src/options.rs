@@ -11,14 +11,14 @@ use lock_core::{
 pub struct SqlOptions {
     /// The database that has the tables.
     pub database: String,
-    /// Who logs in, and how.
+    /// The user, password and TLS settings.
     pub login: Login,
     /// How many requests can be sent at the same time.
     pub connections: u32,
 }
 
 impl SqlOptions {
-    /// No password, 10 connections, and 2 s to open one.
+    /// Creates options with the defaults: no password, 10 connections, and a connect timeout of 2 s.
     #[must_use]
     pub fn new(database: impl Into<String>, user: impl Into<String>) -> Self {
         let mut login = Login::new(Duration::from_secs(2));
@@ -38,7 +38,7 @@ impl SqlOptions {
         self.login.tls.mode.get_or_insert(TlsMode::Verify);
     }
 
-    /// Sets the protection, and the certificates to trust instead of those of the system.
+    /// Sets the TLS mode, and the CA certificates to trust instead of the system's.
     pub fn set_tls(&mut self, mode: TlsMode, ca: Option<&Path>) {
         (self.login.tls.mode, self.login.tls.ca) = (Some(mode), ca.map(Path::to_owned));
     }

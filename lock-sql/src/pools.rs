@@ -12,7 +12,7 @@ pub struct Pools<C: Connector> {
 }
 
 impl<C: Connector> Pools<C> {
-    /// Opens no connection yet.
+    /// Creates both pools without opening a connection.
     ///
     /// # Errors
     ///
@@ -40,8 +40,8 @@ impl<C: Connector> Pools<C> {
         &self.locked_rows
     }
 
-    /// Checks that the server can be reached, and that there is a connection for renewals. If the holder opened it
-    /// later, the processes that wait for its lock could have taken all that the server allows.
+    /// Checks that the server is reachable, and opens a connection for renewals. This happens before an acquire,
+    /// because waiting clients could later use up the server's connection limit.
     ///
     /// # Errors
     ///
@@ -63,7 +63,7 @@ impl<C: Connector> Pools<C> {
         start(self.here(), Duration::MAX, |_sent| request).await.map_err(runtime_shut_down)?
     }
 
-    /// Ends all connections with a goodbye.
+    /// Closes all connections gracefully.
     pub async fn close(&self) {
         let [application, background] = self.pools.both();
         tokio::join!(application.close(), background.close());

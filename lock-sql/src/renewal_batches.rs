@@ -18,7 +18,7 @@ use crate::{
 /// Renews the locks of [`RenewalBatches`].
 #[async_trait]
 pub trait Renew: fmt::Debug + Send + Sync + 'static {
-    /// That of the pool.
+    /// The type that opens the pool's connections.
     type Connector: Connector;
 
     /// The connections for renewals. They belong to polylock's background thread.

@@ -12,16 +12,16 @@ pub trait Retry: Sync {
     /// The database.
     type Dialect: Dialect;
 
-    /// What opens the connections.
+    /// The type that opens connections.
     type Connector: Connector;
 
-    /// The connections of the requests.
+    /// Returns the connection pools that the requests use.
     fn pools(&self) -> &Pools<Self::Connector>;
 
-    /// The server, for errors.
+    /// Returns the server's address for error messages.
     fn server(&self) -> &Address;
 
-    /// The table of shared claims, for errors.
+    /// Returns the name of the table of shared claims for error messages.
     fn shares_table(&self) -> String;
 
     /// Creates the tables that a request has not found.
@@ -85,7 +85,7 @@ pub trait Retry: Sync {
     }
 }
 
-/// How often a request is still repeated.
+/// The retries that a request has left.
 #[derive(Debug)]
 pub struct Retries {
     after_disconnect: u32,
@@ -93,22 +93,23 @@ pub struct Retries {
     after_lock_timeout: u32,
     /// Whether the request needs the table of records besides those of locks.
     pub records: bool,
-    /// Whether it needs the table of shared claims.
+    /// Whether the request needs the table of shared claims.
     pub shares: bool,
 }
 
 impl Retries {
-    /// For a request that returns the same if it is repeated.
+    /// The retries for a request that gives the same answer when it is repeated.
     pub const IDEMPOTENT: Self =
         Self { after_disconnect: 1, after_rollback: 5, after_lock_timeout: 0, records: false, shares: false };
 
-    /// The same for a request about a record.
+    /// The retries for an idempotent request that needs the table of records.
     pub const OF_RECORDS: Self = Self { records: true, ..Self::IDEMPOTENT };
 
-    /// For a request that returns something else if it has already run. After a disconnect that is unknown.
+    /// The retries for a request whose answer changes once it has run. It is not retried after a disconnect,
+    /// because it may have run already.
     pub const NOT_AFTER_DISCONNECT: Self = Self { after_disconnect: 0, ..Self::IDEMPOTENT };
 
-    /// The same for a request about this claim.
+    /// Records whether the request for this claim needs the table of shared claims.
     #[must_use]
     pub fn about(self, claim: &Claim) -> Self {
         Self { shares: is_shared(claim), ..self }

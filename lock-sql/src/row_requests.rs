@@ -45,7 +45,7 @@ pub trait RowRequests: Retry {
         unless_locked(self, name, || self.pools().here().checkout())
     }
 
-    /// The same for a renewal.
+    /// Like [`checkout_for`](Self::checkout_for), but returns a connection that is reserved for renewals.
     ///
     /// # Errors
     ///

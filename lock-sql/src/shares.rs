@@ -15,13 +15,13 @@ use lock_core::{
 
 use crate::{Class, Dialect, Failure};
 
-/// Returns `true` if the claim asks for a part of its lock.
+/// Returns `true` if the claim is for a shared lock or a semaphore permit.
 #[must_use]
 pub fn is_shared(claim: &Claim) -> bool {
     claim.shares != Shares::ALL
 }
 
-/// Returns `true` if the table of shared claims may know more about a lock than this status.
+/// Returns `true` if the lock may have readers or permits that this status does not list.
 #[must_use]
 pub fn may_be_shared(status: &LockStatus) -> bool {
     let stand_in = Some(Owner::from_bytes([0; 16]));

@@ -6,26 +6,26 @@ use lock_core::{
     state::{ClaimStatus, LockStatus},
 };
 
-/// What the server tells about a claim.
+/// A holder or waiter, as the server reports it.
 #[derive(Debug)]
 pub struct ClaimRow {
-    /// `None` if somebody else has stored it.
+    /// The claim's owner, or `None` if another program wrote the row.
     pub owner: Option<Owner>,
     /// The label of the claim.
     pub label: String,
     /// How many microseconds are left of its lease.
     pub remaining: Option<i64>,
-    /// `None` if the claim waits.
+    /// The fencing token, or `None` if the claim is waiting.
     pub token: Option<u64>,
     /// For how many microseconds it has held the lock.
     pub held_for: Option<i64>,
-    /// Whether it has to give up the lock.
+    /// Whether the holder has been evicted.
     pub evicted: bool,
     /// How much of the lock it asks for. `None` if it is exclusive.
     pub shares: Option<u64>,
 }
 
-/// The status of the lock that has these claims.
+/// Builds the status of a lock from its holders and waiters.
 #[must_use]
 pub fn lock_status(rows: Vec<ClaimRow>) -> LockStatus {
     let microseconds = |number: Option<i64>| u64::try_from(number?).ok().map(Duration::from_micros);

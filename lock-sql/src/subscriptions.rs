@@ -26,7 +26,7 @@ struct State<L, S> {
     failed_at: Option<Moment>,
 }
 
-/// The claim is notified until this is dropped.
+/// A waiting claim's registration for notifications. Dropping it unsubscribes the claim.
 #[derive(Debug)]
 pub struct Subscription<L, S> {
     listener: L,
@@ -64,7 +64,7 @@ impl<L: Clone + PartialEq, S> Subscriptions<L, S> {
         self.state.lock().subscribers.is_empty()
     }
 
-    /// How this process is notified now.
+    /// Returns the current listener, if there is one.
     pub fn listener(&self) -> Option<L> {
         self.state.lock().listener.clone()
     }
@@ -99,7 +99,7 @@ impl<L: Clone + PartialEq, S> Subscriptions<L, S> {
         self.state.lock().failed_at = None;
     }
 
-    /// Returns `true` if no claim waits. The next one needs a new listener then.
+    /// Forgets the listener and returns `true` if no claim is waiting. The next waiter then needs a new listener.
     pub fn close_if_unused(&self) -> bool {
         let mut state = self.state.lock();
         if state.subscribers.is_empty() {
@@ -110,7 +110,7 @@ impl<L: Clone + PartialEq, S> Subscriptions<L, S> {
 }
 
 impl<L, S> Subscription<L, S> {
-    /// How the process is notified.
+    /// Returns the listener that receives this subscription's notifications.
     pub fn listener(&self) -> &L {
         &self.listener
     }

@@ -5,14 +5,14 @@ use lock_core::{
 
 use crate::SqlOptions;
 
-/// The options that the clients of a database have in their URLs.
+/// The URL options that a database's other clients use, and how polylock treats them.
 ///
 /// An option that asks for protection is obeyed or refused. One that weakens nothing and is of no use is ignored.
 #[derive(Clone, Copy, Debug)]
 pub struct Syntax {
     /// The names of the TLS options. Advice uses the first that has the mode.
     pub spellings: &'static [TlsSpelling],
-    /// Further options about protection, with each value that is obeyed.
+    /// Other security options, each with its supported values.
     pub switches: &'static [(&'static str, &'static [(&'static str, Effect)])],
     /// The options that are ignored, separated by spaces.
     pub ignored: &'static str,
@@ -23,11 +23,11 @@ pub struct Syntax {
 /// What the value of an option asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// No TLS, or at least this protection.
+    /// Turns TLS off, or requires at least this mode.
     Mode(TlsMode),
     /// TLS, with a verified server unless another option chooses the mode.
     Tls,
-    /// Nothing that polylock does not do anyway.
+    /// Has no effect, because polylock already behaves this way.
     Nothing,
 }
 
@@ -43,8 +43,8 @@ const IGNORED: &str = "atomic_requests checkout_timeout conn_health_checks conn_
                        reconnect socket_timeout statement-cache-capacity statement_cache_size timeout";
 
 impl Syntax {
-    /// Removes the options that all SQL backends have from a URL, and those of other clients. `demand` is a protection
-    /// that something besides the URL asks for. The user is `None` and the database empty if the URL names none.
+    /// Consumes the common SQL options in a URL, and the options of other clients. `demand` is a TLS mode that is
+    /// required from outside the URL. If the URL omits them, the user is `None` and the database is empty.
     ///
     /// # Errors
     ///
@@ -95,7 +95,7 @@ impl Syntax {
 
         if !effects.is_empty() {
             let mode = strongest(login.tls.mode, &effects)
-                .ok_or_else(|| url.invalid("one of its settings asks for TLS, and another one for none"))?;
+                .ok_or_else(|| url.invalid("one option turns TLS on and another turns it off"))?;
             // Advice changes the mode. So it starts from a URL with the same meaning in which one option sets that.
             keys.extend(self.spellings.iter().map(|spelling| spelling.mode).chain(["tls"]));
             let value = |spelling: &TlsSpelling| spelling.modes.iter().find(|(_, its)| *its == mode);
@@ -162,7 +162,7 @@ fn strongest(chosen: Option<TlsMode>, effects: &[Effect]) -> Option<TlsMode> {
 
 fn cannot_obey(url: &Url, key: &str, unless: &str) -> lock_core::Error {
     let without = url.masked().without(&[key]);
-    url.invalid(&format!("polylock cannot obey `{key}`{unless}. If you do not need it, use {without}"))
+    url.invalid(&format!("polylock does not support `{key}`{unless}. If you do not need it, use {without}"))
 }
 
 /// Parses the part of a URL before its options.

@@ -2,14 +2,14 @@ use std::fmt;
 
 use lock_core::backend::{Address, TlsMode};
 
-/// One way to log in.
+/// The server, password and TLS mode of one login attempt.
 #[derive(Clone)]
 pub struct Target {
     /// The server. A host that begins with a slash is a Unix socket.
     pub server: Address,
     /// The password.
     pub password: Option<String>,
-    /// The protection. `None` keeps that of the application's pool.
+    /// The TLS mode. `None` keeps the mode of the application's pool.
     pub mode: Option<TlsMode>,
 }
 

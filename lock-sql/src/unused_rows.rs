@@ -13,7 +13,7 @@ use crate::{Connector, Pool, PooledConnection};
 /// After how many new rows old ones are deleted.
 const INTERVAL: u32 = 100;
 
-/// Has rows deleted that nobody has used for a long time, whenever this process has added many.
+/// Triggers the deletion of old rows after this process has added many new ones.
 #[derive(Debug, Default)]
 pub struct UnusedRows {
     added: AtomicU32,

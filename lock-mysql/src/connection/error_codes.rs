@@ -51,7 +51,7 @@ pub(crate) fn hint(number: u16) -> &'static str {
     match number {
         1040 | 1203 | 1226 => "; allow this user more connections, or set a smaller `connections`",
         1045 => "; check the user and the password, and whether the user needs a client certificate",
-        1049 => "; create the database, or name another one",
+        1049 => "; create the database, or correct its name in the URL",
         // The server has one code for a locked row and a locked table.
         1205 => {
             "; another transaction has locked the row, or a backup has locked the table. Run mysqldump or mariadb-dump \
@@ -60,14 +60,14 @@ pub(crate) fn hint(number: u16) -> &'static str {
         }
         9006 => "; add a rule to ProxySQL that sends all queries of this user to the primary",
         _ if suggests_damage(number) => {
-            "; a table of polylock may be damaged, or a restore may be running: `polylock check` names the repair"
+            "; a table of polylock may be damaged, or a restore may be running: run `polylock check` to see the fix"
         }
         1290 | 1792 | 1836 | 3100 => "; the server is read-only: connect to the primary",
         1665 => {
             "; set binlog_format to ROW or MIXED, first on the replicas (the binary log will grow faster)"
         }
         _ if kind(number) == ErrorKind::ForeignData => {
-            "; the table was not created by polylock: set another one with `table`"
+            "; the table was not created by polylock: choose another table with the `table` option"
         }
         _ => "",
     }

@@ -152,7 +152,7 @@ fn check_table(table: &Table, Existing { name, engine, comment }: &Existing) -> 
         let remedy = if comment == FORMAT {
             format!("stop all clients, and run: ALTER TABLE `{name}` ENGINE=InnoDB;")
         } else {
-            "set other tables with `table`".into()
+            "choose other tables with the `table` option".into()
         };
         let text = format!("`{name}` has the engine {engine:?}, but locks need InnoDB; {remedy}");
         return Err(Error::new(ErrorKind::Unsupported, text));
@@ -162,7 +162,7 @@ fn check_table(table: &Table, Existing { name, engine, comment }: &Existing) -> 
         let (locks, queues) = (table.locks(), table.queues());
         let text = format!(
             "`{locks}` or `{queues}` was created by another program or a later version of polylock: its comment is \
-             {comment:?}, not {FORMAT:?}; update polylock, or set other tables with `table`"
+             {comment:?}, not {FORMAT:?}; update polylock, or choose other tables with the `table` option"
         );
         return Err(Error::new(ErrorKind::ForeignData, text));
     }

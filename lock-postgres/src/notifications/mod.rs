@@ -82,7 +82,7 @@ impl Notifications {
         Some(connected)
     }
 
-    /// Ends the listener with a goodbye. Claims that wait ask again, and connect another one.
+    /// Closes the listener gracefully. Claims that wait ask again, and connect another one.
     pub(crate) async fn close(&self) {
         let _not_connecting = self.shared.connecting.lock().await;
         self.shared.tasks.close().await;

@@ -105,7 +105,7 @@ async fn protection_is_obeyed_or_refused() {
         ),
         ("PUBLIC PGSSLROOTCERT={files}/self-signed.pem postgres://{login}", "error: not signed"),
         ("postgres://client@{at}/locks?sslmode=require", "error: requires a TLS client certificate"),
-        ("postgres://{login}?sslmode=require&gssencmode=require", "error: cannot obey `gssencmode`"),
+        ("postgres://{login}?sslmode=require&gssencmode=require", "error: does not support `gssencmode`"),
     ];
     check(&with_tls(&certificates, "server"), &certificates, "ca.pem", &rows);
 }

@@ -140,7 +140,7 @@ impl<C: Connector> PooledConnection<C> {
         self.pool.put_back(self.connection);
     }
 
-    /// What the [`Connector`] has opened.
+    /// Returns the connection that the [`Connector`] opened.
     pub fn inner(&self) -> &C::Connection {
         &self.connection
     }

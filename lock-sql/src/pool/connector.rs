@@ -6,7 +6,7 @@ use lock_core::Result;
 /// Opens the connections of a [`Pool`](super::Pool).
 #[async_trait]
 pub trait Connector: fmt::Debug + Send + Sync + 'static {
-    /// What the pool keeps. It dereferences to the connection of the driver.
+    /// The connection type that the pool stores. It dereferences to the driver's connection.
     type Connection: DerefMut<Target: Sized> + fmt::Debug + Send + 'static;
 
     /// How long opening or testing a connection may take.
@@ -22,7 +22,7 @@ pub trait Connector: fmt::Debug + Send + Sync + 'static {
     /// Returns `true` if the server answers on this connection.
     async fn test(&self, connection: &mut Self::Connection) -> bool;
 
-    /// Ends a connection with a goodbye, so that the server does not log it as aborted.
+    /// Closes a connection gracefully, so that the server does not log it as aborted.
     async fn close(&self, _connection: Self::Connection) {}
 
     /// Whether the pool may use one connection more than its limit while all others are busy.
@@ -30,7 +30,7 @@ pub trait Connector: fmt::Debug + Send + Sync + 'static {
         true
     }
 
-    /// Returns a connection whose request has ended well, if it stays in the pool.
+    /// Decides whether to reuse a connection after a successful request, and returns it if so.
     fn keep(&self, connection: Self::Connection) -> Option<Self::Connection> {
         Some(connection)
     }

@@ -1,4 +1,4 @@
-//! Connections to the server, one for each request that is under way.
+//! Connections to the server, one for each request that is in flight.
 
 mod checkout;
 mod connector;
@@ -72,7 +72,8 @@ struct Idle<C> {
 }
 
 impl<C: Connector> Pool<C> {
-    /// A pool on the current runtime, with at most `max_connections` and a spare one, and as many for renewals.
+    /// Creates a pool on the current runtime. Ordinary requests and renewals can each use `max_connections`
+    /// connections and one spare.
     pub fn new(connector: Arc<C>, max_connections: u32) -> Arc<Self> {
         let max_connections = max_connections as usize;
         let permits = || Arc::new(Semaphore::new(max_connections));
@@ -101,7 +102,7 @@ impl<C: Connector> Pool<C> {
         })
     }
 
-    /// What opens its connections.
+    /// Returns the connector that opens this pool's connections.
     pub fn connector(&self) -> &C {
         &self.connector
     }
@@ -116,12 +117,12 @@ impl<C: Connector> Pool<C> {
         self.runtime_shut_down.is_cancelled()
     }
 
-    /// Ends all connections with a goodbye. Waits a short time for those that are in use. A later request opens a
-    /// new one.
+    /// Closes all connections gracefully, after waiting briefly for those in use. A later request opens a new
+    /// connection.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, some connections stay open, and one may end without a goodbye.
+    /// If the future is dropped, some connections stay open, and one may not be closed gracefully.
     pub async fn close(&self) {
         let closing = async {
             self.say_goodbye().await;

@@ -93,7 +93,7 @@ impl Notifications {
         Self { shared: Arc::new(shared) }
     }
 
-    /// How this process is notified now.
+    /// Returns the current listener, if there is one.
     pub(crate) fn listener(&self) -> Option<SessionLock> {
         self.shared.subscriptions.listener()
     }
@@ -131,7 +131,7 @@ impl Notifications {
         Some(connected)
     }
 
-    /// Ends the listener with a goodbye. Claims that wait ask again, and connect another one.
+    /// Closes the listener gracefully. Claims that wait ask again, and connect another one.
     pub(crate) async fn close(&self) {
         let _not_connecting = self.shared.connecting.lock().await;
         self.shared.tasks.close().await;
@@ -146,7 +146,7 @@ impl Drop for Notifications {
 }
 
 impl Subscription {
-    /// How the process is notified.
+    /// Returns the listener that receives this subscription's notifications.
     pub(crate) fn listener(&self) -> &SessionLock {
         self.subscription.listener()
     }
