@@ -18,6 +18,8 @@ mod deploy;
 #[cfg(all(target_os = "linux", not(polylock_portable)))]
 mod environment;
 mod exclusion;
+#[cfg(feature = "bench")]
+mod generated_docs;
 mod holder;
 mod home;
 mod job_life;
