@@ -6,24 +6,27 @@ use lock_bench::PlanArguments;
 
 const HELP: &str = "\
 What is measured:
-  uncontended  one client acquires and releases one name: p50 and p99, client
-               and local server on one core
-  throughput   64 tasks, a name each: pairs a second, client CPU for each pair
-  hand-over    16 waiters on one name, in one process and in four: how fast the
-               lock goes to another waiter, how fairly, and that it never has
-               two holders
-  waiting      100 waiters on a name that is held: commands a second, CPU
-  holding      1,000 and 10,000 names, held and renewed: the same, memory, and
-               whether any is lost
-  crash        the holder is killed with SIGKILL: when the next one holds
+  uncontended  latency (p50, p99) of one client that acquires and releases one
+               lock; the client shares a core with a local server
+  throughput   acquire-release pairs per second, and client CPU time per pair,
+               with 64 tasks that each use their own lock
+  hand-over    how quickly and fairly one lock passes among 16 waiters, in one
+               process and in four, and whether it ever has two holders
+  waiting      commands per second and CPU time while 100 clients wait
+  holding      commands per second, CPU time, memory and lost locks while 1,000
+               or 10,000 locks are held
+  crash        time until the next client has the lock after SIGKILL
 
-By default each contender has 5 turns of 3 s, and a server takes about seven minutes. handover-within, \
-handover-between and holding-many choose one half of a workload. Kubernetes and S3 skip waiting, holding and crash.
+By default, each implementation runs for 5 rounds of 3 seconds, and a server takes about seven minutes. To select \
+half of a workload, name handover-within, handover-between or holding-many. Kubernetes and S3 skip waiting, \
+holding and crash.
 
-Beside our locks, \"cheapest\" sends the fewest requests that lock at all, without a fencing token and a queue, and \
-\"raw\" the requests of polylock without its batches, both on the bare driver. All take turns. The machine's noise is in every time; \
-what can be trusted is the ratio to the cheapest, and for hand-overs to the best other lock. Nothing else should run meanwhile, and the server should \
-be the one that will be used, as it will be configured: it is under full load for minutes.
+polylock takes turns with two baselines that use the server's driver directly. \"cheapest\" is a minimal lock \
+without fencing tokens or a queue, and \"raw\" sends polylock's requests without batching. Absolute times include \
+the noise of your machine, so rely on the ratio to \"cheapest\", or for hand-overs on the ratio to the best other \
+lock.
+
+The server is under full load for several minutes. Use an otherwise idle server with your production settings.
 
 The report opens with one table that compares your servers, and a conclusion. A difference within the noise is a tie.
 
@@ -33,12 +36,11 @@ them, and prints what was measured. Your user needs CREATE on a PostgreSQL datab
 SCAN on Redis, the verbs update, list and delete on Kubernetes Leases, and permission to list and delete on S3.
 
 Exit codes:
-  0      all was measured
-  1      some server or contender failed, and the rest was measured; a promise
-         was not kept: two held one lock, a held lock was lost, a take-over came
-         late; or a file cannot be written
-  2      usage: an argument or URL cannot be used, a file cannot be made
-  128+n  stopped by signal n; what was measured until then was printed
+  0      everything was measured
+  1      a server or an implementation failed, a file could not be written, or
+         a guarantee was broken (two holders, a lost lock, a late takeover)
+  2      an argument or URL is invalid, or a file cannot be created
+  128+n  interrupted by signal n; the results so far were printed
 
 Examples:
   polylock bench redis://127.0.0.1 --quick
@@ -48,26 +50,26 @@ Examples:
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = HELP)]
 pub(crate) struct Bench {
-    /// The servers, such as redis://127.0.0.1 or file:///var/lib/locks
+    /// URLs of the servers, such as redis://127.0.0.1 or file:///var/lib/locks
     ///
-    /// Other users of this machine see arguments: a URL with a password belongs into a file.
+    /// Other users can see your arguments, so put a URL with a password into a file.
     #[arg(value_name = "URL", required_unless_present = "url_file")]
     pub(crate) urls: Vec<String>,
-    /// A file that holds the URL of one more server; may be given again
+    /// Read the URL of another server from this file; can be repeated
     #[arg(long, value_name = "PATH")]
     pub(crate) url_file: Vec<PathBuf>,
     #[command(flatten)]
     pub(crate) plan: PlanArguments,
-    /// Let other lock libraries take part
+    /// Also measure other lock libraries
     ///
-    /// Some in Rust need a build with the Cargo feature "bench-peers"; those in Python and Java, the
-    /// interpreter and the library.
+    /// Some Rust libraries need a build with the Cargo feature "bench-peers". For Python and Java libraries, install
+    /// the runtime and the library first.
     #[arg(long)]
     pub(crate) peers: bool,
-    /// Write the results as JSON; with -, to standard output in place of the table
+    /// Write the results to this file as JSON; use - to print JSON instead of the table
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
-    /// Write a page with diagrams, for a browser
+    /// Write an HTML report with charts to this file
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
 }

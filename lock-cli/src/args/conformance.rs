@@ -10,7 +10,7 @@ use super::duration;
     allow(dead_code, reason = "this build only says how to add the suite")
 )]
 #[command(after_long_help = "\
-The suite tests each law that polylock relies on, and reports it as passed, failed or not tested. It takes a few \
+The suite tests each rule that polylock relies on, and reports it as passed, failed or not tested. It takes a few \
 minutes. For a quick test of your settings and permissions, use `polylock check`.
 
 The suite works under a unique prefix or in tables of its own, and removes them at the end, even after a failure or \
@@ -34,7 +34,7 @@ pub(crate) struct Conformance {
     /// How many connections the suite may use [default: half of those that are free, at most 48]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) connections: Option<u32>,
-    /// The ttl of the cases, from 100ms to 5s [default: 900ms, or more on a slow server]
+    /// The ttl of the locks in the tests, from 100ms to 5s [default: 900ms, or more on a slow server]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) ttl: Option<Duration>,
 }

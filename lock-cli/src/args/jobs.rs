@@ -7,15 +7,15 @@ use crate::runner::plan::Hold;
 
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "\
-A run that has begun goes on. The times that pass in the pause are not caught up. polylock 0.1.2 and earlier do not \
-obey a pause.")]
+A run that is already in progress continues. Runs that are missed during the pause are not made up. polylock 0.1.2 \
+and earlier ignore pauses.")]
 pub(crate) struct Pause {
     /// Name of the job
     pub(crate) name: String,
-    /// End the pause after this time [default: with `polylock resume`]
+    /// Resume the job after this time [default: wait for `polylock resume`]
     #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
     pub(crate) duration: Option<Duration>,
-    /// Tells people who has paused the job [default: USER@host:pid]
+    /// Name to record as the author of the pause [default: USER@host:pid]
     #[arg(long)]
     pub(crate) label: Option<String>,
     #[command(flatten)]
@@ -32,8 +32,9 @@ pub(crate) struct Resume {
 
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "\
-Its marks and its history stay for 100 days. A machine that still has the job repeats nothing, and lists it again with \
-its next run. A repeating job that comes back later waits for its next time.")]
+The server keeps the job's results for 100 days, so a machine that still has the job does not repeat finished \
+work. The job reappears in the list when it next runs. If you bring back a repeating job, it waits for its next \
+scheduled time.")]
 pub(crate) struct Forget {
     /// Name of the job
     pub(crate) name: String,
@@ -46,10 +47,12 @@ pub(crate) struct Forget {
 
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "\
-It copies the marks, the history and the pause of each job, and makes the fencing tokens of its lock larger than on the \
-source. Stop all clients of the source first. It sets nothing back, so you can repeat it. It exits with 1 if a lock was \
-busy, or if the target cannot raise its tokens. If a lock's own record has changed on both servers, it copies \
-everything else and exits with 69.")]
+This command copies each job's completed runs, history and pause, and raises its fencing tokens on the target \
+above those on the source. Stop all clients of the source first. Copying never undoes progress on the target, so \
+you can safely repeat it.
+
+The exit code is 1 if a lock was busy or the target cannot raise its tokens. If a lock's own record has changed on \
+both servers, everything else is copied and the exit code is 69.")]
 pub(crate) struct Copy {
     /// More locks to copy, besides those that `polylock jobs` lists
     #[arg(value_name = "NAME")]
@@ -73,45 +76,46 @@ pub(crate) struct Copy {
 
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "\
-Start it on any number of replicas. Each line runs once at each time, as with `polylock run --repeat`. HUP reads the file \
-again. After TERM, QUIT or USR1, no run begins, and those that have begun are finished. Outside a terminal, INT and WINCH \
-do the same.
+Start this command on any number of replicas. At each scheduled time, one of them runs the job.
 
-Comments above a line can give its job a name, and other options:
+HUP reloads the file. After TERM, QUIT or USR1, polylock starts no more runs and waits for those in progress. \
+Outside a terminal, INT and WINCH have the same effect.
+
+Comments above a line set the name and the options of its job:
 
   CRON_TZ=Europe/Berlin
   # name: backup
   # polylock: --attempts 3 --retry-after 1m --timeout 4h
   30 2 * * *  pg_dump app > /tmp/app.sql && upload /tmp/app.sql
 
-Without a name, the command gives one, so a changed command is a new job.")]
+By default, a job's name is derived from its command, so editing the command creates a new job.")]
 pub(crate) struct Cron {
     /// A file in the format of crontab(5)
     pub(crate) file: PathBuf,
-    /// Print the command, user, retries and next times of each job, and exit; this needs no server
+    /// Show each job's command, user, retries and next scheduled times, without connecting or running anything
     #[arg(long)]
     pub(crate) check: bool,
-    /// Expect a user name before each command, as in /etc/crontab [default: if the file evidently has them]
+    /// Expect a user name before each command, as in /etc/crontab [default: detect clear cases]
     #[arg(long)]
     pub(crate) system: bool,
     /// The program that the file was written for [default: cron, with warnings where the others differ]
     #[arg(long, value_name = "NAME")]
     pub(crate) dialect: Option<Dialect>,
-    /// Put this before each name, so that applications can share a server
+    /// Prefix for all job names, so that several applications can share a server
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     pub(crate) prefix: String,
-    /// Time zone of the lines above any CRON_TZ [default: the variable CRON_TZ, or that of this machine]
+    /// Time zone for lines that have no CRON_TZ above them [default: $CRON_TZ, or the local time zone]
     #[arg(long, value_name = "ZONE")]
     pub(crate) time_zone: Option<String>,
-    /// Stop the jobs that still run this long after TERM [default: wait for them]
+    /// After TERM, give running jobs this long to finish before stopping them [default: unlimited]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) drain: Option<Duration>,
     #[command(flatten)]
     pub(crate) options: LineOptions,
     /// Run this shell command after each failed attempt, with the end of the job's output as its input
     ///
-    /// It has POLYLOCK_NAME, POLYLOCK_SLOT, POLYLOCK_RESULT, POLYLOCK_EXIT_CODE, POLYLOCK_ATTEMPT and the MAILTO of the
-    /// job in its environment. It runs as the user of polylock, and is stopped after a minute.
+    /// The command receives POLYLOCK_NAME, POLYLOCK_SLOT, POLYLOCK_RESULT, POLYLOCK_EXIT_CODE, POLYLOCK_ATTEMPT and
+    /// the job's MAILTO in its environment. It runs as the same user as polylock, and is stopped after a minute.
     #[arg(long, value_name = "COMMAND")]
     pub(crate) on_failure: Option<String>,
     /// Serve /healthz and /metrics over HTTP at an address such as 0.0.0.0:9746
@@ -120,10 +124,10 @@ pub(crate) struct Cron {
     /// Do not put the name of the job before each line of its output
     #[arg(long)]
     pub(crate) raw_output: bool,
-    /// How long a lock is held without a renewal [default: 30s]
+    /// How long a lock stays valid without a renewal [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) ttl: Option<Duration>,
-    /// Tells people who look at the server who runs a job [default: host:pid]
+    /// Name of this replica in `polylock status` and `polylock jobs` [default: host:pid]
     #[arg(long)]
     pub(crate) label: Option<Arc<str>>,
     #[command(flatten)]
@@ -149,19 +153,19 @@ pub(crate) enum Dialect {
 // What a comment can set for one line of a crontab, and a flag for all.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Parser)]
 pub(crate) struct LineOptions {
-    /// Start a job at most this often for each time [default: without limit]
+    /// Maximum number of attempts for each scheduled time; use 1 to behave like cron [default: unlimited]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) attempts: Option<u32>,
-    /// Try again this long after a failure; the time doubles with each attempt
+    /// Delay before a failed job is retried; the delay doubles with each attempt
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) retry_after: Option<Duration>,
-    /// Stop a job after this time; 0 means never
+    /// Stop a job that runs longer than this; 0 means no limit
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) timeout: Option<Duration>,
-    /// Skip a scheduled time that cannot start within this delay [default: catch up the latest one]
+    /// Skip a run that would start more than this long after its scheduled time [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = catch_up)]
     pub(crate) catch_up: Option<Duration>,
-    /// Start a job at each time, even if its previous run is still going; such a run is never retried
+    /// Start a job on schedule even if its previous run is still in progress; such runs are never retried
     #[arg(long)]
     pub(crate) overlap: bool,
     /// Pass % on to the shell, instead of ending the command there

@@ -40,7 +40,7 @@ use crate::output::{exit, screen};
 #[derive(Debug, Parser)]
 #[command(name = "polylock", version, max_term_width = screen::COLUMNS)]
 pub(crate) struct Args {
-    /// Print what happens on stderr; -vv and -vvv print more
+    /// Log progress to standard error; -vv and -vvv add more detail
     #[arg(short, long, global = true, action = ArgAction::Count)]
     pub(crate) verbose: u8,
     #[command(subcommand)]
@@ -52,31 +52,31 @@ pub(crate) enum Action {
     /// Run a command while holding a lock
     #[command(long_about = RUN_EXAMPLES, after_long_help = format!("{}\n{RUN_HELP}", exit::help()))]
     Run(Box<Run>),
-    /// Run each line of a crontab once at each time, on any number of replicas
+    /// Run a crontab on several replicas without duplicating its jobs
     Cron(Box<Cron>),
-    /// Show who holds a lock and who waits for it, or all locks
+    /// Show who holds a lock and who is waiting for it
     Status(Status),
-    /// Show how all jobs of --schedule, --once-per and --once went, or the last runs of one
+    /// List scheduled jobs and their results, or the recent runs of one job
     Jobs(Jobs),
-    /// Undo the mark that a job was done, so that it runs again
+    /// Clear a job's recorded success and attempts, so that it runs again
     Reset(Reset),
-    /// Keep a job from starting, on all machines
+    /// Prevent a job from starting on any machine
     Pause(Pause),
-    /// End the pause of a job
+    /// Resume a paused job
     Resume(Resume),
     /// Remove a retired job from the list of jobs and from the metrics
     Forget(Forget),
-    /// Copy all jobs to another server, so that a move repeats none
+    /// Copy the state of all jobs to another server
     Copy(Copy),
-    /// Tell the holder of a lock, or everybody who shares it, to stop and release it
+    /// Ask the holders of a lock to stop their work and release it
     Release(Release),
     /// Test whether locks work on a server, and suggest fixes
     Check(Check),
     /// Run the conformance suite on a server that you already run
     Conformance(Conformance),
-    /// Show what a server guarantees, or what each backend does
+    /// Show the guarantees of your server, or compare all backends
     Guarantees(Guarantees),
-    /// Show the key, file or row of a lock, without asking the server
+    /// Print the key, file or row that stores a lock, without connecting
     Key(Key),
     /// Print the SQL that creates the tables on PostgreSQL, MySQL or MariaDB
     Schema(UrlArgument),
@@ -101,7 +101,7 @@ pub(crate) struct Status {
     pub(crate) name: Option<String>,
     #[command(flatten)]
     pub(crate) server: UrlArgument,
-    /// Exit with 1 if no job of --schedule, --once-per or --once was completed under this lock within this time
+    /// Exit with 1 unless the job with this name has succeeded within this time
     #[arg(long, value_name = "DURATION", requires = "name", value_parser = duration)]
     pub(crate) done_within: Option<Duration>,
     /// Print JSON, one line for each lock
@@ -127,7 +127,7 @@ pub(crate) struct Jobs {
 pub(crate) struct Reset {
     /// Name of the job
     pub(crate) name: String,
-    /// The key to forget [default: the slot; if the job has none, the key of its last run]
+    /// The key to reset [default: the job's last scheduled time, or else the key of its last run]
     #[arg(long, value_name = "KEY")]
     pub(crate) once: Option<String>,
     #[command(flatten)]
@@ -139,18 +139,19 @@ pub(crate) struct Reset {
 
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "\
-The holder learns of it at its next renewal, after a third of its ttl at the latest. It stops its work, and releases the \
-lock then. If it does not answer, the lock is free when its lease ends. Nobody else gets the lock before that. A \
-process that waits for the lock then starts its own command.")]
+The holder sees the request at its next renewal, within a third of its ttl. It then stops its work and releases \
+the lock. If the holder does not respond, the lock stays taken until its lease expires.
+
+The next waiting process then starts its own command. To cancel a scheduled job, use `polylock pause` first.")]
 pub(crate) struct Release {
     /// Name of the lock
     pub(crate) name: String,
     #[command(flatten)]
     pub(crate) server: UrlArgument,
-    /// Confirm that the holder's work is to be stopped
+    /// Confirm that you want to stop the holder's work
     #[arg(long, required = true)]
     force: bool,
-    /// Wait at most this long until the lock is free [default: without limit]
+    /// Wait at most this long for the lock to be released [default: unlimited]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) wait: Option<Duration>,
 }
@@ -163,7 +164,7 @@ pub(crate) struct Guarantees {
     /// File that contains the URL
     #[arg(long, value_name = "PATH")]
     pub(crate) url_file: Option<PathBuf>,
-    /// Exit with 1 if this is not guaranteed, for example exclusion:server-restart; repeat it for more
+    /// Exit with 1 if the server lacks this guarantee, such as exclusion:server-restart; can be repeated
     #[arg(long, value_name = "GUARANTEE", value_parser = promise)]
     pub(crate) require: Vec<Promise>,
     /// Print JSON

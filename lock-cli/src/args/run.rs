@@ -12,27 +12,30 @@ use crate::runner::plan::{Hold, Wait};
 pub(super) const RUN_EXAMPLES: &str = "\
 Run a command while holding a lock
 
-Once an hour, although every machine has this line in its crontab:
-  polylock run hourly-report --once-per 1h -- send-report
-At nine and five on weekdays, on one of several replicas, without cron:
-  polylock run report --schedule '0 9,17 * * 1-5' --repeat -- send-report
-One at a time, on any number of machines:
+Run one import at a time, on any number of machines:
   polylock run import -- ./import.sh
-With >, | or &&, which would otherwise also run where the job is skipped:
+Send one report an hour, even though cron starts this line on every machine:
+  polylock run hourly-report --once-per 1h -- send-report
+Send a report at 9:00 and 17:00 on weekdays, without cron:
+  polylock run report --schedule '0 9,17 * * 1-5' --repeat -- send-report
+Put >, | and && inside COMMAND, or they also apply when the job is skipped:
   polylock run backup --once-per 1d -- sh -c 'dump > file && upload file'";
 
 pub(super) const RUN_HELP: &str = "\
-COMMAND has POLYLOCK_NAME and POLYLOCK_FENCING_TOKEN in its environment, with --schedule, --once-per and --once also \
-POLYLOCK_SLOT, and with --one-of POLYLOCK_CHOICE. It runs in a process group of its own. \
-polylock passes on the signals TERM, INT, HUP, QUIT, USR1, USR2, WINCH, TSTP and CONT.
+COMMAND receives POLYLOCK_NAME and POLYLOCK_FENCING_TOKEN in its environment. With --schedule, --once-per or \
+--once, POLYLOCK_SLOT contains the scheduled time or key. With --one-of, POLYLOCK_CHOICE contains the choice.
 
-If the lock is lost, COMMAND gets TERM. After three quarters of the grace, everything that it started is killed, \
-before another process can get the lock. This works even if `polylock run` itself is stopped or killed.
+COMMAND runs in its own process group, to which polylock forwards TERM, INT, HUP, QUIT, USR1, USR2, WINCH, TSTP \
+and CONT.
 
-COMMAND can still run at the same time as another one if it runs as another user (sudo), if others do its work (ssh, \
-docker), or if the whole machine was paused. The command's README lists all cases. To be safe, send \
-POLYLOCK_FENCING_TOKEN with every write, and let the database refuse a token that is smaller than the largest it \
-has seen.
+If the lock is lost, COMMAND receives TERM. After three quarters of the grace period, COMMAND and everything that \
+it started are killed, before the lock expires on the server. This works even if `polylock run` itself is stopped \
+or killed.
+
+COMMAND can still run at the same time as the next holder if it runs as another user (sudo), if its work happens \
+elsewhere (ssh, docker), or if the whole machine was paused. The manual lists all cases in \
+docs/reference/command.md. To be safe, send POLYLOCK_FENCING_TOKEN with every write, and let your database reject \
+a token that is smaller than one it has already seen.
 
 Processes that COMMAND leaves in the background continue without the lock.";
 
@@ -48,94 +51,101 @@ const WAIT: &str = "Wait for the lock";
 pub(crate) struct Run {
     /// Name of the lock
     pub(crate) name: String,
-    /// Run COMMAND once for each time of a cron expression, such as '0 9,17 * * 1-5' or @daily, on all machines together
+    /// Run COMMAND once for each scheduled time of a cron expression, such as '0 9,17 * * 1-5' or @daily
     ///
-    /// A run is for the latest of these times. Start it on every machine, with the same expression in the crontab or with
-    /// --repeat. The machines work together as with --once-per. With six fields, the first specifies seconds.
+    /// Start polylock on every machine, either from cron with the same expression or with --repeat. One machine runs
+    /// COMMAND for the most recent scheduled time, and the others behave as with --once-per. If the expression has
+    /// six fields, the first specifies seconds.
     #[arg(long, value_name = "CRON", help_heading = ONCE)]
     pub(crate) schedule: Option<String>,
-    /// Run COMMAND once per time, such as 15m, 1h, 1d or 7d, on all machines together
+    /// Run COMMAND once per period, such as 15m, 1h, 1d or 7d, across all machines
     ///
-    /// Start it at the same time on every machine, for example with cron. One runs COMMAND, and the others
-    /// wait. If COMMAND exits with 0, they exit with 0, too, without running it. Otherwise, or if its machine
-    /// fails, the next one runs it. A day is that of the local time zone, and a week begins on Monday.
+    /// Start polylock on every machine, for example from cron. One machine runs COMMAND while the others wait. If
+    /// COMMAND succeeds, the others exit with 0 without running it. If COMMAND or its machine fails, the next machine
+    /// runs it. Days follow the local time zone, and weeks begin on Monday.
     #[arg(long, value_name = "DURATION", value_parser = period, conflicts_with = "once")]
     #[arg(help_heading = ONCE)]
     pub(crate) once_per: Option<Duration>,
-    /// Run COMMAND once for this text, such as a version or a date
+    /// Run COMMAND once for this key, such as a version number or a date
     #[arg(long, value_name = "KEY", help_heading = ONCE)]
     pub(crate) once: Option<String>,
-    /// Time zone of --schedule and --once-per, such as Europe/Berlin [default: that of this machine]
+    /// Time zone for --schedule and --once-per, such as Europe/Berlin [default: the local time zone]
     #[arg(long, value_name = "ZONE", requires = "times", help_heading = ONCE)]
     pub(crate) time_zone: Option<String>,
-    /// Keep running, and start COMMAND at each time of --schedule or --once-per
+    /// Keep running, and start COMMAND whenever --schedule or --once-per makes it due
     ///
-    /// If all replicas have missed times, the latest one is caught up. A new job waits for its next time. After TERM,
-    /// polylock exits with 0 when COMMAND has ended; see --drain.
+    /// A new job waits for its next scheduled time. If all replicas were down, only the most recent missed run is
+    /// made up. After TERM, polylock waits for COMMAND to end and exits with 0; see --drain.
     #[arg(long, requires = "times", conflicts_with_all = ["once", "again", "wait", "wait_for", "no_wait"])]
     #[arg(help_heading = ONCE)]
     pub(crate) repeat: bool,
-    /// Run COMMAND although the job is done, or its attempts are used up
+    /// Run COMMAND even if the job is already done or has no attempts left
     #[arg(long, requires = "slot", help_heading = ONCE)]
     pub(crate) again: bool,
-    /// Start COMMAND at most this often per time or key [default: without limit]
+    /// Maximum number of attempts for each scheduled time, period or key, across all machines [default: unlimited]
     #[arg(long, value_name = "NUMBER", requires = "slot", value_parser = clap::value_parser!(u32).range(1..))]
     #[arg(help_heading = ONCE)]
     pub(crate) attempts: Option<u32>,
-    /// Let this time pass after a failure, on all machines; it doubles with each attempt
+    /// Delay before a failed job is retried; the delay doubles with each attempt
     ///
-    /// The machines that wait for the job make the next attempts. With --repeat, one replica is enough. No attempt is put
-    /// off beyond the next time of the job.
+    /// Each machine that is waiting for the job makes one attempt. With --repeat, a single replica can make all of
+    /// them. A retry is dropped if it would come after the job's next scheduled time.
     #[arg(long, value_name = "DURATION", requires = "slot", value_parser = duration, help_heading = ONCE)]
     pub(crate) retry_after: Option<Duration>,
-    /// Exit code if the job is done, paused or has a new schedule, instead of 0
+    /// Exit with this code instead of 0 if the job is skipped because it is done, is paused or has a new schedule
     #[arg(long, value_name = "CODE", requires = "slot", conflicts_with = "repeat", help_heading = ONCE)]
     pub(crate) skip_exit_code: Option<u8>,
-    /// Print whether COMMAND would run now, why, and the next five times; change nothing
+    /// Explain whether COMMAND would run now, and print the next five scheduled times, without changing anything
     #[arg(long, help_heading = ONCE)]
     pub(crate) dry_run: bool,
-    /// Share the lock with other commands that run with --shared
+    /// Share the lock with other commands that use --shared
     ///
-    /// A command without --shared runs alone. It waits until these have ended, and commands that start later wait behind
-    /// it.
+    /// A command without --shared runs alone. It waits for the commands that share the lock, and commands that start
+    /// later wait behind it.
     #[arg(short, long, conflicts_with_all = ["at_most", "slot"], help_heading = SEVERAL)]
     pub(crate) shared: bool,
     /// Do not share the lock; this is the default
     #[arg(short = 'x', long, conflicts_with_all = ["shared", "at_most"], help_heading = SEVERAL)]
     pub(crate) exclusive: bool,
-    /// Let up to this many commands run at the same time, on all machines together
+    /// Allow this many commands to run at the same time, across all machines
     ///
-    /// Use the same number everywhere. While you change it, there are never more than the larger number allows. Do not
-    /// let a database check POLYLOCK_FENCING_TOKEN then: commands that run together have different tokens.
+    /// Use the same number everywhere. While machines disagree, the larger number is the limit. Commands that run
+    /// together have different fencing tokens, so do not let a database check POLYLOCK_FENCING_TOKEN.
     #[arg(long, value_name = "NUMBER", conflicts_with = "slot", value_parser = clap::value_parser!(u32).range(1..=i64::from(polylock::backend::Shares::MAX_PERMITS)))]
     #[arg(help_heading = SEVERAL)]
     pub(crate) at_most: Option<u32>,
-    /// Take whichever of these is free, such as 0,1,2,3 or 0-31, and tell COMMAND in POLYLOCK_CHOICE
+    /// Lock any free item of a list, such as 0,1,2,3 or 0-31, and pass it to COMMAND in POLYLOCK_CHOICE
     ///
-    /// Each choice is the lock NAME/CHOICE, which a run without --one-of can take, too. There can be up to 1,000.
+    /// Each choice is an ordinary lock named NAME/CHOICE. You can list up to 1,000 choices.
     #[arg(long, value_name = "CHOICES", conflicts_with_all = ["slot", "shared", "at_most"], value_parser = choices::parse)]
     #[arg(help_heading = SEVERAL)]
     pub(crate) one_of: Option<Choices>,
     #[command(flatten, next_help_heading = "Server")]
     pub(crate) server: UrlArgument,
-    /// How long the lock is held without a renewal; if this machine fails, it is free after ttl and grace, or later with ZooKeeper [default: 30s]
+    /// How long the lock stays valid without a renewal [default: 30s]
+    ///
+    /// polylock renews the lock automatically, so this does not limit how long COMMAND runs. If this machine fails,
+    /// the lock becomes free after the ttl plus the grace period, or somewhat later on ZooKeeper.
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = HOLD)]
     pub(crate) ttl: Option<Duration>,
-    /// Time that COMMAND has to stop after the lock is lost [default: a tenth of the ttl]
+    /// How long COMMAND has to stop after the lock is lost [default: a tenth of the ttl]
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = HOLD)]
     pub(crate) grace: Option<Duration>,
-    /// Stop COMMAND after this time, and exit with 124; 0 means never
+    /// Stop COMMAND if it runs longer than this, and exit with 124; 0 means no limit
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = HOLD)]
     pub(crate) timeout: Option<Duration>,
-    /// After TERM, let COMMAND go on undisturbed for up to this time, and only then stop it
+    /// After TERM, give COMMAND this long to finish before stopping it
     ///
-    /// Without this, TERM is passed on. A job that ends within ten seconds after that is not done, even if it exits with 0.
+    /// By default, polylock forwards TERM to COMMAND. A job that ends within ten seconds of that signal counts as
+    /// interrupted, even if it exits with 0.
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = HOLD)]
     pub(crate) drain: Option<Duration>,
-    /// Maximum time to hold the lock; COMMAND is stopped when it is over
+    /// Maximum time to hold the lock; after that, the lock counts as lost and COMMAND is stopped
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = HOLD)]
     pub(crate) max_hold: Option<Duration>,
-    /// Tells people who look at the server who holds the lock [default: host:pid]
+    /// Name of this holder in `polylock status` and `polylock jobs` [default: host:pid]
+    ///
+    /// A label can have up to 64 ASCII characters, without spaces.
     #[arg(long, help_heading = HOLD)]
     pub(crate) label: Option<Arc<str>>,
     /// Wait at most this long for the server and the lock [default: as long as the server answers]
@@ -146,10 +156,10 @@ pub(crate) struct Run {
     #[arg(short = 'w', value_name = "DURATION", value_parser = duration, conflicts_with_all = ["wait", "no_wait"])]
     #[arg(help_heading = WAIT)]
     pub(crate) wait_for: Option<Duration>,
-    /// Do not wait if the lock is busy
+    /// Exit immediately if the lock is busy
     #[arg(short, long, alias = "nonblock", help_heading = WAIT)]
     pub(crate) no_wait: bool,
-    /// Exit code if the lock is busy, instead of 75 and 76
+    /// Exit with this code instead of 75 or 76 if the lock is busy
     #[arg(short = 'E', long, value_name = "CODE", help_heading = WAIT)]
     pub(crate) conflict_exit_code: Option<u8>,
     /// The command to run, with its arguments; `--` may be left out

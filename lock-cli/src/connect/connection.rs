@@ -42,7 +42,7 @@ pub(crate) async fn connect(
 ) -> Result<Locks, Failure> {
     // The URL is often set only in the crontab.
     if location.found_in.is_none() && io::stderr().is_terminal() {
-        exit::complain("no server is set, so this is about the locks of this machine and user; see --url");
+        exit::complain("no server is set, so polylock uses the locks of this machine and user; see --url");
     }
     // Operators wait for a slow server, too.
     let timeout = location.options.request_timeout.unwrap_or_default().max(Duration::from_secs(10));
@@ -54,7 +54,7 @@ pub(crate) async fn connect(
 /// Does the work on this thread, in a runtime of its own.
 pub(crate) fn wait_for<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::internal("no runtime could be made", &error))?;
+    let runtime = runtime.map_err(|error| Failure::internal("cannot start the async runtime", &error))?;
     let result = runtime.block_on(work);
     // A blocked call to a hanging file system must not delay the exit.
     runtime.shutdown_background();

@@ -33,7 +33,7 @@ pub(crate) const NO: u8 = 1;
 pub(crate) const BENCH_FAILURE: u8 = 1;
 pub(crate) const BENCH_USAGE: u8 = 2;
 
-/// The codes that are not those of COMMAND, for the help and the README.
+/// The codes that are not those of COMMAND, for the help and the manual.
 ///
 /// 64, 69, 70 and 75 are from sysexits.h, 124 is that of timeout(1), and 126 to 128+n are those of shells. Few programs use 76 to 79.
 pub(crate) const TABLE: &[(u8, &str)] = &[
@@ -44,7 +44,7 @@ pub(crate) const TABLE: &[(u8, &str)] = &[
     (TIMED_OUT, "the lock was still busy after --wait=DURATION; -E sets another code"),
     (
         TOO_LATE,
-        "not started: the lock was not available before the end of the following period, or no time is left for --retry-after",
+        "the job is too late: the lock stayed busy until the following period ended, or no time is left for a retry",
     ),
     (TOO_MANY_ATTEMPTS, "COMMAND has failed as often as --attempts allows"),
     (LOST, "the lock was lost, and COMMAND was stopped or may have run without the lock"),
@@ -237,13 +237,13 @@ mod tests {
     }
 
     #[test]
-    fn the_readme_lists_every_code_as_the_help_does() {
-        let readme = include_str!("../../README.md");
+    fn the_manual_lists_every_code_as_the_help_does() {
+        let page = include_str!("../../../docs/reference/exit-codes.md");
         for (code, meaning) in TABLE {
             let meaning = meaning.strip_prefix("128+n: ").unwrap_or(meaning);
             let code = if *code == SIGNALLED { "128+n".into() } else { code.to_string() };
             let row = format!("| {code} | {meaning} |");
-            assert!(readme.contains(&row), "README.md lacks the row\n{row}");
+            assert!(page.contains(&row), "exit-codes.md lacks the row\n{row}");
             let unwrapped = help().replace("\n         ", " ");
             assert!(unwrapped.contains(&format!("  {code:<6} {meaning}\n")), "{}", help());
         }

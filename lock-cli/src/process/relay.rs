@@ -101,7 +101,8 @@ impl Relay {
     ) {
         let (prefix, longest) =
             if is_raw { (String::new(), MAX_RAW_LINE) } else { (format!("{name}: "), MAX_LINE) };
-        let (mut timeout, mut copied) = (pin!(self.after_the_end().fuse()), 0);
+        let mut timeout = pin!(self.after_the_end().fuse());
+        let mut copied = 0_usize;
         let (mut pipe, mut dropped) = (BufReader::with_capacity(2048, pipe), 0_u64);
         loop {
             let mut line = prefix.clone().into_bytes();

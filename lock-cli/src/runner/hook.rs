@@ -53,8 +53,9 @@ pub(super) async fn after(attempt: Attempt, plan: &Plan, stop: &CancellationToke
 }
 
 async fn run(command: &str, attempt: Attempt, plan: &Plan, signals: &Signals) -> Result<Outcome, Failure> {
-    let _place =
-        WAITING.try_acquire().map_err(|_| Failure::new(exit::INTERNAL, "too many others are waiting"))?;
+    let _place = WAITING
+        .try_acquire()
+        .map_err(|_| Failure::new(exit::INTERNAL, "too many failure hooks are already queued"))?;
     let Attempt { number, outcome, mut variables, output } = attempt;
     let code = match outcome {
         Outcome::Failed(Some(code)) => code.to_string(),

@@ -255,7 +255,7 @@ impl<'a> Running<'a> {
                     // One TERM often arrives twice: for the process group, and passed on by a parent.
                     Some(_) if signal == Signal::TERM && is_draining => {}
                     Some(drain) if signal == Signal::TERM => {
-                        exit::complain(&format!("{:?} is still running; waiting for its end", run.name));
+                        exit::complain(&format!("{:?} is still running; waiting for it to finish", run.name));
                         is_draining = true;
                         drained.set(tokio::time::sleep(drain));
                     }

@@ -92,7 +92,7 @@ async fn copy_all(what: &args::Copy, from: &Locks, to: &Locks) -> Result<u8, Fai
     let unnamed = to.lock(UNNAMED)?.acquire().await?;
     if unnamed.fencing_token() <= largest {
         exit::complain(&format!(
-            "other locks can have smaller fencing tokens on {backend} than they had; name each whose tokens are checked"
+            "other locks can have smaller fencing tokens on {backend} than they had; if you check their tokens, pass their names to `polylock copy`"
         ));
     }
     unnamed.release().await?;

@@ -25,7 +25,7 @@ pub(crate) fn pause(what: &args::Pause) -> Result<u8, Failure> {
         }
         if history.ignores_pauses {
             exit::complain(&format!(
-                "the last machine that ran {0:?} obeys no pause: upgrade it, or let its user read the lock {0}.polylock-pause",
+                "the last machine that ran {0:?} ignores pauses: upgrade it, or let its user read the lock {0}.polylock-pause",
                 what.name
             ));
         }
@@ -34,7 +34,10 @@ pub(crate) fn pause(what: &args::Pause) -> Result<u8, Failure> {
     let Some((pause, is_running)) = paused else {
         return Ok(no(&what.name, "is not a job that has run; `polylock jobs` lists those"));
     };
-    say(&what.name, &format!("{pause}{}", if is_running { "; the run that has begun goes on" } else { "" }))
+    say(
+        &what.name,
+        &format!("{pause}{}", if is_running { "; the run that is in progress continues" } else { "" }),
+    )
 }
 
 pub(crate) fn resume(what: &args::Resume) -> Result<u8, Failure> {

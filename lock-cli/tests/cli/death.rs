@@ -126,7 +126,7 @@ fn no_other_signal_touches_the_supervisor() {
     assert_eq!(run.code(), Some(137));
 }
 
-/// What the README says about it: the kernel kills COMMAND alone.
+/// What the manual says about it: the kernel kills COMMAND alone.
 #[test]
 #[cfg_attr(any(not(target_os = "linux"), polylock_portable), ignore = "needs Linux")]
 fn if_both_are_killed_the_lock_is_kept_until_the_lease_is_over_or_nothing_is_left() {

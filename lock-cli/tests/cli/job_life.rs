@@ -40,7 +40,7 @@ fn a_drained_run_is_undisturbed_and_done_and_no_other_begins() {
         let place = Place::new();
         let mut run = slow_job(&place, &[flags, &["--drain=5m"]].concat());
         run.signal(Signal::TERM);
-        run.says("waiting for its end");
+        run.says("waiting for it to finish");
         run.signal(Signal::TERM);
         let began = SystemTime::now();
         until("another time has come", || began.elapsed().unwrap().as_secs() >= 1);
@@ -84,7 +84,7 @@ fn a_paused_job_is_skipped_with_a_message_until_it_is_resumed() {
     assert_eq!(ask(&url, &["pause", "n"]).0, 1);
     let _running = slow_job(&place, &["--once=v1"]);
     let (code, said) = ask(&url, &["pause", "n", "--for", "2h", "--label", "ops"]);
-    assert!(code == 0 && said.ends_with("the run that has begun goes on\n"), "{said}");
+    assert!(code == 0 && said.ends_with("the run that is in progress continues\n"), "{said}");
     fs::write(place.path("enough"), "").unwrap();
 
     let run = || ask(&url, &["run", "n", "--once=v2", "--skip-exit-code=9", "echo", "ran"]);
@@ -108,7 +108,7 @@ fn a_pause_that_the_user_of_the_job_may_not_read_gets_a_warning() {
     for (url, key, is_warned) in [(&redis.url(), "--once=a", false), (&restricted, "--once=b", true)] {
         assert_eq!(ask(url, &["run", "n", key, "echo", "ran"]), (0, "ran\n".into()));
         let (code, said) = ask(&redis.url(), &["pause", "n"]);
-        assert_eq!((code, said.contains("obeys no pause")), (0, is_warned), "{said}");
+        assert_eq!((code, said.contains("ignores pauses")), (0, is_warned), "{said}");
     }
 }
 

@@ -23,7 +23,7 @@ pub(crate) fn bench(args: &Bench, verbose: u8) -> Result<u8, Failure> {
     let outputs = Outputs::open(args)?;
     build_warning().into_iter().for_each(exit::complain);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::internal("no runtime could be made", &error))?;
+    let runtime = runtime.map_err(|error| Failure::internal("cannot start the async runtime", &error))?;
     let result = runtime.block_on(measure(&plan, verbose, outputs));
     // A driver that hangs must not hold up the exit.
     runtime.shutdown_timeout(Duration::from_millis(500));

@@ -35,9 +35,9 @@ pub(super) async fn dry_run(args: &Run, plan: &Plan, server: &Server) -> Result<
         slot.as_ref().and_then(Slot::start).map(|start| zone.for_people(start)).or_else(|| args.once.clone());
     let (has_slot, slot) = (slot.is_some(), slot.map(|slot| format!(" for {slot}")).unwrap_or_default());
     let mut lines = vec![match &verdict {
-        Verdict::Due(_) if !has_slot => format!("{name} would run, as at each start"),
+        Verdict::Due(_) if !has_slot => format!("{name} would run, because it has no schedule or key"),
         Verdict::Due(attempt) if args.again => {
-            format!("{name} would run{slot}, as attempt {attempt}: it has --again")
+            format!("{name} would run{slot}, as attempt {attempt}: --again is set")
         }
         Verdict::Due(attempt) => format!("{name} would run{slot}, as attempt {attempt}: it is not done"),
         other => format!("{name} would not run now{slot}: {}", why_not(other, &zone)),
@@ -78,7 +78,7 @@ pub(super) async fn dry_run(args: &Run, plan: &Plan, server: &Server) -> Result<
 fn why_not(verdict: &Verdict, zone: &Zone) -> String {
     match verdict {
         Verdict::Skipped(Skip::NewSchedule(_)) => {
-            "the job or its schedule is newer, so it waits for its next time".into()
+            "the job or its schedule is new, so it waits for its next time".into()
         }
         Verdict::Skipped(Skip::RetryAt(at)) => {
             format!("it has failed, and waits until {}", zone.for_people(*at))

@@ -86,7 +86,7 @@ impl Reader {
             line = before;
         }
         if line.contains(['\u{fffd}', '\0']) {
-            return Err("it is not text in UTF-8; save the file in that encoding".into());
+            return Err("this line is not valid UTF-8; save the file in that encoding".into());
         }
         match variable(line) {
             Some((name, value)) => self.set_variable(name, value),
@@ -138,7 +138,7 @@ impl Reader {
                             --overlap --literal-percent";
             comments.options = options.map_err(|_| expected)?.or(&comments.options);
         } else if comments.name.replace(unquoted(value).into()).is_some() {
-            return Err("the next job has a name already".into());
+            return Err("the next job already has a name".into());
         }
         Ok(())
     }
@@ -155,7 +155,7 @@ impl Reader {
             .filter(|(fields, _)| !fields.iter().any(|field| field.contains(['=', ':'])))
             .ok_or("expected a variable, or five fields and a command, such as: 30 2 * * * backup")?;
         if fields == ["@reboot"] {
-            return Err("@reboot is no time; run this command before you start polylock".into());
+            return Err("@reboot is not supported; run this command before you start polylock".into());
         }
         let comments = self.comments.take().unwrap_or_default();
         // The comments may belong to either job, and a wrong guess would give this one the wrong history.

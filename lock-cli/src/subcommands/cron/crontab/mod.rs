@@ -153,7 +153,7 @@ impl<'a> Reader<'a> {
             && self.accounts.find(first).is_none()
         {
             return Err(
-                "the schedule has a field too many; write minute, hour, day of the month, month and day of \
+                "the schedule has too many fields; write minute, hour, day of the month, month and day of \
                         the week, and no year"
                     .into(),
             );
