@@ -1,7 +1,7 @@
 # Alert rules for Prometheus. Add this file to `rule_files`.
 groups:
-  # These need `polylock jobs --prometheus` or `polylock cron --listen`.
-  # If several machines export the metrics, `by (name)` makes one alert of theirs.
+  # These rules need the metrics from `polylock jobs --prometheus` or `polylock cron --listen`.
+  # If several machines export the metrics, `by (name)` merges their alerts into one.
   - name: polylock-jobs
     rules:
       - alert: PolylockJobLate
@@ -18,7 +18,7 @@ groups:
           severity: warning
         annotations:
           summary: "The last run of {{ $labels.name }} has failed or lost its lock. `polylock jobs` tells why."
-  # This needs the feature `metrics` in Rust, or the observer of docs/python.md.
+  # This rule needs the metrics of your Rust or Python application; see docs/monitoring.md.
   - name: polylock-locks
     rules:
       - alert: PolylockLocksLost

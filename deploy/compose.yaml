@@ -1,4 +1,4 @@
-# Two workers, of which one works at a time. Stop one, and the other one goes on: docker compose stop worker-1
+# Only one of the two workers is active. To see the other take over, stop it: docker compose stop worker-1
 services:
   redis:
     image: redis:7
@@ -7,7 +7,7 @@ services:
     volumes: [redis:/data]
 
   worker-1: &worker
-    # An image of yours that contains `polylock` and `worker`.
+    # Use your own image, which must contain `polylock` and `worker`.
     image: example/worker
     environment:
       POLYLOCK_URL: redis://redis
@@ -17,15 +17,15 @@ services:
 
   worker-2: *worker
 
-  # A crontab. One of the replicas runs each job. A job that fails is repeated only if its own line allows more attempts.
+  # Two replicas share a crontab. A failed job is retried only if its own line allows more attempts.
   cron:
-    # An image of yours that contains `polylock`, the programs of the jobs, and the package tzdata.
+    # Use your own image, which must contain `polylock`, the programs of the jobs, and the package tzdata.
     image: example/jobs
     environment:
       POLYLOCK_URL: redis://redis
     volumes: ["./jobs.crontab:/etc/app/crontab:ro"]
     command: polylock cron /etc/app/crontab --attempts 1 --drain 9m
-    # Longer than --drain, so that a job that runs is finished.
+    # Keep this longer than --drain, so that running jobs can finish.
     stop_grace_period: 10m
     deploy: { replicas: 2 }
     restart: always

@@ -1,4 +1,5 @@
-# Three replicas and no lock server. One of them runs the scheduler, and `kubectl get lease scheduler` shows which.
+# These three replicas use a Kubernetes Lease instead of a lock server. One of them runs the scheduler, and
+# `kubectl get lease scheduler` shows which.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -12,7 +13,7 @@ spec:
       serviceAccountName: polylock
       containers:
         - name: scheduler
-          # An image of yours that contains `polylock` and `scheduler`.
+          # Use your own image, which must contain `polylock` and `scheduler`.
           image: example/scheduler
           command: [polylock, run, scheduler, --ttl, 15s, --, scheduler]
           env:
@@ -24,7 +25,7 @@ kind: ServiceAccount
 metadata:
   name: polylock
 ---
-# Without `watch`, waiters poll. Only a list of all locks needs `list`.
+# If you remove `watch`, waiting replicas poll instead. You need `list` only to list all locks.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

@@ -1,4 +1,4 @@
-# A job that runs in several clusters, and once an hour in all of them together.
+# Apply this CronJob in several clusters. Each hour, only one of them sends the report.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -15,14 +15,14 @@ spec:
           restartPolicy: Never
           containers:
             - name: report
-              # An image of yours that contains `polylock` and `send-report`.
+              # Use your own image, which must contain `polylock` and `send-report`.
               image: example/report
               command: [polylock, run, hourly-report, --schedule, "0 * * * *", --time-zone, UTC, --timeout, 50m, --, send-report]
               env:
                 - name: POLYLOCK_URL
                   valueFrom: { secretKeyRef: { name: polylock, key: url } }
 ---
-# Three replicas. One of them runs the scheduler, and the others wait to take over.
+# One of these three replicas runs the scheduler, and the others wait to take over.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -41,8 +41,9 @@ spec:
             - name: POLYLOCK_URL
               valueFrom: { secretKeyRef: { name: polylock, key: url } }
 ---
-# A crontab without CronJobs. One of the replicas runs each job, and a time that both have missed is caught up.
-# kubectl create configmap crontab --from-file=crontab=jobs.crontab; after a change: kubectl rollout restart deployment/cron
+# These two replicas share a crontab. If both were down, each job makes up its most recent missed run.
+# Create the ConfigMap with: kubectl create configmap crontab --from-file=crontab=jobs.crontab
+# After you change it, run: kubectl rollout restart deployment/cron
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -53,11 +54,11 @@ spec:
   template:
     metadata: { labels: { app: cron } }
     spec:
-      # Longer than --drain, so that a rollout lets a job finish.
+      # Keep this longer than --drain, so that a rollout lets a job finish.
       terminationGracePeriodSeconds: 600
       containers:
         - name: cron
-          # An image of yours that contains `polylock`, the programs of the jobs, and the package tzdata.
+          # Use your own image, which must contain `polylock`, the programs of the jobs, and the package tzdata.
           image: example/jobs
           # With --attempts 1, a job that fails is repeated only if its own line allows more attempts.
           command: [polylock, cron, /etc/app/crontab, --attempts, "1", --drain, 9m, --listen, "0.0.0.0:9746"]
