@@ -1,4 +1,8 @@
-"""Keeps what `Lock.acquire` has acquired, and finds the acquisition that `Lock.release` means."""
+"""Keeps what `Lock.acquire` has acquired, and finds the acquisition that `Lock.release` means.
+
+An acquisition outlives its thread or task, even a failed one. Other code that has the `Lock` object may be
+working under it, and nothing distinguishes that from a lock that was forgotten.
+"""
 
 from __future__ import annotations
 
@@ -6,20 +10,15 @@ import asyncio
 import contextlib
 import weakref
 from collections.abc import Callable, Iterator
-from contextvars import Context, ContextVar
-from dataclasses import dataclass, field
+from contextvars import ContextVar
+from dataclasses import dataclass
 from typing import Any
 
 from ._errors import Error
 from ._hold import Hold, inherited
 from ._owner import current_task
 
-_MAX_ANCESTORS = 16
-
 _last_attempt: ContextVar[_Attempt | None] = ContextVar("polylock.attempt", default=None)
-_left_by_ancestors: ContextVar[tuple[list[Hold], ...]] = ContextVar("polylock.left", default=())
-"""Keeps the locks of a failed task alive for the tasks that it has started, which may work under them."""
-
 _requesters: weakref.WeakKeyDictionary[asyncio.Task[Any], Requester] = weakref.WeakKeyDictionary()
 
 
@@ -32,24 +31,6 @@ class _Attempt:
     is_refused: bool = True
 
 
-@dataclass
-class _Batch:
-    """The attempts that a task makes at the same time. If one fails, `gather` returns none of the guards."""
-
-    pending: set[_Attempt] = field(default_factory=set)
-    has_failed: bool = False
-
-
-@dataclass
-class _Entry:
-    task: Requester | None
-    batch: _Batch
-    kept: Hold | None
-    """`None` once the owner is gone. The lock then lasts for as long as something else refers to it."""
-    home: object = None
-    """A weak reference whose callback clears `kept` when the thread ends."""
-
-
 class Acquired:
     """The acquisitions of one `Lock` object."""
 
@@ -57,7 +38,7 @@ class Acquired:
 
     def __init__(self, name: str) -> None:
         self._name = name
-        self._entries: dict[weakref.ref[Hold], _Entry] = {}
+        self._holds: dict[Hold, Requester | None] = {}
 
     @contextlib.contextmanager
     def attempt(self, task: Requester | None, is_helper: bool) -> Iterator[Callable[[Hold], None]]:
@@ -65,36 +46,22 @@ class Acquired:
         self._forget_ended(task)
         earlier, attempt = _last_attempt.get(), _Attempt(weakref.ref(self), task)
         _last_attempt.set(attempt)
-        batch = task.batch() if task else _Batch()
-        batch.pending.add(attempt)
         if task and is_helper:
             task.refused.add(self)
         try:
-            yield lambda hold: self._add(hold, _Entry(task, batch, hold))
+            yield lambda hold: self._add(hold, task)
         except BaseException:
-            batch.has_failed = self._has_refused = True
+            self._has_refused = True
             raise
-        finally:
-            batch.pending.discard(attempt)
         attempt.is_refused = False
         # The caller may have started this task in order to try again.
         if earlier and earlier.acquired() is self:
             earlier.is_refused = False
 
-    def expect_release(self, task: Requester, releaser: object) -> list[Hold]:
-        """Returns the holds that a helper may release for the task while `releaser` lives."""
-        for hold in (own := self._own(task)):
+    def expect_release(self, task: Requester, releaser: object) -> None:
+        """Notes that a helper may release the task's holds while `releaser` lives."""
+        for hold in self._own(task):
             hold.releaser = weakref.ref(releaser)
-        return own
-
-    def end_task(self, task: Requester, has_failed: bool) -> list[Hold]:
-        """Stops keeping the holds that the task has abandoned, and returns them."""
-        abandoned = []
-        for hold, entry in self._holds().items():
-            if entry.task is task and (has_failed or (hold.requester and entry.batch.has_failed)):
-                abandoned.append(hold)
-                entry.kept = None
-        return abandoned
 
     def take_own(self, task: Requester | None) -> Hold | None:
         """Removes the caller's last acquisition, if it has any."""
@@ -111,7 +78,7 @@ class Acquired:
 
     def take_left_over(self, task: Requester | None) -> Hold:
         """Removes the acquisition that an earlier hook or call has left, if no other one can be meant."""
-        holds = {hold: entry.task for hold, entry in self._holds().items() if hold.is_open}
+        holds = {hold: its_task for hold, its_task in self._holds.copy().items() if hold.is_open}
         holds = {hold: its_task for hold, its_task in holds.items() if hold.owner.is_of_this_request} or holds
         left = [hold for hold, its_task in holds.items() if _is_left_to_caller(hold, its_task)]
         if not left or self._is_refused_here(task) or (task and self in task.refused):
@@ -127,41 +94,31 @@ class Acquired:
             raise self._unclear()
         return self._take(left[-1])
 
-    def _add(self, hold: Hold, entry: _Entry) -> None:
-        self._entries[weakref.ref(hold)] = entry
-        if task := entry.task:
+    def _add(self, hold: Hold, task: Requester | None) -> None:
+        self._holds[hold] = task
+        if task:
             task.refused.discard(self)
-            task.used.add(self)
-            if task.has_ended:
-                entry.kept = None
-        else:
-            # The callback dies with the entry. A strong reference would make them a cycle.
-            proxy = weakref.proxy(entry)
-            entry.home = weakref.ref(hold.owner.home(), lambda _: setattr(proxy, "kept", None))
 
     def _forget_ended(self, task: Requester | None) -> None:
         own = self._own(task)
-        for known in list(self._entries):
+        for hold in self._holds.copy():
             # Another owner may still call `release`, and must learn of a loss then.
-            if not (hold := known()) or not hold.is_open or (not hold.is_held and hold in own):
-                self._entries.pop(known, None)
+            if not hold.is_open or (not hold.is_held and hold in own):
+                self._holds.pop(hold, None)
 
     def _is_refused_here(self, task: Requester | None) -> bool:
         last = _last_attempt.get()
         return last is not None and last.is_refused and last.acquired() is self and last.task is task
 
-    def _holds(self) -> dict[Hold, _Entry]:
-        return {hold: entry for known, entry in self._entries.copy().items() if (hold := known())}
-
     def _own(self, task: Requester | None) -> list[Hold]:
-        holds = [hold for hold, entry in self._holds().items() if entry.task is task]
+        holds = [hold for hold, its_task in self._holds.copy().items() if its_task is task]
         # A guard that another owner has entered with `with` belongs to that owner.
         if task:
             return [hold for hold in holds if hold.requester or hold.owner.task == task.task]
         return [hold for hold in holds if hold.owner.is_current]
 
     def _take(self, hold: Hold) -> Hold:
-        self._entries.pop(weakref.ref(hold), None)
+        self._holds.pop(hold, None)
         return hold
 
     def _unclear(self) -> Error:
@@ -178,37 +135,18 @@ def _is_left_to_caller(hold: Hold, task: Requester | None) -> bool:
         return hold.owner.is_of_this_request
     if task and (running := task.task()) and not running.done():
         return hold.owner.is_current or (hold in inherited() and hold.owner.is_at_home)
-    return task is not None or hold.owner.is_at_home
+    return task is not None or not hold.owner.is_elsewhere
 
 
 class Requester:
     """A task that uses `acquire` or `release`, either itself or through a helper such as `to_thread`."""
 
-    has_ended = False
-
     def __init__(self, task: asyncio.Task[Any]) -> None:
-        self.task, self._batch = weakref.ref(task), _Batch()
-        self.used: weakref.WeakSet[Acquired] = weakref.WeakSet()
+        self.task = weakref.ref(task)
         self.refused: weakref.WeakSet[Acquired] = weakref.WeakSet()
         """Where the last attempt of a helper has failed. The task cannot see that in its own context."""
-        left: list[Hold] = []
-        _left_by_ancestors.set((*_left_by_ancestors.get()[-_MAX_ANCESTORS:], left))
-        task.add_done_callback(lambda task: self._end(task, left), context=Context())
 
     @staticmethod
     def current() -> Requester | None:
         task = current_task()
         return (_requesters.get(task) or _requesters.setdefault(task, Requester(task))) if task else None
-
-    def batch(self) -> _Batch:
-        if not self._batch.pending:
-            self._batch = _Batch()
-        return self._batch
-
-    def _end(self, task: asyncio.Task[Any], left: list[Hold]) -> None:
-        self.has_ended = True
-        # `task.exception()` would keep asyncio from logging an exception that nobody has retrieved.
-        has_failed = task.cancelled() or getattr(task, "_exception", None) is not None
-        while self.used:
-            # What a helper has acquired may never have reached the task.
-            left += [hold for hold in self.used.pop().end_task(self, has_failed) if not hold.requester]

@@ -150,7 +150,7 @@ class Hold:
     def __del__(self) -> None:
         if self.guard and self.guard.held:
             text = f"the lock {self.guard.name!r} is released because no code can release it any more"
-            warnings.warn(f"{text}; keep the guard in a variable", RuntimeWarning, stacklevel=2)
+            warnings.warn(f"{text}; keep the guard or the lock in a variable", RuntimeWarning, stacklevel=2)
 
 
 def inherited() -> list[Hold]:

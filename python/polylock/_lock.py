@@ -29,8 +29,6 @@ class Lock(Blocks[Guard]):
     """
 
     _looked_up_by: Requester | None = None
-    _kept: set[Hold]
-    """What a method that a task has looked up keeps alive, because the code that has it may still work."""
 
     def __init__(self, server: Hashable, lock: _native.Lock, reentrant: bool = False) -> None:
         super().__init__(server, lock)
@@ -95,9 +93,9 @@ class Lock(Blocks[Guard]):
         if not (task := Requester.current()):
             return method
         view = object.__new__(type(self))
-        vars(view).update(vars(self), _looked_up_by=task, _kept=set())
+        vars(view).update(vars(self), _looked_up_by=task)
         if method.__name__.startswith("release"):
-            view._kept.update(self._acquired.expect_release(task, view))
+            self._acquired.expect_release(task, view)
         return MethodType(method.__func__, view)
 
     def _requester(self) -> Requester | None:
@@ -121,9 +119,6 @@ class Lock(Blocks[Guard]):
             request.hold.requester = task if is_helper else None
             yield request
             record(request.hold)
-        if is_helper:
-            self._kept -= {hold for hold in self._kept.copy() if not hold.is_held}
-            self._kept.add(request.hold)
 
     def _wrap(self, hold: Hold) -> Guard:
         return Guard(hold)

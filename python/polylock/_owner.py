@@ -51,6 +51,11 @@ class Owner:
         return self.home() is _home()
 
     @property
+    def is_elsewhere(self) -> bool:
+        """Whether the owner's thread is still running, and is not that of the calling code."""
+        return self.home() is not None and not self.is_at_home
+
+    @property
     def is_on_this_thread(self) -> bool:
         # A new thread can get the number of one that has ended.
         return self.thread == _thread.get_ident() and self.is_at_home

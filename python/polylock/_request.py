@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Callable, Hashable
 from functools import partial
 
-from . import _native, _waiting
+from . import _native
 from ._calls import ask, ask_async
 from ._errors import Busy, Deadlock, Error, Unavailable
 from ._hold import Hold, all_holds, inherited, latest, within_jobs
@@ -157,20 +157,12 @@ class Request:
         return _OUTER if stops_thread and other.encloses_caller else None
 
     def _when_slow(self) -> None:
-        """Speaks up if the holder may be another part of the same request, or may have been forgotten."""
+        """Warns if the holder may be another part of the same request, or may have been forgotten."""
         holder = latest(self.hold.server, self._lock.name)
         if holder is None or self._lock.wait is not None:
             return
-        is_of_this_request = holder.owner.is_of_this_request and holder.owner.is_on_this_thread
-        # The guard of `acquire` may have gone to code that releases it.
-        if self.is_reentrant and is_of_this_request and not holder.returned_guard:
-            raise Busy(
-                f"the lock {self._lock.name!r} is still busy after {_waiting.SLOW} s: an earlier step of "
-                "this request holds it, such as a dependency, so it cannot be re-entered; take it only once "
-                "in each request, or pass `wait` to wait longer"
-            )
         is_nested = self.is_reentrant or (self.hold.is_reader and holder.is_reader) or holder in inherited()
-        is_left_over = not holder.owner.running_task and not holder.is_in_block and holder.owner.is_at_home
+        is_left_over = not (holder.owner.running_task or holder.is_in_block or holder.owner.is_elsewhere)
         if is_nested or is_left_over or holder.requester:
             self._warn("another thread or task of this process has acquired it, and must release it")
 

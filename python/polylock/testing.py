@@ -104,4 +104,4 @@ def _is_of_a_worker(hold: Hold) -> bool:
     owner = hold.owner
     if owner.task:
         return (task := owner.running_task) is not None and not task.get_loop().is_closed()
-    return owner.home() is not None and not owner.is_at_home
+    return owner.is_elsewhere

@@ -358,8 +358,9 @@ def test_a_reentrant_wait_within_one_request_warns_and_goes_on(caplog: pytest.Lo
 
     async def upload(stack: contextlib.ExitStack) -> None:
         with stack:
-            while "another thread or task" not in caplog.text:
+            while "waiting for the lock" not in caplog.text:
                 await asyncio.sleep(0.01)
+            await asyncio.sleep(0.3)  # lets the wait count as slow
 
     async def request() -> None:
         # FastAPI runs a `def` dependency and a `def` endpoint like this.
