@@ -1,4 +1,4 @@
-//! The links between the pages of the repository lead somewhere.
+//! The links between the pages of the repository lead somewhere, and the book has every page.
 
 use std::{
     fs,
@@ -21,6 +21,18 @@ fn relative_links_and_their_anchors_resolve() {
     }
     assert!(checked > 50, "only {checked} links were found in {pages:?}");
     assert!(broken.is_empty(), "{broken:#?}");
+}
+
+#[test]
+fn the_summary_lists_every_page() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).canonicalize().unwrap();
+    let summary = root.join("docs/SUMMARY.md");
+    let text = prose(&summary);
+    let listed: Vec<_> =
+        links(&text).map(|link| summary.with_file_name(link).canonicalize().expect(link)).collect();
+    let mut missing = pages(&root);
+    missing.retain(|page| *page != summary && !listed.contains(page));
+    assert!(missing.is_empty(), "add these pages to docs/SUMMARY.md: {missing:#?}");
 }
 
 /// The Markdown files in and below a folder, without hidden folders and those that cargo has built.

@@ -1,7 +1,7 @@
-//! `cargo xtask lint`: checks the format, the imports and the mutants, and runs clippy, rustdoc, ruff and mypy.
+//! `cargo xtask lint`: checks the format, the imports, the mutants and the book, and runs clippy, rustdoc, ruff and mypy.
 
 use crate::{
-    cycles, mutants,
+    book, cycles, mutants,
     report::Report,
     step::{Result, cargo, run},
     wheel::{self, Environment},
@@ -13,6 +13,7 @@ pub(crate) fn lint() -> Result {
     report.step("format", |_| run("format", &mut cargo("fmt --all --check")));
     report.step("import cycles", |_| cycles::check(workspace::root()));
     report.step("mutants apply", |_| mutants::check_patches());
+    report.step("book", |_| book::build());
     let mut clippy = cargo("clippy --workspace --all-features --all-targets -- -D warnings");
     report.step("clippy", |_| run("clippy", &mut clippy));
     let mut doc = cargo("doc --workspace --all-features --no-deps");

@@ -2,6 +2,7 @@
 
 mod backends;
 mod bench;
+mod book;
 mod cycles;
 mod dist;
 mod docs;
@@ -36,7 +37,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Check the format, the imports and the mutants' patches, and run clippy, rustdoc, ruff and mypy.
+    /// Check the format, the imports, the mutants' patches and the book, and run clippy, rustdoc, ruff and mypy.
     Lint,
     /// Check only that there are no import cycles.
     Cycles,
@@ -101,6 +102,8 @@ enum Task {
     },
     /// Write the documents that are generated from the code.
     Docs,
+    /// Build the manual as a searchable book in target/book/html, and check its links.
+    Book,
     /// Build every package as its users will, and publish none.
     Package,
     /// Build `polylock`, which is static on Linux, and pack it with its manual and shell completions.
@@ -135,6 +138,7 @@ fn main() -> ExitCode {
         Task::Soak { backends, length, seed, jobs } => soak::Soak { backends, length, seed, jobs }.run(),
         Task::Simulate { arguments } => simulate::simulate(&arguments),
         Task::Docs => docs::write(),
+        Task::Book => book::build(),
         Task::Package => package::package(),
         Task::Dist => dist::build(),
         Task::Wheel { arguments } => wheel::build(&arguments),
