@@ -73,7 +73,7 @@ async fn a_lease_without_times_and_a_namespace_that_is_being_deleted_are_reporte
     request(&server, "POST", &server.leases(), &json!({ "metadata": { "name": "empty" } }));
     held(&backend, &claim("empty")).await;
     server.command(&["DELETE", &format!("/api/v1/namespaces/{}", server.namespace())]).unwrap();
-    for words in ["no times for the Lease \"empty\"", "being terminated"] {
+    for words in ["no write times for the Lease \"empty\"", "being terminated"] {
         eventually(words, async || {
             backend.server_info().await.unwrap().findings.iter().any(|found| found.problem.contains(words))
         })
