@@ -8,7 +8,7 @@
     @locks.once("hourly-report", per="1h")  # def or async def
     def report(): ...
 
-A duration is a number of seconds, a `timedelta`, or a text such as "90s" or "1h".
+A duration is a number of seconds, a `timedelta`, or a string such as "90s" or "1h".
 """
 
 from . import _native

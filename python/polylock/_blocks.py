@@ -47,7 +47,7 @@ class Blocks(Exits, Generic[G]):
         # The program calls `__enter__` and `__exit__` itself.
         blocks = self._blocks.copy()
         if not blocks:
-            raise RuntimeError("no block of this object has begun")
+            raise RuntimeError("`__exit__` was called without a matching `__enter__`")
         candidates = [it for it, hold in blocks.items() if hold.owner.is_current][-1:] or list(blocks)
         if len(candidates) > 1:
             raise Error(

@@ -88,4 +88,6 @@ def _close_all() -> None:
             while not call.wait(50, is_urgent=True):
                 pass
             for name in call.result():
-                _logs.logger.warning("the lock %r stays taken until its lease ends", name)
+                _logs.logger.warning(
+                    "could not release the lock %r; it stays taken until its lease ends", name
+                )

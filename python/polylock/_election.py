@@ -12,26 +12,26 @@ from ._request import Request
 
 
 class Leader(NamedTuple):
-    """What the leader has published, and its fencing token. A later leader has a larger one."""
+    """The address that the leader has published, and its fencing token, which grows with each leader."""
 
     address: str
     token: int
 
 
 class Leadership(Guard):
-    """This process leads. Releasing it resigns."""
+    """The guard that a process holds while it is the leader. Release it to resign."""
 
     def proclaim(self, address: str) -> None:
-        """Publishes another address."""
+        """Publishes a new address without giving up the leadership."""
         run(self._native.proclaim(address))
 
     async def proclaim_async(self, address: str) -> None:
-        """As `proclaim`, for asyncio."""
+        """The asyncio version of `proclaim`."""
         await run_async(self._native.proclaim(address))
 
 
 class Campaign(Blocks[Leadership]):
-    """Waits until this process leads, in `with` or `async with`. A loss ends it as it ends a `Lock`."""
+    """A context manager that waits until this process is the leader. It handles a loss as `Lock` does."""
 
     def __init__(self, server: Hashable, lock: _native.Lock, address: str) -> None:
         super().__init__(server, lock)
@@ -45,34 +45,35 @@ class Campaign(Blocks[Leadership]):
 
 
 class Election:
-    """Elects one leader among many processes, and tells all who it is. `Locks.election` makes it."""
+    """Elects one of your processes as the leader, and lets the others find it. See `Locks.election`."""
 
     def __init__(self, server: Hashable, lock: _native.Lock) -> None:
         self._server, self._lock = server, lock
 
     def campaign(self, address: str, *, wait: Duration | None = None) -> Campaign:
-        """Returns a context manager that waits until this process leads, and publishes `address`.
+        """Returns a context manager that waits until this process is the leader, and publishes `address`.
 
-        It raises `Busy` if another process still leads after the time to `wait`. Default: no limit.
+        Entering it raises `Busy` if another process is still the leader after `wait`. By default, it waits
+        indefinitely.
         """
         return Campaign(self._server, self._lock.with_wait(wait), address)
 
     def leader(self) -> Leader | None:
-        """Returns the present leader. One that has died is returned until its lease ends."""
+        """Returns the current leader, if any. A leader that has died is returned until its lease expires."""
         return _leader(run(_native.leader(self._lock)))
 
     async def leader_async(self) -> Leader | None:
-        """As `leader`, for asyncio."""
+        """The asyncio version of `leader`."""
         return _leader(await run_async(_native.leader(self._lock)))
 
     def observe(self) -> Iterator[Leader | None]:
-        """Yields the present leader, and then each new one. `None` means that nobody leads."""
+        """Yields the current leader, and then each new one. `None` means that there is no leader."""
         observer = _native.Observer(self._lock)
         while True:
             yield _leader(ask(observer.next))
 
     async def observe_async(self) -> AsyncIterator[Leader | None]:
-        """As `observe`, for `async for`."""
+        """The asyncio version of `observe`."""
         observer = _native.Observer(self._lock)
         while True:
             yield _leader(await ask_async(observer.next))

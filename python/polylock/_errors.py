@@ -6,7 +6,7 @@ class Error(Exception):
 
 
 class Busy(Error):
-    """Somebody else held the lock until the time to wait was over."""
+    """The lock did not become free within `wait`, or too many callers are already waiting for it."""
 
 
 class Deadlock(Error, RuntimeError):
@@ -14,7 +14,7 @@ class Deadlock(Error, RuntimeError):
 
 
 class LockLost(Error):
-    """The lock is not held any more, so somebody else may have it. A lost lock never comes back."""
+    """You no longer hold the lock, so another process may have it. A lost guard never recovers."""
 
 
 class Unavailable(Error):
@@ -22,15 +22,15 @@ class Unavailable(Error):
 
 
 class Denied(Error):
-    """The server refused the login or the request. `polylock check` shows the missing right."""
+    """The server refused the login or the request. `polylock check` shows the missing permission."""
 
 
 class Unsupported(Error):
-    """The backend lacks what was asked for, such as shared locks."""
+    """The backend does not support the requested feature, such as shared locks."""
 
 
 class Closed(Error):
-    """The locks were closed, by `Locks.close` or because the interpreter exits."""
+    """The connection was closed, either by `Locks.close` or because the interpreter is exiting."""
 
 
 class TooManyAttempts(Error):

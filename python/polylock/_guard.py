@@ -9,17 +9,18 @@ from ._hold import Hold
 from ._statement import Exits, Statement
 
 Duration = float | timedelta | str
-"""A number of seconds, a `timedelta`, or a text such as "90s" or "1h"."""
+"""A number of seconds, a `timedelta`, or a string such as "90s" or "1h"."""
 
 G = TypeVar("G", bound="Guard")
 
 
 class Guard(Exits):
-    """A held lock. It is renewed in the background, without the GIL, until it is released or lost.
+    """Represents a lock that you hold. polylock renews it in the background until it is released or lost.
 
-    `with` and `async with` release it at their end, as they do for a `Lock`.
+    You can use a guard in `with` or `async with`, which release the lock at the end of the block.
 
-    A child of `fork` inherits no locks: there a guard is not held, and releases nothing.
+    A forked child does not inherit its parent's locks. In the child, `held` is `False` and `release` does
+    nothing.
     """
 
     def __init__(self, hold: Hold) -> None:
@@ -33,42 +34,45 @@ class Guard(Exits):
 
     @property
     def token(self) -> int:
-        """The fencing token: each holder has a larger one than those before. Send it with every write."""
+        """The fencing token, a number that is larger than that of every earlier holder.
+
+        Send it with every write, so that your database can reject writes from a holder that lost the lock.
+        """
         return self._native.token
 
     @property
     def held(self) -> bool:
-        """Whether the lock is held now, by the local clock."""
+        """Whether you still hold the lock. This uses the local clock and does not contact the server."""
         return self._native.held
 
     @property
     def remaining(self) -> float:
-        """For how many seconds the lock is still held if no further renewal succeeds."""
+        """The number of seconds until the lock is lost if no further renewal succeeds."""
         return self._native.remaining
 
     def check(self) -> None:
-        """Raises `LockLost` unless the lock is held. It does no I/O, so call it before each step."""
+        """Raises `LockLost` if you no longer hold the lock. This does no I/O, so you can call it often."""
         self._native.check()
 
     def sleep(self, time: Duration) -> None:
-        """Sleeps, but raises `LockLost` as soon as the lock is not held."""
+        """Sleeps for `time`, but raises `LockLost` as soon as the lock is lost or released."""
         run(self._native.sleep(time))
 
     async def sleep_async(self, time: Duration) -> None:
-        """As `sleep`, for asyncio."""
+        """The asyncio version of `sleep`."""
         await run_async(self._native.sleep(time))
 
     def release(self) -> None:
         """Releases the lock. A second call does nothing.
 
-        Raises `LockLost` if the lock was lost before. After `Unavailable`, the release goes on in the
-        background.
+        Raises `LockLost` if the lock had already been lost. Raises `Unavailable` if the server does not
+        answer, in which case polylock keeps trying in the background.
         """
         if call := self._native.release():
             run(call)
 
     async def release_async(self) -> None:
-        """As `release`, for asyncio. If the task is cancelled, the release goes on in the background."""
+        """The asyncio version of `release`. Once it has started, cancellation does not stop the release."""
         if call := self._native.release():
             await run_async(call)
 

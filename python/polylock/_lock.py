@@ -20,12 +20,14 @@ _FOR_A_TASK = frozenset(["acquire", "acquire_async", "release", "release_async"]
 
 
 class Lock(Blocks[Guard]):
-    """A lock, for `with`, `async with`, or `acquire` and `release`. `Locks.lock` and its like make it.
+    """A named lock, which you use in `with` or `async with`, or through `acquire` and `release`.
 
-    If the lock is lost, `async with` cancels its task and raises `LockLost`. Blocking code cannot be stopped:
-    `with` raises `LockLost` at its end, and `Guard.check` before that.
+    Create one with `Locks.lock`, `Locks.semaphore` or `Locks.lock_any`. Threads and tasks can share it.
 
-    Unless it is `reentrant`, a block that is nested in another one for the same lock raises `Deadlock`.
+    If the lock is lost, `async with` cancels its task and raises `LockLost`. Blocking code cannot be
+    interrupted, so `with` raises `LockLost` at the end of the block. Call `Guard.check` to find out sooner.
+
+    Nesting two blocks for the same exclusive lock raises `Deadlock`, unless the lock is `reentrant`.
     """
 
     _looked_up_by: Requester | None = None
@@ -37,41 +39,45 @@ class Lock(Blocks[Guard]):
 
     @property
     def name(self) -> str:
-        """The name of the lock. For `lock_any`, that of the first choice."""
+        """The name of the lock. For `lock_any`, this is the first of the names."""
         return self._lock.name
 
     def acquire(self, *, wait: Duration | None = None) -> Guard:
-        """Acquires the lock until `release` or `Guard.release`. Keep a reference to the lock or the guard.
+        """Waits for the lock and returns its guard. You hold it until `release` or `Guard.release`.
 
-        Raises `Busy` after the time to `wait`, which replaces that of the lock, and `Unavailable` if the
-        server does not answer. An exception during the wait, such as `KeyboardInterrupt`, leaves nothing on
-        the server.
+        Keep a reference to this object or to the guard, because the lock is released when both are gone.
+
+        `wait` overrides the timeout that the lock was created with. Raises `Busy` when that timeout expires,
+        and `Unavailable` if the server does not answer. An exception during the wait, such as
+        `KeyboardInterrupt`, withdraws the request from the server.
         """
         with self._attempt(wait) as request:
             return _guard_of(request.run())
 
     async def acquire_async(self, *, wait: Duration | None = None) -> Guard:
-        """As `acquire`, for asyncio. Unlike `async with`, this cancels no task if the lock is lost."""
+        """The asyncio version of `acquire`. Unlike `async with`, it does not cancel your task on a loss."""
         with self._attempt(wait) as request:
             return _guard_of(await request.run_async())
 
     def release(self) -> None:
         """Releases the last acquisition that this thread or task has made through this object.
 
-        Raises `Error` if there is none, or if it is unclear which one you mean. See also `Guard.release`.
+        If you have made none, it releases the one that a finished thread or task, or an earlier step of your
+        request, has left behind. Raises `Error` if there is none, or if it is unclear which one you mean.
+        `Guard.release` works from anywhere and is never ambiguous.
         """
         Guard(self._take()).release()
 
     async def release_async(self) -> None:
-        """As `release`, for asyncio."""
+        """The asyncio version of `release`."""
         await Guard(self._take()).release_async()
 
     def locked(self) -> bool:
-        """Asks the server whether anybody holds the lock, a part of it, or each choice of `lock_any`."""
+        """Asks the server whether the lock has a holder. For `lock_any`, every name must have one."""
         return run(within_jobs(self._lock).is_locked())
 
     async def locked_async(self) -> bool:
-        """As `locked`, for asyncio."""
+        """The asyncio version of `locked`."""
         return await run_async(within_jobs(self._lock).is_locked())
 
     def __repr__(self) -> str:

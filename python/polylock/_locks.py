@@ -37,18 +37,19 @@ def connect(
     label: str | None = None,
     observer: Callable[[Event], object] | None = None,
 ) -> Locks:
-    """Returns the locks of the server with this URL, such as `redis://127.0.0.1` or `postgres://app@db/app`.
+    """Returns a client for the server at `url`, such as `redis://127.0.0.1` or `postgres://app@db/app`.
 
-    This does no I/O and starts no thread, so a module may call it when it is imported. Each process connects
-    at its first use, also a child of `fork`. An option in the URL overrides the argument of the same name.
+    This does no I/O and starts no thread, so you can call it at module level. Each process, including a
+    forked child, connects when it first uses the client. An option in the URL overrides the argument of the
+    same name.
 
     Args:
-        url: A text, or a URL of SQLAlchemy such as `engine.url`.
-        ttl: How long a lock is held without a renewal, and so after its holder has died. Default: 30 s.
+        url: A string, or a SQLAlchemy URL such as `engine.url`.
+        ttl: The length of the lease, which is how long a lock lasts without a renewal. Default: 30 s.
         grace: How much longer the server keeps a lost lock, so that work can stop. Default: a tenth of `ttl`.
         max_hold: A lock is lost after this time, so that hung code cannot keep it. Default: no limit.
-        label: Tells people who holds a lock. Default: `host:pid`.
-        observer: Gets an `Event` for each acquisition, busy answer, release, loss and job, on another thread.
+        label: Identifies this process in the status of a lock. Default: `host:pid`.
+        observer: A function that receives each `Event` on a background thread, for example for metrics.
     """
     # `str` would replace the password by stars.
     if not isinstance(url, str) and hasattr(url, "render_as_string"):
@@ -56,7 +57,7 @@ def connect(
     if observer is None:
         return Locks(_native.Locks(url, ttl, grace, max_hold, label, None))
     if not callable(observer) or inspect.iscoroutinefunction(observer):
-        raise TypeError("`observer` must be a function, and not an async one")
+        raise TypeError("`observer` must be a regular function; async functions are not supported")
     number = next(_numbers)
     native = _native.Locks(url, ttl, grace, max_hold, label, number)
     _logs.observers[number] = observer
@@ -65,7 +66,7 @@ def connect(
 
 
 class Locks:
-    """The locks of one server. `connect` makes it, and all threads and event loops may share it."""
+    """A client for the locks on one server, created by `connect`. Threads and event loops can share it."""
 
     def __init__(self, native: _native.Locks) -> None:
         self._native = native
@@ -81,13 +82,13 @@ class Locks:
         max_hold: Duration | None = None,
         reentrant: bool = False,
     ) -> Lock:
-        """Returns the lock with this name, for `with` or `async with`.
+        """Returns the lock with this name without acquiring it. Use it in `with` or `async with`.
 
         Args:
-            wait: Raise `Busy` if somebody else still has the lock after this time. Default: no limit.
-            ttl: Replaces the `ttl` of `connect`.
+            wait: How long to wait for the lock before raising `Busy`. Default: no limit.
+            ttl: Overrides the `ttl` of `connect`.
             shared: Acquire it as a reader. Readers hold it together, but never together with a writer.
-            max_hold: Replaces the `max_hold` of `connect`.
+            max_hold: Overrides the `max_hold` of `connect`.
             reentrant: A thread or task that holds the lock gets it again at once, with the same token.
         """
         for argument, value in (("shared", shared), ("reentrant", reentrant)):
@@ -106,10 +107,11 @@ class Locks:
         max_hold: Duration | None = None,
         reentrant: bool = False,
     ) -> Callable[[F], F]:
-        """Returns a decorator that holds a lock during each call of a `def` or `async def`. See `lock`.
+        """Returns a decorator that holds a lock during each call of a function, which may be async.
 
-        A field of the name stands for an argument of the function, as in "orders/{order}" or "{user.id}".
-        A call raises if the name differs between processes, or was seen with different arguments.
+        The name can refer to the function's arguments, as in "orders/{order}" or "users/{user.id}". A call
+        raises an exception if its name would differ between processes, or if different arguments have
+        recently produced the same name. See `lock` for the other arguments.
         """
 
         def lock(name: str) -> Lock:
@@ -133,7 +135,10 @@ class Locks:
         ttl: Duration | None = None,
         max_hold: Duration | None = None,
     ) -> Lock:
-        """Returns a lock with this many `permits`, of which each guard holds `take`. See also `lock`."""
+        """Returns a lock that several holders can have at once. Each uses `take` of its `permits`.
+
+        See `lock` for the other arguments.
+        """
         return Lock(
             self._server, _native.Lock(self._native, name, ttl, wait, max_hold).semaphore(permits, take)
         )
@@ -146,9 +151,9 @@ class Locks:
         ttl: Duration | None = None,
         max_hold: Duration | None = None,
     ) -> Lock:
-        """Returns a lock that takes whichever of up to 1,000 locks is free. See also `lock`.
+        """Returns a lock that acquires whichever of the `names` is free. You can pass up to 1,000 names.
 
-        `Guard.name` tells which it is.
+        `Guard.name` is the name that you got. See `lock` for the other arguments.
         """
         return Lock(self._server, _native.Lock.any(self._native, names, ttl, wait, max_hold))
 
@@ -166,18 +171,21 @@ class Locks:
         ttl: Duration | None = None,
         max_hold: Duration | None = None,
     ) -> Once:
-        """Returns a job that runs once on all workers together: a decorator, and a context manager.
+        """Returns a job that only one of your workers runs. Use it as a decorator or a context manager.
+
+        Pass exactly one of `per`, `schedule` and `key`.
 
         Args:
-            per: Once in each period: a time below a day, "1d" or "7d".
-            schedule: Once for each time of a cron expression, such as "0 9 * * 1-5".
-            key: Once for this text, such as a version. The server remembers it for 100 days.
-            time_zone: That of days and schedules, such as "Europe/Berlin". Default: that of the machine.
-            attempts: Raise `TooManyAttempts` after so many starts for one time or key. Default: no limit.
-            retry_after: The delay after a failure, on all workers. It doubles with each attempt.
-            wait: Raise `Busy` if another worker still does the job after this time. Default: wait for it.
-            ttl: Replaces the `ttl` of `connect`.
-            max_hold: Replaces the `max_hold` of `connect`.
+            per: Run once in each period of this length, which is less than a day, "1d" or "7d".
+            schedule: Run once for each scheduled time of a cron expression, such as "0 9 * * 1-5".
+            key: Run once for this string, such as a version. The server remembers it for 100 days.
+            time_zone: The zone for days and schedules, such as "Europe/Berlin". Default: the machine's zone.
+            attempts: How often the job may start for one scheduled time or key. After that, calls raise
+                `TooManyAttempts`. Default: no limit.
+            retry_after: How long all workers wait after a failure. The delay doubles with each attempt.
+            wait: How long to wait for another worker's run before raising `Busy`. Default: no limit.
+            ttl: Overrides the `ttl` of `connect`.
+            max_hold: Overrides the `max_hold` of `connect`.
         """
         options: dict[str, Any] = {"per": per, "schedule": schedule, "key": key, "time_zone": time_zone}
         options |= {"attempts": attempts, "retry_after": retry_after}
@@ -186,7 +194,7 @@ class Locks:
         )
 
     def election(self, name: str, *, ttl: Duration | None = None) -> Election:
-        """Returns the election in which the holder of the lock with this name leads."""
+        """Returns a leader election. The leader is the process that holds the lock with this name."""
         return Election(self._server, _native.Lock(self._native, name, ttl))
 
     def status(self, name: str) -> Status:
@@ -194,23 +202,26 @@ class Locks:
         return _reports.status(run(self._named(name).status()))
 
     async def status_async(self, name: str) -> Status:
-        """As `status`, for asyncio."""
+        """The asyncio version of `status`."""
         return _reports.status(await run_async(self._named(name).status()))
 
     def names(self, prefix: str = "") -> list[str]:
-        """Returns the locks that are held or waited for, in order. This may read everything on the server."""
+        """Returns the sorted names of the locks that start with `prefix` and have a holder or a waiter.
+
+        This can be slow, because some backends have to scan the whole server.
+        """
         return run(self._native.names(prefix))
 
     async def names_async(self, prefix: str = "") -> list[str]:
-        """As `names`, for asyncio."""
+        """The asyncio version of `names`."""
         return await run_async(self._native.names(prefix))
 
     def jobs(self) -> list[str]:
-        """Returns the names of all jobs. `history` describes each."""
+        """Returns the names of all jobs. Pass a name to `history` for the details."""
         return run(self._native.jobs())
 
     async def jobs_async(self) -> list[str]:
-        """As `jobs`, for asyncio."""
+        """The asyncio version of `jobs`."""
         return await run_async(self._native.jobs())
 
     def history(self, name: str) -> History:
@@ -218,46 +229,57 @@ class Locks:
         return _reports.history(run(self._named(name).history()))
 
     async def history_async(self, name: str) -> History:
-        """As `history`, for asyncio."""
+        """The asyncio version of `history`."""
         return _reports.history(await run_async(self._named(name).history()))
 
     def pause(self, name: str, duration: Duration | None = None) -> None:
-        """Keeps a job from starting on all workers, for this time or until `resume`. Its run goes on."""
+        """Prevents all workers from starting a job, for `duration` or until you call `resume`.
+
+        A run that has already started continues.
+        """
         run(self._named(name).pause(duration))
 
     def resume(self, name: str) -> bool:
-        """Ends the pause of a job. Returns `False` if it is not paused."""
+        """Resumes a paused job. Returns `False` if the job was not paused."""
         return run(self._named(name).resume())
 
     def forget(self, name: str, *, wait: Duration = 5) -> bool:
-        """Removes a retired job from `jobs`, or returns `False`. Raises `Busy` if it runs on after `wait`."""
+        """Removes a job that you no longer run from the list of `jobs`.
+
+        Returns `False` if there was nothing to remove. Raises `Busy` if the job is still running after
+        `wait`.
+        """
         return run(_native.Lock(self._native, name, None, wait).forget())
 
     def copy(self, name: str, target: Locks, *, wait: Duration = 5) -> bool:
-        """Copies a job to another server. Returns `False` if that cannot raise the lock's tokens enough."""
+        """Copies a job's state to another server, so that finished work does not run again there.
+
+        Returns `False` if the target cannot raise the lock's fencing tokens above those of this server.
+        """
         return run(_native.Lock(self._native, name, None, wait).copy_to(target._native))
 
     def statistics(self) -> Statistics:
-        """Returns the counters of this process since its first use. This does no I/O."""
+        """Returns this client's counters for the current process. This does no I/O."""
         return _reports.statistics(self._native.statistics())
 
     def close(self, wait: Duration = 0) -> list[str]:
-        """Ends all locks and waits of this process, and disconnects. The interpreter does this when it exits.
+        """Cancels this client's waits, releases its locks and disconnects. This also happens at exit.
 
-        Each lock is renewed until its block ends, or for up to `wait`. A running job goes on undisturbed for
-        so long, can take other locks, and is marked as done if it finishes. All other guards are told to stop
-        at once, as after a loss.
+        `wait` is how long open blocks have to finish, and their locks are renewed during that time. A running
+        job can take other locks, and is recorded as done if it finishes. All other guards report a loss
+        immediately, so that their work stops.
 
-        If waiting would block a running job, as in a signal handler on the job's thread, this returns an
-        empty list at once, and the locks are closed in the background.
+        If waiting would block a running job, as it would in a signal handler on the job's thread, this
+        returns an empty list immediately and closes the client in the background.
 
-        Returns the names whose release the server did not confirm; those stay taken until their leases end.
+        Returns the names of the locks whose release the server did not confirm. They stay taken until their
+        leases expire.
         """
         call = self._close(wait, lambda owner: owner.is_on_this_thread)
         return run(call) if call else []
 
     async def close_async(self, wait: Duration = 0) -> list[str]:
-        """As `close`, for asyncio."""
+        """The asyncio version of `close`."""
         call = self._close(wait, lambda owner: owner.is_current)
         return await run_async(call) if call else []
 

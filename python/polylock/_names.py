@@ -54,7 +54,7 @@ def of_lock(text: str, work: Callable[..., object]) -> Template | None:
     def check(known: Container[str]) -> None:
         for field in fields:
             if re.split(r"[.\[]", field)[0] not in known:
-                raise InvalidArgument(f"invalid `name`: {{{field}}} is no parameter of the function")
+                raise InvalidArgument(f"invalid `name`: {{{field}}} is not a parameter of the function")
 
     def fill(*args: Any, **kwargs: Any) -> str:
         check(arguments := parameters.bind(args, kwargs))
@@ -73,7 +73,7 @@ def of_job(text: str, work: Callable[..., object]) -> Template | None:
 
     def warn(known: Container[str]) -> None:
         for root in sorted(root for root in roots if root not in known):
-            _warn_once(text, root, "is no parameter, so it is the same for all calls")
+            _warn_once(text, root, "is not a parameter of the function, so it stays the same for all calls")
 
     def fill(*args: Any, **kwargs: Any) -> str:
         warn(arguments := parameters.bind(args, kwargs))
@@ -154,7 +154,7 @@ def _refuse_collision(text: str, name: str, values: list[object]) -> None:
     seen = _seen(text, name)
     if any(seen.setdefault(key, fact) != fact for key, fact in facts.items()):
         raise InvalidArgument(
-            f"invalid `name` or `key`: {text!r} has given {name!r} for different arguments; use unique "
+            f"invalid `name` or `key`: {text!r} produced {name!r} for different arguments; use unique "
             "attributes with a separator that they do not contain, or add `!s` to the fields to accept that"
         )
 

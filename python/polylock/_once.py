@@ -22,19 +22,20 @@ T = TypeVar("T")
 
 
 class Job(Guard):
-    """A job that this process must do now. Releasing it marks it as done."""
+    """The guard of a job that this process has to run. Releasing it records the job as done."""
 
     @property
     def attempt(self) -> int:
-        """How often the job was started for this time or key, including this attempt."""
+        """The number of this attempt for the current scheduled time or key, starting at 1."""
         return self._native.attempt
 
 
 class Once(Blocks[Job | None]):
-    """A job that runs once for each time or key, on all workers together. `Locks.once` makes it.
+    """A job that one of your workers runs for each scheduled time or key. Create it with `Locks.once`.
 
-    Use it as a decorator, or with `with` or `async with`, which give a `Job`, or `None` if it is done. One
-    worker does the job while the others wait. If it raises, dies or loses the lock, the next one takes over.
+    Use it as a decorator, or in `with` or `async with`. The block receives a `Job` if it has to do the work,
+    and `None` otherwise. One worker runs the job while the others wait. If that worker raises an exception,
+    dies or loses the lock, another one takes over.
     """
 
     def __init__(
@@ -68,10 +69,11 @@ class Once(Blocks[Job | None]):
         return _work.decorate(work, job)
 
     def repeat(self, work: Callable[[], object]) -> None:
-        """Calls `work` at each time of the job, on one of the workers that call this, until it is stopped.
+        """Calls `work` at each scheduled time, on one of the workers that have called this method.
 
-        An exception of the work is logged, and another worker takes over. If all workers have missed times,
-        the latest one is caught up. A new job waits for its next time. `stop` and `Locks.close` end it.
+        This blocks until you call `stop` or `Locks.close`. If `work` raises an exception, it is logged and
+        another worker takes over. After all workers have been down, only the latest missed run is made up. A
+        new job waits for its next scheduled time.
         """
         _work.check(work)
         if inspect.iscoroutinefunction(work):
@@ -85,7 +87,7 @@ class Once(Blocks[Job | None]):
                         _work.finished(work, work())
 
     async def repeat_async(self, work: Callable[[], object]) -> None:
-        """As `repeat`, for asyncio. Cancelling its task also ends it, but interrupts a running job."""
+        """The asyncio version of `repeat`. Cancelling its task ends it and interrupts a running job."""
         _work.check(work)
         ticker = _native.Ticker(self._job, self._lock)
         with self._never_silent():
@@ -107,9 +109,10 @@ class Once(Blocks[Job | None]):
         return _reports.dry_run(run(self._job.dry_run(self._lock)))
 
     def stop(self) -> None:
-        """Makes `repeat` and `repeat_async` of this object return, after the job that they are running.
+        """Makes this object's `repeat` and `repeat_async` return once the current run has finished.
 
-        It does not wait, and any thread or signal handler may call it. A later `repeat` returns at once.
+        This does not block, so you can call it from any thread or signal handler. Later calls of `repeat`
+        return immediately.
         """
         self._job.stop()
 
@@ -149,7 +152,7 @@ class Once(Blocks[Job | None]):
                 yield is_signalled
             except BaseException as error:
                 if not _is_of_the_work(error, is_signalled):
-                    text = "%r has interrupted the job %r, which is not repeated here"
+                    text = "%r interrupted the job %r, so the job is not repeated in this process any more"
                     logger.warning(text, error, self._name)
                     raise
                 logger.exception("the job %r has failed", self._name)

@@ -1,4 +1,4 @@
-"""What describes locks and jobs. Lengths of time are in seconds, and moments in UTC."""
+"""The data classes that describe locks and jobs. Durations are in seconds, and timestamps are in UTC."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any, Literal
 
 @dataclass(frozen=True)
 class Claim:
-    """A holder of a lock, or a process that waits for it. What the server does not know is `None`."""
+    """A process that holds a lock or waits for it. A field is `None` if the server does not report it."""
 
     label: str
     token: int | None
@@ -20,7 +20,7 @@ class Claim:
 
 @dataclass(frozen=True)
 class Status:
-    """Who holds a lock, and who waits for it, the next holder first."""
+    """The holders of a lock and its waiters. The waiter that is next in line comes first."""
 
     holders: list[Claim]
     waiting: list[Claim]
@@ -28,13 +28,13 @@ class Status:
 
 @dataclass(frozen=True)
 class Run:
-    """One start of a job."""
+    """One attempt to run a job."""
 
     by: str
     started: datetime
     took: float | None
     outcome: str
-    """The word of `polylock jobs --json`, such as "running", "done" or "failed"."""
+    """The result as `polylock jobs --json` prints it, such as "running", "done" or "failed"."""
     attempt: int
     slot: datetime | None
     key: str | None
@@ -42,7 +42,7 @@ class Run:
 
 @dataclass(frozen=True)
 class History:
-    """The last runs of a job, the latest first, and when it is due again."""
+    """The recent runs of a job, newest first, and when the job is due next."""
 
     runs: list[Run]
     schedule: str | None
@@ -54,7 +54,7 @@ class History:
 
 @dataclass(frozen=True)
 class DryRun:
-    """Whether a job would run now, why, and the next five times of its schedule."""
+    """Whether a job would run now, the reason, and its next five scheduled times."""
 
     is_due: bool
     reason: str
@@ -63,7 +63,7 @@ class DryRun:
 
 @dataclass(frozen=True)
 class Requests:
-    """How many requests of one kind were sent, and the sum and the maximum of the times until an answer."""
+    """The counters for one kind of request. `total` and `max` are response times in seconds."""
 
     requests: int
     answers: int
@@ -74,7 +74,7 @@ class Requests:
 
 @dataclass(frozen=True)
 class Statistics:
-    """The counters of one process. `held`, `waiting` and `releasing` are present values, the others sums."""
+    """The counters of one process. `held`, `waiting` and `releasing` are gauges; the others are totals."""
 
     held: int
     waiting: int
@@ -95,14 +95,14 @@ class Statistics:
 
 @dataclass(frozen=True)
 class Event:
-    """What the `observer` of `connect` is told."""
+    """Something that happened to a lock or job, as passed to the `observer` of `connect`."""
 
     name: str
     kind: Literal["acquired", "busy", "released", "lost", "job"]
     duration: float
-    """How long the wait, the hold or the job took that has ended with it."""
+    """How many seconds the caller waited, the lock was held, or the job ran, depending on `kind`."""
     outcome: str | None
-    """For a job, as in `Run`."""
+    """The result of a job, as in `Run.outcome`. It is `None` for other events."""
 
 
 def status(fields: dict[str, Any]) -> Status:

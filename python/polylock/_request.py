@@ -20,7 +20,8 @@ Begin = Callable[[_native.Lock], "_native.Call[_native.Guard | None]"]
 _OWN = "this thread or task holds it already; release it first, or use `lock(…, reentrant=True)`"
 _OUTER = "the code that runs this event loop or `Context` holds it"
 _STALLED = (
-    "another task of this event loop holds it or is next, and `with` blocks that loop; use `async with`"
+    "another task of this event loop holds it or is waiting for it, and `with` blocks that loop; "
+    "use `async with`"
 )
 
 

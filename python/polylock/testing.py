@@ -1,8 +1,8 @@
-"""The plugin for pytest, which loads it by itself. `pytest -p no:polylock` turns it off.
+"""A pytest plugin, which pytest loads automatically. Disable it with `pytest -p no:polylock`.
 
-Each test finds the locks and jobs of `memory:` fresh. With the fixture `polylock_memory`, that holds for all
-URLs, and the test can make a lock busy or lost. The plugin closes no connection, because a background worker
-may still use it.
+The plugin gives each test an empty `memory:` store. The `polylock_memory` fixture redirects all other URLs to
+that store too, and lets the test simulate a busy or lost lock. The plugin closes no connection, because a
+background worker may still use it.
 """
 
 import itertools
@@ -19,11 +19,11 @@ _has_all_urls = False
 
 
 class Memory:
-    """The one store in memory to which every `connect` leads during a test."""
+    """Controls the in-memory store that all clients use during a test with `polylock_memory`."""
 
     def __init__(self) -> None:
         self.locks: Locks = connect("memory:", label="pytest")
-        """A connection of its own, for `status` and `history`."""
+        """A separate client, with which the test can call `status` and `history`."""
         self._guards: list[Guard] = []
         self.locks.statistics()  # keeps the store between the uses of other connections
 
@@ -33,14 +33,14 @@ class Memory:
         return self._guards[-1]
 
     def lose(self, name: str) -> None:
-        """Takes a lock away from its holders, and returns when they know it."""
+        """Takes a lock away from its holders, and returns once their guards report the loss."""
         if not run(_native.revoke(_native.Lock(self.locks._native, name))):
             raise AssertionError(f"nobody holds the lock {name!r}")
 
 
 @pytest.fixture
 def polylock_memory(_polylock_fresh_memory: list[Memory]) -> Memory:
-    """Leads every `connect` to one fresh store in memory, whatever its URL, also one at module level."""
+    """Redirects every client to an empty in-memory store, including clients created at module level."""
     if not _polylock_fresh_memory:  # `getfixturevalue` asks for it in the middle of a test
         _use_new_store(has_all_urls=True)
         _polylock_fresh_memory.append(Memory())

@@ -57,7 +57,7 @@ impl Job {
                 Rule::Times(times.in_time_zone(&zone).map_err(invalid("time_zone"))?)
             }
             (Rule::Key(_), Some(_)) => {
-                return Err(PyTypeError::new_err("a job with a `key` has no `time_zone`"));
+                return Err(PyTypeError::new_err("`time_zone` cannot be used with `key`"));
             }
         };
         let rule = match (rule, option(options, "attempts", |name, value| count(name, value, u32::MAX))?) {
