@@ -113,10 +113,16 @@ locks, name = polylock.connect(os.environ["POLYLOCK_URL"]), sys.argv[1]
 
 
 def examples() -> dict[str, str]:
-    """The examples of docs/python.md, by the names of their files."""
-    manual = (Path(__file__).parents[2] / "docs/python.md").read_text()
-    found = dict(re.findall(r"```python\n# (\S+)\n(.*?)```", manual, re.DOTALL))
-    assert len(found) == manual.count("```python")
+    """Returns the manual's Python examples that begin with a file name, by that name."""
+    docs, found = Path(__file__).parents[2] / "docs", {}
+    for page in docs.rglob("*.md"):
+        text = page.read_text()
+        named = re.findall(r"```python\n# (\S+\.py)\n(.*?)```", text, re.DOTALL)
+        if page.name in ("python.md", "frameworks.md"):
+            assert len(named) == text.count("```python"), f"an example in {page} has no file name"
+        for file, source in named:
+            assert file not in found, f"two examples are named {file}"
+            found[file] = source
     return found
 
 

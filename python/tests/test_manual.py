@@ -1,4 +1,4 @@
-"""Runs the examples of docs/python.md, each of which begins with the name of its file."""
+"""Runs the Python examples of the manual, each of which begins with the name of its file."""
 
 import re
 import shutil
@@ -31,9 +31,12 @@ def python(server: Server, folder: Path, *arguments: str) -> str:
 
 def test_the_examples_run_without_rust(postgres: Server, folder: Path) -> None:
     assert shutil.which("cargo", path=postgres.environment["PATH"]) is None
-    assert re.fullmatch(r"charging, token \d+\nsending the report\n", python(postgres, folder, "first.py"))
+    assert re.fullmatch(r"charging, token \d+\n", python(postgres, folder, "first.py"))
+    assert python(postgres, folder, "concurrent_tasks.py") == "start\nend\n" * 2
+    assert python(postgres, folder, "decorated.py") == "charging 42\n"
+    assert python(postgres, folder, "hourly.py") == "sending the report\n"
     assert re.fullmatch(r"reading\nconverting\ntesting on db/[ab]\n", python(postgres, folder, "sharing.py"))
-    assert python(postgres, folder, "habits.py") == "charging 42\nlocked: True\nheld: True\n"
+    assert python(postgres, folder, "habits.py") == "locked: True\n"
     assert python(postgres, folder, "loss.py") == "part 0\npart 1\npart 2\n"
     assert python(postgres, folder, "jobs.py") == "migrating, attempt 1\n"
     assert python(postgres, folder, "jobs.py") == ""
@@ -70,7 +73,6 @@ def test_fastapi(redis: Server, folder: Path) -> None:
             with holder, pytest.raises(urllib.error.HTTPError, match="409") as raised:
                 client.open(url, b"", PATIENCE)
             raised.value.close()
-            until(lambda: "daily-report" in redis.command("jobs").stdout)
 
 
 KEEPING_TASK = """
@@ -85,7 +87,9 @@ def test_term_lets_the_job_of_fastapi_finish_in_time(
     redis: Server, folder: Path, name: str, work: str
 ) -> None:
     finishes = "input" in work
-    source = examples()["api.py"].replace("0 9 * * 1-5", "* * * * * *").replace("daily-report", name)
+    source = (
+        examples()["scheduled_api.py"].replace("0 9 * * 1-5", "* * * * * *").replace("daily-report", name)
+    )
     source = source.replace('report")\n', f'report", flush=True)\n    {work}\n')
     (folder / "api.py").write_text(source.replace("wait=20", "wait=120" if finishes else "wait=0.1"))
     log = folder / "log"
