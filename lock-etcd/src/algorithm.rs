@@ -12,10 +12,12 @@
 //! The transactions are at the end of this file. `backend/position.rs` tracks a claim across repeated and unanswered
 //! requests, and `backend/release.rs` decides whether its lease can be reused.
 
-use etcd_client::{Compare, CompareOp, DeleteOptions, GetOptions, Txn, TxnOp, TxnOpResponse};
+use etcd_client::{Compare, CompareOp, DeleteOptions, GetOptions, GetResponse, Txn, TxnOp, TxnOpResponse};
 use lock_core::{
     FencingToken, Result,
-    backend::{Attempt, Batched, Busy, Claim, Grant, Notification, Release, Renewal, Shares},
+    backend::{
+        Attempt, Batched, Busy, Claim, Grant, Notification, Release, Renewal, Shares, round_trip_done,
+    },
 };
 use tokio::try_join;
 
@@ -28,6 +30,7 @@ use crate::{
     lease::Lease,
     notifications::notification,
     queue::{self, Enqueued, has_uncontended, is_empty, newest_two, own_and_holder, put},
+    renewal_batch::Holder,
     stored_claim::StoredClaim,
 };
 
@@ -117,26 +120,7 @@ impl EtcdBackend {
     pub(crate) async fn renew_claim(&self, claim: &Claim) -> Result<Renewal> {
         let keys = self.keys(claim);
         let known = self.claims.get(claim).filter(|state| state.created.is_some());
-        // A claim that held the lock once holds it for as long as its key exists. So the other keys, of which there
-        // may be thousands, are not read.
-        let (from, options) = match known {
-            Some(state) if state.is_uncontended => (&keys.uncontended, GetOptions::new()),
-            Some(state) if state.is_held => (&keys.own, GetOptions::new()),
-            _ => (&keys.queue, queue::holders(claim.shares)),
-        };
-        // Both requests are sent at the same time. If both succeed, the claim is held: only an operator could
-        // remove the key without its lease, or the lease without its key.
-        let (kept, oldest) = try_join!(
-            async {
-                match known {
-                    Some(ClaimState { lease, created: Some(created), .. }) => {
-                        self.requests().keep_claim_alive(lease, created).await
-                    }
-                    _ => Ok(None),
-                }
-            },
-            self.requests().get(from, options),
-        )?;
+        let (kept, oldest) = self.keep_alive_and_read(claim, &keys, known).await?;
         let Some(own) = queue::held(&keys, &oldest) else { return Ok(self.forget_lost(claim)) };
         let lease = match known {
             Some(state) if state.created != Some(own.create_revision()) => return Ok(self.forget_lost(claim)),
@@ -157,6 +141,42 @@ impl EtcdBackend {
             Some(_) if is_evicted => Renewal::Evicted,
             Some(lease) => Renewal::Kept(lease.into()),
         })
+    }
+
+    /// Sends the two requests of a renewal at the same time, and returns the renewed lease and the keys that hold the lock.
+    ///
+    /// If both succeed, the claim is held: only an operator could remove the key without its lease, or the lease without
+    /// its key.
+    async fn keep_alive_and_read(
+        &self,
+        claim: &Claim,
+        keys: &Keys,
+        known: Option<ClaimState>,
+    ) -> Result<(Option<Lease>, GetResponse)> {
+        let Some(ClaimState { lease, created: Some(created), is_uncontended, is_held, .. }) = known else {
+            return Ok((None, self.requests().get(&keys.queue, queue::holders(claim.shares)).await?));
+        };
+        // A claim that held the lock once holds it for as long as its key exists. So the other keys, of which there
+        // may be thousands, are not read.
+        let (from, options) = match (is_uncontended, is_held) {
+            (true, _) => (&keys.uncontended, GetOptions::new()),
+            (false, true) => (&keys.own, GetOptions::new()),
+            (false, false) => (&keys.queue, queue::holders(claim.shares)),
+        };
+        let mut _turn = None;
+        if (is_uncontended || is_held) && !lease.needs_check {
+            match self.renewals().join(claim, || Holder { key: from.clone(), lease }).await? {
+                Batched::Answered(Some((lease, read))) => return Ok((Some(lease), read)),
+                Batched::Answered(None) => round_trip_done(),
+                Batched::Alone(turn) => _turn = Some(turn),
+            }
+        }
+        let requests = self.requests();
+        // Boxed, so that the renewals that wait for a batch stay small.
+        let alone = Box::pin(async {
+            try_join!(requests.keep_claim_alive(lease, created), requests.get(from, options))
+        });
+        Ok(alone.await?)
     }
 
     /// Deletes the claim's key. The next waiter learns of that from its watch.

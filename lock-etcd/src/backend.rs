@@ -23,7 +23,7 @@ use self::eviction::KnownHolders;
 use crate::{
     EtcdOptions, batch::Transactions, claims::Claims, connection_manager::ConnectionManager,
     connector::Connector, guarantees, keys::Keys, lease_pool::LeasePool, notifications::Subscriptions,
-    requests::Requests,
+    renewal_batch::Renewals, requests::Requests,
 };
 
 /// Locks in an etcd cluster.
@@ -36,7 +36,7 @@ use crate::{
 /// background have a connection of their own. When the backend is dropped, it closes its connections and
 /// revokes idle leases.
 pub struct EtcdBackend {
-    requests: Connections<(Requests, Batches<Transactions>)>,
+    requests: Connections<(Requests, Batches<Transactions>, Batches<Renewals>)>,
     options: EtcdOptions,
     pub(crate) claims: Claims,
     pub(crate) leases: LeasePool,
@@ -85,9 +85,10 @@ impl EtcdBackend {
         let requests = Connections::open(|| {
             let requests =
                 Requests::new(ConnectionManager::new(connector.clone(), thread.runtime().clone())?);
-            Ok((requests.clone(), Batches::new(Transactions::new(requests))?))
+            let writes = Batches::new(Transactions::new(requests.clone()))?;
+            Ok((requests.clone(), writes, Batches::new(Renewals::new(requests))?))
         })?;
-        let [(application, _), (background, _)] = requests.both();
+        let [(application, ..), (background, ..)] = requests.both();
         let mut connected = application.connections.connection().await;
         for _ in 1..connector.members() {
             if connected.as_ref().is_err_and(|failure| failure.error.is_transient()) {
@@ -185,6 +186,10 @@ impl EtcdBackend {
 
     pub(crate) fn batches(&self) -> &Batches<Transactions> {
         &self.requests.here().1
+    }
+
+    pub(crate) fn renewals(&self) -> &Batches<Renewals> {
+        &self.requests.here().2
     }
 
     pub(crate) fn keys(&self, claim: &Claim) -> Keys {

@@ -1,19 +1,14 @@
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-
 use etcd_client::{Compare, Txn, TxnOp, TxnOpResponse, TxnResponse};
-use lock_core::{ErrorKind, Result, backend::Batch};
+use lock_core::{Result, backend::Batch};
 
 use crate::{
-    error::{self, Failure, Outcome},
+    error::{self, Failure},
     keys::Keys,
     lease::Lease,
     queue,
     requests::Requests,
+    txn_limit::TxnLimit,
 };
-
-/// How many comparisons a batch may have. By default, `--max-txn-ops` is 128, and the longest list of a transaction
-/// counts together with the longest list of a transaction inside it.
-const MAX_COMPARISONS: usize = 126;
 
 /// Takes many free locks in one transaction, or releases many.
 ///
@@ -22,8 +17,7 @@ const MAX_COMPARISONS: usize = 126;
 /// whose lease is revoked, and deletes a key only if that names the owner.
 pub(crate) struct Transactions {
     requests: Requests,
-    /// Is lowered when the server refuses a batch for its size.
-    max_comparisons: AtomicUsize,
+    limit: TxnLimit,
 }
 
 /// The change of one lock's uncontended key.
@@ -44,7 +38,7 @@ enum Kind {
 
 impl Transactions {
     pub(crate) fn new(requests: Requests) -> Self {
-        Self { requests, max_comparisons: AtomicUsize::new(MAX_COMPARISONS) }
+        Self { requests, limit: TxnLimit::new() }
     }
 }
 
@@ -71,21 +65,15 @@ impl Batch for Transactions {
     const UNDER_WAY: usize = 4;
 
     fn fits(&self, batch: &[Write], next: &Write) -> bool {
-        (batch.len() + 1) * next.conditions.len() <= self.max_comparisons.load(Relaxed)
+        (batch.len() + 1) * next.conditions.len() <= self.limit.get()
             && batch.iter().all(|write| write.kind == next.kind && write.queue != next.queue)
     }
 
     async fn send(&self, writes: &[Write]) -> Result<Vec<Option<i64>>> {
         match self.requests.txn(transaction(writes)).await {
             Ok(answer) => Ok(revisions(&answer, writes.len())?),
-            Err(failure) if failure.outcome == Outcome::Unknown => Err(failure.error),
             Err(failure) => {
-                // The server found the request invalid, which only its size can cause.
-                if failure.error.kind() == ErrorKind::Internal {
-                    let comparisons: usize = writes.iter().map(|write| write.conditions.len()).sum();
-                    self.max_comparisons.fetch_min(comparisons / 2, Relaxed);
-                }
-                Ok(Vec::new())
+                self.limit.batch_failed(writes.iter().map(|write| write.conditions.len()).sum(), failure)
             }
         }
     }

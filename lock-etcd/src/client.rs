@@ -1,15 +1,22 @@
 //! Makes clients of the driver. The channel is ours, because the driver's TLS refuses certificates that `etcdctl` accepts.
 
-use std::time::Duration;
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
-use etcd_client::{Channel, Client, ConnectOptions};
+use etcd_client::{Channel, Error as DriverError};
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
 use lock_core::{
     Result,
     backend::{Address, Login, TlsMode},
 };
-use tonic::transport::{Endpoint, Uri};
-use tower::{BoxError, ServiceExt, service_fn};
+use tonic::{
+    body::Body,
+    codegen::http::{HeaderValue, Request},
+    transport::{self, Endpoint, Uri},
+};
+use tower::{BoxError, ServiceExt, service_fn, util::BoxCloneSyncService};
 
 use crate::error::{self, Failure};
 
@@ -17,6 +24,24 @@ use crate::error::{self, Failure};
 /// ping in five seconds.
 const PING_INTERVAL: Duration = Duration::from_secs(6);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The driver's client for one member, and the channel below it.
+pub(crate) struct Client {
+    pub(crate) driver: etcd_client::Client,
+    pub(crate) channel: Channel,
+    token: Arc<OnceLock<HeaderValue>>,
+}
+
+impl Client {
+    /// Logs in. A client does so only once, and is replaced when its token expires.
+    pub(crate) async fn log_in(&self, user: String, password: String) -> Result<(), DriverError> {
+        let answer = self.driver.auth_client().authenticate(user, password).await?;
+        let token =
+            answer.token().parse().map_err(|_| tonic::Status::unknown("the server sent an invalid token"))?;
+        self.token.get_or_init(|| token);
+        Ok(())
+    }
+}
 
 /// Makes a client for one member. It has sent nothing yet, and is not logged in.
 pub(crate) async fn new(member: &Address, login: &Login) -> Result<Client, Failure> {
@@ -43,9 +68,25 @@ pub(crate) async fn new(member: &Address, login: &Login) -> Result<Client, Failu
             }))
         }
     };
-    let options = ConnectOptions::new().with_require_leader(true);
-    let client = Client::from_channel(Channel::Tonic(channel), Some(options)).await;
-    client.map_err(|failed| error::from_driver("the connection setup", &failed))
+    let token = Arc::default();
+    let channel = with_headers(channel, Arc::clone(&token));
+    let driver = etcd_client::Client::from_channel(channel.clone(), None).await;
+    let driver = driver.map_err(|failed| error::from_driver("the connection setup", &failed))?;
+    Ok(Client { driver, channel, token })
+}
+
+/// Adds the login's token to each request, and asks a member without a leader to fail instead of waiting.
+///
+/// The driver could do both, but only for its own calls, and not for our [keep-alives](crate::keep_alive).
+fn with_headers(channel: transport::Channel, token: Arc<OnceLock<HeaderValue>>) -> Channel {
+    let add_headers = move |mut request: Request<Body>| {
+        request.headers_mut().insert("hasleader", HeaderValue::from_static("true"));
+        if let Some(token) = token.get() {
+            request.headers_mut().insert("token", token.clone());
+        }
+        request
+    };
+    Channel::Custom(BoxCloneSyncService::new(channel.map_request(add_headers).map_err(BoxError::from)))
 }
 
 /// Reads the certificates from their files, which may change at any time. Returns `None` without TLS.

@@ -3,7 +3,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use etcd_client::{Client, ClusterClient, KvClient, LeaseClient, MaintenanceClient, WatchClient};
+use etcd_client::{Channel, Client, ClusterClient, KvClient, LeaseClient, MaintenanceClient, WatchClient};
 use tokio::sync::watch;
 
 /// Maximum size of an answer in bytes. It has room for a queue of about 100,000 claims.
@@ -13,6 +13,7 @@ const MAX_ANSWER: usize = 16 << 20;
 pub(crate) struct Connection {
     /// Numbers the connections of a [`ConnectionManager`](crate::connection_manager::ConnectionManager).
     pub(crate) number: u64,
+    pub(crate) channel: Channel,
     pub(crate) kv: KvClient,
     pub(crate) lease: LeaseClient,
     pub(crate) watch: WatchClient,
@@ -29,9 +30,10 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) fn new(number: u64, client: &Client, login: Duration) -> Self {
+    pub(crate) fn new(number: u64, client: &Client, channel: Channel, login: Duration) -> Self {
         Self {
             number,
+            channel,
             kv: client.kv_client().max_decoding_message_size(MAX_ANSWER),
             lease: client.lease_client(),
             watch: client.watch_client(),

@@ -52,12 +52,12 @@ impl Connector {
         let address =
             &self.options.members[usize::try_from(number).unwrap_or(0) % self.options.members.len()];
         let credentials = self.options.credentials().await?;
-        let mut client = client::new(address, &self.options.login).await?;
+        let client = client::new(address, &self.options.login).await?;
         // The first request includes the handshakes. That of TLS is a step of its own.
         let has_tls = self.options.login.tls_mode() != TlsMode::Off;
         let mut limit = self.options.login.connect_timeout.saturating_mul(1 + u32::from(has_tls));
         let mut login_time = Duration::ZERO;
-        if credentials.is_some() {
+        if let Some((user, password)) = credentials {
             let began = Instant::now();
             let patient = limit.max(LOGIN_TIMEOUT);
             let is_last_member = (failures as usize).saturating_add(1).is_multiple_of(self.members());
@@ -65,18 +65,18 @@ impl Connector {
                 address,
                 "the login",
                 if is_last_member { patient } else { limit },
-                client.update_user(credentials),
+                client.log_in(user, password),
             )
             .await?;
             login_time = began.elapsed();
             // The member answers, but may be busy with the logins of others.
             limit = patient;
         }
-        let connection = Connection::new(number, &client, login_time);
+        let connection = Connection::new(number, &client.driver, client.channel, login_time);
         // Both requests are sent at the same time, so the second one takes no additional time.
         let (probed, ()) = tokio::join!(
             self.step(address, "the first read", limit, self.probe(&connection)),
-            self.check_version(&client, address)
+            self.check_version(&client.driver, address)
         );
         probed?;
         debug!(%address, "connected to etcd");

@@ -57,8 +57,6 @@ const UNAUTHENTICATED: i32 = 16;
 pub(crate) fn from_driver(request: &str, error: &DriverError) -> Failure {
     let (code, message) = match error {
         DriverError::GRpcStatus(status) => (i32::from(status.code()), status.message().to_owned()),
-        // The driver returns this text if a keep-alive was answered with no time left.
-        DriverError::LeaseKeepAliveError(text) if text == "lease not found" => (NOT_FOUND, text.clone()),
         DriverError::InvalidArgs(text) => return refused(ErrorKind::InvalidInput, text),
         other => (UNKNOWN, other.to_string()),
     };

@@ -184,11 +184,12 @@ impl EtcdOptions {
         let mut client = client::new(&self.members[0], &self.login).await?;
         if let Some(credentials) = self.credentials().await? {
             client
+                .driver
                 .update_user(Some(credentials))
                 .await
                 .map_err(|failed| error::from_driver("the login", &failed))?;
         }
-        Ok(client)
+        Ok(client.driver)
     }
 
     /// Returns the user and the password, if they are set.

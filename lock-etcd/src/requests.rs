@@ -1,26 +1,22 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use etcd_client::{
-    DeleteOptions, DeleteResponse, Error as DriverError, GetOptions, GetResponse, LeaseClient,
-    LeaseGrantOptions, LeaseTimeToLiveOptions, LeaseTimeToLiveResponse, MemberListResponse, StatusResponse,
-    Txn, TxnResponse,
+    DeleteOptions, DeleteResponse, Error as DriverError, GetOptions, GetResponse, LeaseGrantOptions,
+    LeaseTimeToLiveOptions, LeaseTimeToLiveResponse, MemberListResponse, StatusResponse, Txn, TxnResponse,
 };
-use lock_core::backend::{Moment, round_trip_done, runtime_shut_down};
-use tokio::{sync::oneshot, time::timeout};
+use lock_core::backend::{Moment, round_trip_done};
 
 use crate::{
     connection::Connection,
     connection_manager::ConnectionManager,
     error::{self, Failure, Outcome},
+    keep_alive::{Answer, KeepAlives},
     lease::Lease,
     pending_request::PendingRequest,
 };
 
 /// How long a request may stay unanswered before its connection is checked.
 const CHECK_AFTER: Duration = Duration::from_millis(500);
-
-/// How long the stream of a keep-alive may stay open after its caller has left.
-const STREAM_END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sends requests to the cluster.
 #[derive(Clone)]
@@ -71,40 +67,11 @@ impl Requests {
     pub(crate) async fn keep_alive(&self, lease: Lease) -> Result<Option<Lease>, Failure> {
         let since = Moment::now();
         let kept = self.send("a lease renewal", async |connection| {
-            self.keep_alive_on(connection.lease.clone(), lease.id).await
+            KeepAlives::send(&self.connections.runtime, connection.channel.clone(), vec![lease.id])
+                .next()
+                .await
         });
-        Ok(none_if_expired(kept.await)?.map(|()| Lease { since, ..lease }))
-    }
-
-    /// Each keep-alive has a stream of its own, so none can delay the others.
-    ///
-    /// etcd counts a cancelled stream as a failed request. So a task lets the server end it, also if the caller gives up.
-    async fn keep_alive_on(&self, mut client: LeaseClient, id: i64) -> Result<(), DriverError> {
-        let (mut answer, answered) = oneshot::channel();
-        self.connections.runtime.spawn(async move {
-            if answer.is_closed() {
-                return;
-            }
-            // Without the keeper, the server ends the stream.
-            let mut sent = pin!(async { client.keep_alive(id).await.map(|(_keeper, stream)| stream) });
-            let stream = tokio::select! {
-                stream = &mut sent => stream,
-                () = answer.closed() => match timeout(STREAM_END_TIMEOUT, sent).await {
-                    Ok(stream) => stream,
-                    Err(_) => return,
-                },
-            };
-            match stream {
-                Ok(mut stream) => {
-                    let _ = answer.send(Ok(()));
-                    let _ = timeout(STREAM_END_TIMEOUT, stream.message()).await;
-                }
-                Err(error) => drop(answer.send(Err(error))),
-            }
-        });
-        answered
-            .await
-            .unwrap_or_else(|_| Err(DriverError::LeaseKeepAliveError(runtime_shut_down().to_string())))
+        Ok(none_if_expired(kept.await)?.filter(Answer::is_renewed).map(|_| Lease { since, ..lease }))
     }
 
     /// Returns the granted length of a lease and what is left of it, or `None` if it has expired.

@@ -11,6 +11,7 @@ mod faults;
 mod interop;
 mod leases;
 mod operated;
+mod renewals;
 mod server_info;
 mod support;
 mod tls;

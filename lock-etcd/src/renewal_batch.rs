@@ -1,0 +1,94 @@
+//! Renews many claims with one stream of keep-alives and one read-only transaction. Each claim keeps its own lease.
+//!
+//! etcd handles the keep-alives of a stream one after the other, and a follower forwards each of them to the leader. A slow
+//! keep-alive or a distant leader would therefore delay the rest of a batch. So a batch waits only briefly for its
+//! keep-alives, and the claims that are left without an answer renew alone.
+
+use std::{
+    collections::HashSet,
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    time::Duration,
+};
+
+use etcd_client::{GetResponse, Txn, TxnOp, TxnOpResponse};
+use lock_core::{
+    Result,
+    backend::{Batch, Moment},
+};
+
+use crate::{keep_alive::KeepAlives, lease::Lease, requests::Requests, txn_limit::TxnLimit};
+
+/// After its read, a batch waits for its keep-alives for a hundredth of the shortest lease, and at most this long.
+const LONGEST_WAIT: Duration = Duration::from_millis(100);
+
+pub(crate) struct Renewals {
+    requests: Requests,
+    limit: TxnLimit,
+    /// How many keep-alives a stream is expected to answer in time. A late batch halves it, and a punctual one adds one.
+    per_stream: AtomicUsize,
+}
+
+/// A claim that holds its lock.
+pub(crate) struct Holder {
+    pub(crate) key: String,
+    pub(crate) lease: Lease,
+}
+
+impl Renewals {
+    pub(crate) fn new(requests: Requests) -> Self {
+        let limit = TxnLimit::new();
+        Self { requests, per_stream: AtomicUsize::new(limit.get()), limit }
+    }
+
+    /// Returns the IDs of the leases whose renewal is confirmed in time.
+    async fn renewed(&self, holders: &[Holder], mut keep_alives: KeepAlives) -> HashSet<i64> {
+        let wait = holders.iter().map(|holder| holder.lease.length() / 100).fold(LONGEST_WAIT, Duration::min);
+        let mut renewed = HashSet::new();
+        let collect = async {
+            for _ in holders {
+                // After an error, each remaining claim finds out the cause with its own request.
+                let Ok(answer) = keep_alives.next().await else { break };
+                renewed.extend(answer.is_renewed().then_some(answer.id));
+            }
+        };
+        tokio::select! {
+            biased;
+            () = collect => self.per_stream.fetch_max(holders.len() + 1, Relaxed),
+            () = self.requests.connections.sleep(wait) => self.per_stream.fetch_min((holders.len() / 2).max(2), Relaxed),
+        };
+        renewed
+    }
+}
+
+impl Batch for Renewals {
+    type Request = Holder;
+    /// The renewed lease and the read of the claim's key, or `None` if the lease was not renewed in time.
+    type Answer = Option<(Lease, GetResponse)>;
+
+    const UNDER_WAY: usize = 1;
+
+    fn fits(&self, batch: &[Holder], _next: &Holder) -> bool {
+        batch.len() < self.limit.get().min(self.per_stream.load(Relaxed))
+    }
+
+    async fn send(&self, holders: &[Holder]) -> Result<Vec<Option<Self::Answer>>> {
+        let connections = &self.requests.connections;
+        // Alone, a renewal also tries the other members.
+        let Ok(connection) = connections.connection().await else { return Ok(Vec::new()) };
+        let (since, ids) = (Moment::now(), holders.iter().map(|holder| holder.lease.id).collect());
+        let keep_alives = KeepAlives::send(&connections.runtime, connection.channel.clone(), ids);
+        let reads: Vec<_> = holders.iter().map(|holder| TxnOp::get(&*holder.key, None)).collect();
+        let reads = match self.requests.txn(Txn::new().and_then(reads)).await {
+            Ok(answer) => answer.op_responses(),
+            Err(failure) => return self.limit.batch_failed(holders.len(), failure),
+        };
+        let renewed = self.renewed(holders, keep_alives).await;
+        let answer = |(holder, read): (&Holder, _)| match read {
+            TxnOpResponse::Get(read) if renewed.contains(&holder.lease.id) => {
+                Some((Lease { since, ..holder.lease }, read))
+            }
+            _ => None,
+        };
+        Ok(holders.iter().zip(reads).map(answer).map(Some).collect())
+    }
+}
