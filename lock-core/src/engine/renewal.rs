@@ -18,7 +18,7 @@ use crate::{
 const START_AFTER: Duration = Duration::from_millis(10);
 
 /// Renewals that are due within this time of each other may begin together.
-const LONGEST_STEP: Duration = Duration::from_millis(20);
+const LONGEST_STEP: Duration = Duration::from_millis(100);
 
 /// A process with more locks renews them early while it gets more: see [`first_renewal`] and [`renewal_after`].
 const MANY_LOCKS: usize = 32;
@@ -194,7 +194,8 @@ async fn renew_until_lost(lock: &LockState, renew_signal: &mut Option<RenewSigna
         let answer = tokio::select! {
             biased;
             _ = lock.wait_for_lease_end() => return Loss::Expired,
-            answer = renew(lock) => answer,
+            // Boxed, because the task of every held lock would otherwise reserve room for a request while it sleeps.
+            answer = Box::pin(renew(lock)) => answer,
         };
         match answer {
             Ok(Renewal::Kept(lease)) => {
