@@ -10,6 +10,11 @@ pub struct Statistics {
     pub held: usize,
     /// Calls of `acquire` and `acquire_within` that wait now.
     pub waiting: usize,
+    /// Acquires that have not been sent, because the server cannot keep up with the renewals of the locks that are
+    /// already held. Several tasks that wait for the same name count as one.
+    ///
+    /// If this stays above zero, hold fewer locks or choose a longer `ttl`.
+    pub held_back: usize,
     /// Releases that are pending in the background. Dropping a guard starts one. So does an acquire that fails or is
     /// cancelled after it has sent a request.
     pub releasing: usize,

@@ -91,6 +91,8 @@ class Statistics:
     acquire: Requests
     renew: Requests
     release: Requests
+    held_back: int = 0
+    """Acquires that are currently not sent, because the server cannot keep up with the renewals."""
 
 
 @dataclass(frozen=True)

@@ -57,6 +57,7 @@ struct Run {
 pub(crate) struct Statistics {
     held: usize,
     waiting: usize,
+    held_back: usize,
     releasing: usize,
     acquired: u64,
     released: u64,
@@ -163,6 +164,7 @@ impl From<statistics::Statistics> for Statistics {
         Self {
             held: all.held,
             waiting: all.waiting,
+            held_back: all.held_back,
             releasing: all.releasing,
             acquired: all.acquired,
             released: all.released,

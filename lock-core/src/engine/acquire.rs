@@ -164,7 +164,8 @@ impl Engine {
                         () = ticket.next_answer() => {}
                         _ = close_called(&mut closing) => return Err(closed()),
                         () = requests.sleep(requests.timeout) => {
-                            let text = "the server has answered no task of this process in time";
+                            let text = requests.flow.why_held_back();
+                            let text = text.unwrap_or("the server has answered no task of this process in time");
                             return Err(Error::new(ErrorKind::Timeout, text).during("acquiring", ticket.name()));
                         }
                     }

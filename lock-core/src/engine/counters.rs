@@ -40,10 +40,11 @@ impl Counters {
         self.handover_max_nanos.fetch_max(nanos, Relaxed);
     }
 
-    pub(crate) fn snapshot(&self, waiting: usize, releasing: usize) -> Statistics {
+    pub(crate) fn snapshot(&self, waiting: usize, held_back: usize, releasing: usize) -> Statistics {
         Statistics {
             held: self.held.load(Relaxed),
             waiting,
+            held_back,
             releasing,
             acquired: self.acquired.load(Relaxed),
             released: self.released.load(Relaxed),

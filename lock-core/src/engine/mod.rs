@@ -114,7 +114,8 @@ impl Engine {
     }
 
     pub(crate) fn statistics(&self) -> Statistics {
-        self.requests.counters.snapshot(self.queues.waiting(), self.cleanup.pending.count())
+        let held_back = self.requests.flow.held_back();
+        self.requests.counters.snapshot(self.queues.waiting(), held_back, self.cleanup.pending.count())
     }
 
     /// Fails all acquires, ends all held locks, and releases each when its guard is dropped, or after

@@ -42,7 +42,9 @@ pub(crate) struct Pause {
 impl Pause {
     /// For a request that was not sent, because too many are in flight.
     pub(crate) fn not_sent(engine: &Engine, name: &Name) -> Self {
-        let text = engine.requests.flow.why_not_sent();
+        let text = engine.requests.flow.why_held_back();
+        let text =
+            text.unwrap_or("the request was not sent, because this process has too many others in flight");
         let error = Error::new(ErrorKind::Timeout, text).during("acquiring", name);
         Self { notification: None, at_most: Duration::ZERO, last_answer: Err(error) }
     }

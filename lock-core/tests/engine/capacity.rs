@@ -21,6 +21,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
+use crate::logging::Log;
 use crate::support::faulty::{Faulty, Injection, RequestKind, Script};
 use crate::support::{TTL, World, millis};
 
@@ -111,6 +112,32 @@ async fn a_process_gets_only_as_many_locks_as_the_server_can_renew() {
         }
         assert_eq!(locks.statistics().lost, 0, "{capacity}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn acquires_that_are_held_back_show_in_the_log_the_statistics_and_timeouts() {
+    let (log, _logging) = Log::start(tracing::Level::WARN);
+    let (locks, ..) = client(1, millis(20), millis(10));
+    let capacity = (TTL / 3).div_duration_f64(millis(20)) as usize;
+    let few = burst(&locks, capacity / 4).join_all().await;
+    sleep(TTL).await;
+    assert_eq!((locks.statistics().held_back, log.text()), (0, String::new()));
+    drop(few);
+
+    let mut many = burst(&locks, 2 * capacity);
+    sleep(Duration::from_secs(55)).await;
+    let statistics = locks.statistics();
+    assert!(statistics.held_back > 0 && statistics.held_back <= statistics.waiting, "{statistics:?}");
+    assert_eq!(log.text().matches("hold fewer locks").count(), 1, "{}", log.text());
+    // The second task never sends a request, because it queues behind the first one in this process.
+    let lock = locks.lock("one more").unwrap();
+    let (first, second) = tokio::join!(lock.acquire_within(TTL), lock.acquire_within(millis(1)));
+    for error in [first.unwrap_err(), second.unwrap_err()] {
+        assert!(error.to_string().contains("hold fewer locks"), "{error}");
+    }
+    many.shutdown().await;
+    sleep(TTL).await;
+    assert_eq!(locks.statistics().held_back, 0);
 }
 
 #[tokio::test(start_paused = true)]

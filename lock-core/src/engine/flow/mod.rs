@@ -20,6 +20,7 @@
 
 mod adaptive_limit;
 mod given_up;
+mod held_back;
 mod pending;
 mod renewal_limit;
 
@@ -42,6 +43,7 @@ pub(crate) use self::{
 use self::{
     adaptive_limit::{AdaptiveLimit, Speed},
     given_up::GivenUpClaims,
+    held_back::HeldBack,
     renewal_limit::RenewalLimit,
 };
 use super::closed;
@@ -63,6 +65,7 @@ pub(crate) struct Flow {
     background_releases: AdaptiveLimit,
     application_releases: AdaptiveLimit,
     given_up: Arc<GivenUpClaims>,
+    held_back: HeldBack,
     /// See [`last_answer`](Self::last_answer). In nanoseconds since the start of the clock.
     last_answer: AtomicU64,
     clock: Arc<dyn Clock>,
@@ -92,6 +95,7 @@ impl Flow {
             background_releases: AdaptiveLimit::new(MAX_RELEASES),
             application_releases: AdaptiveLimit::new(MAX_RELEASES),
             given_up: Arc::default(),
+            held_back: HeldBack::default(),
             last_answer: AtomicU64::new(0),
             clock,
             request_timeout,
@@ -110,6 +114,7 @@ impl Flow {
             return self.repeated.acquire().await.map_err(|_| closed());
         }
         self.given_up.room(&claim.name).await;
+        let _unsent = self.held_back.add();
         loop {
             let permit = self.first.acquire().await.map_err(|_| closed())?;
             if self.renewals.is_any_waiting() && !self.first.is_lowest() {
@@ -117,7 +122,7 @@ impl Flow {
                 permit.end(Speed::Slow);
                 continue;
             }
-            self.renewals.none_waiting().await;
+            self.renewals_caught_up().await;
             return Ok(permit);
         }
     }
@@ -200,14 +205,14 @@ impl Flow {
         self.given_up.add(name)
     }
 
-    /// Explains to the user why a new claim has not been sent.
-    pub(crate) fn why_not_sent(&self) -> &'static str {
-        if self.renewals.is_any_waiting() {
-            "not sent, because the server does not keep up with the renewals of this process; hold fewer locks, or \
-             choose a longer `ttl`"
-        } else {
-            "not sent, because too many requests of this process are under way"
-        }
+    /// Explains to the user why new claims are not sent, if renewals are holding them back.
+    pub(crate) fn why_held_back(&self) -> Option<&'static str> {
+        self.renewals.is_any_waiting().then_some(held_back::EXPLANATION)
+    }
+
+    /// Returns how many new claims the renewals are holding back.
+    pub(crate) fn held_back(&self) -> usize {
+        if self.renewals.is_any_waiting() { self.held_back.count() } else { 0 }
     }
 
     /// Returns `true` if there are more new claims than may be sent.
@@ -225,6 +230,18 @@ impl Flow {
         let Self { direct, first, repeated, background_releases, application_releases, .. } = self;
         for limit in [direct, first, repeated, background_releases, application_releases] {
             limit.close();
+        }
+    }
+
+    /// Waits until no renewal is queued, and warns if that takes long. Short queues are normal, because renewals begin in
+    /// groups.
+    async fn renewals_caught_up(&self) {
+        loop {
+            tokio::select! {
+                biased;
+                () = self.renewals.none_waiting() => return,
+                () = self.sleep(self.slow) => self.held_back.warn(self.clock.now()),
+            }
         }
     }
 
