@@ -94,6 +94,7 @@ impl Batch for FreeLocks {
     type Answer = Done;
 
     const UNDER_WAY: usize = 4;
+    const IN_HALVES: bool = true;
 
     fn fits(&self, batch: &[Self::Request], (action, claim): &Self::Request) -> bool {
         let (first_action, first) = &batch[0];

@@ -25,6 +25,9 @@ const MAX_DELAY: Duration = Duration::from_millis(5);
 /// Once one of its callers is gone, a batch is given up after a sixth of its lease, but not sooner than this.
 const SHORTEST_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// [`Batch::IN_HALVES`] does not split batches up to this size, because a second request would cost more than it saves.
+const SMALLEST_HALF: usize = 8;
+
 /// After this many refused batches in a row, the cause is hardly a single claim.
 const MAX_REFUSALS: u32 = 8;
 
@@ -45,6 +48,13 @@ pub trait Batch: Send + Sync + 'static {
     /// How many of the places of [`UNDER_WAY`](Self::UNDER_WAY) one batch takes. With more than one, a few tasks need
     /// not wait for each other, and many still make large batches.
     const WEIGHT: usize = 1;
+
+    /// Whether to split the requests into two halves, so that the server can work on one half while this process works
+    /// on the other. With a single batch, each side is idle while the other one works.
+    ///
+    /// Set this if the server's cost depends on the number of claims, as on Redis. Leave it off if each batch has a high
+    /// fixed cost, such as a commit.
+    const IN_HALVES: bool = false;
 
     /// Whether `next` may join this batch, which is never empty. This keeps a batch within the server's limits.
     fn fits(&self, batch: &[Self::Request], next: &Self::Request) -> bool;
@@ -91,7 +101,14 @@ pub enum Batched<B: Batch> {
 }
 
 /// Counts a request as under way until it is dropped.
-pub struct Turn<B: Batch>(Option<(Arc<Shared<B>>, Round)>);
+pub struct Turn<B: Batch>(Option<Places<B>>);
+
+/// A number of the places of [`Batch::UNDER_WAY`].
+struct Places<B: Batch> {
+    shared: Arc<Shared<B>>,
+    round: Round,
+    count: usize,
+}
 
 /// Grows whenever the requests under way have taken too long, and no longer count.
 type Round = u64;
@@ -104,6 +121,8 @@ struct Shared<B: Batch> {
     background: Handle,
     clock: Arc<dyn Clock>,
     state: Mutex<State<B>>,
+    /// See [`Sending::deliver_in_turn`].
+    delivery: tokio::sync::Mutex<()>,
 }
 
 struct State<B: Batch> {
@@ -130,6 +149,8 @@ struct Caller<B: Batch> {
     lease: Duration,
     answer: oneshot::Sender<Result<Batched<B>>>,
 }
+
+type Answers<B> = Result<Vec<Option<<B as Batch>::Answer>>>;
 
 /// A batch from the moment at which it is put together.
 struct Sending<B: Batch> {
@@ -169,7 +190,8 @@ impl<B: Batch> Batches<B> {
             sent: HashMap::new(),
             refusals: Refusals::default(),
         });
-        Ok(Self(Arc::new(Shared { batch, runtime: current_runtime()?, background, clock, state })))
+        let (runtime, delivery) = (current_runtime()?, tokio::sync::Mutex::default());
+        Ok(Self(Arc::new(Shared { batch, runtime, background, clock, state, delivery })))
     }
 
     /// Sends a request with the next batch, or tells the caller to send it alone. `request` is called only if it has to
@@ -191,7 +213,7 @@ impl<B: Batch> Batches<B> {
         let (has_timer, answered) = {
             let mut state = self.0.state.lock();
             if state.under_way < B::UNDER_WAY && state.waiting.is_empty() {
-                return Ok(Batched::Alone(self.0.turn(&mut state)));
+                return Ok(Batched::Alone(self.0.turn(&mut state, 1)));
             }
             if state.refusals.is_paused(&*self.0.clock) {
                 return Ok(Batched::Alone(Turn(None)));
@@ -228,9 +250,9 @@ impl<B: Batch> Shared<B> {
         self.clock.sleep_until(self.clock.now() + length)
     }
 
-    fn turn(self: &Arc<Self>, state: &mut State<B>) -> Turn<B> {
-        state.under_way += 1;
-        Turn(Some((self.clone(), state.round)))
+    fn turn(self: &Arc<Self>, state: &mut State<B>, count: usize) -> Turn<B> {
+        state.under_way += count;
+        Turn(Some(Places { shared: self.clone(), round: state.round, count }))
     }
 
     /// Sends all waiting requests, unless too many are under way.
@@ -238,11 +260,14 @@ impl<B: Batch> Shared<B> {
         if state.waiting.is_empty() || state.under_way >= B::UNDER_WAY {
             return;
         }
+        let half = (state.waiting.len() + state.sent.len()).div_ceil(2).max(SMALLEST_HALF);
+        let fits =
+            |batch: &[_], next: &_| (!B::IN_HALVES || batch.len() < half) && self.batch.fits(batch, next);
         let mut groups = Vec::<(Vec<B::Request>, Vec<Caller<B>>)>::new();
         // Whether a caller is gone is decided under the same lock as `in_order`. So a claim's next request either finds
         // the batch, or the batch does not have the claim.
         for (request, caller) in state.waiting.drain(..).filter(|(_, caller)| !caller.answer.is_closed()) {
-            match groups.iter_mut().rev().find(|(requests, _)| self.batch.fits(requests, &request)) {
+            match groups.iter_mut().rev().find(|(requests, _)| fits(requests, &request)) {
                 Some((requests, callers)) => {
                     requests.push(request);
                     callers.push(caller);
@@ -253,26 +278,21 @@ impl<B: Batch> Shared<B> {
         let (mut alone, mut batches) = (Vec::new(), Vec::new());
         for (requests, mut callers) in groups {
             if callers.len() == 1 {
-                alone.push((callers.remove(0), self.turn(&mut state)));
+                alone.push((callers.remove(0), self.turn(&mut state, 1)));
                 continue;
             }
-            let turns: Vec<_> = (0..B::WEIGHT).map(|_| self.turn(&mut state)).collect();
+            let turn = self.turn(&mut state, B::WEIGHT);
             let ended = CancellationToken::new();
             state.sent.extend(callers.iter().map(|caller| (caller.owner, ended.clone())));
-            batches.push((Sending { shared: self.clone(), requests, callers, ended }, turns));
+            batches.push((Sending { shared: self.clone(), requests, callers, ended }, turn));
         }
         // What follows may drop a turn or a batch, which needs the lock.
         drop(state);
         for (caller, turn) in alone {
             drop(caller.answer.send(Ok(Batched::Alone(turn))));
         }
-        for (batch, turns) in batches {
-            self.runtime.spawn(async move {
-                batch.send().await;
-                // The callers come back with their next requests, which then make one batch again.
-                yield_now().await;
-                drop(turns);
-            });
+        for (batch, turn) in batches {
+            self.runtime.spawn(batch.run(turn));
         }
     }
 }
@@ -313,7 +333,16 @@ async fn end_long_waits<B: Batch>(shared: Weak<Shared<B>>) {
 }
 
 impl<B: Batch> Sending<B> {
-    async fn send(mut self) {
+    async fn run(mut self, turn: Turn<B>) {
+        let answers = self.send().await;
+        if B::IN_HALVES {
+            self.deliver_in_turn(answers, turn).await;
+        } else {
+            self.deliver(answers, turn).await;
+        }
+    }
+
+    async fn send(&mut self) -> Answers<B> {
         let lease = self.callers.iter().map(|caller| caller.lease).max().unwrap_or_default();
         let overdue = self.shared.sleep((lease / 6).max(SHORTEST_TIMEOUT));
         let given_up = async {
@@ -333,6 +362,29 @@ impl<B: Batch> Sending<B> {
         if let Ok(answers) = &answers {
             self.shared.state.lock().refusals.note(B::is_refusal(answers), &*self.shared.clock);
         }
+        answers
+    }
+
+    /// Delivers the answers while no other batch does, and lets the callers' next batch leave before another delivery.
+    ///
+    /// The answers of both halves often arrive together. If all callers ran at once, their next requests would also leave
+    /// together, and the server would be idle until then.
+    async fn deliver_in_turn(self, answers: Answers<B>, turn: Turn<B>) {
+        let shared = self.shared.clone();
+        let _delivery = tokio::select! {
+            biased;
+            delivery = shared.delivery.lock() => Some(delivery),
+            // A caller of the other batch may be blocking its thread.
+            () = async { shared.sleep(MAX_DELAY).await } => None,
+        };
+        // With all places taken, no caller leaves the half to go alone.
+        let all_places = shared.turn(&mut shared.state.lock(), B::UNDER_WAY);
+        drop(turn);
+        self.deliver(answers, all_places).await;
+        yield_now().await;
+    }
+
+    async fn deliver(mut self, answers: Answers<B>, turn: Turn<B>) {
         let mut answers = answers.map(Vec::into_iter);
         for caller in self.end() {
             let answer = answers.as_mut().map(|answers| answers.next().flatten());
@@ -340,6 +392,9 @@ impl<B: Batch> Sending<B> {
             // The caller may be gone.
             drop(caller.answer.send(answer.map_err(|error| error.clone())));
         }
+        // The callers come back with their next requests, which then make one batch again.
+        yield_now().await;
+        drop(turn);
     }
 
     /// Lets the next requests of its claims go.
@@ -384,10 +439,10 @@ impl<B: Batch> Drop for Sending<B> {
 
 impl<B: Batch> Drop for Turn<B> {
     fn drop(&mut self) {
-        let Some((shared, round)) = &self.0 else { return };
+        let Some(Places { shared, round, count }) = &self.0 else { return };
         let mut state = shared.state.lock();
         if state.round == *round {
-            state.under_way -= 1;
+            state.under_way -= count;
             shared.send_waiting(state);
         }
     }
