@@ -5,10 +5,11 @@ local redis, KEYS, ARGV = redis, KEYS, ARGV -- Locals are faster in a loop.
 local count, tokens = #ARGV - 2, {}
 local all_free = redis.call('EXISTS', unpack(KEYS, 1, 2 * count)) == 0
 local clock, now = microseconds(redis.call('TIME'))
+local counters = prefetch(2 * count + 1, 3 * count)
 for i = 1, count do
   local lock, counter = KEYS[i], KEYS[2 * count + i]
   local is_free = all_free or redis.call('EXISTS', lock, KEYS[count + i]) == 0
-  local token = is_free and next_token(counter, clock, now)
+  local token = is_free and next_token(counter, clock, now, counters[i])
   tokens[i] = 0
   -- If the batch has several claims for one lock, NX lets only the first succeed.
   if token and redis.call('SET', lock, ARGV[2 + i] .. token .. ARGV[2], 'NX', 'PX', ARGV[1]) then

@@ -47,6 +47,7 @@ impl Scripts {
             )),
             acquire_batch: LuaScript::new(concat!(
                 include_str!("token.lua"),
+                include_str!("prefetch.lua"),
                 include_str!("acquire_batch.lua")
             )),
             renew: LuaScript::new(include_str!("renew.lua")),
@@ -61,7 +62,10 @@ impl Scripts {
                 include_str!("queue.lua"),
                 include_str!("release_contended.lua")
             )),
-            release_batch: LuaScript::new(include_str!("release_batch.lua")),
+            release_batch: LuaScript::new(concat!(
+                include_str!("prefetch.lua"),
+                include_str!("release_batch.lua")
+            )),
             read_record: LuaScript::new(concat!(include_str!("record.lua"), include_str!("read_record.lua"))),
             write_record: LuaScript::new(concat!(
                 include_str!("record.lua"),

@@ -3,9 +3,10 @@
 local redis, KEYS, ARGV = redis, KEYS, ARGV -- Locals are faster in a loop.
 local count, answers, held = #ARGV, {}, {}
 local nobody_waits = redis.call('EXISTS', unpack(KEYS, count + 1)) == 0
+local values = prefetch(1, count)
 for i = 1, count do
   -- A key of another type must not fail the other claims.
-  local value = redis.pcall('GET', KEYS[i])
+  local value = values[i] or redis.pcall('GET', KEYS[i])
   answers[i] = 0
   if type(value) == 'string' and string.sub(value, 1, 33) == ARGV[i] then
     if nobody_waits or redis.call('EXISTS', KEYS[count + i]) == 0 then

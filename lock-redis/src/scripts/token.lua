@@ -6,9 +6,9 @@ end
 
 -- Returns the next fencing token, in decimal digits: the larger of the last token plus one and the clock in
 -- microseconds. So tokens grow even if the counter is lost with the data. Returns nil if the key of the
--- counter contains something else.
-local function next_token(counter, clock, now)
-  local last = tonumber(redis.pcall('GET', counter) or 0)
+-- counter contains something else. `value` is that of the counter, if the caller has already read it.
+local function next_token(counter, clock, now, value)
+  local last = tonumber(value or redis.pcall('GET', counter) or 0)
   if last and last < now then return clock end
   if not last or last >= 9007199254740991 then return nil end
   return string.format('%.0f', last + 1)

@@ -78,6 +78,25 @@ async fn waiting_requests_go_together_and_store_the_same() {
 }
 
 #[tokio::test]
+async fn batches_use_mget_only_where_it_is_permitted() {
+    for (arguments, permission, uses_mget) in
+        [(&[][..], "", false), (&[], " +mget", true), (&["--rename-command", "MGET", "HIDDEN"], "", false)]
+    {
+        let server = Server::start(arguments);
+        server.ask::<()>(&format!("{DOCUMENTED_USER}{permission}"));
+        server.ask::<()>("SET polylock:{ahead}:fence 2000000000000000");
+        let url = format!("redis://locks:s3cr3t@127.0.0.1:{}?connect_timeout=1m", server.port);
+        let (backend, claims) = (connect(&url).await.unwrap(), among_many(&[claim("ahead")]));
+        assert!(acquire_all(&backend, &claims).await.iter().all(is_held));
+        assert!(release_all(&backend, &claims).await.iter().all(|release| *release == Release::Removed));
+        assert_eq!(server.ask::<u64>("GET polylock:{ahead}:fence"), 2_000_000_000_000_001);
+        // Refused calls show here too.
+        assert_eq!(server.ask::<String>("INFO commandstats").contains("mget"), uses_mget);
+        assert!(scripts(&server) < MANY);
+    }
+}
+
+#[tokio::test]
 async fn a_busy_or_damaged_lock_in_a_batch_harms_no_other() {
     let server = Server::start(&[]);
     let (backend, other) = (server.backend().await, server.backend().await);
