@@ -40,12 +40,23 @@ impl Primary {
     /// Takes the lock with `SET NX PX` if it is free. Otherwise queues the claim, if it wants to wait.
     pub(crate) async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
         // Under load, the claims for many free locks share one script.
-        let batched = self.batcher.join(Action::Acquire, claim).await?;
+        // The other paths are boxed, so that the future of a claim in a batch stays small.
+        match self.batcher.join(Action::Acquire, claim).await? {
+            Some(Batched::Answered(done)) => {
+                let grant = self.grant(claim, done.token, done.sent);
+                if self.connector.options().replicas > 0 {
+                    let keys = self.connector.prefix().keys(&claim.name);
+                    Box::pin(async { self.route().await?.confirm(claim.owner, &keys).await }).await?;
+                }
+                Ok(Attempt::Held(grant))
+            }
+            _turn => Box::pin(self.acquire_alone(claim)).await,
+        }
+    }
+
+    async fn acquire_alone(&self, claim: &Claim) -> Result<Attempt> {
         let keys = self.connector.prefix().keys(&claim.name);
         let route = self.route().await?;
-        if let Some(Batched::Answered(done)) = &batched {
-            return self.confirmed(&route, claim, &keys, done.token, done.sent).await.map(Attempt::Held);
-        }
         if !claim.queue || claim.fresh && !route.is_subscribed() {
             // Most locks are free, so this connection may never need a subscription.
             match self.take_or_queue(&route, claim, &keys, None).await? {
@@ -98,7 +109,9 @@ impl Primary {
         let (sent, answer) = self.scripts.acquire.run(route, &keys.all(), &args).await;
         match answer.map_err(|error| route.error(&error))? {
             Value::Int(token @ 0..) => {
-                self.confirmed(route, claim, keys, token.unsigned_abs(), sent).await.map(Answer::Held)
+                let grant = self.grant(claim, token.unsigned_abs(), sent);
+                route.confirm(claim.owner, keys).await?;
+                Ok(Answer::Held(grant))
             }
             Value::Array(holder) => {
                 parse_holder(&holder, sent).map(Answer::Busy).ok_or_else(error::unexpected_answer)
@@ -127,10 +140,13 @@ impl Primary {
 
     /// Deletes the lock or hands it to the next waiter, if the claim holds it. Otherwise removes the claim from the queue.
     pub(crate) async fn release(&self, claim: &Claim) -> Result<Release> {
-        let batched = self.batcher.join(Action::Release, claim).await?;
-        if let Some(Batched::Answered(_)) = &batched {
-            return Ok(Release::Removed);
+        match self.batcher.join(Action::Release, claim).await? {
+            Some(Batched::Answered(_)) => Ok(Release::Removed),
+            _turn => Box::pin(self.release_alone(claim)).await,
         }
+    }
+
+    async fn release_alone(&self, claim: &Claim) -> Result<Release> {
         let keys = self.connector.prefix().keys(&claim.name);
         let args = [&*owner_tag(claim.owner), &label_tag(claim), self.connector.channel_id()];
         let route = self.route_or_unresponsive().await?;
@@ -146,19 +162,10 @@ impl Primary {
         Ok(found != 0)
     }
 
-    /// Waits until enough replicas have the lock, and returns the grant. Its lease counts from `sent`.
-    async fn confirmed(
-        &self,
-        route: &Route,
-        claim: &Claim,
-        keys: &Keys,
-        token: u64,
-        sent: Moment,
-    ) -> Result<Grant> {
-        let grant = Grant::new(FencingToken::new(token), lease(claim, sent));
-        let grant = grant.with_renew_signal(self.connector.renew_signal());
-        route.confirm(claim.owner, keys).await?;
-        Ok(grant)
+    /// Makes a grant whose lease counts from `sent`.
+    fn grant(&self, claim: &Claim, token: u64, sent: Moment) -> Grant {
+        Grant::new(FencingToken::new(token), lease(claim, sent))
+            .with_renew_signal(self.connector.renew_signal())
     }
 }
 

@@ -91,7 +91,8 @@ impl RedisBackend {
     ) -> Result<T> {
         match &self.primaries {
             Primaries::One(primary) => request(Arc::clone(primary)).await,
-            Primaries::Cluster(cluster) => cluster.ask(name, request).await,
+            // Boxed, so that requests to a single server do not pay for the size of this future.
+            Primaries::Cluster(cluster) => Box::pin(cluster.ask(name, request)).await,
         }
     }
 }

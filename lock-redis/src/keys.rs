@@ -107,7 +107,7 @@ impl Default for Prefix {
 
 /// The first part of a lock's value.
 pub(crate) fn owner_tag(owner: Owner) -> String {
-    owner.to_hex() + ":"
+    [&owner.to_hex(), ":"].concat()
 }
 
 /// The pattern of everything that begins with this text.
@@ -125,7 +125,7 @@ fn beginning_with(text: &str) -> String {
 /// Escapes braces, because they would end the hashed part early, and `%` itself. Everything else stays, so
 /// that people recognise their names on the server.
 fn escaped(name: &str) -> Cow<'_, str> {
-    if !name.contains(['%', '{', '}']) {
+    if !name.bytes().any(|byte| matches!(byte, b'%' | b'{' | b'}')) {
         return name.into();
     }
     let mut escaped = String::with_capacity(name.len());
