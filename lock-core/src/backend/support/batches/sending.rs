@@ -1,0 +1,125 @@
+use std::{future::poll_fn, mem, sync::Arc, task::Poll, time::Duration};
+
+use tokio::task::yield_now;
+use tokio_util::sync::CancellationToken;
+
+use super::{Batch, Batched, Caller, MAX_DELAY, Shared, Turn};
+use crate::{Error, ErrorKind, Result};
+
+/// Once one of its callers is gone, a batch is given up after a sixth of its lease, but not sooner than this.
+const SHORTEST_TIMEOUT: Duration = Duration::from_secs(1);
+
+type Answers<B> = Result<Vec<Option<<B as Batch>::Answer>>>;
+
+/// A batch from the moment at which it is put together.
+pub(super) struct Sending<B: Batch> {
+    pub(super) shared: Arc<Shared<B>>,
+    pub(super) requests: Vec<B::Request>,
+    pub(super) callers: Vec<Caller<B>>,
+    pub(super) ended: CancellationToken,
+}
+
+impl<B: Batch> Sending<B> {
+    pub(super) async fn run(mut self, turn: Turn<B>) {
+        let answers = self.send().await;
+        if B::IN_HALVES {
+            self.deliver_in_turn(answers, turn).await;
+        } else {
+            self.deliver(answers, turn).await;
+        }
+    }
+
+    async fn send(&mut self) -> Answers<B> {
+        let lease = self.callers.iter().map(|caller| caller.lease).max().unwrap_or_default();
+        let overdue = self.shared.sleep((lease / 6).max(SHORTEST_TIMEOUT));
+        let given_up = async {
+            tokio::select! {
+                biased;
+                () = gone(&mut self.callers, Gone::All) => return,
+                () = overdue => {}
+            }
+            // A caller whose future is not polled never goes. The claims of those that have gone must not wait for it.
+            gone(&mut self.callers, Gone::Any).await;
+        };
+        let answers = tokio::select! {
+            biased;
+            () = given_up => Err(Error::new(ErrorKind::Timeout, "the server did not answer in time")),
+            answers = self.shared.batch.send(&self.requests) => answers,
+        };
+        if let Ok(answers) = &answers {
+            self.shared.state.lock().refusals.note(B::is_refusal(answers), &*self.shared.clock);
+        }
+        answers
+    }
+
+    /// Delivers the answers while no other batch does, and lets the callers' next batch leave before another delivery.
+    ///
+    /// The answers of both halves often arrive together. If all callers ran at once, their next requests would also leave
+    /// together, and the server would be idle until then.
+    async fn deliver_in_turn(self, answers: Answers<B>, turn: Turn<B>) {
+        let shared = self.shared.clone();
+        let _delivery = tokio::select! {
+            biased;
+            delivery = shared.delivery.lock() => Some(delivery),
+            // A caller of the other batch may be blocking its thread.
+            () = async { shared.sleep(MAX_DELAY).await } => None,
+        };
+        // With all places taken, no caller leaves the half to go alone.
+        let all_places = shared.turn(&mut shared.state.lock(), B::UNDER_WAY);
+        drop(turn);
+        self.deliver(answers, all_places).await;
+        yield_now().await;
+    }
+
+    async fn deliver(mut self, answers: Answers<B>, turn: Turn<B>) {
+        let mut answers = answers.map(Vec::into_iter);
+        for caller in self.end() {
+            let answer = answers.as_mut().map(|answers| answers.next().flatten());
+            let answer = answer.map(|answer| answer.map_or(Batched::Alone(Turn(None)), Batched::Answered));
+            // The caller may be gone.
+            drop(caller.answer.send(answer.map_err(|error| error.clone())));
+        }
+        // The callers come back with their next requests, which then make one batch again.
+        yield_now().await;
+        drop(turn);
+    }
+
+    /// Lets the next requests of its claims go.
+    fn end(&mut self) -> Vec<Caller<B>> {
+        let callers = mem::take(&mut self.callers);
+        if !callers.is_empty() {
+            let mut state = self.shared.state.lock();
+            for caller in &callers {
+                state.sent.remove(&caller.owner);
+            }
+            drop(state);
+            self.ended.cancel();
+        }
+        callers
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Gone {
+    All,
+    Any,
+}
+
+/// Waits until these callers have dropped their futures.
+async fn gone<B: Batch>(callers: &mut [Caller<B>], which: Gone) {
+    poll_fn(|context| {
+        let mut closed = callers.iter_mut().map(|caller| caller.answer.poll_closed(context));
+        let are_gone = match which {
+            Gone::All => closed.all(|closed| closed.is_ready()),
+            Gone::Any => closed.any(|closed| closed.is_ready()),
+        };
+        if are_gone { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
+}
+
+impl<B: Batch> Drop for Sending<B> {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
