@@ -77,7 +77,7 @@ impl Batcher {
         self.is_on.store(is_single, Relaxed);
     }
 
-    /// Every acquire and release begins here. Returns `None` for one that goes alone and does not count as under way.
+    /// Every acquire and release begins here. Returns `None` for one that goes alone and does not count as in flight.
     pub(crate) async fn join(&self, action: Action, claim: &Claim) -> Result<Option<Batched<FreeLocks>>> {
         let batches = self.batches.here();
         // A claim that had to ask twice has met others, so its release probably hands the lock over.

@@ -21,17 +21,18 @@ use crate::{
     },
 };
 
-/// How long a request waits for those that are under way. They may hang on a locked row, or in a future that nobody
+/// How long a request waits for those that are in flight. They may hang on a locked row, or in a future that nobody
 /// polls, and a distant server should not cost a second round trip.
 const MAX_DELAY: Duration = Duration::from_millis(5);
 
 /// [`Batch::IN_HALVES`] does not split batches up to this size, because a second request would cost more than it saves.
 const SMALLEST_HALF: usize = 8;
 
-/// Sends requests together that wait while others are under way, as a database groups its commits.
+/// Combines the requests of many claims into batches, much as a database groups its commits.
 ///
-/// A request that finds few others under way goes out at once and alone. A batch runs in a task of its own, so it does
-/// not depend on any of its callers. A backend needs one of these for each of its [`Connections`](crate::backend::Connections).
+/// While few requests are in flight, a new one is sent immediately and alone. Otherwise it waits briefly for the next
+/// batch. A batch runs in a task of its own, so it does not depend on any of its callers. A backend needs one `Batches`
+/// for each of its [`Connections`](crate::backend::Connections).
 pub struct Batches<B: Batch>(Arc<Shared<B>>);
 
 /// What became of a request in [`Batches`].
@@ -44,7 +45,7 @@ pub enum Batched<B: Batch> {
     Alone(Turn<B>),
 }
 
-/// Counts a request as under way until it is dropped.
+/// Counts a request as in flight until it is dropped.
 pub struct Turn<B: Batch>(Option<Places<B>>);
 
 /// A number of the places of [`Batch::UNDER_WAY`].
@@ -54,7 +55,7 @@ struct Places<B: Batch> {
     count: usize,
 }
 
-/// Grows whenever the requests under way have taken too long, and no longer count.
+/// Grows whenever the requests in flight have taken too long, and no longer count.
 type Round = u64;
 
 struct Shared<B: Batch> {
@@ -88,7 +89,7 @@ struct Caller<B: Batch> {
 }
 
 impl<B: Batch> Batches<B> {
-    /// Batches will run on the current runtime.
+    /// Creates an empty queue whose batches run on the current runtime.
     ///
     /// # Errors
     ///
@@ -126,7 +127,7 @@ impl<B: Batch> Batches<B> {
     ///
     /// # Errors
     ///
-    /// That of the batch. It is unknown whether the request had an effect.
+    /// Returns the error of the batch. It is unknown whether the request had an effect.
     ///
     /// # Cancel safety
     ///
@@ -182,7 +183,7 @@ impl<B: Batch> Shared<B> {
         Turn(Some(Places { shared: self.clone(), round: state.round, count }))
     }
 
-    /// Sends all waiting requests, unless too many are under way.
+    /// Sends all waiting requests, unless too many are in flight.
     fn send_waiting(self: &Arc<Self>, mut state: MutexGuard<'_, State<B>>) {
         if state.waiting.is_empty() || state.under_way >= B::UNDER_WAY {
             return;

@@ -1,13 +1,13 @@
 use crate::Result;
 
-/// The request of a server for many claims, which [`Batches`](super::Batches) sends.
+/// A request that a backend sends to its server for many claims at once. [`Batches`](super::Batches) collects the claims.
 pub trait Batch: Send + Sync + 'static {
     /// What one claim asks for. It may be an `enum` of several kinds.
     type Request: Send + Sync + 'static;
     /// What one claim gets.
     type Answer: Send + 'static;
 
-    /// How many requests and batches may be under way before the next request waits. A lower number makes larger
+    /// How many requests and batches may be in flight before the next request waits. A lower number makes larger
     /// batches, and a higher one keeps a few tasks from waiting for each other.
     const UNDER_WAY: usize;
 
