@@ -1,11 +1,14 @@
 //! `Batches`, with a request whose answers the test gives.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use lock_conformance::support::{TIMEOUT, abandon};
 use lock_core::{
     Error, ErrorKind, Name, Result,
-    backend::{Batch, Batched, Batches, Claim, Owner, Turn},
+    backend::{Batch, Batched, Batches, Claim, Owner, PausedClock, Turn},
 };
 use tokio::{
     sync::{mpsc, oneshot},
@@ -182,4 +185,56 @@ async fn a_caller_that_stays_does_not_keep_the_others_in_an_overdue_batch() {
     tasks.pop().unwrap().abort();
     assert_eq!(answers(tasks).await, [Err(ErrorKind::Timeout)]);
     timeout(TIMEOUT, scene.batches.in_order(&scene.claim(2))).await.unwrap();
+}
+
+/// Like [`Numbers`], but in halves and without a limit on the size.
+struct Halves(Numbers);
+
+impl Batch for Halves {
+    type Request = u32;
+    type Answer = u32;
+
+    const UNDER_WAY: usize = 2;
+    const IN_HALVES: bool = true;
+
+    fn fits(&self, _batch: &[u32], _next: &u32) -> bool {
+        true
+    }
+
+    async fn send(&self, requests: &[u32]) -> Result<Vec<Option<u32>>> {
+        self.0.send(requests).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_half_is_sent_again_before_the_other_gets_its_answers() {
+    let ((sender, mut sent), (answered, mut answers)) =
+        (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+    let batches = Batches::with_clock(Halves(Numbers(sender)), Arc::new(PausedClock::new())).unwrap();
+    let scene = Scene::new();
+    let mut hanging = Vec::new();
+    for number in [100, 101] {
+        hanging.push(batches.join(&scene.claim(number), || number).await.unwrap());
+    }
+    for number in 0..20 {
+        let (batches, claim, answered) = (batches.clone(), scene.claim(number), answered.clone());
+        tokio::spawn(async move {
+            while let Ok(Batched::Answered(answer)) = batches.join(&claim, || number).await {
+                answered.send(answer).unwrap();
+            }
+        });
+    }
+    let mut next_batch = async || timeout(TIMEOUT, sent.recv()).await.unwrap().unwrap();
+    let mut halves = vec![next_batch().await, next_batch().await];
+    for _ in 0..3 {
+        for (requests, reply) in halves.drain(..) {
+            assert_eq!(requests.len(), 10);
+            reply.send(Ok(requests.into_iter().map(Some).collect())).unwrap();
+        }
+        for _ in 0..2 {
+            let (requests, reply) = next_batch().await;
+            assert_eq!(std::iter::from_fn(|| answers.try_recv().ok()).collect::<Vec<_>>(), requests);
+            halves.push((requests, reply));
+        }
+    }
 }

@@ -12,13 +12,16 @@ use self::{
     memory::{RemoteMemory, batched::Requests},
     observed::Observed,
 };
-use crate::{plan::ServerKind, wire::Wire};
+use crate::{chance::one_in, plan::ServerKind, wire::Wire};
 
 pub(crate) fn connect(wire: &Arc<Wire>) -> Result<impl Backend + use<>> {
     let backend: Box<dyn Backend> = match wire.world.plan.server {
-        ServerKind::Memory => Box::new(RemoteMemory { wire: wire.clone(), batches: None }),
+        ServerKind::Memory => Box::new(RemoteMemory::<false> { wire: wire.clone(), batches: None }),
+        ServerKind::Batches if one_in(2) => {
+            Box::new(RemoteMemory::<true> { wire: wire.clone(), batches: Some(Requests::batches(wire)?) })
+        }
         ServerKind::Batches => {
-            Box::new(RemoteMemory { wire: wire.clone(), batches: Some(Requests::batches(wire)?) })
+            Box::new(RemoteMemory::<false> { wire: wire.clone(), batches: Some(Requests::batches(wire)?) })
         }
         ServerKind::PolledDocuments | ServerKind::WatchedDocuments => Box::new(documents::backend(wire)),
     };

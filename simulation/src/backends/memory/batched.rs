@@ -10,7 +10,7 @@ use crate::{wire::Wire, world::World};
 
 /// Sends acquires of free locks and releases to `Memory` in one request.
 #[derive(Debug)]
-pub(crate) struct Requests(Arc<Wire>);
+pub(crate) struct Requests<const IN_HALVES: bool>(Arc<Wire>);
 
 #[derive(Clone, Debug)]
 pub(crate) enum Request {
@@ -24,17 +24,18 @@ pub(crate) enum Answer {
     Released(Release),
 }
 
-impl Requests {
+impl<const IN_HALVES: bool> Requests<IN_HALVES> {
     pub(crate) fn batches(wire: &Arc<Wire>) -> Result<Batches<Self>> {
         Batches::with_clock(Self(wire.clone()), Arc::new(wire.machine.clock.clone()))
     }
 }
 
-impl Batch for Requests {
+impl<const IN_HALVES: bool> Batch for Requests<IN_HALVES> {
     type Request = Request;
     type Answer = Answer;
 
     const UNDER_WAY: usize = 1;
+    const IN_HALVES: bool = IN_HALVES;
 
     fn fits(&self, batch: &[Request], _next: &Request) -> bool {
         batch.len() < 63

@@ -18,12 +18,12 @@ use crate::{poll::immediately, wire::Wire, world::World};
 
 /// A backend for a `Memory` on another machine, which stands for the servers that have a queue.
 #[derive(Debug)]
-pub(super) struct RemoteMemory {
+pub(super) struct RemoteMemory<const IN_HALVES: bool> {
     pub(super) wire: Arc<Wire>,
-    pub(super) batches: Option<Batches<Requests>>,
+    pub(super) batches: Option<Batches<Requests<IN_HALVES>>>,
 }
 
-impl RemoteMemory {
+impl<const IN_HALVES: bool> RemoteMemory<IN_HALVES> {
     /// Sends a request about a lock.
     async fn ask<T: Send + 'static>(
         &self,
@@ -45,7 +45,7 @@ impl RemoteMemory {
     }
 
     /// Returns `None` if there are no batches for this request.
-    async fn join(&self, request: Request) -> Result<Option<Batched<Requests>>> {
+    async fn join(&self, request: Request) -> Result<Option<Batched<Requests<IN_HALVES>>>> {
         let (Some(batches), claim) = (&self.batches, request.claim().clone()) else { return Ok(None) };
         if matches!(request, Request::Acquire(_)) && !claim.fresh {
             batches.in_order(&claim).await;
@@ -71,7 +71,7 @@ fn counted_from(sent: Moment, mut grant: Grant) -> Grant {
 }
 
 #[async_trait]
-impl Backend for RemoteMemory {
+impl<const IN_HALVES: bool> Backend for RemoteMemory<IN_HALVES> {
     fn guarantees(&self) -> Guarantees {
         self.wire.world.server.memory.guarantees()
     }
