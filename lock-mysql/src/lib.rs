@@ -28,7 +28,13 @@ pub const DRIVER: Driver = Driver {
     example: "mysql://locks@db.internal/app?password_file=/run/secrets/mysql",
     guarantees: guarantees::minimum,
     remedies: guarantees::REMEDIES,
-    connect: |url| connecting(async { MysqlBackend::connect(MysqlOptions::from_url(url)?).await }),
+    connect: |url| {
+        connecting(async {
+            let options = MysqlOptions::from_url(url)?;
+            let login = options.sql.login.clone();
+            MysqlBackend::connect(options).await.map_err(|error| login.redact(error))
+        })
+    },
     key: |url, name| {
         let options = MysqlOptions::from_url(url.clone())?;
         Ok(options.table.row(&options.sql.database, name))

@@ -1,7 +1,7 @@
 use async_trait::async_trait;
 use lock_core::{
     Result,
-    backend::{Namespace, Scratch},
+    backend::{Login, Namespace, Scratch},
 };
 use lock_sql::Connector as _;
 use sqlx::AssertSqlSafe;
@@ -25,6 +25,7 @@ pub fn scratch(url: &str) -> Result<Scratch> {
         let options = MysqlOptions::from_url(url.clone())?;
         Ok(Tables {
             connector: Connector::new(options.access(), options.server.clone()),
+            login: options.sql.login.clone(),
             table: options.table,
         })
     })
@@ -32,6 +33,7 @@ pub fn scratch(url: &str) -> Result<Scratch> {
 
 struct Tables {
     connector: Connector,
+    login: Login,
     table: Table,
 }
 
@@ -42,18 +44,18 @@ impl Namespace for Tables {
     }
 
     async fn remove(&self) -> Result<Option<String>> {
-        let Self { connector, table } = self;
+        let Self { connector, table, .. } = self;
         let names =
             [table.locks().to_owned(), table.queues(), table.shares(), table.records(), table.fences()];
         let statement = AssertSqlSafe(format!("DROP TABLE IF EXISTS `{}`", names.join("`, `")));
-        let mut connection = connector.connect().await?;
+        let mut connection = connector.connect().await.map_err(|error| self.login.redact(error))?;
         let dropped = sqlx::raw_sql(statement).execute(&mut *connection).await;
         connector.close(connection).await;
         dropped.map(|_| None).map_err(|error| Failure::from(error).into_error(connector.server()))
     }
 
     async fn free_connections(&self) -> Result<Option<u32>> {
-        let mut connection = self.connector.connect().await?;
+        let mut connection = self.connector.connect().await.map_err(|error| self.login.redact(error))?;
         let limits = connection_limits(&mut connection).await;
         self.connector.close(connection).await;
         let limits = limits.map_err(|error| Failure::from(error).into_error(self.connector.server()))?;

@@ -55,7 +55,8 @@ impl ScratchSchema {
     /// Runs statements on a new connection. Connecting the backend would create the schema.
     async fn run(&self, statements: &str) -> Result<Vec<PgRow>> {
         let connector = Connector::new(&self.0).await?;
-        let (mut connection, _) = connector.connect_own().await?;
+        let (mut connection, _) =
+            connector.connect_own().await.map_err(|error| self.0.sql.login.redact(error))?;
         let rows = sqlx::raw_sql(on_primary(statements)).fetch_all(&mut connection).await;
         let _ = connection.close().await;
         rows.map_err(|error| Failure::from(error).into_error(connector.server()))

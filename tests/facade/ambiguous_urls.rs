@@ -8,7 +8,7 @@ async fn a_connection_error_hides_what_may_be_a_password() {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let address = socket.local_addr().unwrap();
-    for scheme in ["etcd", "zookeeper", "redis-sentinel"] {
+    for scheme in ["etcd", "zookeeper", "redis-sentinel", "mysql", "postgres"] {
         let url = format!("{scheme}://me:p@{address}/s3cr3t@localhost:{}", address.port());
         let error = polylock::connect(&url).await.map(drop).unwrap_err();
         let shown = format!("{error:?}");
