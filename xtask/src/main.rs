@@ -69,7 +69,7 @@ enum Task {
     /// Measure every backend on servers of its own, beside the bare drivers and other libraries, and write
     /// docs/benchmarks.md.
     ///
-    /// Nothing else should run on the machine; it takes about eleven minutes after the build.
+    /// Nothing else should run on the machine; it takes about half an hour after the build.
     #[command(disable_help_flag = true)]
     Bench {
         /// The arguments of the benchmark, which `cargo xtask bench --help` lists
