@@ -28,7 +28,7 @@ CANCELLABLE = "none", "wait_for"
 class Step:
     """Acquires the lock, works, and releases it."""
 
-    form: Literal["with", "lock.release", "guard.release", "hand over"]
+    form: Literal["with", "lock.release", "guard.release", "hand over", "failed gather"]
     acquires_through: Helper
     releases_through: Helper
     ticks: Literal[0, 1, 3]
@@ -111,12 +111,24 @@ class Program:
         if step.form == "with":
             async with lock as guard, lock if self.kind == "reentrant" else contextlib.nullcontext():
                 return await self.work_async(step, guard)
+        if step.form == "failed gather":
+            return await asyncio.create_task(self.abandon(step))
         guard = await self.acquire(step.acquires_through)
         if not self.hand_over(step, guard):
             try:
                 await self.work_async(step, guard)
             finally:
                 await release(step.releases_through, lock if step.form == "lock.release" else guard, guard)
+
+    async def abandon(self, step: Step) -> None:
+        """Never receives the guard and releases nothing, whether the `gather` fails or is cancelled."""
+
+        async def fail() -> None:
+            await asyncio.sleep(step.ticks * TICK)
+            raise LookupError
+
+        with contextlib.suppress(LookupError):
+            await asyncio.gather(self.lock.acquire_async(), fail())
 
     async def acquire(self, helper: Helper) -> polylock.Guard:
         """If the helper outlives a cancellation, a correct program releases what the helper acquires."""
