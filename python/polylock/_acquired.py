@@ -1,7 +1,8 @@
 """Keeps what `Lock.acquire` has acquired, and finds the acquisition that `Lock.release` means.
 
 An acquisition outlives its thread or task, even a failed one. Other code that has the `Lock` object may be
-working under it, and nothing distinguishes that from a lock that was forgotten.
+working under it, and nothing distinguishes that from a lock that was forgotten. The exception is a guard
+that a failed `gather` has discarded, because no code can have received it.
 """
 
 from __future__ import annotations
@@ -10,12 +11,13 @@ import asyncio
 import contextlib
 import weakref
 from collections.abc import Callable, Iterator
-from contextvars import ContextVar
+from contextvars import Context, ContextVar
 from dataclasses import dataclass
 from typing import Any
 
 from ._errors import Error
 from ._hold import Hold, inherited
+from ._logs import logger
 from ._owner import current_task
 
 _last_attempt: ContextVar[_Attempt | None] = ContextVar("polylock.attempt", default=None)
@@ -35,6 +37,7 @@ class Acquired:
     """The acquisitions of one `Lock` object."""
 
     _has_refused = False
+    _has_warned = False
 
     def __init__(self, name: str) -> None:
         self._name = name
@@ -62,6 +65,38 @@ class Acquired:
         """Notes that a helper may release the task's holds while `releaser` lives."""
         for hold in self._own(task):
             hold.releaser = weakref.ref(releaser)
+
+    def watch(self, hold: Hold, guard: object) -> None:
+        """Notes the guard that `acquire` returns, without keeping the guard or the lock alive."""
+        known = weakref.ref(self)
+
+        def when_dropped(_: object) -> None:
+            if acquired := known():
+                acquired.check_abandoned()
+
+        hold.returned_guard = weakref.ref(guard, when_dropped)
+
+    def discard(self, hold: Hold) -> None:
+        """Notes that no code can receive the hold's guard."""
+        hold.is_discarded = True
+        self.check_abandoned()
+
+    def check_abandoned(self) -> None:
+        """Releases what a finished task has certainly not received from a helper, and warns if in doubt."""
+        for hold, task in self._holds.copy().items():
+            # A running task may still call `release` to clean up, which must not free an earlier hold.
+            if not (task and task.has_ended and hold.requester and hold.guard and hold.is_held):
+                continue
+            if hold.is_discarded:
+                hold.guard.release()
+            elif hold.is_guard_dropped and not hold.expects_release and not self._has_warned:
+                self._has_warned = True
+                logger.warning(
+                    "the lock %r stays held until you call `lock.release()`, although the task that asked "
+                    "for it has ended and may never have received its guard; to limit a wait, pass `wait` "
+                    "instead of cancelling the call, and to hold the lock on purpose, keep its guard",
+                    hold.name,
+                )
 
     def take_own(self, task: Requester | None) -> Hold | None:
         """Removes the caller's last acquisition, if it has any."""
@@ -98,6 +133,7 @@ class Acquired:
         self._holds[hold] = task
         if task:
             task.refused.discard(self)
+            task.used.add(self)
 
     def _forget_ended(self, task: Requester | None) -> None:
         own = self._own(task)
@@ -141,12 +177,23 @@ def _is_left_to_caller(hold: Hold, task: Requester | None) -> bool:
 class Requester:
     """A task that uses `acquire` or `release`, either itself or through a helper such as `to_thread`."""
 
+    has_ended = False
+
     def __init__(self, task: asyncio.Task[Any]) -> None:
         self.task = weakref.ref(task)
         self.refused: weakref.WeakSet[Acquired] = weakref.WeakSet()
         """Where the last attempt of a helper has failed. The task cannot see that in its own context."""
+        self.used: weakref.WeakSet[Acquired] = weakref.WeakSet()
+        task.add_done_callback(self._end, context=Context())
 
     @staticmethod
     def current() -> Requester | None:
         task = current_task()
         return (_requesters.get(task) or _requesters.setdefault(task, Requester(task))) if task else None
+
+    def _end(self, _: object) -> None:
+        self.has_ended = True
+        # Unlike iteration, `pop` is safe while a helper thread adds to the set.
+        with contextlib.suppress(KeyError):
+            while True:
+                self.used.pop().check_abandoned()

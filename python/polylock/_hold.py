@@ -31,6 +31,8 @@ class Hold:
     """Whether its block has called `Lock.release`. The block then ends what it has acquired since."""
     is_borrowed = False
     """Whether it shares the claim of an outer hold."""
+    is_discarded = False
+    """Whether it is certain that no code has received its guard, or ever will."""
     requester: object = None
     """The task that has passed `acquire` to a helper such as `to_thread`. `owner` is then that helper."""
     returned_guard: weakref.ref[object] | None = None
@@ -60,12 +62,19 @@ class Hold:
         return self.guard is not None and self.guard.attempt > 0
 
     @property
+    def is_guard_dropped(self) -> bool:
+        return self.returned_guard is not None and self.returned_guard() is None
+
+    @property
+    def expects_release(self) -> bool:
+        return self.releaser is not None and self.releaser() is not None
+
+    @property
     def needs_its_owner(self) -> bool:
         """Whether it cannot end unless its owner goes on."""
-        if self.releaser and self.releaser():
+        if self.expects_release:
             return False
-        is_guard_dropped = self.returned_guard is not None and self.returned_guard() is None
-        return self.is_pending or self.is_in_block or (is_guard_dropped and not self.requester)
+        return self.is_pending or self.is_in_block or (self.is_guard_dropped and not self.requester)
 
     @property
     def encloses_caller(self) -> bool:

@@ -1,7 +1,6 @@
 from __future__ import annotations
 
 import contextlib
-import weakref
 from collections.abc import Hashable, Iterator
 from types import MethodType
 from typing import TYPE_CHECKING, Any
@@ -10,6 +9,7 @@ from . import _native
 from ._acquired import Acquired, Requester
 from ._blocks import Blocks
 from ._calls import run, run_async
+from ._gather import when_result_is_discarded
 from ._guard import Duration, Guard
 from ._hold import Hold, within_jobs
 from ._owner import current_task
@@ -52,12 +52,15 @@ class Lock(Blocks[Guard]):
         `KeyboardInterrupt`, withdraws the request from the server.
         """
         with self._attempt(wait) as request:
-            return _guard_of(request.run())
+            return self._guard_of(request.run())
 
     async def acquire_async(self, *, wait: Duration | None = None) -> Guard:
         """The asyncio version of `acquire`. Unlike `async with`, it does not cancel your task on a loss."""
         with self._attempt(wait) as request:
-            return _guard_of(await request.run_async())
+            hold = await request.run_async()
+            if request.is_whole_task:
+                when_result_is_discarded(lambda: self._acquired.discard(hold))
+            return self._guard_of(hold)
 
     def release(self) -> None:
         """Releases the last acquisition that this thread or task has made through this object.
@@ -126,6 +129,11 @@ class Lock(Blocks[Guard]):
             yield request
             record(request.hold)
 
+    def _guard_of(self, hold: Hold) -> Guard:
+        guard = Guard(hold)
+        self._acquired.watch(hold, guard)
+        return guard
+
     def _wrap(self, hold: Hold) -> Guard:
         return Guard(hold)
 
@@ -147,12 +155,6 @@ class Lock(Blocks[Guard]):
 
 
 _HELPER_CODE = Lock.acquire_async.__code__, Lock.release_async.__code__
-
-
-def _guard_of(hold: Hold) -> Guard:
-    guard = Guard(hold)
-    hold.returned_guard = weakref.ref(guard)
-    return guard
 
 
 def _is_whole_task() -> bool:
