@@ -142,7 +142,8 @@ impl Renewer {
             biased;
             _ = async {
                 lock.end_token().cancelled().await;
-                lock.wait_for_lease_end().await
+                // Boxed to keep the task small while the lock is held.
+                Box::pin(lock.wait_for_lease_end()).await
             } => {}
             () = async {
                 let deadline = close_called(closing).await;
