@@ -1,4 +1,4 @@
-use std::borrow::Cow;
+use std::{borrow::Cow, fmt::Write};
 
 use lock_core::{Error, Name, Result, backend::Owner};
 
@@ -107,7 +107,10 @@ impl Default for Prefix {
 
 /// The first part of a lock's value.
 pub(crate) fn owner_tag(owner: Owner) -> String {
-    [&owner.to_hex(), ":"].concat()
+    // `Owner::to_hex` would allocate a second time for the colon. Writing to a string cannot fail.
+    let mut tag = String::with_capacity(33);
+    let _ = write!(tag, "{:032x}:", u128::from_be_bytes(*owner.as_bytes()));
+    tag
 }
 
 /// The pattern of everything that begins with this text.
