@@ -30,7 +30,7 @@ use crate::{
     lease::Lease,
     notifications::notification,
     queue::{self, Enqueued, has_uncontended, is_empty, newest_two, own_and_holder, put},
-    renewal_batch::Holder,
+    renewal_batch::{Holder, Renewed},
     stored_claim::StoredClaim,
 };
 
@@ -166,8 +166,8 @@ impl EtcdBackend {
         let mut _turn = None;
         if (is_uncontended || is_held) && !lease.needs_check {
             match self.renewals().join(claim, || Holder { key: from.clone(), lease }).await? {
-                Batched::Answered(Some((lease, read))) => return Ok((Some(lease), read)),
-                Batched::Answered(None) => round_trip_done(),
+                Batched::Answered(Renewed::Yes(lease, read)) => return Ok((Some(lease), read)),
+                Batched::Answered(Renewed::Unconfirmed) => round_trip_done(),
                 Batched::Alone(turn) => _turn = Some(turn),
             }
         }

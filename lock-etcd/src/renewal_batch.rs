@@ -34,6 +34,14 @@ pub(crate) struct Holder {
     pub(crate) lease: Lease,
 }
 
+/// What a batch has achieved for one claim.
+pub(crate) enum Renewed {
+    /// The lease was renewed, and this is the read of the claim's key.
+    Yes(Lease, GetResponse),
+    /// The keep-alive was late or has failed, so the claim must renew alone.
+    Unconfirmed,
+}
+
 impl Renewals {
     pub(crate) fn new(requests: Requests) -> Self {
         let limit = TxnLimit::new();
@@ -62,8 +70,7 @@ impl Renewals {
 
 impl Batch for Renewals {
     type Request = Holder;
-    /// The renewed lease and the read of the claim's key, or `None` if the lease was not renewed in time.
-    type Answer = Option<(Lease, GetResponse)>;
+    type Answer = Renewed;
 
     const UNDER_WAY: usize = 1;
 
@@ -71,7 +78,7 @@ impl Batch for Renewals {
         batch.len() < self.limit.get().min(self.per_stream.load(Relaxed))
     }
 
-    async fn send(&self, holders: &[Holder]) -> Result<Vec<Option<Self::Answer>>> {
+    async fn send(&self, holders: &[Holder]) -> Result<Vec<Option<Renewed>>> {
         let connections = &self.requests.connections;
         // Alone, a renewal also tries the other members.
         let Ok(connection) = connections.connection().await else { return Ok(Vec::new()) };
@@ -85,10 +92,16 @@ impl Batch for Renewals {
         let renewed = self.renewed(holders, keep_alives).await;
         let answer = |(holder, read): (&Holder, _)| match read {
             TxnOpResponse::Get(read) if renewed.contains(&holder.lease.id) => {
-                Some((Lease { since, ..holder.lease }, read))
+                Renewed::Yes(Lease { since, ..holder.lease }, read)
             }
-            _ => None,
+            _ => Renewed::Unconfirmed,
         };
         Ok(holders.iter().zip(reads).map(answer).map(Some).collect())
+    }
+
+    /// A batch that renews fewer than two leases only adds load. That is the rule with a very distant leader, and behind
+    /// etcd's gRPC proxy, which forwards keep-alives only twice a second.
+    fn is_refusal(answers: &[Option<Renewed>]) -> bool {
+        answers.iter().filter(|answer| matches!(answer, Some(Renewed::Yes(..)))).count() < 2
     }
 }

@@ -62,8 +62,7 @@ async fn renewals_share_streams_and_reads_within_the_limit_of_the_server() {
 #[tokio::test]
 async fn each_claim_in_a_batch_learns_its_own_fate() {
     let server = Server::start(&[]);
-    let (proxy, mut admin) = (server.proxy(), server.admin().await);
-    let (backend, other) = (proxy.backend().await, server.backend().await);
+    let (backend, other, mut admin) = (server.backend().await, server.backend().await, server.admin().await);
     let claims = hold_many(&backend).await;
     admin.lease_revoke(lease_of(&server, "n10").await).await.unwrap();
     for name in ["n15", "n20"] {
