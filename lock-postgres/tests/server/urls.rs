@@ -91,7 +91,7 @@ async fn protection_is_obeyed_or_refused() {
         ("PGSSLROOTCERT={files}/ca.pem postgres://{login}?sslmode=require", "VerifyCa"),
         ("PGSSLROOTCERT=system postgres://{login}?sslmode=require", "error: must be verify-full"),
         ("PGSSLCRL={files}/ca.pem postgres://{login}?sslmode=require", "error: `PGSSLCRL`"),
-        ("PUBLIC postgres://{login}?sslmode=verify-ca", "error: needs its certificate"),
+        ("PUBLIC postgres://{login}?sslmode=verify-ca", "error: set the option `ca`"),
         ("TMPDIR=. postgres://{login}?sslmode=verify-ca&sslrootcert={files}/ca.pem", "VerifyCa"),
         ("PGCHANNELBINDING=require PUBLIC postgres://{login}?sslmode=require", "Verify"),
         // Anybody can get a certificate from a public authority.
