@@ -34,7 +34,7 @@ impl BatchStatements {
             acquire: text(include_str!("batches/acquire.sql")),
             release: text(include_str!("batches/release.sql")),
             renew: text(include_str!("batches/renew.sql")),
-            create: table_check::complete(table, &[LOCKS])
+            create: table_check::complete_on_mariadb(table, LOCKS)
                 + "; "
                 + &text(include_str!("mariadb/create_batch.sql")),
             tokens: text(include_str!("batches/tokens.sql")),

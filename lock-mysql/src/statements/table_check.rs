@@ -33,6 +33,14 @@ pub(crate) fn complete(table: &Table, layouts: &[&Layout]) -> String {
     format!("SET {}, {}", primary_keys(table, layouts), catalog("@unused", table, layouts))
 }
 
+/// Does the same as [`complete`], but runs the costly [`unsafe_keys`] only for a table that somebody has changed.
+pub(crate) fn complete_on_mariadb(table: &Table, layout: &Layout) -> String {
+    let (name, text) = (layout.name(table), on_one_line(include_str!("mariadb/find_changes.sql")));
+    let changes = with_literals(&text, &[&name, layout.key, &name]).0;
+    let (keys, catalog) = (primary_keys(table, &[layout]), catalog("@unused", table, &[layout]));
+    format!("{BLOCK} SET {keys}; IF EXISTS ({changes}) THEN SET {catalog}; END IF; END")
+}
+
 /// Returns a query that finds a changed primary key, and unique keys on which different rows can collide.
 pub(crate) fn unsafe_keys(table: &Table, layout: &Layout) -> String {
     let (name, key_length) = (layout.name(table), layout.key.split(',').count().to_string());
