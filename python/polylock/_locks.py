@@ -45,7 +45,7 @@ def connect(
 
     Args:
         url: A string, or a SQLAlchemy URL such as `engine.url`.
-        ttl: The length of the lease, which is how long a lock lasts without a renewal. Default: 30 s.
+        ttl: How long you may keep working under a lock without a renewal. Default: 30 s.
         grace: How much longer the server keeps a lost lock, so that work can stop. Default: a tenth of `ttl`.
         max_hold: A lock is lost after this time, so that hung code cannot keep it. Default: no limit.
         label: Identifies this process in the status of a lock. Default: `host:pid`.
@@ -178,7 +178,7 @@ class Locks:
         Args:
             per: Run once in each period of this length, which is less than a day, "1d" or "7d".
             schedule: Run once for each scheduled time of a cron expression, such as "0 9 * * 1-5".
-            key: Run once for this string, such as a version. The server remembers it for 100 days.
+            key: Run once for this string, such as a version. It is remembered for at least 100 days.
             time_zone: The zone for days and schedules, such as "Europe/Berlin". Default: the machine's zone.
             attempts: How often the job may start for one scheduled time or key. After that, calls raise
                 `TooManyAttempts`. Default: no limit.
