@@ -51,7 +51,8 @@ async fn turns(harness: &Harness<'_>) -> Result<Figures> {
             sleep(Duration::from_millis(5)).await;
         }
         let mut lease = holder.receive(TIMEOUT).await?.lease()?;
-        sleep(Duration::from_millis(100 + 250 * (round as u64 % 5))).await;
+        // ZooKeeper's driver pings after about 600 ms of silence, which also extends the session, so kill before that.
+        sleep(Duration::from_millis(100 + 75 * (round as u64 % 5))).await;
         while let Some(newer) = holder.try_receive().await? {
             lease = newer.lease()?;
         }
