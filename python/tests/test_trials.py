@@ -32,7 +32,9 @@ WORK = f"""
 def test_four_uvicorn_workers_through_ten_rolling_restarts(server: Server, name: str, tmp_path: Path) -> None:
     """In each restart, all four are replaced in turn. The first of them gets TERM while it runs the job."""
     source = (
-        examples()["api.py"].replace("0 9 * * 1-5", f"*/{PERIOD} * * * * *").replace("daily-report", name)
+        examples()["scheduled_api.py"]
+        .replace("0 9 * * 1-5", f"*/{PERIOD} * * * * *")
+        .replace("daily-report", name)
     )
     (tmp_path / "api.py").write_text(
         "import time\n" + source.replace('\n    print("sending the report")\n', WORK)
