@@ -87,6 +87,29 @@ async fn a_request_reads_no_more_rows_when_many_claims_wait(kind: Kind) {
     assert!(read < MANY as u32 / 3, "{read} rows");
 }
 
+on_both!(a_lock_is_found_by_its_name_in_a_table_with_a_surrogate_primary_key);
+async fn a_lock_is_found_by_its_name_in_a_table_with_a_surrogate_primary_key(kind: Kind) {
+    const ROWS: u32 = 2000;
+    let server = Server::start(kind, &[]);
+    server.sql(&server.options().migration());
+    let rows: Vec<_> = (0..ROWS).map(|number| format!("('{number}', 1)")).collect();
+    server.sql(&format!(
+        "ALTER TABLE polylock DROP PRIMARY KEY, ADD id BIGINT AUTO_INCREMENT PRIMARY KEY, ADD UNIQUE KEY (name);
+         INSERT INTO polylock (name, fence) VALUES {}",
+        rows.join(", ")
+    ));
+    let (backend, ours, theirs) = (server.backend().await, lasting("7").fresh(true), lasting("7"));
+    let requests = async {
+        held(&backend, &ours).await;
+        backend.renew(&ours).await.unwrap();
+        busy(&backend, &theirs).await;
+        backend.release(&ours).await.unwrap();
+        held(&backend, &theirs).await;
+    };
+    let read = rows_read(&server, requests).await;
+    assert!(read < ROWS / 2, "{read} rows");
+}
+
 on_both!(a_notification_reads_no_more_rows_when_many_locks_are_waited_for);
 async fn a_notification_reads_no_more_rows_when_many_locks_are_waited_for(kind: Kind) {
     let server = Server::start(kind, &[]);

@@ -32,6 +32,21 @@ fn assert_names(error: &Error, table: &str) {
     assert!(!error.is_transient() && text.contains(&format!("`{table}`")), "{text}");
 }
 
+/// Hands locks over, writes records and takes shares.
+async fn assert_locks_work(server: &Server) {
+    let backend = server.backend().await;
+    for name in ["a", "b"] {
+        let (first, second) = (lasting(name), lasting(name));
+        let token = held(&backend, &first).await.token;
+        written(&backend, &first, "").await;
+        busy(&backend, &second).await;
+        backend.release(&first).await.unwrap();
+        assert!(held(&backend, &second).await.token > token);
+        held(&backend, &lasting("shared").sharing(Shares::ONE)).await;
+    }
+    assert_eq!(backend.server_info().await.unwrap().findings, []);
+}
+
 on_both!(a_connected_client_gets_no_lock_while_the_primary_key_is_missing);
 async fn a_connected_client_gets_no_lock_while_the_primary_key_is_missing(kind: Kind) {
     let server = Server::start(kind, &[]);
@@ -125,17 +140,24 @@ async fn an_extra_unique_key_is_refused_only_if_two_rows_can_collide_on_it(kind:
          ALTER TABLE polylock_record ADD id CHAR(36) NOT NULL UNIQUE;
          ALTER TABLE polylock_record ALTER id SET DEFAULT (UUID())",
     );
-    let backend = server.backend().await;
-    for name in ["a", "b"] {
-        let (first, second) = (lasting(name), lasting(name));
-        let token = held(&backend, &first).await.token;
-        written(&backend, &first, "").await;
-        busy(&backend, &second).await;
-        backend.release(&first).await.unwrap();
-        assert!(held(&backend, &second).await.token > token);
-        held(&backend, &lasting("shared").sharing(Shares::ONE)).await;
+    assert_locks_work(&server).await;
+}
+
+on_both!(a_surrogate_primary_key_works_while_the_original_key_is_unique);
+async fn a_surrogate_primary_key_works_while_the_original_key_is_unique(kind: Kind) {
+    let server = Server::start(kind, &[]);
+    server.sql(&server.options().migration());
+    for (table, key) in [
+        ("polylock", "name"),
+        ("polylock_queue", "name, owner"),
+        ("polylock_share", "name, owner"),
+        ("polylock_record", "name, record_key"),
+    ] {
+        server.sql(&format!("ALTER TABLE {table} {OTHER_KEY}, ADD UNIQUE KEY original ({key})"));
     }
-    assert_eq!(backend.server_info().await.unwrap().findings, []);
+    assert_locks_work(&server).await;
+    server.sql("ALTER TABLE polylock DROP KEY original");
+    assert_names(&MysqlBackend::connect(server.options()).await.unwrap_err(), "polylock");
 }
 
 on_both!(a_changed_key_gives_no_second_holder_before_the_catalog_is_read_again);
