@@ -2,7 +2,7 @@
 -- returns the same token.
 --
 -- Assignments run from left to right: the token is chosen while `owner` and `deadline` have their old values.
-UPDATE `polylock` FORCE INDEX (PRIMARY) SET
+UPDATE `polylock` IGNORE INDEX FOR GROUP BY (PRIMARY) SET
     fence = LAST_INSERT_ID(IF(
         owner = ? AND deadline > UTC_TIMESTAMP(6),
         fence,

@@ -8,7 +8,7 @@ SELECT
         SELECT 1 FROM `polylock`
         WHERE name = `polylock_record`.name AND fence = token AND deadline > UTC_TIMESTAMP(6)
     )
-FROM `polylock_record` FORCE INDEX (PRIMARY) WHERE name = ? AND record_key = ?
+FROM `polylock_record` IGNORE INDEX FOR GROUP BY (PRIMARY) WHERE name = ? AND record_key = ?
 UNION ALL
 -- This row reveals a replica, also if the record has not reached it yet.
 SELECT NULL, NULL, NULL, NULL, NULL FROM DUAL WHERE CONCAT(@@global.read_only) NOT IN ('0', 'OFF')

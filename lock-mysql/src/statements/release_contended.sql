@@ -29,7 +29,7 @@ SELECT
     owner <=> X'00000000000000000000000000000000',
     waiting
 INTO @known, @held, @mine, @shared, @waiting
-FROM `polylock` FORCE INDEX (PRIMARY) WHERE name = @name FOR UPDATE;
+FROM `polylock` IGNORE INDEX FOR GROUP BY (PRIMARY) WHERE name = @name FOR UPDATE;
 
 -- Reads the first claim in the queue, to which a free lock goes.
 SELECT owner, label, deadline, nonce

@@ -2,7 +2,7 @@
 --
 -- UTC_TIMESTAMP is the time at which the statement began. It may have waited for a table lock since, while a later
 -- renewal has passed it. So no statement moves the deadline of a claim back.
-UPDATE `polylock` FORCE INDEX (PRIMARY) SET
+UPDATE `polylock` IGNORE INDEX FOR GROUP BY (PRIMARY) SET
     deadline = GREATEST(deadline, UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND),
     version = version + 1
 WHERE name = ? AND owner = ? AND deadline > UTC_TIMESTAMP(6)

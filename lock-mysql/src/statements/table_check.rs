@@ -1,8 +1,11 @@
 //! Statements that make a request fail before it inserts a row into a damaged table.
 //!
-//! Naming the primary key in `FORCE INDEX` costs almost nothing, and fails if the key is missing. A key on other columns,
-//! or an engine without transactions, shows only in `information_schema`. Reading that takes MySQL longer than the
-//! request itself, so each connection does it at most once a second.
+//! Naming the primary key in an index hint costs almost nothing, and fails if the key is missing. Statements on a single
+//! row use `IGNORE INDEX FOR GROUP BY` for this, because that hint leaves their plan alone. `FORCE INDEX` would scan a
+//! table that has a surrogate primary key and a separate unique key on the name.
+//!
+//! A key on the wrong columns, or an engine without transactions, shows only in `information_schema`. Reading that takes
+//! MySQL longer than the request itself, so each connection does it at most once a second.
 
 use crate::{
     sql_text::{on_one_line, with_literals},
@@ -41,7 +44,7 @@ pub(crate) fn complete_on_mariadb(table: &Table, layout: &Layout) -> String {
     format!("{BLOCK} SET {keys}; IF EXISTS ({changes}) THEN SET {catalog}; END IF; END")
 }
 
-/// Returns a query that finds a changed primary key, and unique keys on which different rows can collide.
+/// Returns a query that yields a row if the table accepts duplicates, or if different rows can collide on a unique key.
 pub(crate) fn unsafe_keys(table: &Table, layout: &Layout) -> String {
     let (name, key_length) = (layout.name(table), layout.key.split(',').count().to_string());
     let text = on_one_line(include_str!("unsafe_keys.sql"));

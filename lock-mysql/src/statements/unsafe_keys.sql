@@ -1,22 +1,19 @@
--- Returns a row for each unique key of a table that polylock cannot rely on.
+-- Returns a row if polylock cannot rely on the unique keys of a table.
 --
--- The primary key must have its original columns. Any other unique key must never make two different rows collide,
--- because an INSERT would then skip the new row, or update the row of another lock.
+-- One unique key must consist of the columns of the original primary key. No unique key may make two different rows
+-- collide, because an INSERT would then skip the new row, or update the row of another lock.
 SELECT 0 FROM (
     SELECT
-        index_name,
         GROUP_CONCAT(column_name, COALESCE(CONCAT('/', sub_part), '') ORDER BY seq_in_index) AS parts,
-        SUM((sub_part IS NULL AND FIND_IN_SET(column_name, '?')) IS TRUE) AS primary_parts
+        SUM((sub_part IS NULL AND FIND_IN_SET(column_name, '?')) IS TRUE) AS original_parts
     FROM information_schema.statistics
     WHERE table_schema = DATABASE() AND table_name = '?' AND non_unique = 0
     GROUP BY index_name
 ) AS unique_keys
-WHERE NOT IF(
-    index_name = 'PRIMARY',
-    parts = '?',
-    -- Another key is harmless if it contains the whole primary key, or a column that polylock never writes and that
-    -- gets a new value or NULL in each row.
-    primary_parts = ? OR EXISTS (
+HAVING NOT MAX(parts = '?') OR NOT MIN(
+    -- A key is harmless if it contains the whole original key, or a column that polylock never writes and that gets a
+    -- new value or NULL in each row.
+    original_parts = ? OR EXISTS (
         SELECT 0 FROM information_schema.columns
         WHERE table_schema = DATABASE() AND table_name = '?'
             AND FIND_IN_SET(column_name, parts) AND NOT FIND_IN_SET(column_name, '?')

@@ -4,7 +4,8 @@
 -- The join order is fixed, because every transaction locks the row of the lock first.
 SET @name = ?, @deadline = UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND;
 
-UPDATE `polylock` AS locked FORCE INDEX (PRIMARY) STRAIGHT_JOIN `polylock_share` AS claim FORCE INDEX (PRIMARY) SET
+UPDATE `polylock` AS locked IGNORE INDEX FOR GROUP BY (PRIMARY)
+STRAIGHT_JOIN `polylock_share` AS claim FORCE INDEX (PRIMARY) SET
     locked.deadline = GREATEST(locked.deadline, CAST(@deadline AS DATETIME(6))),
     locked.version = locked.version + 1,
     claim.deadline = GREATEST(claim.deadline, CAST(@deadline AS DATETIME(6)))
