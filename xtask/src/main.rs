@@ -54,8 +54,8 @@ enum Task {
     Servers,
     /// Break the code on purpose, fault by fault, and check that the case named for each fault fails.
     Mutants {
-        /// Run only the faults whose line in the table contains this text.
-        filter: Option<String>,
+        /// Run only the faults whose line in the table contains one of these texts.
+        filters: Vec<String>,
         /// Run only a fourteenth of them: the part of this day, counted from any beginning. All patches must still apply
         #[arg(long)]
         day: Option<usize>,
@@ -126,13 +126,13 @@ fn main() -> ExitCode {
         }
         Task::Test { backends, full: Some(parts) } => test::run_full(&parts, &backends),
         Task::Servers => setup::install_all().map(drop),
-        Task::Mutants { filter, day, soak, simulation } => {
+        Task::Mutants { filters, day, soak, simulation } => {
             let judge = match (soak, simulation) {
                 (true, _) => Judge::Soak,
                 (_, true) => Judge::Simulation,
                 _ => Judge::Case,
             };
-            mutants::run(filter.as_deref().unwrap_or(""), day, judge)
+            mutants::run(&filters, day, judge)
         }
         Task::Bench { arguments } => bench::run(&arguments),
         Task::Soak { backends, length, seed, jobs } => soak::Soak { backends, length, seed, jobs }.run(),

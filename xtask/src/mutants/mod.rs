@@ -29,12 +29,13 @@ pub(crate) enum Judge {
     Simulation,
 }
 
-pub(crate) fn run(filter: &str, day: Option<usize>, judge: Judge) -> Result {
+pub(crate) fn run(filters: &[String], day: Option<usize>, judge: Judge) -> Result {
     let places = if matches!(judge, Judge::Simulation) { Vec::new() } else { setup::install_all()? };
+    let is_chosen = |line: &str| filters.is_empty() || filters.iter().any(|filter| line.contains(filter));
     let mut table = Vec::new();
     let mut try_all = |mutants: Vec<Mutant>| -> Result {
         let of_part = mutants.into_iter().skip(day.unwrap_or(0) % PARTS).step_by(day.map_or(1, |_| PARTS));
-        for mutant in of_part.filter(|mutant| mutant.line().contains(filter)) {
+        for mutant in of_part.filter(|mutant| is_chosen(&mutant.line())) {
             eprint!("{} … ", mutant.line());
             let verdict = mutant.judge(&places)?;
             eprintln!("{verdict}");
