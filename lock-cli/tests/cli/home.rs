@@ -28,6 +28,19 @@ fn any_mode_works_below_a_private_home() {
 }
 
 #[test]
+fn jobs_says_when_it_found_nothing_because_no_server_is_set() {
+    assert!(!fs::exists("/etc/polylock/url").unwrap(), "this test needs a machine without a default server");
+    let place = Place::new();
+    for (arguments, exit_code, has_hint) in
+        [(&["jobs"][..], 0, true), (&["jobs", "n"], 1, true), (&["jobs", "--local"], 0, false)]
+    {
+        let output = polylock().args(arguments).env("HOME", place.path("")).output().unwrap();
+        assert_eq!((code(&output), text(&output.stdout)), (exit_code, ""), "{output:?}");
+        assert_eq!(text(&output.stderr).contains("only at local jobs"), has_hint, "{output:?}");
+    }
+}
+
+#[test]
 fn without_a_usable_home_one_line_says_what_to_write() {
     let place = Place::new();
     fs::write(place.path("file"), "").unwrap();

@@ -33,6 +33,20 @@ fn the_stop_signals_of_base_images_drain() {
     }
 }
 
+/// `docker run` forwards WINCH to a container without a terminal whenever the user resizes the window.
+#[test]
+fn winch_and_usr1_do_not_stop_a_replica_by_default() {
+    let (place, mut replica) = slow_replica();
+    wait_for(&place, "out", "began");
+    replica.signal(Signal::WINCH);
+    replica.signal(Signal::USR1);
+    fs::write(place.path("enough"), "").unwrap();
+    until("later runs begin", || {
+        assert!(replica.is_running());
+        place.read("out").matches("began").count() >= 3
+    });
+}
+
 #[test]
 fn int_after_term_interrupts_the_jobs() {
     let (place, mut replica) = slow_replica();

@@ -10,6 +10,7 @@ fn a_replica_that_repeats_a_failed_line_names_the_flag_that_prevents_it() {
     let crontab = format!("# name: n\n{leap_day} echo sent | grep -v sent");
     let _once = serve(&place, &crontab, &["--attempts=1"]);
     wait_for(&place, "err", "its attempts (1) are used up");
+    assert!(place.read("err").contains("the job is not retried for "));
     assert!(!place.read("err").contains("--attempts"));
     let _by_default = serve(&place, &crontab, &[]);
     wait_for(&place, "err", "add --attempts 1");

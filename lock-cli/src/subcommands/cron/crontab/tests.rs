@@ -165,6 +165,15 @@ fn a_program_that_only_bash_may_find_is_not_taken_for_a_user() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_program_that_only_another_shell_may_find_is_not_taken_for_a_user() {
+    for shell in ["/bin/zsh", "/app/with-env.sh", "/app/bin/bash"] {
+        let job = first_job("--check", &format!("SHELL={shell}\n@daily nobody /bin/sh"));
+        assert_eq!((job.user.as_deref(), &*job.command), (None, "nobody /bin/sh"), "{shell}");
+    }
+}
+
+#[test]
 fn what_is_probably_a_mistake_gets_a_warning() {
     for (text, warning) in [
         ("MAILTO=\n@daily true\nMAILTO=me\n@daily false", "4: MAILTO is ignored"),
