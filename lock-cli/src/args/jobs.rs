@@ -2,6 +2,8 @@
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
+use rustix::process::Signal;
+
 use super::{UrlArgument, duration};
 use crate::runner::plan::Hold;
 
@@ -78,8 +80,8 @@ pub(crate) struct Copy {
 #[command(after_long_help = "\
 Start this command on any number of replicas. At each scheduled time, one of them runs the job.
 
-HUP reloads the file. After TERM, QUIT or USR1, polylock starts no more runs and waits for those in progress. \
-Outside a terminal, INT and WINCH have the same effect.
+HUP reloads the file. After TERM or QUIT, polylock starts no more runs and waits for those in progress. \
+Outside a terminal, INT has the same effect.
 
 Comments above a line set the name and the options of its job:
 
@@ -110,6 +112,9 @@ pub(crate) struct Cron {
     /// After TERM, give running jobs this long to finish before stopping them [default: unlimited]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) drain: Option<Duration>,
+    /// Treat WINCH or USR1 like TERM, if that is your image's stop signal
+    #[arg(long, value_name = "SIGNAL", value_parser = stop_signal)]
+    pub(crate) stop_signal: Option<Signal>,
     #[command(flatten)]
     pub(crate) options: LineOptions,
     /// Run this shell command after each failed attempt, with the end of the job's output as its input
@@ -190,6 +195,14 @@ impl LineOptions {
 fn catch_up(text: &str) -> Result<Duration, String> {
     let limit = Some(duration(text)?).filter(|limit| limit.as_secs() > 0);
     limit.ok_or_else(|| "it must be at least 1s, because every start is a little late; try 1m".into())
+}
+
+fn stop_signal(text: &str) -> Result<Signal, &'static str> {
+    match text.to_ascii_uppercase().as_str() {
+        "WINCH" | "SIGWINCH" => Ok(Signal::WINCH),
+        "USR1" | "SIGUSR1" => Ok(Signal::USR1),
+        _ => Err("expected WINCH or USR1; TERM, QUIT and INT stop polylock without this flag"),
+    }
 }
 
 fn address(text: &str) -> Result<SocketAddr, &'static str> {

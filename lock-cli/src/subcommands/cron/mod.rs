@@ -37,7 +37,7 @@ pub(crate) fn cron(what: &Cron) -> Result<Exit, Failure> {
 }
 
 async fn serve(what: &Cron) -> Result<Exit, Failure> {
-    let mut requests = Requests::catch()?;
+    let mut requests = Requests::catch(what.stop_signal)?;
     let mut lines = crontab::read(what)?;
     let endpoint = Arc::new(Endpoint::default());
     if let Some(address) = what.listen {

@@ -1,7 +1,10 @@
 //! What signals ask of `polylock cron`.
 //!
 //! A container inherits its stop signal from its base image: QUIT from nginx and PHP-FPM, WINCH from Apache, INT from
-//! PostgreSQL, and USR1 from HAProxy. So these drain as TERM does, except for the two that a terminal sends in daily use.
+//! PostgreSQL, and USR1 from HAProxy. QUIT drains as TERM does, and so does INT outside a terminal.
+//!
+//! WINCH and USR1 need `--stop-signal`, because they also arrive for other reasons. For example, `docker run` forwards
+//! WINCH when its window is resized, even to a container without a terminal.
 
 use rustix::process::Signal;
 
@@ -13,6 +16,7 @@ use crate::{
 pub(super) struct Requests {
     signals: Signals,
     has_terminal: bool,
+    stop_signal: Option<Signal>,
     /// The signal that began the stop.
     first: Option<Signal>,
 }
@@ -24,14 +28,14 @@ pub(super) enum Request {
 }
 
 impl Requests {
-    pub(super) fn catch() -> Result<Self, Failure> {
+    pub(super) fn catch(stop_signal: Option<Signal>) -> Result<Self, Failure> {
         let (mut signals, has_terminal) = (Signals::ending()?, Terminal::open().exists());
-        if !has_terminal {
+        if stop_signal == Some(Signal::WINCH) {
             signals
                 .add(Signal::WINCH)
                 .map_err(|error| Failure::internal("signals cannot be caught", &error))?;
         }
-        Ok(Self { signals, has_terminal, first: None })
+        Ok(Self { signals, has_terminal, stop_signal, first: None })
     }
 
     /// Waits for the next request. None is lost if the future is dropped.
@@ -39,7 +43,7 @@ impl Requests {
         loop {
             let signal = match self.signals.next().await {
                 Signal::HUP => return Request::Reload,
-                Signal::USR2 => continue,
+                signal @ (Signal::USR1 | Signal::USR2) if self.stop_signal != Some(signal) => continue,
                 signal => signal,
             };
             // The same signal often arrives twice: for the process group, and passed on by a parent.

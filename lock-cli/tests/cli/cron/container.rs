@@ -11,18 +11,23 @@ use super::*;
 use crate::support::eventually;
 
 /// Starts a replica without a terminal, whose job runs until the file `enough` appears.
-fn slow_replica() -> (Place, Process) {
+fn slow_replica(flags: &[&str]) -> (Place, Process) {
     let place = Place::new();
     let crontab = "# name: n\n* * * * * * echo began; until [ -e enough ]; do sleep 0.1; done";
     fs::write(place.path("crontab"), crontab).unwrap();
-    let replica = start(&mut cron_under(&["setsid"], &place.url(), &place), &place);
+    let replica = start(cron_under(&["setsid"], &place.url(), &place).args(flags), &place);
     (place, replica)
 }
 
 #[test]
 fn the_stop_signals_of_base_images_drain() {
-    let cases = [(Signal::QUIT, 131), (Signal::INT, 130), (Signal::WINCH, 0), (Signal::USR1, 0)];
-    for ((signal, code), (place, mut replica)) in cases.map(|case| (case, slow_replica())) {
+    let cases = [
+        (Signal::QUIT, 131, slow_replica(&[])),
+        (Signal::INT, 130, slow_replica(&[])),
+        (Signal::WINCH, 0, slow_replica(&["--stop-signal=WINCH"])),
+        (Signal::USR1, 0, slow_replica(&["--stop-signal=SIGUSR1"])),
+    ];
+    for (signal, code, (place, mut replica)) in cases {
         wait_for(&place, "out", "began");
         replica.signal(signal);
         wait_for(&place, "err", "is still running");
@@ -36,7 +41,7 @@ fn the_stop_signals_of_base_images_drain() {
 /// `docker run` forwards WINCH to a container without a terminal whenever the user resizes the window.
 #[test]
 fn winch_and_usr1_do_not_stop_a_replica_by_default() {
-    let (place, mut replica) = slow_replica();
+    let (place, mut replica) = slow_replica(&[]);
     wait_for(&place, "out", "began");
     replica.signal(Signal::WINCH);
     replica.signal(Signal::USR1);
@@ -49,7 +54,7 @@ fn winch_and_usr1_do_not_stop_a_replica_by_default() {
 
 #[test]
 fn int_after_term_interrupts_the_jobs() {
-    let (place, mut replica) = slow_replica();
+    let (place, mut replica) = slow_replica(&[]);
     wait_for(&place, "out", "began");
     replica.signal(Signal::TERM);
     wait_for(&place, "err", "is still running");
