@@ -39,9 +39,6 @@ impl FirstWord {
             let is_account = has_form && does_more && accounts.find(user).is_some() && !programs.exists(word);
             return if is_account { Self::Account } else { Self::Program };
         };
-        // That file can extend PATH or define functions, so bash may find a program that we do not.
-        let has_startup_file = entry.variables.get("SHELL").is_some_and(|shell| shell.ends_with("bash"))
-            && (entry.variables.contains_key("BASH_ENV") || env::var_os("BASH_ENV").is_some());
         let next = first_word(command).0;
         let begins_with = |starts: &[&str]| starts.iter().any(|start| command.starts_with(*start));
         // A path that exists and is no program is an argument, as in `backup /home`.
@@ -51,11 +48,22 @@ impl FirstWord {
             _ if word == "root" => Self::User,
             (false, true) => Self::Program,
             _ if begins_with(&["cd /", "if ", "[ "]) => Self::User,
-            (true, false) if !has_startup_file && names_a_path() => Self::ProbablyUser,
+            (true, false) if has_plain_shell(entry) && names_a_path() => Self::ProbablyUser,
             (true, false) => Self::Account,
             (true, true) if !is_command() && !next.contains('=') => Self::Either,
             _ => Self::Doubtful,
         }
+    }
+}
+
+/// Returns `false` if the line's shell may find a program that we do not. A wrapper script or a startup file can extend
+/// PATH or define functions.
+fn has_plain_shell(entry: &Entry) -> bool {
+    let shell = entry.variables.get("SHELL").map_or("/bin/sh", String::as_str);
+    match shell.trim_start_matches("/usr").trim_start_matches("/bin/") {
+        "sh" | "ash" | "dash" => true,
+        "bash" => !entry.variables.contains_key("BASH_ENV") && env::var_os("BASH_ENV").is_none(),
+        _ => false,
     }
 }
 
