@@ -27,9 +27,17 @@ pub(crate) fn with_options<T>(
     change: impl FnOnce(Options) -> Options + Send,
     work: impl AsyncFnOnce(&Locks) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
+    with_location(&Location::find(source)?, change, work)
+}
+
+/// Like [`with_options`], for a caller that has already found the location.
+pub(crate) fn with_location<T>(
+    location: &Location,
+    change: impl FnOnce(Options) -> Options + Send,
+    work: impl AsyncFnOnce(&Locks) -> Result<T, Failure>,
+) -> Result<T, Failure> {
     wait_for(async {
-        let location = Location::find(source)?;
-        let locks = connect(&location, change).await?;
+        let locks = connect(location, change).await?;
         let result = work(&locks).await.map_err(|failure| failure.for_backend(location.driver));
         locks.close(Duration::ZERO).await;
         result

@@ -4,7 +4,7 @@ pub(crate) mod json;
 mod prometheus;
 mod table;
 
-use std::time::SystemTime;
+use std::{convert::identity, time::SystemTime};
 
 use polylock::{
     Lock, Locks, Name,
@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 pub(crate) use self::table::relative;
 use crate::{
     args,
-    connect::connection::with_locks,
+    connect::{connection::with_location, location::Location},
     output::{
         exit::{self, Failure},
         stdout::print,
@@ -31,17 +31,23 @@ struct Job {
 }
 
 pub(crate) fn jobs(what: &args::Jobs) -> Result<u8, Failure> {
-    let jobs = with_locks(what.server.source(), async |locks| read(locks, what.name.as_deref()).await)?;
+    let location = Location::find(what.server.source())?;
+    let hint = if location.found_in.is_none() {
+        "; polylock looked only at local jobs, so set POLYLOCK_URL or --url to see those on a server"
+    } else {
+        ""
+    };
+    let jobs = with_location(&location, identity, async |locks| read(locks, what.name.as_deref()).await)?;
     let now = SystemTime::now();
     match (&jobs[..], &what.name) {
         ([], Some(name)) => {
-            exit::complain(&format!("{name:?} has no recorded runs"));
+            exit::complain(&format!("{name:?} has no recorded runs{hint}"));
             Ok(exit::NO)
         }
         _ if what.json => print(|out| jobs.iter().try_for_each(|job| writeln!(out, "{}", json::job(job)))),
         _ if what.prometheus => print(|out| prometheus::write(out, &jobs)),
         ([], None) => {
-            exit::complain("no job has run with --schedule, --once-per or --once");
+            exit::complain(&format!("no job has run with --schedule, --once-per or --once{hint}"));
             Ok(0)
         }
         ([job], Some(_)) => print(|out| table::runs(out, job, now)),
