@@ -144,10 +144,11 @@ impl Ticker {
                 return Ok(Some(job));
             }
             Ok(Once::Done(_) | Once::Skipped(Skip::RetryAt(_))) => {}
+            Ok(Once::Skipped(skip @ Skip::NoTimeToRetry)) => self.report_no_retry(slot, &skip.to_string()),
             Ok(Once::Skipped(skip)) => self.report_left_out(slot, &skip.to_string()),
             Ok(Once::TooLate) => self.report_left_out(slot, TOO_LATE),
             Ok(Once::TooManyAttempts(attempts)) => {
-                self.report_left_out(slot, &format!("its attempts ({attempts}) are used up"));
+                self.report_no_retry(slot, &format!("its attempts ({attempts}) are used up"));
             }
             Err(error) => self.go_on_after(error, slot)?,
         }

@@ -61,6 +61,11 @@ impl Ticker {
         warn!(target: MESSAGES, name = %self.lock.name(), "the job was not started for {time}: {why}");
     }
 
+    pub(super) fn report_no_retry(&self, slot: &Slot, why: &str) {
+        let time = shown(slot.start);
+        warn!(target: MESSAGES, name = %self.lock.name(), "the job is not retried for {time}: {why}");
+    }
+
     /// Only the replica that begins the next run knows that no other has run the times before it.
     pub(super) fn report_missed_times(&self, job: &Job) {
         let Some((first, before)) = job.overdue_since() else { return };
