@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import gc
+from unittest import mock
 
 import pytest
 
@@ -126,3 +127,11 @@ def test_keeping_the_guard_avoids_the_warning(keeps_guard: bool, caplog: pytest.
     asyncio.run(start_up())
     assert ("stays held" in caplog.text) != keeps_guard
     lock.release()
+
+
+def test_dropping_a_guard_that_needed_no_helper_starts_no_search() -> None:
+    lock = LOCKS.lock("a")
+    with mock.patch.object(lock._acquired, "check_abandoned") as search:
+        lock.acquire()
+        lock.release()
+    search.assert_not_called()

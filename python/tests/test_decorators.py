@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import copy
 import functools
+import io
 import uuid
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
@@ -116,10 +117,44 @@ def test_a_name_that_differs_by_process_is_refused(decorator: Decorator, templat
             name_of(decorator, template, value)
 
 
-@both
-def test_a_collision_is_refused_unless_it_is_explicit(decorator: Decorator) -> None:
-    for first, second in [(("x", "y/z"), ("x/y", "z")), ((User(1), 0), (User(2), 0))]:
-        name = name_of(decorator, "{a}/{b}", *first)
+collisions = pytest.mark.parametrize("calls", [[("x", "y/z"), ("x/y", "z")], [(User(1), 0), (User(2), 0)]])
+
+
+@collisions
+def test_different_arguments_can_share_a_lock(calls: list[Any], caplog: pytest.LogCaptureFixture) -> None:
+    assert len({name_of(LOCKS.locked, "{a}/{b}", *it) for it in calls}) == 1
+    assert "may not identify" in caplog.text
+
+
+@collisions
+@pytest.mark.parametrize(("name", "key"), [("{a}/{b}", "v1"), ("job", "{a}/{b}")])
+def test_a_job_is_not_skipped_for_other_arguments(calls: list[Any], name: str, key: str) -> None:
+    job = LOCKS.once(name, key=key)(lambda a, b: "ran")
+    assert job(*calls[0]) == "ran"
+    for _ in range(2):
         with pytest.raises(polylock.InvalidArgument, match="different arguments"):
-            name_of(decorator, "{a}/{b}", *second)
-        assert {name_of(LOCKS.locked, "{a!s}/{b!s}", *it) for it in (first, second)} == {name}
+            job(*calls[1])
+        assert job(*calls[0]) is None
+    explicit = LOCKS.once(name.replace("}", "!s}"), key=key.replace("}", "!s}"))(lambda a, b: "ran")
+    assert [explicit(*it) for it in calls] == [None, None]
+
+
+@pytest.mark.parametrize(("name", "key"), [("{user}", "{user.id}"), ("{user.id}", "{user}")])
+def test_either_the_name_or_the_key_can_tell_jobs_apart(name: str, key: str) -> None:
+    job = LOCKS.once(name, key=key)(lambda user: user.id)
+    assert [job(User(it)) for it in (1, 2, 1, 2)] == [1, 2, None, None]
+
+
+def test_a_job_that_is_due_runs_with_other_arguments() -> None:
+    job = LOCKS.once("{user}", key="v1")(lambda user: 1 / user.id)
+    with pytest.raises(ZeroDivisionError):
+        job(User(0))
+    assert [job(User(1)), job(User(1))] == [1, None]
+
+
+@pytest.mark.parametrize("collect", [lambda rows: iter(list(rows)), lambda rows: io.StringIO("".join(rows))])
+def test_a_wrapper_can_return_what_it_has_collected_from_a_generator(collect: Callable[..., Any]) -> None:
+    def rows() -> Iterator[str]:
+        yield from LOCKS.names()
+
+    assert list(LOCKS.locked("a")(functools.wraps(rows)(lambda: collect(rows())))()) == ["a"]

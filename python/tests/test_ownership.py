@@ -15,6 +15,7 @@ import pytest
 from asgiref.sync import async_to_sync, sync_to_async
 
 import polylock
+from polylock.testing import Memory
 from support import PATIENCE, Server, examples, until
 
 LOCKS = polylock.connect("memory:?request_timeout=1h")
@@ -105,6 +106,92 @@ def test_a_hook_releases_what_an_earlier_one_left_unless_that_is_unclear(runs_in
     second.release()
     assert lock.locked()
     hook("release")
+    assert not lock.locked()
+
+
+def hooks(lock: polylock.Lock, form: str) -> tuple[Callable[[], polylock.Guard], Callable[[], None]]:
+    """Returns functions that acquire and release the lock, as a new owner for each call."""
+    if form == "release":
+        return lambda: asyncio.run(lock.acquire_async()), lambda: asyncio.run(lock.release_async())
+    return lambda: contextvars.Context().run(lock.__enter__), lambda: lock.__exit__(None, None, None)
+
+
+@pytest.mark.parametrize("form", ["release", "exit"])
+@pytest.mark.parametrize("kind", ["permits", "readers"])
+def test_hooks_release_interchangeable_acquisitions_one_by_one(form: str, kind: str) -> None:
+    lock = LOCKS.semaphore("a", 3) if kind == "permits" else LOCKS.lock("a", shared=True)
+    acquire, release = hooks(lock, form)
+    with contextlib.ExitStack() as stack:
+        bystander = contextvars.Context().run(stack.enter_context, lock).token
+        _, second = acquire().token, acquire().token
+        gc.collect()
+        for left in [{bystander, second}, {bystander}]:
+            release()
+            assert {holder.token for holder in LOCKS.status("a").holders} == left
+
+
+@pytest.mark.parametrize("form", ["release", "exit"])
+@pytest.mark.parametrize("difference", ["name", "guard", "loss"])
+def test_hooks_do_not_choose_between_acquisitions_that_differ(
+    form: str, difference: str, polylock_memory: Memory
+) -> None:
+    lock = LOCKS.lock_any(["a", "b"]) if difference == "name" else LOCKS.semaphore("a", 2)
+    acquire, release = hooks(lock, form)
+    guards = [acquire()]
+    if difference == "loss":
+        polylock_memory.lose("a")
+    if difference != "guard":
+        guards.clear()
+    acquire()
+    gc.collect()
+    with pytest.raises(polylock.Error, match="unclear"):
+        release()
+    LOCKS.close()
+
+
+def test_the_hook_of_a_refused_request_frees_no_permit() -> None:
+    acquire, release = hooks(LOCKS.semaphore("a", 2, wait=0), "release")
+    acquire()
+    acquire()
+    with pytest.raises(polylock.Busy):
+        acquire()
+    gc.collect()
+    with pytest.raises(polylock.Error, match="unclear"):
+        release()
+    LOCKS.close()
+
+
+def test_hooks_leave_the_blocks_of_a_job_that_is_done() -> None:
+    job = LOCKS.once("a", key="v1")
+    job(int)()
+    assert [contextvars.Context().run(job.__enter__) for _ in range(2)] == [None, None]
+    for _ in range(2):
+        job.__exit__(None, None, None)
+
+
+def test_a_task_releases_several_choices_through_gather() -> None:
+    gpus = LOCKS.lock_any(["gpu0", "gpu1"])
+
+    async def main() -> None:
+        stored = gpus.release_async  # independent workers could share this
+        await asyncio.gather(gpus.acquire_async(), gpus.acquire_async())
+        with pytest.raises(polylock.Error, match="unclear"):
+            await asyncio.shield(stored())
+        await asyncio.gather(gpus.release_async(), gpus.release_async())
+
+    asyncio.run(main())
+    assert LOCKS.names() == []
+
+
+def test_a_reentered_guard_moves_to_code_that_its_block_calls() -> None:
+    lock = LOCKS.lock("a", reentrant=True)
+
+    def work(guard: polylock.Guard) -> int:
+        with guard:
+            return guard.token
+
+    with lock as outer:
+        assert contextvars.copy_context().run(work, lock.acquire()) == outer.token
     assert not lock.locked()
 
 
