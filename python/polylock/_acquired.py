@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._errors import Error
-from ._hold import Hold, inherited
+from ._hold import Hold, inherited, take_interchangeable
 from ._logs import logger
 from ._owner import current_task
 
@@ -61,10 +61,12 @@ class Acquired:
         if earlier and earlier.acquired() is self:
             earlier.is_refused = False
 
-    def expect_release(self, task: Requester, releaser: object) -> None:
-        """Notes that a helper may release the task's holds while `releaser` lives."""
-        for hold in self._own(task):
+    def expect_release(self, task: Requester, releaser: object) -> frozenset[Hold]:
+        """Returns the task's holds, and notes that a helper may release them while `releaser` lives."""
+        own = frozenset(self._own(task))
+        for hold in own:
             hold.releaser = weakref.ref(releaser)
+        return own
 
     def watch(self, hold: Hold, guard: object) -> None:
         """Notes the guard that `acquire` returns, without keeping the guard or the lock alive."""
@@ -74,7 +76,7 @@ class Acquired:
             if acquired := known():
                 acquired.check_abandoned()
 
-        hold.returned_guard = weakref.ref(guard, when_dropped)
+        hold.returned_guard = weakref.ref(guard, when_dropped if hold.requester else None)
 
     def discard(self, hold: Hold) -> None:
         """Notes that no code can receive the hold's guard."""
@@ -98,8 +100,11 @@ class Acquired:
                     hold.name,
                 )
 
-    def take_own(self, task: Requester | None) -> Hold | None:
-        """Removes the caller's last acquisition, if it has any."""
+    def take_own(self, task: Requester | None, expected: frozenset[Hold] = frozenset()) -> Hold | None:
+        """Removes the caller's last acquisition, if it has any.
+
+        `expected` is what the task held when it passed this call to a helper that runs no other code.
+        """
         own = self._own(task)
         own = [hold for hold in own if hold.is_open] or own
         if task and task is not Requester.current():
@@ -107,7 +112,7 @@ class Acquired:
             of_helper = [hold for hold in own if hold.owner.is_current]
             if of_helper or (self._is_refused_here(task) and self in task.refused):
                 own = of_helper
-            elif len({hold.name for hold in own}) > 1:
+            elif len({hold.name for hold in own}) > 1 and not expected.issuperset(own):
                 raise self._unclear()
         return self._take(own[-1]) if own else None
 
@@ -125,9 +130,12 @@ class Acquired:
             return self._take(passed_on[-1])
         # In a new context on a shared thread, the hook of a refused request looks like that of the holder.
         may_be_rival = self._has_refused and not holds[left[-1]] and not left[-1].owner.is_of_this_request
-        if may_be_rival or len({(hold.name, hold.guard.token) for hold in holds if hold.guard}) > 1:
-            raise self._unclear()
-        return self._take(left[-1])
+        if not may_be_rival and len({(hold.name, hold.guard.token) for hold in holds if hold.guard}) <= 1:
+            return self._take(left[-1])
+        may_choose = not self._has_refused and all(hold.is_guard_dropped for hold in left)
+        if may_choose and (taken := take_interchangeable(self._holds, {it: it for it in holds}, left)):
+            return taken
+        raise self._unclear()
 
     def _add(self, hold: Hold, task: Requester | None) -> None:
         self._holds[hold] = task

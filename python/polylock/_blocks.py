@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Hashable
 from typing import Generic, TypeVar
 
 from . import _native
 from ._errors import Error
 from ._guard import Guard
-from ._hold import Hold
+from ._hold import Hold, take_interchangeable
 from ._request import Request
 from ._statement import Exits, Statement
 
@@ -38,8 +39,10 @@ class Blocks(Exits, Generic[G]):
         raise NotImplementedError
 
     def _enter(self, statement: Statement, hold: Hold) -> G:
+        guard = self._wrap(hold)
+        statement.guard = weakref.ref(guard) if guard else None
         self._blocks[statement], hold.is_in_block = hold, statement.stays_with_owner
-        return self._wrap(hold)
+        return guard
 
     def _hold_of(self, statement: Statement) -> Hold:
         if statement in self._blocks:
@@ -49,9 +52,13 @@ class Blocks(Exits, Generic[G]):
         if not blocks:
             raise RuntimeError("`__exit__` was called without a matching `__enter__`")
         candidates = [it for it, hold in blocks.items() if hold.owner.is_current][-1:] or list(blocks)
-        if len(candidates) > 1:
-            raise Error(
-                f"it is unclear which block of {self._lock.name!r} ends; "
-                "call `guard.release()` on the guard that `__enter__` returns"
-            )
-        return self._blocks.pop(candidates[0])
+        if len(candidates) == 1:
+            return self._blocks.pop(candidates[0])
+        manual = [it for it in blocks if it.is_manual]
+        may_choose = not any(it.guard and it.guard() for it in manual)
+        if may_choose and (taken := take_interchangeable(self._blocks, blocks, manual)):
+            return taken
+        raise Error(
+            f"it is unclear which block of {self._lock.name!r} ends; "
+            "call `guard.release()` on the guard that `__enter__` returns"
+        )

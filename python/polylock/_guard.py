@@ -6,6 +6,7 @@ from typing import TypeVar
 from ._calls import run, run_async
 from ._errors import Error
 from ._hold import Hold
+from ._owner import current_task
 from ._statement import Exits, Statement
 
 Duration = float | timedelta | str
@@ -94,7 +95,9 @@ class Guard(Exits):
         return self
 
     def _is_reentered(self) -> bool:
-        return any(it.guard and it.guard.token == self.token for it in self._hold.peers(self.name))
+        """Whether code that can run at the same time as the caller shares this guard's claim."""
+        others = [it for it in self._hold.peers(self.name) if current_task() or not it.encloses_caller]
+        return any(it.guard and it.guard.token == self.token for it in others)
 
     def _hold_of(self, statement: Statement) -> Hold:
         return self._hold

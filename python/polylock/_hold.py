@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import warnings
 import weakref
 from collections.abc import Hashable, Iterable
 from contextvars import ContextVar
+from typing import Any, TypeVar
 
 from . import _native
 from ._calls import run, run_async
@@ -14,6 +16,8 @@ from ._errors import Error, LockLost
 from ._logs import logger
 from ._loss_watch import LossWatch
 from ._owner import Owner
+
+K = TypeVar("K")
 
 _MAX_INHERITED = 16
 """How many holds a context passes on, besides jobs. The limit keeps it cheap to hold thousands of locks."""
@@ -176,6 +180,24 @@ def latest(server: Hashable, name: str) -> Hold | None:
     """Returns the hold to which this lock was granted last in this process, if that still has it."""
     hold = _latest.get((server, name))
     return hold if hold and hold.is_held else None
+
+
+def take_interchangeable(table: dict[K, Any], holds: dict[K, Hold], candidates: list[K]) -> Hold | None:
+    """Removes the oldest candidate from `table` if all `holds` are alike, as the permits of a semaphore are.
+
+    The candidates' guards must be gone, so that no code can notice which of them ends. Other threads may be
+    taking from `table` at the same time.
+    """
+    if len({(hold.name, hold.guard is None) for hold in holds.values()}) > 1:
+        return None
+    # The caller may be the one whose hold has ended, and must not free a valid one in its place.
+    if any(hold.guard and not hold.is_held and key in table for key, hold in holds.items()):
+        return None
+    for key in candidates:
+        with contextlib.suppress(KeyError):
+            del table[key]
+            return holds[key]
+    return None
 
 
 def within_jobs(lock: _native.Lock) -> _native.Lock:

@@ -31,6 +31,7 @@ class Lock(Blocks[Guard]):
     """
 
     _looked_up_by: Requester | None = None
+    _held_at_lookup: frozenset[Hold] = frozenset()
 
     def __init__(self, server: Hashable, lock: _native.Lock, reentrant: bool = False) -> None:
         super().__init__(server, lock)
@@ -104,7 +105,7 @@ class Lock(Blocks[Guard]):
         view = object.__new__(type(self))
         vars(view).update(vars(self), _looked_up_by=task)
         if method.__name__.startswith("release"):
-            self._acquired.expect_release(task, view)
+            view._held_at_lookup = self._acquired.expect_release(task, view)
         return MethodType(method.__func__, view)
 
     def _requester(self) -> Requester | None:
@@ -139,7 +140,7 @@ class Lock(Blocks[Guard]):
 
     def _take(self) -> Hold:
         task = self._requester()
-        if own := self._acquired.take_own(task):
+        if own := self._acquired.take_own(task, self._held_at_lookup if _is_whole_task() else frozenset()):
             return own
         for hold in reversed(self._blocks.copy().values()):
             if hold.is_open and hold.owner.is_current:

@@ -110,8 +110,7 @@ class Locks:
         """Returns a decorator that holds a lock during each call of a function, which may be async.
 
         The name can refer to the function's arguments, as in "orders/{order}" or "users/{user.id}". A call
-        raises an exception if its name would differ between processes, or if different arguments have
-        recently produced the same name. See `lock` for the other arguments.
+        raises an exception if its name would differ between processes. See `lock` for the other arguments.
         """
 
         def lock(name: str) -> Lock:

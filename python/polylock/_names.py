@@ -13,13 +13,21 @@ import pathlib
 import re
 import string
 import uuid
-from collections.abc import Callable, Container
-from typing import Any
+from collections.abc import Callable, Container, Hashable
+from typing import Any, NamedTuple
 
 from ._errors import InvalidArgument
 from ._logs import logger
 
-Template = Callable[..., str]
+
+class Filled(NamedTuple):
+    """A name or key, and the values that it is meant to identify."""
+
+    text: str
+    values: list[object]
+
+
+Template = Callable[..., Filled]
 """Takes the arguments of the decorated function."""
 
 _FORMATTER = string.Formatter()
@@ -41,7 +49,7 @@ _EXACT = (
 """Two values of one of these types have the same text exactly if they are equal."""
 
 
-def of_lock(text: str, work: Callable[..., object]) -> Template | None:
+def of_lock(text: str, work: Callable[..., object]) -> Callable[..., str] | None:
     """Returns `None` if the name is constant. Each field must name an argument, as in `str.format`."""
     if "{" not in text:
         return None
@@ -58,7 +66,7 @@ def of_lock(text: str, work: Callable[..., object]) -> Template | None:
 
     def fill(*args: Any, **kwargs: Any) -> str:
         check(arguments := parameters.bind(args, kwargs))
-        return _fill(text, arguments)
+        return _fill(text, arguments).text
 
     check(parameters)
     return fill
@@ -75,7 +83,7 @@ def of_job(text: str, work: Callable[..., object]) -> Template | None:
         for root in sorted(root for root in roots if root not in known):
             _warn_once(text, root, "is not a parameter of the function, so it stays the same for all calls")
 
-    def fill(*args: Any, **kwargs: Any) -> str:
+    def fill(*args: Any, **kwargs: Any) -> Filled:
         warn(arguments := parameters.bind(args, kwargs))
         escaped = _BRACES.sub(lambda it: it[0] if it["root"] in arguments else _escape(it[0]), text)
         return _fill(escaped, arguments)
@@ -114,7 +122,7 @@ def _escape(text: str) -> str:
     return text.replace("{", "{{").replace("}", "}}")
 
 
-def _fill(text: str, arguments: dict[str, Any]) -> str:
+def _fill(text: str, arguments: dict[str, Any]) -> Filled:
     """Raises if the name is known to be wrong, and warns if it may be.
 
     With `!s` or a format, the caller accepts that different values can have the same text.
@@ -138,30 +146,42 @@ def _fill(text: str, arguments: dict[str, Any]) -> str:
             values.append(value)
             if not _is_exact(value):
                 _doubt(text, field)
-    name = text.format_map(arguments)
-    _refuse_collision(text, name, values)
-    return name
+    return Filled(text.format_map(arguments), values)
 
 
-def _refuse_collision(text: str, name: str, values: list[object]) -> None:
-    """Compares texts and hashes, so that it keeps no argument alive. `7` and `"7"` do not collide."""
-    facts: dict[object, object] = {"texts": list(map(format, values))}
-    for position, value in enumerate(values):
-        with contextlib.suppress(TypeError):  # the value may be unhashable
-            # The hash of NaN, or of an object without `__eq__`, comes from its address.
-            if hash(value) != object.__hash__(value):
-                facts[position, type(value)] = hash(value)
-    seen = _seen(text, name)
-    if any(seen.setdefault(key, fact) != fact for key, fact in facts.items()):
-        raise InvalidArgument(
-            f"invalid `name` or `key`: {text!r} produced {name!r} for different arguments; use unique "
-            "attributes with a separator that they do not contain, or add `!s` to the fields to accept that"
-        )
+class JobArguments:
+    """Notices when a job is skipped because other arguments have produced the same name and key.
+
+    Locks need no such check, because calls that share a lock merely take turns.
+    """
+
+    def __init__(self, origin: Hashable, name: Filled, key: Filled | None) -> None:
+        """Keeps texts and hashes, so that no argument stays alive. `7` and `"7"` do not collide."""
+        self._origin = origin
+        self._job = f"the job {name.text!r}" + (f" with the key {key.text!r}" if key else "")
+        values = name.values + (key.values if key else [])
+        self._facts: dict[object, object] = {"texts": list(map(format, values))}
+        for position, value in enumerate(values):
+            with contextlib.suppress(TypeError):  # the value may be unhashable
+                # The hash of NaN, or of an object without `__eq__`, comes from its address.
+                if hash(value) != object.__hash__(value):
+                    self._facts[position, type(value)] = hash(value)
+
+    def check(self, is_due: bool) -> None:
+        seen = _seen(self._origin, self._job)
+        if is_due:
+            seen.update(self._facts)
+        elif any(seen.setdefault(key, fact) != fact for key, fact in self._facts.items()):
+            raise InvalidArgument(
+                f"invalid `name` or `key`: different arguments produced {self._job}, so this call would be "
+                "skipped; use unique attributes with a separator that they do not contain, or add `!s` to "
+                "the fields to accept that"
+            )
 
 
 @functools.lru_cache(maxsize=1024)
-def _seen(text: str, name: str) -> dict[object, object]:
-    """Returns what is known about the arguments that have given this name before."""
+def _seen(origin: Hashable, job: str) -> dict[object, object]:
+    """Returns what is known about the arguments that have produced this job before."""
     return {}
 
 

@@ -38,6 +38,8 @@ class Once(Blocks[Job | None]):
     dies or loses the lock, another one takes over.
     """
 
+    _arguments: _names.JobArguments | None = None
+
     def __init__(
         self, server: Hashable, lock: Callable[[str], _native.Lock], name: str, options: dict[str, Any]
     ) -> None:
@@ -63,8 +65,13 @@ class Once(Blocks[Job | None]):
         def job(*args: Any, **kwargs: Any) -> Once:
             if not name_of and not key_of:
                 return self
-            options = self._options | {"key": key_of(*args, **kwargs) if key_of else key}
-            return Once(self._server, self._lock_of, name_of(*args, **kwargs) if name_of else name, options)
+            its_name = name_of(*args, **kwargs) if name_of else _names.Filled(name, [])
+            its_key = key_of(*args, **kwargs) if key_of else None
+            options = self._options | {"key": its_key.text if its_key else key}
+            once = Once(self._server, self._lock_of, its_name.text, options)
+            # The hash stands for the server, so that the cache keeps no private client alive.
+            once._arguments = _names.JobArguments((hash(self._server), name, key), its_name, its_key)
+            return once
 
         return _work.decorate(work, job)
 
@@ -125,6 +132,8 @@ class Once(Blocks[Job | None]):
         return request
 
     def _wrap(self, hold: Hold) -> Job | None:
+        if self._arguments:
+            self._arguments.check(is_due=hold.guard is not None)
         return Job(hold) if hold.guard else None
 
     def _due(self, guard: _native.Guard | None) -> Job | None:

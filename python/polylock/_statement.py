@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import sys
 import threading
+import weakref
 from collections.abc import Callable
 from functools import partial
 from types import TracebackType
@@ -18,14 +19,19 @@ _next = threading.local()
 class Statement:
     """One execution of `with`, or one entry of an `ExitStack`."""
 
-    def __init__(self, stays_with_owner: bool) -> None:
+    guard: weakref.ref[object] | None = None
+    """What `__enter__` has returned."""
+
+    def __init__(self, stays_with_owner: bool, is_manual: bool = False) -> None:
+        self.is_manual = is_manual
+        """Whether the program has called `__enter__` itself."""
         self.stays_with_owner = stays_with_owner
         """`False` for an `ExitStack` and inside a generator, because both can be passed to other code."""
 
     @staticmethod
     def take() -> Statement:
         """Returns the statement that is calling `__enter__`."""
-        return vars(_next).pop("statement", None) or Statement(stays_with_owner=False)
+        return vars(_next).pop("statement", None) or Statement(stays_with_owner=False, is_manual=True)
 
 
 class _Exit:

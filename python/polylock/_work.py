@@ -5,6 +5,8 @@ from __future__ import annotations
 import contextlib
 import functools
 import inspect
+import io
+import os
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any, TypeVar
 
@@ -42,12 +44,19 @@ def finished(work: Callable[..., object], result: T) -> T:
         result.close()
         raise TypeError("`work` has returned a coroutine, so it has not run; define it with `async def`")
     # A wrapper may run a generator to its end, and a plain function may return one after its work.
-    if isinstance(result, _LAZY) and _wraps_generator(work):
+    if isinstance(result, _LAZY) and _wraps_generator(work) and not _is_complete(result):
         raise TypeError(
             "`work` wraps a generator, as `@contextmanager` does, so its body would run after its lock is "
             "released; use `with` inside the function instead"
         )
     return result
+
+
+def _is_complete(result: object) -> bool:
+    """Whether the result is a stored file or iterates over a collection, and so needs no generator."""
+    if isinstance(result, io.IOBase):
+        return result.closed or result.seekable()
+    return isinstance(result, os.PathLike) or hasattr(result, "__length_hint__")
 
 
 def _is_generator(work: object) -> bool:
