@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use lock_core::backend::{Backend, Claim, Renewal, Shares};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -84,11 +84,17 @@ async fn a_keep_alive_that_hangs_is_not_confirmed_and_costs_no_other_lock() {
     let (slow, mut id) = (claims.remove(20), Vec::new());
     prost::encoding::encode_varint(lease_of(&server, "n20").await.cast_unsigned(), &mut id);
     stalled.set(id).unwrap();
-    tokio::select! {
-        biased;
-        others = soon("the other renewals", not_kept(&backend, &claims)) => assert_eq!(others, [""; 0]),
-        renewal = backend.renew(&slow) => panic!("the server never got this keep-alive: {renewal:?}"),
-    }
+    // The order of polling puts the slow claim into the middle of a batch.
+    let (earlier, later) = claims.split_at(20);
+    let behind_the_slow_one = async {
+        tokio::select! {
+            biased;
+            renewal = backend.renew(&slow) => panic!("the server never got this keep-alive: {renewal:?}"),
+            others = not_kept(&backend, later) => others,
+        }
+    };
+    let others = soon("the other renewals", join(not_kept(&backend, earlier), behind_the_slow_one)).await;
+    assert_eq!(others, (vec![], vec![]));
 }
 
 /// Forwards HTTP/2 frames. Once the data of a stream contains `pattern`, it withholds that stream's data.
