@@ -7,6 +7,7 @@ use std::{
 };
 
 use lock_core::backend::Mutex;
+use rustix::time::{ClockId, clock_gettime};
 
 use crate::{plan::ALLOWED_DRIFT, run::Run, world::Counts};
 
@@ -21,6 +22,10 @@ pub(crate) struct Search {
 
 /// A seed that takes this much real time is in a loop that lets no simulated time pass.
 const HANGS: Duration = Duration::from_mins(5);
+
+/// With this much CPU time during [`HANGS`], the process is merely starved, as it can be when `cargo xtask test` runs it
+/// at the lowest priority. A deadlock uses less, and an endless loop uses more once the other tests have ended.
+const STARVED: Range<Duration> = Duration::from_millis(10)..Duration::from_mins(1);
 
 impl Search {
     /// Ends with the seeds, at `end`, or after `most_failures`.
@@ -53,10 +58,18 @@ impl Search {
 fn play_unless_it_hangs(seed: u64) -> Run {
     let (_playing, ended) = mpsc::channel::<()>();
     thread::spawn(move || {
-        if ended.recv_timeout(HANGS) == Err(RecvTimeoutError::Timeout) {
-            eprintln!("seed {seed} hangs: `cargo xtask simulate --seed {seed}` replays it");
-            process::exit(1);
+        let mut before = cpu_time();
+        while ended.recv_timeout(HANGS) == Err(RecvTimeoutError::Timeout) {
+            if !STARVED.contains(&cpu_time().saturating_sub(before)) {
+                eprintln!("seed {seed} hangs: `cargo xtask simulate --seed {seed}` replays it");
+                process::exit(1);
+            }
+            before = cpu_time();
         }
     });
     Run::play(seed, ALLOWED_DRIFT, false)
+}
+
+fn cpu_time() -> Duration {
+    clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default()
 }
