@@ -1,9 +1,6 @@
 //! `Batches`, with a request whose answers the test gives.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use lock_conformance::support::{TIMEOUT, abandon};
 use lock_core::{
@@ -46,9 +43,11 @@ struct Scene {
 }
 
 impl Scene {
+    /// Needs paused time. With a real clock, the wait of one request could end before the next request arrives.
     fn new() -> Self {
         let (sender, sent) = mpsc::unbounded_channel();
-        Self { batches: Batches::new(Numbers(sender)).unwrap(), sent, lease: Duration::from_secs(600) }
+        let batches = Batches::with_clock(Numbers(sender), Arc::new(PausedClock::new())).unwrap();
+        Self { batches, sent, lease: Duration::from_secs(600) }
     }
 
     fn claim(&self, number: u32) -> Claim {
@@ -64,23 +63,16 @@ impl Scene {
         }
     }
 
-    /// Sends these requests in one batch. On a slow machine the wait of the first may end before the last comes, so
-    /// this takes as many turns as that needs.
+    /// Sends these requests in one batch.
     async fn batch(&mut self, numbers: &[u32]) -> (Vec<JoinHandle<Result<Option<u32>>>>, Reply) {
-        let since = Instant::now();
-        loop {
-            assert!(since.elapsed() < TIMEOUT, "{numbers:?} never go in one batch");
-            let turn = self.first().await;
-            let tasks: Vec<_> = numbers.iter().map(|number| self.start(*number)).collect();
-            yield_now().await;
-            drop(turn);
-            yield_now().await;
-            match self.sent.try_recv() {
-                Ok((requests, reply)) if requests == numbers => return (tasks, reply),
-                _ => *self = Self { lease: self.lease, ..Self::new() },
-            }
-            tasks.iter().for_each(JoinHandle::abort);
-        }
+        let turn = self.first().await;
+        let tasks = numbers.iter().map(|number| self.start(*number)).collect();
+        yield_now().await;
+        drop(turn);
+        yield_now().await;
+        let (requests, reply) = self.sent.try_recv().unwrap();
+        assert_eq!(requests, numbers);
+        (tasks, reply)
     }
 
     /// The task returns `None` if the request is to go alone.
@@ -103,7 +95,7 @@ async fn answers(tasks: Vec<JoinHandle<Result<Option<u32>>>>) -> Vec<Result<Opti
     answers
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn each_request_gets_its_own_answer_or_goes_alone() {
     let mut scene = Scene::new();
     let (tasks, reply) = scene.batch(&[1, 2, 3]).await;
@@ -111,7 +103,7 @@ async fn each_request_gets_its_own_answer_or_goes_alone() {
     assert_eq!(answers(tasks).await, [Ok(None), Ok(Some(20)), Ok(None)]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_unknown_outcome_is_an_error_for_all() {
     let mut scene = Scene::new();
     let (tasks, reply) = scene.batch(&[1, 2]).await;
@@ -119,14 +111,14 @@ async fn an_unknown_outcome_is_an_error_for_all() {
     assert_eq!(answers(tasks).await, [Err(ErrorKind::Unavailable); 2]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_request_that_hangs_stops_no_other_and_batches_keep_their_limit() {
     let mut scene = Scene::new();
     let _hanging = scene.first().await;
     let tasks: Vec<_> = (1..=100).map(|number| scene.start(number)).collect();
     let server = async {
         while let Some((requests, reply)) = scene.sent.recv().await {
-            assert!((2..=3).contains(&requests.len()), "{requests:?}");
+            assert_eq!(requests.len(), 3);
             reply.send(Ok(requests.into_iter().map(Some).collect())).unwrap();
         }
     };
@@ -135,10 +127,18 @@ async fn a_request_that_hangs_stops_no_other_and_batches_keep_their_limit() {
         () = server => unreachable!("the scene has the sender"),
     };
     assert!(answers.iter().zip(1..).all(|(answer, number)| [Ok(None), Ok(Some(number))].contains(answer)));
-    assert!(answers.iter().any(|answer| *answer != Ok(None)), "all went alone");
+    assert_eq!(answers.iter().filter(|answer| **answer == Ok(None)).count(), 1);
 }
 
 #[tokio::test]
+async fn the_real_clock_ends_a_wait_too() {
+    let (sender, sent) = mpsc::unbounded_channel();
+    let scene = Scene { batches: Batches::new(Numbers(sender)).unwrap(), sent, ..Scene::new() };
+    let _hanging = scene.first().await;
+    assert_eq!(answers(vec![scene.start(1)]).await, [Ok(None)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_request_that_was_dropped_while_it_waited_is_never_sent() {
     let mut scene = Scene::new();
     let turn = scene.first().await;
@@ -150,7 +150,7 @@ async fn a_request_that_was_dropped_while_it_waited_is_never_sent() {
     assert!(scene.sent.try_recv().is_err());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_release_never_overtakes_the_batch_with_its_acquire() {
     let mut scene = Scene::new();
     let (mut tasks, reply) = scene.batch(&[1, 2]).await;
@@ -169,7 +169,7 @@ async fn a_release_never_overtakes_the_batch_with_its_acquire() {
     assert_eq!(answers(tasks).await, [Ok(Some(20)), Ok(None)]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_batch_is_dropped_with_its_last_caller() {
     let mut scene = Scene::new();
     let (tasks, mut reply) = scene.batch(&[1, 2]).await;
@@ -178,7 +178,7 @@ async fn a_batch_is_dropped_with_its_last_caller() {
     timeout(TIMEOUT, scene.batches.in_order(&scene.claim(1))).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_caller_that_stays_does_not_keep_the_others_in_an_overdue_batch() {
     let mut scene = Scene { lease: Duration::from_secs(1), ..Scene::new() };
     let (mut tasks, _reply) = scene.batch(&[1, 2]).await;
