@@ -23,6 +23,8 @@ pub(super) struct Line {
     pub(super) account: Option<Account>,
     /// Where the command starts, unless that is the directory of polylock.
     pub(super) directory: Option<PathBuf>,
+    /// Shell code that runs before a command whose first word might be a user name.
+    pub(super) guard: Option<String>,
     pub(super) command: String,
     /// What follows the first `%`.
     pub(super) input: Option<String>,
@@ -55,8 +57,9 @@ impl Line {
         let schedule = catch_up.into_iter().fold(Schedule::cron(&self.schedule)?, Schedule::with_catch_up);
         let trigger = Trigger::repeating(schedule, self.time_zone.as_deref(), Retries { attempts, delay })?;
         let input = self.input.clone().map(String::into_bytes);
+        let script = self.guard.clone().unwrap_or_default() + &self.command;
         let process = Process {
-            command: [self.shell(), "-c", &self.command].map(Into::into).into(),
+            command: [self.shell(), "-c", &script].map(Into::into).into(),
             variables: self.variables.clone(),
             directory: self.directory.clone(),
             user: self.account.clone(),

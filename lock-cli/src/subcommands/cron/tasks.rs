@@ -7,6 +7,7 @@ use tokio::sync::broadcast;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
+    crontab::quote,
     line::Line,
     requests::{Request, Requests},
 };
@@ -87,10 +88,10 @@ impl Tasks {
 
 /// Only the user knows whether other replicas still have the job, so polylock does not forget it by itself.
 fn explain_retirement(name: &str) {
-    let (dashes, quoted) = (if name.starts_with('-') { "-- " } else { "" }, name.replace('\'', r"'\''"));
+    let (dashes, quoted) = (if name.starts_with('-') { "-- " } else { "" }, quote(name));
     exit::complain(&format!(
         "{name:?} is no longer in the file, and will show as overdue. Once no replica has it, retire it with \
-         `polylock forget {dashes}'{quoted}'`"
+         `polylock forget {dashes}{quoted}`"
     ));
 }
 

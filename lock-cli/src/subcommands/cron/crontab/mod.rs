@@ -17,6 +17,7 @@ use std::{env, path::PathBuf};
 
 use polylock::Name;
 
+pub(super) use self::shell::quote;
 use self::{entries::Entry, programs::Programs, shell::first_word, user_column::FirstWord};
 use super::line::Line;
 use crate::{
@@ -84,12 +85,6 @@ impl<'a> Reader<'a> {
             cron.system || (matches!(dialect, None | Some(Dialect::Cron)) && user_column::is_evident(&words));
         let mut reader = Self { cron, dialect, accounts, has_users, number: 0, jobs: Vec::new(), warnings };
         reader.warn_about_file(&entries);
-        let is_inferred = has_users && !cron.system && !words.contains(&FirstWord::User);
-        if let Some(entry) = entries.first().filter(|_| is_inferred) {
-            let warning = "the word after the schedule is taken as a user name; confirm that with --system, or write \
-                           its path if it is a program";
-            reader.warnings.push((entry.number, warning.into()));
-        }
         for (entry, word) in entries.into_iter().zip(words) {
             reader.number = entry.number;
             reader.read_job(entry, word).map_err(|why| (reader.number, why))?;
@@ -124,6 +119,7 @@ impl<'a> Reader<'a> {
                 }),
                 Some(Dialect::Supercronic) => None,
             },
+            guard: user_column::guard(&entry).filter(|_| user.is_none() && word == FirstWord::Account),
             command,
             input,
             variables: entry.variables.clone(),
@@ -177,9 +173,9 @@ impl<'a> Reader<'a> {
                      it is a program, write its path"
                 ));
             }
-            FirstWord::ProbablyUser | FirstWord::Account => self.warn(format!(
-                "`{first}` is a user name and is not on the PATH, but it is taken as a program, so the whole line runs \
-                 as the user of polylock; if you mean the user, give every line a user and add --system"
+            FirstWord::Account => self.warn(format!(
+                "`{first}` is a user name and is not on the PATH, but it is taken as a program; if you mean the user, \
+                 give every line a user and add --system"
             )),
             FirstWord::Doubtful if matches!(self.dialect, None | Some(Dialect::Cron)) => {
                 self.warn(format!("`{first}` is taken as a program; if it is a user name, add --system"));

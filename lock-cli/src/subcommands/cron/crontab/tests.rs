@@ -118,7 +118,8 @@ fn a_user_column_is_recognised_only_where_it_is_evident() {
         ("@daily stranger cd /app; report", Some("stranger"), "cd /app; report"),
         ("@daily stranger report\n@daily root report", Some("stranger"), "report"),
         ("@daily stranger /bin/sh", None, "stranger /bin/sh"),
-        ("@daily nobody /tmp", None, "nobody /tmp"),
+        ("@daily www-data php artisan", Some("www-data"), "php artisan"),
+        ("@daily bin /tmp", None, "bin /tmp"),
         ("@daily nobody --all", None, "nobody --all"),
         ("@daily sync /bin/sh", None, "sync /bin/sh"),
         ("@daily nice /bin/sh", None, "nice /bin/sh"),
@@ -126,7 +127,6 @@ fn a_user_column_is_recognised_only_where_it_is_evident() {
         let job = first_job("--check", text);
         assert_eq!((job.user.as_deref(), &*job.command), (user, command), "{text}");
     }
-    assert!(warnings("--check", "@daily nobody /bin/sh").contains("confirm that with --system"));
     assert_eq!(first_job("--check --system", "@daily sync report").user.unwrap(), "sync");
     assert!(read_with("--system", "@daily /bin/sh x").unwrap_err().1.contains("expected a user"));
 }
@@ -135,14 +135,15 @@ fn a_user_column_is_recognised_only_where_it_is_evident() {
 #[cfg(target_os = "linux")]
 fn a_line_that_may_name_a_user_keeps_its_meaning_and_gets_a_warning() {
     for (command, other_line) in [
-        ("nobody db", ""),
-        ("nobody sync", ""),
-        ("nobody $REPORT; true", ""),
-        ("nobody -q true; id", ""),
-        ("-n nobody true; id", ""),
-        ("nobody:nogroup true; id", ""),
-        ("nobody /bin/sh", "@daily /bin/true"),
-        ("nobody /bin/sh", "@daily sync /tmp"),
+        ("bin db", ""),
+        ("bin /bin/sh", ""),
+        ("bin sync", ""),
+        ("bin $REPORT; true", ""),
+        ("bin -q true; id", ""),
+        ("-n bin true; id", ""),
+        ("bin:nogroup true; id", ""),
+        ("bin /bin/sh", "@daily /bin/true"),
+        ("bin /bin/sh", "@daily sync /tmp"),
         ("stranger /bin/sh; id", ""),
         ("stranger test -f /archive", ""),
         ("sync A=1 true; id", ""),
