@@ -81,7 +81,7 @@ pub(crate) struct Copy {
 Start this command on any number of replicas. At each scheduled time, one of them runs the job.
 
 HUP reloads the file. After TERM or QUIT, polylock starts no more runs and waits for those in progress. \
-Outside a terminal, INT has the same effect.
+INT interrupts them.
 
 Comments above a line set the name and the options of its job:
 
@@ -112,7 +112,7 @@ pub(crate) struct Cron {
     /// After TERM, give running jobs this long to finish before stopping them [default: unlimited]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) drain: Option<Duration>,
-    /// Treat WINCH or USR1 like TERM, if that is your image's stop signal
+    /// Treat INT, WINCH or USR1 like TERM, if that is your image's stop signal
     #[arg(long, value_name = "SIGNAL", value_parser = stop_signal)]
     pub(crate) stop_signal: Option<Signal>,
     #[command(flatten)]
@@ -199,9 +199,10 @@ fn catch_up(text: &str) -> Result<Duration, String> {
 
 fn stop_signal(text: &str) -> Result<Signal, &'static str> {
     match text.to_ascii_uppercase().as_str() {
+        "INT" | "SIGINT" => Ok(Signal::INT),
         "WINCH" | "SIGWINCH" => Ok(Signal::WINCH),
         "USR1" | "SIGUSR1" => Ok(Signal::USR1),
-        _ => Err("expected WINCH or USR1; TERM, QUIT and INT stop polylock without this flag"),
+        _ => Err("expected INT, WINCH or USR1; TERM and QUIT let running jobs finish without this flag"),
     }
 }
 

@@ -43,10 +43,6 @@ impl Terminal {
         Self { device: File::open(DEVICE).ok(), lent: false, lend_again: false }
     }
 
-    pub(crate) fn exists(&self) -> bool {
-        self.device.is_some()
-    }
-
     /// For a COMMAND that must do without it.
     pub(crate) fn none() -> Self {
         Self { device: None, lent: false, lend_again: false }

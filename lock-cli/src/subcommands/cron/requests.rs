@@ -1,21 +1,20 @@
 //! What signals ask of `polylock cron`.
 //!
 //! A container inherits its stop signal from its base image: QUIT from nginx and PHP-FPM, WINCH from Apache, INT from
-//! PostgreSQL, and USR1 from HAProxy. QUIT drains as TERM does, and so does INT outside a terminal.
+//! PostgreSQL, and USR1 from HAProxy. QUIT drains as TERM does.
 //!
-//! WINCH and USR1 need `--stop-signal`, because they also arrive for other reasons. For example, `docker run` forwards
-//! WINCH when its window is resized, even to a container without a terminal.
+//! INT, WINCH and USR1 need `--stop-signal`, because they also arrive for other reasons. People send INT to interrupt
+//! the jobs, and `docker run` forwards WINCH when its window is resized, even to a container without a terminal.
 
 use rustix::process::Signal;
 
 use crate::{
     output::exit::{Exit, Failure},
-    process::{Signals, Terminal},
+    process::Signals,
 };
 
 pub(super) struct Requests {
     signals: Signals,
-    has_terminal: bool,
     stop_signal: Option<Signal>,
     /// The signal that began the stop.
     first: Option<Signal>,
@@ -29,13 +28,13 @@ pub(super) enum Request {
 
 impl Requests {
     pub(super) fn catch(stop_signal: Option<Signal>) -> Result<Self, Failure> {
-        let (mut signals, has_terminal) = (Signals::ending()?, Terminal::open().exists());
+        let mut signals = Signals::ending()?;
         if stop_signal == Some(Signal::WINCH) {
             signals
                 .add(Signal::WINCH)
                 .map_err(|error| Failure::internal("signals cannot be caught", &error))?;
         }
-        Ok(Self { signals, has_terminal, stop_signal, first: None })
+        Ok(Self { signals, stop_signal, first: None })
     }
 
     /// Waits for the next request. None is lost if the future is dropped.
@@ -49,7 +48,7 @@ impl Requests {
             // The same signal often arrives twice: for the process group, and passed on by a parent.
             let follows_another = *self.first.get_or_insert(signal) != signal;
             return Request::Stop(match signal {
-                Signal::INT if self.has_terminal => signal,
+                Signal::INT if self.stop_signal != Some(signal) => signal,
                 Signal::INT | Signal::QUIT if follows_another => signal,
                 _ => Signal::TERM,
             });

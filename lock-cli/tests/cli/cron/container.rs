@@ -23,7 +23,7 @@ fn slow_replica(flags: &[&str]) -> (Place, Process) {
 fn the_stop_signals_of_base_images_drain() {
     let cases = [
         (Signal::QUIT, 131, slow_replica(&[])),
-        (Signal::INT, 130, slow_replica(&[])),
+        (Signal::INT, 130, slow_replica(&["--stop-signal=INT"])),
         (Signal::WINCH, 0, slow_replica(&["--stop-signal=WINCH"])),
         (Signal::USR1, 0, slow_replica(&["--stop-signal=SIGUSR1"])),
     ];
@@ -53,8 +53,17 @@ fn winch_and_usr1_do_not_stop_a_replica_by_default() {
 }
 
 #[test]
-fn int_after_term_interrupts_the_jobs() {
+fn int_interrupts_the_jobs_by_default() {
     let (place, mut replica) = slow_replica(&[]);
+    wait_for(&place, "out", "began");
+    replica.signal(Signal::INT);
+    assert_eq!(replica.code(), Some(130));
+    assert_eq!(runs(&place.url(), "n")[0]["result"], "interrupted");
+}
+
+#[test]
+fn int_after_term_interrupts_the_jobs_even_if_it_is_the_stop_signal() {
+    let (place, mut replica) = slow_replica(&["--stop-signal=INT"]);
     wait_for(&place, "out", "began");
     replica.signal(Signal::TERM);
     wait_for(&place, "err", "is still running");
