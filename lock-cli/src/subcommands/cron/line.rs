@@ -24,7 +24,7 @@ pub(super) struct Line {
     /// Where the command starts, unless that is the directory of polylock.
     pub(super) directory: Option<PathBuf>,
     /// Shell code that runs before a command whose first word might be a user name.
-    pub(super) guard: Option<String>,
+    pub(super) program_check: Option<String>,
     pub(super) command: String,
     /// What follows the first `%`.
     pub(super) input: Option<String>,
@@ -46,7 +46,7 @@ impl Line {
     }
 
     pub(super) fn shell(&self) -> &str {
-        self.variables.get("SHELL").map_or("/bin/sh", String::as_str)
+        shell_of(&self.variables)
     }
 
     pub(super) fn plan(&self, cron: &Cron) -> Result<Plan, Failure> {
@@ -57,7 +57,7 @@ impl Line {
         let schedule = catch_up.into_iter().fold(Schedule::cron(&self.schedule)?, Schedule::with_catch_up);
         let trigger = Trigger::repeating(schedule, self.time_zone.as_deref(), Retries { attempts, delay })?;
         let input = self.input.clone().map(String::into_bytes);
-        let script = self.guard.clone().unwrap_or_default() + &self.command;
+        let script = self.program_check.clone().unwrap_or_default() + &self.command;
         let process = Process {
             command: [self.shell(), "-c", &script].map(Into::into).into(),
             variables: self.variables.clone(),
@@ -78,4 +78,9 @@ impl Line {
             ..Plan::new(&self.name, Target::Exclusive, trigger, process)?
         })
     }
+}
+
+/// Returns the shell that a crontab's variables select.
+pub(super) fn shell_of(variables: &BTreeMap<String, String>) -> &str {
+    variables.get("SHELL").map_or("/bin/sh", String::as_str)
 }

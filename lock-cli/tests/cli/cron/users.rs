@@ -52,28 +52,17 @@ fn a_line_does_not_run_if_polylock_cannot_become_its_user() {
     assert_eq!(place.read("out"), "");
 }
 
-/// Starts a replica whose jobs look for programs only in the place.
-fn serve_with_own_path(place: &Place, command: &str) -> Process {
-    serve(place, &format!("PATH={}\n# name: n\n* * * * * * {command}", place.path("").display()), &[])
-}
-
 #[test]
 fn a_line_that_may_name_a_user_runs_only_once_that_word_is_a_program() {
     for arguments in ["/bin/true", "database"] {
         let place = Place::new();
-        let _replica = serve_with_own_path(&place, &format!("daemon {arguments}; echo rest"));
+        let path = place.path("");
+        let crontab =
+            format!("PATH={}\n# name: n\n* * * * * * daemon {arguments}; echo rest", path.display());
+        let _replica = serve(&place, &crontab, &[]);
         wait_for(&place, "err", "n: daemon is not a program, so the line was not run");
         assert_eq!(place.read("out"), "");
         symlink("/bin/echo", place.path("daemon")).unwrap();
         wait_for(&place, "out", &format!("n: {arguments}\nn: rest\n"));
     }
-}
-
-/// CERN's data analysis framework installs such a program.
-#[test]
-fn a_program_named_root_is_not_taken_for_the_user() {
-    let place = Place::new();
-    symlink("/bin/echo", place.path("root")).unwrap();
-    let _replica = serve_with_own_path(&place, "root plot.C -q");
-    wait_for(&place, "out", "n: plot.C -q\n");
 }

@@ -119,7 +119,10 @@ impl<'a> Reader<'a> {
                 }),
                 Some(Dialect::Supercronic) => None,
             },
-            guard: user_column::guard(&entry).filter(|_| user.is_none() && word == FirstWord::Account),
+            program_check: match (user, word) {
+                (None, FirstWord::WellKnownUser | FirstWord::Account) => user_column::program_check(&entry),
+                _ => None,
+            },
             command,
             input,
             variables: entry.variables.clone(),
@@ -173,9 +176,9 @@ impl<'a> Reader<'a> {
                      it is a program, write its path"
                 ));
             }
-            FirstWord::Account => self.warn(format!(
-                "`{first}` is a user name and is not on the PATH, but it is taken as a program; if you mean the user, \
-                 give every line a user and add --system"
+            FirstWord::WellKnownUser | FirstWord::Account => self.warn(format!(
+                "`{first}` is taken as a program, although it is not on the PATH and a user has that name; to run the \
+                 line as that user, give every line a user and add --system"
             )),
             FirstWord::Doubtful if matches!(self.dialect, None | Some(Dialect::Cron)) => {
                 self.warn(format!("`{first}` is taken as a program; if it is a user name, add --system"));

@@ -11,17 +11,19 @@ use super::{
     programs::Programs,
     shell::{first_word, quote},
 };
-use crate::process::Accounts;
+use crate::{process::Accounts, subcommands::cron::line::shell_of};
 
-/// The usual users of system crontabs that nobody would name a script after.
-const WELL_KNOWN_USERS: [&str; 3] = ["root", "nobody", "www-data"];
+/// Common users in system crontabs whose names, unlike `backup`, make no sense for a script.
+const WELL_KNOWN_USERS: [&str; 2] = ["nobody", "www-data"];
 
 /// What the first word after the schedule is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FirstWord {
     /// The line makes sense only with a user column.
     User,
-    /// It is an account, and no program of that name is installed yet. See [`guard`].
+    /// It is one of [`WELL_KNOWN_USERS`], and no program. That says nothing about the other lines.
+    WellKnownUser,
+    /// It is an account, and no program of that name is installed yet. See [`program_check`].
     Account,
     /// It is read as a program, but the user should be told that it could be an account.
     Doubtful,
@@ -48,9 +50,12 @@ impl FirstWord {
         // A path that exists and is no program is an argument, as in `backup /home`.
         let is_command = || programs.exists(next) || (next.contains("bin/") && !Path::new(next).exists());
         match (accounts.find(word).is_some(), programs.exists(word)) {
+            _ if word == "root" => Self::User,
             (false, true) => Self::Program,
-            (_, false) if WELL_KNOWN_USERS.contains(&word) && has_plain_shell(entry) => Self::User,
             _ if ["cd /", "if ", "[ "].iter().any(|start| command.starts_with(start)) => Self::User,
+            (true, false) if WELL_KNOWN_USERS.contains(&word) && has_plain_shell(entry) => {
+                Self::WellKnownUser
+            }
             (true, false) => Self::Account,
             (true, true) if !is_command() && !next.contains('=') => Self::Either,
             _ => Self::Doubtful,
@@ -61,29 +66,28 @@ impl FirstWord {
 /// Returns `false` if the line's shell may find a program that we do not. A wrapper script or a startup file can extend
 /// PATH or define functions.
 fn has_plain_shell(entry: &Entry) -> bool {
-    match shell_of(entry).trim_start_matches("/usr").trim_start_matches("/bin/") {
+    match shell_of(&entry.variables).trim_start_matches("/usr").trim_start_matches("/bin/") {
         "sh" | "ash" | "dash" => true,
         "bash" => !entry.variables.contains_key("BASH_ENV") && env::var_os("BASH_ENV").is_none(),
         _ => false,
     }
 }
 
-fn shell_of(entry: &Entry) -> &str {
-    entry.variables.get("SHELL").map_or("/bin/sh", String::as_str)
-}
-
-/// Returns `true` if some line needs a user column and no line contradicts that.
+/// Returns `true` if some line needs a user column and no line contradicts that, or if all lines name well-known users.
 pub(super) fn is_evident(words: &[FirstWord]) -> bool {
-    words.contains(&FirstWord::User) && !words.contains(&FirstWord::Program)
+    (words.contains(&FirstWord::User) && !words.contains(&FirstWord::Program))
+        || words.iter().all(|word| *word == FirstWord::WellKnownUser)
 }
 
 /// Returns shell code that fails the run unless the line's first word is a program by then, or `None` if we do not know
 /// the shell's syntax.
 ///
 /// Without it, the shell would get past the unknown word in `backup dump; tidy`, and run `tidy` with our privileges.
-pub(super) fn guard(entry: &Entry) -> Option<String> {
-    let is_posix =
-        matches!(shell_of(entry).rsplit('/').next()?, "sh" | "ash" | "dash" | "bash" | "ksh" | "zsh");
+pub(super) fn program_check(entry: &Entry) -> Option<String> {
+    let is_posix = matches!(
+        shell_of(&entry.variables).rsplit('/').next(),
+        Some("sh" | "ash" | "dash" | "bash" | "ksh" | "zsh")
+    );
     let word = quote(first_word(without_flag(&entry.rest)).0);
     let advice = quote("is not a program, so the line was not run; if it is a user name, add --system");
     is_posix.then(|| format!("command -v {word} >/dev/null || {{ echo {word} {advice} >&2; exit 127; }}; "))
