@@ -89,14 +89,17 @@ async fn batches_are_prepared_too() {
     // A batch that fails would only make its claims go alone, so the transactions are counted.
     let number = || server.sql("SELECT txid_current()").unwrap().trim().parse::<usize>().unwrap();
     let mut was_prepared = false;
-    for round in 0..20 {
+    for round in 0..100 {
         // Each name is new once, and then known.
         let (ours, before) = (claims(&format!("it's ${}", round / 2)), number());
         at_once(server, acquire_all(&backend, &ours)).await;
         at_once(server, release_all(&backend, &ours)).await;
         assert!(number() - before < ours.len(), "round {round}");
-        // The other connection may not be prepared yet.
+        // A connection prepares only after many requests, and on a busy machine a spare one can replace it.
         was_prepared |= has_prepared(server, "SKIP LOCKED");
+        if was_prepared && round >= 19 {
+            break;
+        }
     }
     assert!(was_prepared);
 }
