@@ -244,12 +244,14 @@ fn method(Results { machine, settings, .. }: &Results) -> String {
     let (cpu, system) = (escape::markdown(&machine.cpu), escape::markdown(&machine.system));
     let (cpus, memory) = (machine.cpus, machine.memory_bytes as f64 / f64::from(1 << 30));
     let Settings { rounds, seconds, pinned, waiting, holding, ttl, crash_ttl } = settings;
-    let pinned = if *pinned { "" } else { ", except where the server cannot be pinned" };
+    let pinned = if *pinned { "" } else { ", unless the server cannot be restricted to one core" };
     format!(
         "The clients and servers run on one machine with {cpus} cores of {cpu} and {memory:.0} GiB of memory.\n\
          Its system is {system}. Only Kubernetes uses TLS.\n\n\
-         The locks on a server take turns, in {rounds} rounds of {seconds} s after a warm-up. For latency, they alternate after\n\
-         every release, and the client shares one core with a local server{pinned}.\n\n\
+         After a warm-up, polylock and each of the other implementations are measured in {rounds} rounds of {seconds} s. They\n\
+         take turns within each round, so that background load affects them equally.\n\n\
+         When latency is measured, the implementations take turns after every release. During that measurement, the\n\
+         client and the server run on the same CPU core{pinned}.\n\n\
          Waiting is measured once for {waiting} s, and holding once for {holding} s with leases of {ttl} s.\n\
          The holder is killed {rounds} times, with leases of {crash_ttl} s."
     )
