@@ -4,19 +4,22 @@ use std::{path::PathBuf, process::Command};
 
 use crate::{
     backends,
-    servers::{Part, Places, folder, packages},
+    servers::{Part, Places, folder, on_path, packages},
     step::Result,
 };
 
-/// What the build or all tests need, and the Debian package that has it.
+/// What a build with all features needs, and the Debian package that has it. etcd's client is generated with `protoc`.
+const BUILD: &[(Part, &str)] = &[
+    (Part::Program("protoc"), "protobuf-compiler"),
+    (Part::File("/usr/include/google/protobuf/descriptor.proto"), "libprotobuf-dev"),
+];
+
+/// What all tests need.
 const COMMON: &[(Part, &str)] = &[
     // Ends the servers of a test that is killed.
     (Part::Program("setpriv"), "util-linux"),
     // Makes the certificates.
     (Part::Program("openssl"), "openssl"),
-    // etcd's client is generated from its interface files.
-    (Part::Program("protoc"), "protobuf-compiler"),
-    (Part::File("/usr/include/google/protobuf/descriptor.proto"), "libprotobuf-dev"),
 ];
 
 /// What the tests of `deploy/` and of `polylock cron` need.
@@ -37,9 +40,15 @@ pub(crate) fn install_all() -> Result<Places> {
     Ok(places)
 }
 
+/// Installs the missing packages that a build with all features needs.
+pub(crate) fn install_build_tools() -> Result {
+    // Another system may have `protoc` with its files in another place.
+    if on_path("apt-get") || !on_path("protoc") { packages(BUILD) } else { Ok(()) }
+}
+
 /// Installs the missing packages that the tests of these backends need, or those of all. Starts no service.
 pub(crate) fn install(backends: &[String]) -> Result {
-    let mut parts = [COMMON, if backends.is_empty() { DEPLOY } else { &[] }].concat();
+    let mut parts = [BUILD, COMMON, if backends.is_empty() { DEPLOY } else { &[] }].concat();
     parts.extend(backends::chosen(backends).flat_map(|backend| backend.debian));
     packages(&parts)?;
     let has_redis = backends::chosen(backends).any(|backend| backend.name == "redis");
