@@ -79,11 +79,16 @@ pub(super) fn is_evident(words: &[FirstWord]) -> bool {
         || words.iter().all(|word| *word == FirstWord::WellKnownUser)
 }
 
-/// Returns shell code that fails the run unless the line's first word is a program by then, or `None` if we do not know
-/// the shell's syntax.
+/// Returns shell code that fails the run unless the line's first word is a program by then.
 ///
 /// Without it, the shell would get past the unknown word in `backup dump; tidy`, and run `tidy` with our privileges.
+///
+/// Returns `None` if we do not know the shell's syntax, or if the line handles failures itself. `backup dump || alert`
+/// works as its author intended when the program is missing, so it must keep running `alert`.
 pub(super) fn program_check(entry: &Entry) -> Option<String> {
+    if entry.rest.contains("||") || entry.rest.contains("$?") {
+        return None;
+    }
     let is_posix = matches!(
         shell_of(&entry.variables).rsplit('/').next(),
         Some("sh" | "ash" | "dash" | "bash" | "ksh" | "zsh")
