@@ -15,7 +15,7 @@ pub(crate) fn lint() -> Result {
     report.step("import cycles", |_| cycles::check(workspace::root()));
     report.step("mutants apply", |_| mutants::check_patches());
     report.step("book", |_| book::build());
-    report.step("protoc", |_| setup::install_build_tools());
+    report.step("protoc", |_| setup::install_protoc());
     let mut clippy = cargo("clippy --workspace --all-features --all-targets -- -D warnings");
     report.step("clippy", |_| run("clippy", &mut clippy));
     let mut doc = cargo("doc --workspace --all-features --no-deps");

@@ -8,8 +8,8 @@ use crate::{
     step::Result,
 };
 
-/// What a build with all features needs, and the Debian package that has it. etcd's client is generated with `protoc`.
-const BUILD: &[(Part, &str)] = &[
+/// What generates etcd's client from its interface files, and the Debian package that has it.
+const PROTOC: &[(Part, &str)] = &[
     (Part::Program("protoc"), "protobuf-compiler"),
     (Part::File("/usr/include/google/protobuf/descriptor.proto"), "libprotobuf-dev"),
 ];
@@ -40,15 +40,16 @@ pub(crate) fn install_all() -> Result<Places> {
     Ok(places)
 }
 
-/// Installs the missing packages that a build with all features needs.
-pub(crate) fn install_build_tools() -> Result {
+/// Installs `protoc`, which every build with all features needs.
+pub(crate) fn install_protoc() -> Result {
     // Another system may have `protoc` with its files in another place.
-    if on_path("apt-get") || !on_path("protoc") { packages(BUILD) } else { Ok(()) }
+    if on_path("apt-get") || !on_path("protoc") { packages(PROTOC) } else { Ok(()) }
 }
 
 /// Installs the missing packages that the tests of these backends need, or those of all. Starts no service.
 pub(crate) fn install(backends: &[String]) -> Result {
-    let mut parts = [BUILD, COMMON, if backends.is_empty() { DEPLOY } else { &[] }].concat();
+    install_protoc()?;
+    let mut parts = [COMMON, if backends.is_empty() { DEPLOY } else { &[] }].concat();
     parts.extend(backends::chosen(backends).flat_map(|backend| backend.debian));
     packages(&parts)?;
     let has_redis = backends::chosen(backends).any(|backend| backend.name == "redis");
