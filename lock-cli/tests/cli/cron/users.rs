@@ -69,9 +69,11 @@ fn a_line_that_may_name_a_user_runs_only_once_that_word_is_a_program() {
 
 #[test]
 fn a_line_still_handles_the_failure_of_a_missing_program_that_has_a_users_name() {
-    for command in
-        ["daemon database || echo alert $?", "daemon -s subject || echo alert $?", "daemon db; echo alert $?"]
-    {
+    for command in [
+        "daemon database || echo alert 127",
+        "daemon -s subject || echo alert $?",
+        "daemon db; echo alert $?",
+    ] {
         let place = Place::new();
         let crontab = format!("PATH={}\n# name: n\n* * * * * * {command}", place.path("").display());
         let _replica = serve(&place, &crontab, &[]);

@@ -119,10 +119,7 @@ impl<'a> Reader<'a> {
                 }),
                 Some(Dialect::Supercronic) => None,
             },
-            program_check: match (user, word) {
-                (None, FirstWord::WellKnownUser | FirstWord::Account) => user_column::program_check(&entry),
-                _ => None,
-            },
+            program_check: None,
             command,
             input,
             variables: entry.variables.clone(),
@@ -131,6 +128,9 @@ impl<'a> Reader<'a> {
         match user.map(|user| self.account_of(user)) {
             Some(Ok(account)) => line.log_in(account),
             Some(Err(why)) => self.refuse_here(why)?,
+            None if matches!(word, FirstWord::WellKnownUser | FirstWord::Account) => {
+                self.guard_against_user_name(&mut line);
+            }
             None => {}
         }
         self.warn_about_missing_files(&line);
@@ -176,16 +176,26 @@ impl<'a> Reader<'a> {
                      it is a program, write its path"
                 ));
             }
-            FirstWord::WellKnownUser | FirstWord::Account => self.warn(format!(
-                "`{first}` is taken as a program, although it is not on the PATH and a user has that name; to run the \
-                 line as that user, give every line a user and add --system"
-            )),
             FirstWord::Doubtful if matches!(self.dialect, None | Some(Dialect::Cron)) => {
                 self.warn(format!("`{first}` is taken as a program; if it is a user name, add --system"));
             }
             _ => {}
         }
         Ok((None, command))
+    }
+
+    /// Handles a command whose first word is a user name and no program, as if `--system` had been forgotten.
+    fn guard_against_user_name(&mut self, line: &mut Line) {
+        line.program_check = user_column::program_check(&line.command, line.shell());
+        let effect = match line.program_check {
+            Some(_) => "the job fails until that program exists",
+            None => "the rest of the line runs as the user of polylock",
+        };
+        self.warn(format!(
+            "`{}` is taken as a program, although it is not on the PATH and a user has that name, so {effect}; to run \
+             the line as that user, give every line a user and add --system",
+            first_word(&line.command).0
+        ));
     }
 
     /// Refuses the file, except for `--check`, which may run on another machine or as another user than the jobs will.

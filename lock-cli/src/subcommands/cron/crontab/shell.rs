@@ -1,10 +1,12 @@
-//! Just enough of the shell's syntax to warn about a command. Nothing here changes or executes it.
+//! Just enough of the shell's syntax to recognise mistakes in a command. Nothing here changes or executes it.
 
 /// A command line, divided at the operators that are outside of quotes and brackets.
 #[derive(Default)]
 pub(super) struct Script<'a> {
     /// The words of each command, with their quotes.
     commands: Vec<Vec<&'a str>>,
+    /// The operator after each command but the last, such as `;` or `||`.
+    operators: Vec<&'a str>,
     /// Whether a quote or a bracket is left open.
     pub(super) is_unfinished: bool,
     pub(super) ends_in_comment: bool,
@@ -35,6 +37,11 @@ impl<'a> Script<'a> {
                     words.extend(Some(&text[start..index]).filter(|word| !word.is_empty()));
                     start = index + 1;
                     if !character.is_whitespace() {
+                        if text[start..].starts_with(character) {
+                            characters.next();
+                            start += 1;
+                        }
+                        script.operators.push(&text[index..start]);
                         script.commands.push(std::mem::take(&mut words));
                     }
                 }
@@ -51,6 +58,15 @@ impl<'a> Script<'a> {
         self.commands
             .iter()
             .filter_map(|words| words.iter().copied().find(|word| !word.contains('=') && *word != "exec"))
+    }
+
+    /// Returns `true` if the line reacts to a failure of its first command, as `a || b` and `a; b $?` do.
+    pub(super) fn handles_first_failure(&self) -> bool {
+        let end = self.operators.iter().position(|operator| *operator == ";").unwrap_or(self.operators.len());
+        let reads_status =
+            |word: &&str| ["$?", "${?}", "PIPESTATUS"].iter().any(|status| word.contains(status));
+        self.operators[..end].contains(&"||")
+            || self.commands.get(end + 1).is_some_and(|words| words.iter().any(reads_status))
     }
 
     /// The last word of the last command, or `None` if the line ends with an operator.

@@ -157,6 +157,28 @@ fn a_line_that_may_name_a_user_keeps_its_meaning_and_gets_a_warning() {
 
 #[test]
 #[cfg(target_os = "linux")]
+fn only_a_fallback_for_the_first_command_lets_a_line_that_may_name_a_user_run() {
+    for (command, runs) in [
+        ("bin db || alert", true),
+        ("bin db 2>&1 | gzip && upload||alert; tidy", true),
+        ("bin db; ping \"$?\"", true),
+        ("bin db; ping ${?}", true),
+        ("bin db | gzip; ping ${PIPESTATUS[0]}", true),
+        ("bin db | gzip", false),
+        ("bin db; tidy || true", false),
+        ("bin db; tidy; ping $?", false),
+        ("bin 'a||b' $(pwd || true); tidy", false),
+        ("bin db; tidy # or $?", false),
+        ("bin db%a||b", false),
+    ] {
+        let text = format!("@daily {command}");
+        assert_eq!(first_job("", &text).program_check.is_none(), runs, "{command}");
+        assert_eq!(warnings("", &text).contains("runs as the user of polylock"), runs, "{command}");
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
 fn a_program_that_only_bash_may_find_is_not_taken_for_a_user() {
     let file = |command: &str| format!("SHELL=/bin/bash\nBASH_ENV=/app/env\n@daily {command}");
     for command in ["nobody /bin/sh", "nobody true && id", "nobody --all >log"] {

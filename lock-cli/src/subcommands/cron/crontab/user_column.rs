@@ -9,7 +9,7 @@ use std::{env, path::Path};
 use super::{
     entries::Entry,
     programs::Programs,
-    shell::{first_word, quote},
+    shell::{Script, first_word, quote},
 };
 use crate::{process::Accounts, subcommands::cron::line::shell_of};
 
@@ -83,19 +83,16 @@ pub(super) fn is_evident(words: &[FirstWord]) -> bool {
 ///
 /// Without it, the shell would get past the unknown word in `backup dump; tidy`, and run `tidy` with our privileges.
 ///
-/// Returns `None` if we do not know the shell's syntax, or if the line handles failures itself. `backup dump || alert`
-/// works as its author intended when the program is missing, so it must keep running `alert`.
-pub(super) fn program_check(entry: &Entry) -> Option<String> {
-    if entry.rest.contains("||") || entry.rest.contains("$?") {
+/// Returns `None` if we do not know the shell's syntax, or if the line has a fallback. `backup dump || alert` works as
+/// its author intended when the program is missing, so it must keep running `alert`.
+pub(super) fn program_check(command: &str, shell: &str) -> Option<String> {
+    let is_posix = matches!(shell.rsplit('/').next(), Some("sh" | "ash" | "dash" | "bash" | "ksh" | "zsh"));
+    if !is_posix || Script::scan(command).handles_first_failure() {
         return None;
     }
-    let is_posix = matches!(
-        shell_of(&entry.variables).rsplit('/').next(),
-        Some("sh" | "ash" | "dash" | "bash" | "ksh" | "zsh")
-    );
-    let word = quote(first_word(without_flag(&entry.rest)).0);
+    let word = quote(first_word(command).0);
     let advice = quote("is not a program, so the line was not run; if it is a user name, add --system");
-    is_posix.then(|| format!("command -v {word} >/dev/null || {{ echo {word} {advice} >&2; exit 127; }}; "))
+    Some(format!("command -v {word} >/dev/null || {{ echo {word} {advice} >&2; exit 127; }}; "))
 }
 
 /// Splits what follows the schedule into a user and a command, if it has that form.
