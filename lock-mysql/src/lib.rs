@@ -6,6 +6,7 @@ mod connection;
 mod fence;
 mod guarantees;
 mod options;
+mod product;
 mod requests;
 mod schema;
 mod scratch;

@@ -1,7 +1,9 @@
-use std::borrow::Cow;
+use std::{borrow::Cow, time::Duration};
 
 use lock_core::{Error, ErrorKind};
 use lock_sql::Class;
+use sqlx::{PgConnection, Row};
+use tokio::time::timeout;
 
 use crate::{dialect::Postgres, error_codes};
 
@@ -24,4 +26,32 @@ pub(crate) fn is_about_the_request(error: &sqlx::Error) -> bool {
         matches!(class, Class::Conflict | Class::Interruption | Class::LockedRow | Class::MissingRight)
             || error_codes::kind(&code) == ErrorKind::InvalidInput
     })
+}
+
+/// Adds the product's name to an error if the server is CockroachDB, which speaks PostgreSQL's protocol but lacks
+/// statements that polylock needs. The error keeps its kind, because a later version may work.
+pub(crate) async fn name_product<T: Send>(
+    outcome: Result<T, Error>,
+    connection: &mut PgConnection,
+    limit: Duration,
+) -> Result<T, Error> {
+    let Err(error) = outcome else { return outcome };
+    if !matches!(timeout(limit, is_cockroach(connection)).await, Ok(Ok(true))) {
+        return Err(error);
+    }
+    let text = format!(
+        "the server is CockroachDB, which polylock does not support, so keep the locks on another server: {error}"
+    );
+    Err(Error::new(error.kind(), text))
+}
+
+async fn is_cockroach(connection: &mut PgConnection) -> sqlx::Result<bool> {
+    let row = match sqlx::raw_sql("SELECT version()").fetch_one(&mut *connection).await {
+        // The transaction that was to create the schema has failed.
+        Err(error) if code(&error).as_deref() == Some("25P02") => {
+            sqlx::raw_sql("ROLLBACK; SELECT version()").fetch_one(connection).await?
+        }
+        row => row?,
+    };
+    Ok(row.try_get_unchecked::<&str, _>(0)?.contains("CockroachDB"))
 }

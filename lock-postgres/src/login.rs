@@ -11,7 +11,13 @@ use lock_sql::{Access, Source, Target, is_local, is_socket, server_name};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use sqlx::{Connection, PgConnection, Row, postgres::PgConnectOptions};
 
-use crate::{PostgresOptions, dialect::Postgres, environment, error::Failure, sql_text::on_primary};
+use crate::{
+    PostgresOptions,
+    dialect::Postgres,
+    environment,
+    error::{Failure, name_product},
+    sql_text::on_primary,
+};
 
 /// Finds the primary among the servers, and the password for it.
 #[derive(Debug)]
@@ -163,7 +169,9 @@ impl Login {
         let asking = sqlx::raw_sql(on_primary("SHOW transaction_read_only")).fetch_one(&mut connection);
         let answer = self.access.in_time(server, asking).await?;
         let is_writable = answer.and_then(|row| Ok(row.try_get_unchecked::<&str, _>(0)? == "off"));
-        if is_writable.map_err(|error| Failure::from(error).during("the search for the primary", server))? {
+        let is_writable =
+            is_writable.map_err(|error| Failure::from(error).during("the search for the primary", server));
+        if name_product(is_writable, &mut connection, self.access.login().connect_timeout).await? {
             return Ok((connection, target));
         }
         let _ = self.access.in_time(server, connection.close()).await;

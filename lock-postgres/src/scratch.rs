@@ -8,7 +8,7 @@ use sqlx::{Connection, Row, postgres::PgRow};
 use crate::{
     PostgresOptions,
     connector::Connector,
-    error::{Failure, unexpected_answer},
+    error::{Failure, name_product, unexpected_answer},
     sql_text::{on_one_line, on_primary},
 };
 
@@ -58,7 +58,9 @@ impl ScratchSchema {
         let (mut connection, _) =
             connector.connect_own().await.map_err(|error| self.0.sql.login.redact(error))?;
         let rows = sqlx::raw_sql(on_primary(statements)).fetch_all(&mut connection).await;
+        let rows = rows.map_err(|error| Failure::from(error).into_error(connector.server()));
+        let rows = name_product(rows, &mut connection, self.0.sql.login.connect_timeout).await;
         let _ = connection.close().await;
-        rows.map_err(|error| Failure::from(error).into_error(connector.server()))
+        rows
     }
 }

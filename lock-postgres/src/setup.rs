@@ -9,6 +9,7 @@ use crate::{
     PostgresOptions,
     catalog::Catalog,
     connector::Connector,
+    error::name_product,
     guarantees,
     keys::Key,
     pool::Pools,
@@ -39,22 +40,12 @@ pub(crate) async fn set_up(
     let (pool, background, schema) = (pools.here(), pools.background(), &options.schema);
     let connector = pool.connector();
     let mut connection = pool.checkout().await?;
-    check_version(connection.server_version_num())?;
     // The second login follows the first, so that a wrong password is tried only once.
     let probe =
         async { Ok(if options.listen.is_some() { None } else { Some(Probe::open(background).await) }) };
     let examined = async {
-        let mut catalog =
-            connector.step("reading the schema", Catalog::read(&mut connection, schema)).await?;
-        if catalog.format.is_none() {
-            create(&mut connection, connector, schema, Key::FOR_LOCKS).await?;
-            catalog = connector.step("reading the schema", Catalog::read(&mut connection, schema)).await?;
-        }
-        check(connector, schema, &catalog, Key::FOR_LOCKS)?;
-        Ok::<_, Error>((
-            guarantees::read(&mut connection, connector).await?,
-            Statements::new(schema, &catalog),
-        ))
+        let examined = examine(&mut connection, connector, schema).await;
+        name_product(examined, &mut connection, options.sql.login.connect_timeout).await
     };
     let (probe, (mut guarantees, statements)) = tokio::try_join!(probe, examined)?;
     let probe = probe.transpose()?;
@@ -80,6 +71,21 @@ pub(crate) async fn set_up(
     tokio::join!(deleted, for_renewals).1?;
     let prepared = Prepared::new(&statements, is_direct && options.pool.is_none());
     Ok((guarantees, statements, prepared))
+}
+
+async fn examine(
+    connection: &mut PgConnection,
+    connector: &Connector,
+    schema: &Schema,
+) -> Result<(Guarantees, Statements)> {
+    check_version(connection.server_version_num())?;
+    let mut catalog = connector.step("reading the schema", Catalog::read(connection, schema)).await?;
+    if catalog.format.is_none() {
+        create(connection, connector, schema, Key::FOR_LOCKS).await?;
+        catalog = connector.step("reading the schema", Catalog::read(connection, schema)).await?;
+    }
+    check(connector, schema, &catalog, Key::FOR_LOCKS)?;
+    Ok((guarantees::read(connection, connector).await?, Statements::new(schema, &catalog)))
 }
 
 /// Creates the schema and everything in it, as far as it does not exist. The schema of an earlier release is changed

@@ -10,7 +10,7 @@ use crate::{
     connection::{
         Connection,
         dialect::Mysql,
-        error::{Failure, is_disconnect},
+        error::{Failure, is_disconnect, name_product},
         session_lock::SessionLock,
     },
     sql_text::{on_one_line, with_literals},
@@ -62,8 +62,10 @@ impl lock_sql::Connector for Connector {
         let Self { access, server } = self;
         let mut mysql = access.connect(&access.target(server).await?, |options| options).await?;
         let configured = access.in_time(server, configure(&mut mysql, SessionLock::random()?)).await?;
-        let lock = configured.map_err(|error| Failure::from(error).during("the session setup", server))?;
-        Ok(Connection::new(mysql, lock))
+        match configured.map_err(|error| Failure::from(error).during("the session setup", server)) {
+            Ok(lock) => Ok(Connection::new(mysql, lock)),
+            Err(error) => Err(name_product(error, &mut mysql, self.timeout()).await),
+        }
     }
 
     async fn test(&self, connection: &mut Connection) -> bool {

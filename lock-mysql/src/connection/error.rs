@@ -1,5 +1,9 @@
+use std::time::Duration;
+
 use lock_core::{Error, ErrorKind, backend::Address};
 use lock_sql::{Class, Dialect, server_name};
+use sqlx::{MySqlConnection, Row};
+use tokio::time::timeout;
 
 use crate::connection::dialect::Mysql;
 
@@ -21,4 +25,20 @@ pub(crate) fn read_only(server: &Address) -> Error {
 /// An answer that none of the statements returns.
 pub(crate) fn unexpected_answer() -> Error {
     Error::new(ErrorKind::Unavailable, "MySQL returned an unexpected answer")
+}
+
+/// Adds the product's name to the error if the server speaks MySQL's protocol, but is known to lack statements that
+/// polylock needs. The error keeps its kind, because a later version of that product may work.
+pub(crate) async fn name_product(error: Error, connection: &mut MySqlConnection, limit: Duration) -> Error {
+    let asking = sqlx::raw_sql("SELECT VERSION()").fetch_one(connection);
+    let Ok(Ok(row)) = timeout(limit, asking).await else { return error };
+    let version: &str = row.try_get_unchecked(0).unwrap_or_default();
+    let Some(product) = ["TiDB", "Vitess", "PlanetScale"].into_iter().find(|name| version.contains(name))
+    else {
+        return error;
+    };
+    let text = format!(
+        "the server is {product}, which polylock does not support, so keep the locks on another server: {error}"
+    );
+    Error::new(error.kind(), text)
 }

@@ -47,6 +47,12 @@ pub(crate) fn suggests_damage(number: u16) -> bool {
     matches!(number, 1062 | 1172 | 1176 | 1242)
 }
 
+/// Returns `true` if the server does not know a statement, function or variable. TiDB and Vitess also use the general
+/// code 1105 for that, and TiDB has codes of its own from 8000 on.
+pub(crate) fn suggests_other_product(number: u16) -> bool {
+    matches!(number, 1064 | 1105 | 1149 | 1193 | 1231 | 1235 | 1295 | 1305 | 8000..9000)
+}
+
 pub(crate) fn hint(number: u16) -> &'static str {
     match number {
         1040 | 1203 | 1226 => "; allow this user more connections, or set a smaller `connections`",

@@ -147,7 +147,7 @@ impl Retry for Requests {
         {
             failure = damage::explain(failure, &mut connection, &self.statements.table).await;
         }
-        failure.into_error(self.server())
+        crate::product::explain(failure, self.pool()).await
     }
 
     async fn create_missing(&self, retries: &Retries) -> Result<()> {

@@ -6,7 +6,7 @@ use tokio::time::timeout;
 use crate::{
     connection::{
         connector::Connector,
-        error::{Failure, read_only},
+        error::{Failure, name_product, read_only},
         pool::{PooledConnection, Pools},
     },
     guarantees,
@@ -49,7 +49,11 @@ pub(crate) async fn set_up(pools: &Pools, table: &Table) -> Result<(Guarantees, 
         let (guarantees, statements) = loop {
             match prepare(&mut connection, connector, table).await {
                 Err(failure) if may_retry(&failure) && retries_left > 0 => retries_left -= 1,
-                outcome => break outcome?,
+                Err(failure) => {
+                    let error = failure.during("the table setup", connector.server());
+                    return Err(name_product(error, &mut connection, connector.timeout()).await.into());
+                }
+                Ok(prepared) => break prepared,
             }
         };
         // What is not deleted now is deleted another time.
