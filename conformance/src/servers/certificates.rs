@@ -2,6 +2,9 @@ use std::{io, path::Path, process::Command};
 
 use super::{Scratch, output_of, scratch};
 
+/// The kind of key to generate. An RSA key would take about thirty times as long.
+const KEY: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
+
 /// Keys and certificates for tests with TLS, made by `openssl` in a folder that is removed on drop.
 ///
 /// Each has a name, and the files `NAME.pem` and `NAME.key`.
@@ -73,7 +76,7 @@ impl Certificates {
 
     fn make(&self, name: &str, options: &str) -> io::Result<()> {
         self.openssl(&format!(
-            "req -x509 -newkey rsa:2048 -nodes -days 2 -subj /CN={name} -keyout {name}.key -out {name}.pem {options}"
+            "req -x509 -newkey {KEY} -nodes -days 2 -subj /CN={name} -keyout {name}.key -out {name}.pem {options}"
         ))
     }
 }
