@@ -44,7 +44,7 @@ enum Task {
     /// Install the servers that are missing, and run the tests.
     Test {
         /// Only the tests of these backends, or of python; without `--full`, kubernetes and s3 run only if they are named
-        #[arg(value_parser = backends::names().chain([test::PYTHON]).collect::<Vec<_>>())]
+        #[arg(value_parser = backends::names().chain([setup::PYTHON]).collect::<Vec<_>>())]
         backends: Vec<String>,
         /// Run everything else instead, or only these parts of it
         #[arg(long, value_name = "PARTS", num_args = 0.., require_equals = true, value_delimiter = ',')]
@@ -121,7 +121,7 @@ fn main() -> ExitCode {
         Task::Lint => lint::lint(),
         Task::Cycles => cycles::check(workspace::root()),
         Task::Test { backends, full: None } => test::run(&backends),
-        Task::Test { backends, .. } if backends.iter().any(|name| name == test::PYTHON) => {
+        Task::Test { backends, .. } if backends.iter().any(|name| name == setup::PYTHON) => {
             Err("the Python package has no tests for --full".into())
         }
         Task::Test { backends, full: Some(parts) } => test::run_full(&parts, &backends),

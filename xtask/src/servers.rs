@@ -16,6 +16,9 @@ use crate::{
 /// The function that the scripts call.
 const UNPACK: &str = include_str!("servers/unpack.sh");
 
+/// The script that installs Debian packages, relative to the workspace's root.
+pub(crate) const INSTALL: &str = "xtask/src/servers/install.sh";
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Part {
     Program(&'static str),
@@ -55,12 +58,15 @@ pub(crate) fn packages(parts: &[(Part, &str)]) -> Result {
     if !on_path("apt-get") {
         return Err(elsewhere(&packages).into());
     }
+    let shown = format!("sh {INSTALL} {}", packages.join(" "));
     let mut install = as_root().ok_or_else(|| {
-        let packages = packages.join(" ");
-        format!("some of what the tests need must be installed by root:\n    apt-get install {packages}")
+        format!(
+            "the tests need Debian packages, which only root can install. Run this command in the repository's \
+             top folder. It calls apt-get, and leaves no service running or enabled:\n    sudo {shown}"
+        )
     })?;
-    install.args(["sh", "-c", INSTALL, "sh"]).args(packages).stdin(Stdio::null());
-    step::run_as("servers", "apt-get install …", &mut install)?;
+    install.args(["sh", INSTALL]).args(packages).current_dir(workspace::root()).stdin(Stdio::null());
+    step::run_as("installing packages with apt-get", &shown, &mut install)?;
     match parts.iter().find(|(part, _)| !part.is_present()) {
         Some((part, package)) => Err(format!("{package} was installed, but there is no {part:?}").into()),
         None => Ok(()),
@@ -99,21 +105,6 @@ impl Unpacked {
         Ok(program.canonicalize()?)
     }
 }
-
-/// The packages are the arguments. `policy-rc.d` is Debian's way to forbid that a package starts its
-/// service; one that was there before is left alone.
-pub(crate) const INSTALL: &str = r#"
-set -eu
-guard=/usr/sbin/policy-rc.d
-if [ ! -e "$guard" ]; then
-    trap 'rm -f "$guard"' EXIT
-    printf '#!/bin/sh\nexit 101\n' > "$guard"
-    chmod 755 "$guard"
-fi
-export DEBIAN_FRONTEND=noninteractive
-apt-get update -qq
-apt-get install -y -qq --no-install-recommends -o Dpkg::Use-Pty=0 "$@"
-"#;
 
 fn elsewhere(packages: &[&str]) -> String {
     format!(

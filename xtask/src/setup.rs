@@ -29,6 +29,9 @@ const DEPLOY: &[(Part, &str)] = &[
     (Part::Program("busybox"), "busybox-static"),
 ];
 
+/// The name of the Python tests on the command line, beside the backends.
+pub(crate) const PYTHON: &str = "python";
+
 /// Installs everything that any test needs, and prints the variables for tests that are run by hand.
 pub(crate) fn install_all() -> Result<Places> {
     install(&[])?;
@@ -42,17 +45,21 @@ pub(crate) fn install_all() -> Result<Places> {
 
 /// Installs `protoc`, which every build with all features needs.
 pub(crate) fn install_protoc() -> Result {
-    // Another system may have `protoc` with its files in another place.
-    if on_path("apt-get") || !on_path("protoc") { packages(PROTOC) } else { Ok(()) }
+    packages(protoc_parts())
 }
 
-/// Installs the missing packages that the tests of these backends need, or those of all. Starts no service.
-pub(crate) fn install(backends: &[String]) -> Result {
-    install_protoc()?;
-    let mut parts = [COMMON, if backends.is_empty() { DEPLOY } else { &[] }].concat();
-    parts.extend(backends::chosen(backends).flat_map(|backend| backend.debian));
+/// Installs the missing packages for the tests of these backends and of [`PYTHON`], or without names, of all backends.
+pub(crate) fn install(names: &[String]) -> Result {
+    let mut parts = [protoc_parts(), COMMON, if names.is_empty() { DEPLOY } else { &[] }].concat();
+    let mut names = names.to_vec();
+    if names.iter().any(|name| name == PYTHON) {
+        names.extend(["redis".into(), "postgres".into()]);
+        // The tutorial uses SQLite.
+        parts.push((Part::Program("sqlite3"), "sqlite3"));
+    }
+    parts.extend(backends::chosen(&names).flat_map(|backend| backend.debian));
     packages(&parts)?;
-    let has_redis = backends::chosen(backends).any(|backend| backend.name == "redis");
+    let has_redis = backends::chosen(&names).any(|backend| backend.name == "redis");
     if has_redis { redis_is_new_enough() } else { Ok(()) }
 }
 
@@ -80,6 +87,11 @@ pub(crate) fn install_from_conda(names: &[impl AsRef<str>]) -> Result<Places> {
         .filter_map(|backend| backend.conda.as_ref())
         .map(|server| Ok((server.variable, server.install()?)))
         .collect()
+}
+
+/// Returns [`PROTOC`], or nothing if a system without apt has `protoc`, whose files may be in another place there.
+fn protoc_parts() -> &'static [(Part, &'static str)] {
+    if on_path("apt-get") || !on_path("protoc") { PROTOC } else { &[] }
 }
 
 /// The tests need 7.0, for its `--enable-debug-command`; Ubuntu 22.04 and Debian 11 have 6.0.
@@ -111,7 +123,7 @@ mod tests {
 
     #[test]
     fn the_install_scripts_are_scripts() {
-        assert!(succeeds(Command::new("sh").args(["-n", "-c", INSTALL])));
+        assert!(succeeds(Command::new("sh").arg("-n").arg(crate::workspace::root().join(INSTALL))));
         for server in backends::ALL.iter().filter_map(|backend| backend.unpacked.as_ref()) {
             assert!(succeeds(Command::new("bash").args(["-n", "-c", server.script])), "{}", server.name);
         }

@@ -14,24 +14,25 @@ mod runner;
 
 use std::thread;
 
+pub(crate) use self::full::{Part, run_full};
 use self::job::Tests;
-pub(crate) use self::{
-    full::{Part, run_full},
-    python::NAME as PYTHON,
-};
 use crate::{
     programs,
     report::{Count, Report},
-    setup, simulate,
+    servers::Places,
+    setup::{self, PYTHON},
+    simulate,
     step::{Result, cargo, lean, shown},
 };
 
 /// Runs the tests of these backends and of Python, or without names, all tests that need only packages of Debian.
 pub(crate) fn run(names: &[String]) -> Result {
     let mut report = Report::default();
+    let install = |_: &mut Count| setup::install(names).and_then(|()| setup::install_from_conda(names));
+    let Some(places) = report.step("servers", install) else { return report.end(None) };
     let (python, backends): (Vec<_>, Vec<_>) = names.iter().cloned().partition(|name| name == PYTHON);
     if names.is_empty() || !backends.is_empty() {
-        rust(&mut report, &backends);
+        rust(&mut report, &backends, &places);
     }
     if !python.is_empty() {
         python::test(&mut report);
@@ -48,16 +49,12 @@ pub(crate) fn run(names: &[String]) -> Result {
     report.end(Some(&last_lines))
 }
 
-fn rust(report: &mut Report, backends: &[String]) {
-    let install = |_: &mut Count| setup::install(backends).and_then(|()| setup::install_from_conda(backends));
-    if let Some(places) = report.step("servers", install)
-        && let Some(programs) = report.step("build", |_| programs::build())
-    {
+fn rust(report: &mut Report, backends: &[String], places: &Places) {
+    if let Some(programs) = report.step("build", |_| programs::build()) {
         let has_simulation = backends.is_empty() || backends.iter().any(|backend| backend == "memory");
         let simulation = has_simulation.then(|| thread::spawn(simulate::play_fixed_seeds));
-        report.step("tests", |count| {
-            runner::run(job::list(&programs, Tests::Usual, backends)?, &places, count)
-        });
+        report
+            .step("tests", |count| runner::run(job::list(&programs, Tests::Usual, backends)?, places, count));
         if backends.is_empty() {
             report.step("documentation tests", documentation);
         }

@@ -8,14 +8,10 @@ use std::{
 
 use crate::{
     report::Report,
-    servers, setup,
     step::{Result, cargo, lean, run},
     wheel::{self, Environment},
     workspace,
 };
-
-/// Its name on the command line, beside the backends.
-pub(crate) const NAME: &str = "python";
 
 /// With the whole workspace and its examples, cargo selects the features of `cargo xtask test`, and reuses its build.
 /// As a target of its own, `lock-macros` would get other debug settings, and so would be built again.
@@ -36,8 +32,6 @@ const PACKAGES: &str = "pytest pytest-socket celery django eventlet fastapi geve
 const OTHER_WHEEL: &str = "POLYLOCK_WHEEL";
 
 pub(super) fn test(report: &mut Report) -> Option<()> {
-    report.step("Python's servers", |_| setup::install(&["redis".into(), "postgres".into()]))?;
-    report.step("SQLite for the tutorial", |_| servers::install_program("sqlite3", "sqlite3"))?;
     report.step("features of the wheel", |_| super::python_features::check());
     let wheel = report.step("wheel", |_| match std::env::var_os(OTHER_WHEEL) {
         Some(wheel) => Ok(fs::canonicalize(wheel)?),
