@@ -1,6 +1,8 @@
 //! Runs today's Python tests, and the unedited tests of each release, against the installed package.
+//!
+//! A test that is identical in several suites runs only in the newest of them. `repeated_tests.py` finds those tests.
 
-use std::{fs, path::Path, thread};
+use std::{fs, path::PathBuf, thread};
 
 use super::releases;
 use crate::{
@@ -20,20 +22,24 @@ const EXCLUDED: &[(&str, &str, &str)] = &[(
     "it pins the number of exception classes, and 0.1.3 added `Deadlock`. The later suites check the same for all of them",
 )];
 
+/// The name of a suite, and the folder `python` that contains its tests.
+type Suite = (&'static str, PathBuf);
+
 /// Runs all suites at the same time, because they mostly wait. Each starts servers of its own.
 pub(super) fn run(environment: &Environment, total: &mut Count) -> Result {
     let mut suites = vec![("today", workspace::root().join("python"))];
-    suites.extend(releases::python_folders()?);
+    suites.extend(releases::python_folders()?.into_iter().rev());
     let mut failures = Vec::new();
     thread::scope(|scope| {
-        let start = |(name, folder)| {
+        let start = |(index, suite)| {
+            let newer = &suites[..index];
             scope.spawn(move || {
                 let mut count = Count::default();
-                let outcome = run_suite(environment, name, Path::new(&folder), &mut count);
+                let outcome = run_suite(environment, suite, newer, &mut count);
                 (count, outcome.err().map(|error| error.to_string()))
             })
         };
-        let threads: Vec<_> = suites.into_iter().map(start).collect();
+        let threads: Vec<_> = suites.iter().enumerate().map(start).collect();
         for thread in threads {
             let (count, failure) = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
             *total += count;
@@ -43,7 +49,12 @@ pub(super) fn run(environment: &Environment, total: &mut Count) -> Result {
     if failures.is_empty() { Ok(()) } else { Err(failures.join("\n").into()) }
 }
 
-fn run_suite(environment: &Environment, name: &str, folder: &Path, count: &mut Count) -> Result {
+fn run_suite(
+    environment: &Environment,
+    (name, folder): &Suite,
+    newer: &[Suite],
+    count: &mut Count,
+) -> Result {
     // A child process would import the package from its current folder, so the tests must not run beside a release's source.
     let output = wheel::folder()?.join("results").join(name);
     fs::create_dir_all(&output)?;
@@ -51,7 +62,9 @@ fn run_suite(environment: &Environment, name: &str, folder: &Path, count: &mut C
     fs::write(&results, "")?;
     let mut pytest = environment.command("pytest")?;
     pytest.current_dir(&output).arg(folder.join("tests")).arg("--junit-xml").arg(&results);
-    for (_, test, reason) in EXCLUDED.iter().filter(|(release, ..)| *release == name) {
+    pytest.env("PYTHONPATH", workspace::root().join("xtask/src/test")).args(["-p", "repeated_tests"]);
+    pytest.args(newer.iter().map(|(_, folder)| format!("--newer-suite={}/tests", folder.display())));
+    for (_, test, reason) in EXCLUDED.iter().filter(|(release, ..)| release == name) {
         eprintln!("{test} of {name} is excluded: {reason}");
         pytest.args(["--deselect", test]);
     }
