@@ -1,5 +1,6 @@
 use std::{
     env, io,
+    num::NonZero,
     process::{Command, ExitCode},
     sync::Arc,
     time::Duration,
@@ -49,7 +50,10 @@ pub(crate) fn run(fixture: Arc<dyn Fixture>) -> ExitCode {
     }
     let full = arguments.iter().any(|argument| argument == "--full") || env::var_os(FULL).is_some();
     arguments.retain(|argument| argument != "--full");
-    let arguments = Arguments::from_iter(arguments);
+    let mut arguments = Arguments::from_iter(arguments);
+    // Unlike libtest, libtest-mimic does not read this variable.
+    let threads = || env::var("RUST_TEST_THREADS").ok()?.parse().ok().map(NonZero::get);
+    arguments.test_threads = arguments.test_threads.or_else(threads);
     logs::start();
 
     let harness = Arc::new(Harness { fixture, full, exact: arguments.exact, shared: Mutex::default() });

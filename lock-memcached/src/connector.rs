@@ -196,6 +196,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs a server: run `cargo xtask test`"]
     async fn a_server_with_which_locks_do_not_work_is_refused() {
         for flag in ["-C", "-M"] {
             let error = connect(&url(&Memcached::start_with(&[flag]).unwrap())).await.expect_err(flag);
@@ -205,6 +206,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs a server: run `cargo xtask test`"]
     async fn tls_works_and_each_refusal_prints_the_url_to_use() {
         let files = Certificates::with_authority().unwrap();
         let (secure, plain) = (Memcached::start_with_tls(&files).unwrap(), Memcached::start().unwrap());

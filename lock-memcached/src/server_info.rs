@@ -131,6 +131,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs a server: run `cargo xtask test`"]
     async fn each_risk_is_named_only_where_it_applies() {
         let info = read(&connector(&Memcached::start().unwrap()).await).await.unwrap();
         assert!(
@@ -157,6 +158,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs a server: run `cargo xtask test`"]
     async fn an_open_server_a_proxy_and_full_memory_are_risks() {
         let files = Certificates::with_authority().unwrap();
         let server = Memcached::start_with_tls(&files).unwrap();

@@ -47,6 +47,7 @@ async fn acquire(address: SocketAddr) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 async fn a_request_fails_if_a_proxy_hides_that_cas_is_disabled() {
     let server = Memcached::start_with(&["-C"]).unwrap();
     let proxy = proxy(&server, |line| Some(line.replace("cas_enabled no", "cas_enabled yes"))).await;
@@ -55,6 +56,7 @@ async fn a_request_fails_if_a_proxy_hides_that_cas_is_disabled() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 async fn only_a_server_that_accepts_no_connection_is_unreachable() {
     let refused = acquire(free_address().unwrap()).await.unwrap_err();
     assert!(refused.is_unreachable(), "{refused:?}");

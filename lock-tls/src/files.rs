@@ -120,6 +120,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    #[ignore = "needs openssl: run `cargo xtask test`"]
     async fn files_are_read_as_der_and_with_indentation() {
         let files = Certificates::self_signed().unwrap();
         let path = |name: &str| files.folder().join(name);
@@ -140,6 +141,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs openssl: run `cargo xtask test`"]
     async fn a_file_without_a_certificate_or_a_key_is_named() {
         let files = Certificates::self_signed().unwrap();
         let (path, pem) = (files.folder().join("bad"), fs::read_to_string(files.file("server.pem")).unwrap());

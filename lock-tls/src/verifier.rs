@@ -218,6 +218,7 @@ mod tests {
     use crate::Problem::{self, *};
 
     #[test]
+    #[ignore = "needs openssl: run `cargo xtask test`"]
     fn a_server_is_accepted_only_if_it_is_trusted_named_and_valid() {
         let files = Certificates::with_authority().unwrap();
         files.add_unusual().unwrap();

@@ -107,6 +107,7 @@ fn the_wait_for_a_job_can_be_limited() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_guard_tells_why_it_was_not_renewed() {
     let server = Redis::start(&[]).unwrap();
     let options = Options::default().with_ttl(Duration::from_secs(3));

@@ -41,6 +41,7 @@ async fn replica(url: &str, folder: &Path) {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn there_is_one_leader_however_often_it_is_killed() {
     if let Some((url, folder)) = child::task() {
         return Runtime::new().unwrap().block_on(replica(&url, &folder));
@@ -76,6 +77,7 @@ fn there_is_one_leader_however_often_it_is_killed() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 async fn a_leader_publishes_its_address_again_if_the_server_has_lost_it() {
     let server = Redis::start(&[]).unwrap();
     let locks = polylock::connect(&format!("{}?ttl=3s", server.url(None))).await.unwrap();

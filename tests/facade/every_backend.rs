@@ -8,6 +8,7 @@ use lock_conformance::{
 };
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn the_guarded_job_runs_unchanged_on_every_backend_of_debian() {
     let servers: Vec<Box<dyn Server>> = vec![
         Box::new(Directory::new("file").unwrap()),
@@ -27,6 +28,7 @@ mod kubernetes {
     use lock_conformance::{Server, servers::Kubernetes};
 
     #[test]
+    #[ignore = "needs a server: run `cargo xtask test`"]
     fn the_guarded_job_runs_unchanged() {
         super::runs_on(&Kubernetes::start().unwrap().url(None));
     }
@@ -36,6 +38,7 @@ mod s3 {
     use lock_conformance::{Server, servers::Minio};
 
     #[test]
+    #[ignore = "needs a server: run `cargo xtask test`"]
     fn the_guarded_job_runs_unchanged() {
         super::runs_on(&Minio::start().unwrap().url(None));
     }

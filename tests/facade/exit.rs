@@ -56,6 +56,7 @@ async fn lead(url: &str) -> Outcome {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_program_that_ends_leaves_no_lock() {
     if let (Ok(url), Ok(name)) = (env::var("POLYLOCK_TEST_URL"), env::var("POLYLOCK_TEST_PROGRAM")) {
         let (_, program) = PROGRAMS.iter().find(|(program, _)| *program == name).unwrap();

@@ -22,6 +22,7 @@ fn starts_before(server: &dyn Server) {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_service_starts_before_redis() {
     starts_before(&Redis::start(&[]).unwrap());
 }
@@ -34,6 +35,7 @@ async fn a_mistake_in_the_url_is_reported_at_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 async fn the_first_request_cannot_share_a_lock_on_a_server_without_shared_locks() {
     let server = Memcached::start().unwrap();
     let reader = polylock::connect_lazy(&server.url(None)).unwrap().lock("a").unwrap().shared();
@@ -46,6 +48,7 @@ mod full {
     use super::starts_before;
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn a_service_starts_before_the_other_servers() {
         starts_before(&Postgres::start(&[]).unwrap());
         starts_before(&Mysql::mariadb(&[]).unwrap());

@@ -32,6 +32,7 @@ async fn it_survives_failures_of_the_work_and_ends_when_the_locks_are_closed() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 async fn it_survives_an_outage_that_makes_a_campaign_fail() {
     let server = Redis::start(&[]).unwrap();
     server.act(ServerAction::Kill).unwrap();

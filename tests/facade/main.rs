@@ -1,6 +1,7 @@
 //! The crate `polylock` as its users get it.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+#[cfg(feature = "etcd")]
 mod ambiguous_urls;
 mod application;
 mod blocking;
@@ -10,7 +11,7 @@ mod election;
 mod every_backend;
 mod exit;
 // The tables have every backend.
-#[cfg(feature = "kubernetes")]
+#[cfg(all(feature = "etcd", feature = "kubernetes"))]
 mod generated_docs;
 mod lazy;
 mod leader_loop;
@@ -18,7 +19,7 @@ mod links;
 mod locked;
 #[cfg(feature = "metrics")]
 mod metrics;
-#[cfg(feature = "kubernetes")]
+#[cfg(all(feature = "etcd", feature = "kubernetes"))]
 mod promises;
 mod registry;
 mod scratch;

@@ -200,10 +200,11 @@ fn offers(backend: &str) -> &'static [Need] {
     }
 }
 
-/// Returns `true` if the function is a test, and is not ignored.
+/// Returns `true` if the function is a test that `cargo xtask test` runs, with or without `--full`.
 fn has_test(backend: &str, file: &str, test: &str) -> bool {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("lock-{backend}/tests/server/{file}"));
     fs::read_to_string(path).unwrap().split("\n\n").any(|item| {
-        item.contains(&format!("fn {test}(")) && item.contains("#[tokio::test") && !item.contains("#[ignore")
+        let runs = !item.contains("#[ignore") || item.contains("#[ignore = \"slow: run `cargo xtask test");
+        item.contains(&format!("fn {test}(")) && item.contains("#[tokio::test") && runs
     })
 }

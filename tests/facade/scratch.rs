@@ -100,6 +100,7 @@ mod redis {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs a server: run `cargo xtask test`"]
     async fn the_keys_are_removed_or_the_error_names_them() {
         let server = servers::Redis::start(&["--maxclients", "50"]).unwrap();
         let allow = |rules: &[&str]| server.command(&[&["ACL", "SETUSER", "app"], rules].concat()).unwrap();
@@ -118,6 +119,7 @@ mod etcd {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs a server: run `cargo xtask test`"]
     async fn the_keys_and_the_leases_of_records_are_removed() {
         let server = servers::Etcd::start().unwrap();
         let ask = |words: &[&str]| server.command(words).unwrap();
@@ -136,6 +138,7 @@ mod postgres {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs a server: run `cargo xtask test`"]
     async fn only_the_schema_is_removed() {
         let server = servers::Postgres::start(&[]).unwrap();
         server.sql("ALTER ROLE locks CONNECTION LIMIT 30").unwrap();
@@ -151,6 +154,7 @@ mod mysql {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs a server: run `cargo xtask test`"]
     async fn only_the_tables_are_removed() {
         let server = servers::Mysql::mariadb(&[]).unwrap();
         server.sql("ALTER USER 'locks'@'127.0.0.1' WITH MAX_USER_CONNECTIONS 30").unwrap();
@@ -163,6 +167,7 @@ mod memcached {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs a server: run `cargo xtask test`"]
     async fn the_keys_are_reported_as_left_to_expire() {
         let server = servers::Memcached::start_with(&["--conn-limit=100"]).unwrap();
         assert!((80..100).contains(&free_connections(&server.url(None)).await));
@@ -175,6 +180,7 @@ mod s3 {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs a server: run `cargo xtask test`"]
     async fn only_the_folder_is_removed() {
         let server = servers::Minio::start().unwrap();
         let count = || server.command(&["GET", "?list-type=2"]).unwrap().matches("<Key>").count().to_string();
@@ -189,6 +195,7 @@ mod full {
         use super::*;
 
         #[tokio::test(flavor = "multi_thread")]
+        #[ignore = "slow: run `cargo xtask test --full`"]
         async fn every_server_of_a_cluster_is_cleaned_up() {
             let cluster = servers::RedisCluster::start(&[]).unwrap();
             let primaries = || {
@@ -208,6 +215,7 @@ mod full {
         use super::*;
 
         #[tokio::test(flavor = "multi_thread")]
+        #[ignore = "slow: run `cargo xtask test --full`"]
         async fn only_the_subtree_is_removed() {
             let server = servers::ZooKeeper::start().unwrap();
             leaves_no_trace(&server.url(None), || {
@@ -227,6 +235,7 @@ mod full {
         use super::*;
 
         #[tokio::test(flavor = "multi_thread")]
+        #[ignore = "slow: run `cargo xtask test --full`"]
         async fn only_the_prefixed_leases_are_removed() {
             let server = servers::Kubernetes::start().unwrap();
             let count =

@@ -30,16 +30,19 @@ mod killed_processes_return_their_permits {
     use super::*;
 
     #[test]
+    #[ignore = "needs a server: run `cargo xtask test`"]
     fn redis() {
         kill_and_replace_processes("redis", || Redis::start(&[]).unwrap());
     }
 
     #[test]
+    #[ignore = "needs a server: run `cargo xtask test`"]
     fn etcd() {
         kill_and_replace_processes("etcd", || Etcd::start().unwrap());
     }
 
     #[test]
+    #[ignore = "needs a server: run `cargo xtask test`"]
     fn zookeeper() {
         kill_and_replace_processes("zookeeper", || ZooKeeper::start().unwrap());
     }

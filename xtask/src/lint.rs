@@ -16,7 +16,10 @@ pub(crate) fn lint() -> Result {
     report.step("mutants apply", |_| mutants::check_patches());
     report.step("book", |_| book::build());
     report.step("protoc", |_| setup::install_protoc());
-    let mut clippy = cargo("clippy --workspace --all-features --all-targets -- -D warnings");
+    // `--all-targets` would leave out the test programs with `test = false`.
+    let mut clippy = cargo(
+        "clippy --workspace --all-features --lib --bins --examples --benches --tests --test * -- -D warnings",
+    );
     report.step("clippy", |_| run("clippy", &mut clippy));
     let mut doc = cargo("doc --workspace --all-features --no-deps");
     report.step("rustdoc", |_| run("rustdoc", doc.env("RUSTDOCFLAGS", "-D warnings")));

@@ -33,18 +33,19 @@ pub(crate) struct Server {
 }
 
 pub(crate) fn build() -> Result<Vec<Program>> {
-    built_by(&mut lean(cargo("test --workspace --all-features")))
+    // `--test *` adds the programs with `test = false`. `cargo test --examples` would build the examples as tests.
+    built_by(&mut lean(cargo("build --workspace --all-features --tests --test * --examples")))
 }
 
 /// Builds the tests of `file:` and of the command into this folder, with the code that macOS gets.
 pub(crate) fn build_portable(folder: &Path) -> Result<Vec<Program>> {
-    let mut build = cargo("test -p lock-file -p polylock-cli --no-default-features --features");
+    let mut build = cargo("test --no-run -p lock-file -p polylock-cli --no-default-features --features");
     build.arg("polylock-cli/file,polylock-cli/memory,polylock-cli/redis");
     built_by(build.env("RUSTFLAGS", "--cfg polylock_portable -D warnings").env("CARGO_TARGET_DIR", folder))
 }
 
 fn built_by(build: &mut Command) -> Result<Vec<Program>> {
-    build.args(["--no-run", "--message-format=json-render-diagnostics"]);
+    build.arg("--message-format=json-render-diagnostics");
     let output = build.stderr(Stdio::inherit()).output()?;
     if !output.status.success() {
         return Err(format!("{} failed", shown(build)).into());

@@ -52,6 +52,7 @@ on!(kubernetes, "kubernetes": "kubernetes:test?kubeconfig=KUBECONFIG");
 on!(s3, "s3": "s3://dummy:dummy@locks?endpoint=http://ADDRESS");
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_server_that_answers_with_an_error_is_not_suspected_of_being_down() {
     let redis = Redis::start();
     redis.ask("CONFIG SET min-replicas-to-write 1");
@@ -60,6 +61,7 @@ fn a_server_that_answers_with_an_error_is_not_suspected_of_being_down() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_request_without_an_answer_gets_advice_about_timeouts() {
     let redis = Redis::start();
     // The client tries PUBLISH when it connects, which the pause would block, too.

@@ -52,6 +52,7 @@ mod built {
     }
 
     #[test]
+    #[ignore = "needs a server: run `cargo xtask test`"]
     fn a_run_prints_a_table_and_writes_json_and_a_page() {
         let (place, redis) = (Place::new(), Redis::start_with(Some("s3cr3t")));
         let url = redis.url().replace("redis://", "redis://:s3cr3t@");
@@ -105,6 +106,7 @@ mod built {
     }
 
     #[test]
+    #[ignore = "needs a server: run `cargo xtask test`"]
     fn interrupted_it_prints_what_was_measured() {
         let (place, redis) = (Place::new(), Redis::start());
         let mut slow = polylock();

@@ -53,6 +53,7 @@ macro_rules! on {
             use lock_conformance::{Server, servers};
 
             #[test]
+            #[ignore = "needs a server: run `cargo xtask test`"]
             fn the_check_passes() {
                 let server = $start.unwrap();
                 super::passes(&server.url(None), &$skipped);
@@ -72,6 +73,7 @@ on!(kubernetes, "kubernetes": servers::Kubernetes::start(), skips []);
 on!(s3, "s3": servers::Minio::start(), skips []);
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn checks_leave_nothing_that_piles_up_and_do_not_fail_each_other() {
     let (place, redis) = (Place::new(), Redis::start());
     passes(&redis.url(), &[]);
@@ -91,6 +93,7 @@ fn checks_leave_nothing_that_piles_up_and_do_not_fail_each_other() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_refused_step_is_named() {
     let redis = Redis::start();
     assert!(redis.ask("ACL SETUSER default resetkeys ~other:*").starts_with("+OK"));
@@ -100,6 +103,7 @@ fn a_refused_step_is_named() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_failed_connection_says_where_its_url_came_from() {
     let (place, redis) = (Place::new(), Redis::start_with(Some("another")));
     let url = patient(&redis.url().replace("//", "//:s3cr3t@"));

@@ -24,6 +24,7 @@ fn keys(redis: &Redis) -> String {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_run_reports_its_laws_and_leaves_the_keys_as_they_were() {
     let ((redis, url), place) = (redis_in_use(), Place::new());
     let output =
@@ -34,6 +35,7 @@ fn a_run_reports_its_laws_and_leaves_the_keys_as_they_were() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn an_interrupted_run_cleans_up() {
     let (redis, url) = redis_in_use();
     let mut run =
@@ -45,6 +47,7 @@ fn an_interrupted_run_cleans_up() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_nearly_full_server_is_left_alone() {
     let (redis, url) = redis_in_use();
     redis.command(&["CONFIG", "SET", "maxclients", "12"]).unwrap();
@@ -61,6 +64,7 @@ mod full {
         use crate::{conformance::suite, support::code};
 
         #[test]
+        #[ignore = "slow: run `cargo xtask test --full`"]
         fn the_whole_suite_passes_and_leaves_no_schema() {
             let server = Postgres::start(&[]).unwrap();
             let schemas = || server.sql("SELECT nspname FROM pg_namespace ORDER BY 1").unwrap();
@@ -78,6 +82,7 @@ mod full {
         };
 
         #[test]
+        #[ignore = "slow: run `cargo xtask test --full`"]
         fn seaweedfs_breaks_the_rule_for_conditional_writes() {
             let server = SeaweedFs::start();
             let output = suite(&server.url, &["--only", "simultaneous_writes"]);

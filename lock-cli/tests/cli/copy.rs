@@ -14,6 +14,7 @@ fn copy(from: &str, to: &str) -> i32 {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn urls_that_differ_in_the_value_of_an_option_are_two_places() {
     let redis = Redis::start();
     for options in [["db=1", "db=2"], ["prefix=app:", "prefix=shop:"]] {
@@ -25,6 +26,7 @@ fn urls_that_differ_in_the_value_of_an_option_are_two_places() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn the_ttl_and_the_order_of_options_do_not_make_another_place() {
     let redis = Redis::start();
     let url = |options| format!("{}?{options}", redis.url());
@@ -32,6 +34,7 @@ fn the_ttl_and_the_order_of_options_do_not_make_another_place() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn all_jobs_are_found_in_one_scan() {
     let (from, to) = (Redis::start(), Redis::start());
     let jobs = ["a", "b", "c"];
@@ -44,6 +47,7 @@ fn all_jobs_are_found_in_one_scan() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 async fn a_repeated_copy_updates_a_record_unless_the_target_has_changed_it() {
     let servers = [Redis::start(), Redis::start()];
     let [from, to] = servers.each_ref().map(|server| format!("{}?request_timeout=30s", server.url()));

@@ -24,6 +24,7 @@ fn command_and_what_it_started_die_at_once_and_the_next_run_starts_at_once() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn on_redis_command_dies_at_once_and_the_lock_is_kept_for_its_lease() {
     let redis = Redis::start();
     // The test outlasts only the second lease.
@@ -51,6 +52,7 @@ fn what_left_the_group_dies_too_and_the_lock_is_free_when_it_is_dead() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_stopped_run_has_its_command_ended_before_another_can_start() {
     let (place, redis) = (Place::new(), Redis::start());
     for url in [place.url(), redis.url()] {

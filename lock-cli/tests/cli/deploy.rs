@@ -46,6 +46,7 @@ fn commands(file: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn every_command_runs_its_program() {
     for (file, programs_of_file) in [
         ("crontab", "send-report\nbackup\n"),
@@ -66,6 +67,7 @@ fn every_command_runs_its_program() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn the_containers_run_each_job_of_their_crontab() {
     for file in ["compose.yaml", "kubernetes.yaml"] {
         let (redis, place) = (Redis::start(), Place::new());

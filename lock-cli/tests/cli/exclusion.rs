@@ -89,6 +89,7 @@ fn no_two_awkward_commands_work_at_once_on_a_directory() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn no_two_awkward_commands_work_at_once_on_redis() {
     try_on_redis(COMMANDS);
 }

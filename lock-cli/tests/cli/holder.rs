@@ -7,6 +7,7 @@ use rustix::process::Signal;
 use crate::support::{Place, Process, Redis, code, hold_at, polylock, run_at, runs, supervisor_of, text};
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn the_status_shows_holders_and_waiters() {
     let (redis, place) = (Redis::start(), Place::new());
     let status = |arguments: &[&str]| {
@@ -31,6 +32,7 @@ fn the_status_shows_holders_and_waiters() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_holder_that_is_told_to_release_stops_its_command() {
     let (redis, place) = (Redis::start(), Place::new());
     let arguments = ["n", "--ttl", "2s", "--", "sh", "-c", "touch held; exec sleep 300"];
@@ -50,6 +52,7 @@ fn a_holder_that_is_told_to_release_stops_its_command() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn many_holders_are_released_without_a_look_at_the_lock_for_each() {
     const READERS: usize = 50;
     let redis = Redis::start();
@@ -74,6 +77,7 @@ fn many_holders_are_released_without_a_look_at_the_lock_for_each() {
 
 /// Its lease passes on the lock, never the eviction.
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_stopped_holder_keeps_the_lock_until_its_lease_ends() {
     let (redis, place) = (Redis::start(), Place::new());
     let arguments = ["n", "--ttl", "3s", "--grace", "6s", "--", "sh", "-c", "touch held; exec sleep 300"];

@@ -101,6 +101,7 @@ fn a_paused_job_is_skipped_with_a_message_until_it_is_resumed() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_pause_that_the_user_of_the_job_may_not_read_gets_a_warning() {
     let redis = Redis::start();
     assert!(redis.ask("ACL SETUSER app on >pw ~polylock:{n}* &* +@all").starts_with("+OK"));
@@ -151,6 +152,7 @@ fn a_start_by_the_clock_of_cron_tz_is_told_what_to_write() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_move_to_another_backend_repeats_no_job_and_keeps_tokens_growing() {
     let (redis, place) = (Redis::start(), Place::new());
     let (from, to) = (redis.url(), place.url());
@@ -172,6 +174,7 @@ fn a_move_to_another_backend_repeats_no_job_and_keeps_tokens_growing() {
 
 #[cfg(feature = "etcd")]
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_target_that_cannot_raise_its_tokens_says_so() {
     use lock_conformance::{Server, servers::Etcd};
 

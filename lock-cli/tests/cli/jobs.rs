@@ -73,6 +73,7 @@ fn a_job_that_is_done_can_run_again() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_completion_by_a_wrong_clock_is_shown_and_mended() {
     let redis = Redis::start();
     let url = redis.url();
@@ -95,6 +96,7 @@ fn a_completion_by_a_wrong_clock_is_shown_and_mended() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_user_who_may_not_write_the_list_of_jobs_can_run_them() {
     let (redis, place) = (Redis::start(), Place::new());
     assert!(redis.ask("ACL SETUSER app on >pw ~polylock:{app-* &* +@all").starts_with("+OK"));
@@ -106,6 +108,7 @@ fn a_user_who_may_not_write_the_list_of_jobs_can_run_them() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn an_error_of_connecting_points_to_check() {
     let redis = Redis::start_with(Some("secret"));
     for url in [format!("redis://127.0.0.1:{}", free_port()), redis.url()] {

@@ -22,6 +22,7 @@ const STUBBORN: &str = "trap 'echo TERM >> got' TERM; echo $$ > pid; \
                         while :; do sleep 0.05; done";
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_lock_whose_key_is_gone_ends_command_within_the_grace() {
     let (place, redis) = (Place::new(), Redis::start());
     let mut run = start(&redis, &place, STUBBORN);
@@ -38,6 +39,7 @@ fn a_lock_whose_key_is_gone_ends_command_within_the_grace() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_server_that_hangs_past_the_lease_ends_command_before_the_lock_can_pass_on() {
     let (place, redis) = (Place::new(), Redis::start());
     let mut run = start(&redis, &place, STUBBORN);
@@ -62,6 +64,7 @@ fn a_server_that_hangs_past_the_lease_ends_command_before_the_lock_can_pass_on()
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn the_error_of_the_failed_renewals_is_shown_with_the_loss() {
     let (place, redis) = (Place::new(), Redis::start());
     let arguments = ["n", "--ttl=6s", "--", "sh", "-c", "echo $$ > pid; exec sleep 600"];
@@ -75,6 +78,7 @@ fn the_error_of_the_failed_renewals_is_shown_with_the_loss() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_command_that_obeys_has_its_time_to_end_and_the_code_still_says_lost() {
     let (place, redis) = (Place::new(), Redis::start());
     let script =
@@ -87,6 +91,7 @@ fn a_command_that_obeys_has_its_time_to_end_and_the_code_still_says_lost() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_loss_ends_command_while_its_supervisor_is_stopped() {
     let (place, redis) = (Place::new(), Redis::start());
     let mut run = start(&redis, &place, STUBBORN);
@@ -98,6 +103,7 @@ fn a_loss_ends_command_while_its_supervisor_is_stopped() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_loss_found_at_the_release_takes_the_place_of_success_only() {
     let (place, redis) = (Place::new(), Redis::start());
     for (own, expected) in [("0", 79), ("3", 3)] {
@@ -115,6 +121,7 @@ fn a_loss_found_at_the_release_takes_the_place_of_success_only() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_lock_is_held_through_many_leases_while_its_server_answers() {
     let (place, redis) = (Place::new(), Redis::start());
     let runs = [redis.url(), place.url()].map(|url| {

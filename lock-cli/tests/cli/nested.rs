@@ -13,6 +13,7 @@ fn nested<'a>(runs: &[&'a str]) -> Vec<&'a str> {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn runs_of_any_depth_and_kind_succeed_or_fail_at_once() {
     let (redis, place) = (Redis::start(), Place::new());
     for (runs, code) in [
@@ -37,6 +38,7 @@ fn runs_of_any_depth_and_kind_succeed_or_fail_at_once() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_reader_does_not_wait_behind_a_writer_that_waits_for_its_ancestor() {
     let (redis, place) = (Redis::start(), Place::new());
     let start = |arguments: &[&str]| Process::start(&mut run_at(&redis.url(), &place.path(""), arguments));
@@ -60,6 +62,7 @@ mod memcached {
     use super::*;
 
     #[test]
+    #[ignore = "needs a server: run `cargo xtask test`"]
     fn a_run_inside_its_own_lock_fails() {
         let (server, place) = (Memcached::start().unwrap(), Place::new());
         let mut run =

@@ -14,6 +14,7 @@ fn machine(redis: &Redis, place: &Place, name: &str, arguments: &[&str], script:
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn three_machines_send_one_report() {
     let (redis, place) = (Redis::start(), Place::new());
     let start = |name| Process::start(&mut machine(&redis, &place, name, &["--once-per", "1d"], "sleep 0.3"));
@@ -32,6 +33,7 @@ fn three_machines_send_one_report() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_failed_report_is_sent_by_the_next_machine() {
     let (redis, place) = (Redis::start(), Place::new());
     let run = |name, script| {
@@ -48,6 +50,7 @@ fn a_failed_report_is_sent_by_the_next_machine() {
 
 /// A shutdown ends COMMAND before its work is done, whatever its exit code is.
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn an_interrupted_report_is_sent_by_the_next_machine() {
     let (redis, place) = (Redis::start(), Place::new());
     let script = "trap 'exit 0' TERM; touch started; while :; do sleep 0.01; done";
@@ -61,6 +64,7 @@ fn an_interrupted_report_is_sent_by_the_next_machine() {
 
 /// The server renews the lock, but has no memory for the record.
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_server_without_memory_does_not_keep_the_lock_for_ever() {
     let (redis, place) = (Redis::start(), Place::new());
     let script = "touch started; while ! [ -e enough ]; do sleep 0.01; done";
@@ -77,6 +81,7 @@ fn a_server_without_memory_does_not_keep_the_lock_for_ever() {
 
 /// Their days begin at different times, so one of them would skip a day or send two reports.
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn machines_with_different_time_zones_are_told() {
     let (redis, place) = (Redis::start(), Place::new());
     let run = |zone: &str, script: &str| {
@@ -110,6 +115,7 @@ fn machines_agree_if_their_days_do() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_report_that_always_fails_is_given_up() {
     let (redis, place) = (Redis::start(), Place::new());
     let run =
@@ -119,6 +125,7 @@ fn a_report_that_always_fails_is_given_up() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn slow_jobs_do_not_pile_up() {
     let (redis, place) = (Redis::start(), Place::new());
     let _slow = hold_at(&redis.url(), &place, "report");
@@ -144,6 +151,7 @@ fn a_job_for_all_machines_needs_their_server() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn monitoring_learns_that_a_job_has_not_run() {
     let (redis, place) = (Redis::start(), Place::new());
     let status = |within: &str| {

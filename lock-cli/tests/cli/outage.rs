@@ -11,6 +11,7 @@ use rustix::process::Signal;
 use crate::support::{Place, Process, Redis, code, free_port, run_at, until};
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_run_with_a_timeout_waits_for_the_server() {
     let (place, redis) = (Place::new(), Redis::start());
     redis.act(ServerAction::Kill);
@@ -22,6 +23,7 @@ fn a_run_with_a_timeout_waits_for_the_server() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn the_lock_is_released_when_the_server_is_back() {
     let (place, redis) = (Place::new(), Redis::start());
     let mut run = end_command_during_an_outage(&place, &redis, "300ms", &[], 3);
@@ -35,6 +37,7 @@ fn the_lock_is_released_when_the_server_is_back() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_signal_ends_the_retries_and_the_code_of_command_is_kept() {
     let (place, redis) = (Place::new(), Redis::start());
     let mut run = end_command_during_an_outage(&place, &redis, "300ms", &[], 3);
@@ -45,6 +48,7 @@ fn a_signal_ends_the_retries_and_the_code_of_command_is_kept() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_signal_during_the_first_release_keeps_the_code_of_command_too() {
     let (place, redis) = (Place::new(), Redis::start());
     let mut run = end_command_during_an_outage(&place, &redis, "3s", &[], 3);
@@ -58,6 +62,7 @@ fn a_signal_during_the_first_release_keeps_the_code_of_command_too() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_signal_during_the_release_does_not_hide_a_loss() {
     let (place, redis) = (Place::new(), Redis::start());
     let url = format!("{}?ttl=1h&request_timeout=1m", redis.url());
@@ -78,6 +83,7 @@ fn a_signal_during_the_release_does_not_hide_a_loss() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_signal_before_a_success_is_recorded_is_reported() {
     let (place, redis) = (Place::new(), Redis::start());
     let mut run = end_command_during_an_outage(&place, &redis, "300ms", &["--once=v1"], 0);

@@ -32,6 +32,7 @@ fn the_report_says_what_was_tested_and_what_remains() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_quorum_passes_although_a_round_can_have_no_winner() {
     let quorum = servers::RedisQuorum::start(3, &["--appendonly", "yes", "--appendfsync", "always"]).unwrap();
     let (code, report) = check(&format!("{}?max_lease=2m", quorum.url(None)));
@@ -39,6 +40,7 @@ fn a_quorum_passes_although_a_round_can_have_no_winner() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_slow_server_passes_with_fewer_rounds() {
     let redis = servers::Redis::start(&[]).unwrap();
     let distance = Distance::to(redis.wire().unwrap(), Duration::from_millis(200)).unwrap();
@@ -47,6 +49,7 @@ fn a_slow_server_passes_with_fewer_rounds() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn an_interrupted_check_releases_its_locks() {
     let redis = servers::Redis::start(&[]).unwrap();
     let distance = Distance::to(redis.wire().unwrap(), Duration::from_millis(300)).unwrap();
@@ -69,6 +72,7 @@ mod full {
 
         /// Version 4.09 checks the condition of a write and stores the object in two separate steps.
         #[test]
+        #[ignore = "slow: run `cargo xtask test --full`"]
         fn seaweedfs_fails_every_time() {
             let server = SeaweedFs::start();
             for _ in 0..10 {
@@ -80,6 +84,7 @@ mod full {
         }
 
         #[test]
+        #[ignore = "slow: run `cargo xtask test --full`"]
         fn minio_passes_every_time() {
             let server = Minio::start().unwrap();
             for _ in 0..10 {

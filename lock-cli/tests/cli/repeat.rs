@@ -25,6 +25,7 @@ fn by_slot(place: &Place) -> BTreeMap<i64, Vec<String>> {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn replicas_go_on_after_a_failure_and_end_with_term() {
     let (redis, place) = (Redis::start(), Place::new());
     let script = "mkdir failed 2> /dev/null && exit 3
@@ -67,6 +68,7 @@ mod full {
 
     mod redis {
         #[test]
+        #[ignore = "slow: run `cargo xtask test --full`"]
         fn three_replicas_miss_no_time_although_they_are_killed() {
             super::kill_replicas(&super::Redis::start().url());
         }
@@ -76,6 +78,7 @@ mod full {
         use super::{Postgres, Server};
 
         #[test]
+        #[ignore = "slow: run `cargo xtask test --full`"]
         fn three_replicas_miss_no_time_although_they_are_killed() {
             super::kill_replicas(&Postgres::start(&[]).unwrap().url(None));
         }

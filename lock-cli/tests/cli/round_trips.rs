@@ -14,6 +14,7 @@ use crate::support::{Place, Process, TIMEOUT, eventually, run_at, until};
 type RoundTrips<'a> = [&'a [&'a str]; 3];
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn command_starts_after_three_round_trips() {
     let with_resp3: RoundTrips<'_> = [
         &["HELLO", "SELECT"],

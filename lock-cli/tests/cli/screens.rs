@@ -76,6 +76,7 @@ fn the_help_of_run_groups_its_options_and_indents_the_exit_codes() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn guarantees_and_check_fit() {
     let redis = Redis::start();
     fitting(in_pipe("", &["guarantees"]));

@@ -10,6 +10,7 @@ const SECRET: &str = "s3cr3t";
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+#[cfg_attr(target_os = "linux", ignore = "needs a server: run `cargo xtask test`")]
 fn no_argument_and_no_environment_of_commands_holds_the_password() {
     let (place, redis) = (Place::new(), Redis::start_with(Some(SECRET)));
     let url = redis.url().replace("//", &format!("//:{SECRET}@"));
@@ -33,6 +34,7 @@ fn no_argument_and_no_environment_of_commands_holds_the_password() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_polylock_inside_command_stops_at_a_withheld_url_and_goes_on_with_a_url_file() {
     let (place, redis) = (Place::new(), Redis::start_with(Some(SECRET)));
     let url = redis.url().replace("//", &format!("//:{SECRET}@"));
@@ -67,6 +69,7 @@ fn a_password_in_an_option_is_withheld() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn no_error_repeats_the_password() {
     let (place, redis) = (Place::new(), Redis::start_with(Some("another")));
     let refused = redis.url().replace("//", &format!("//:{SECRET}@"));

@@ -22,6 +22,7 @@ fn hold(redis: &Redis, place: &Place, arguments: &[&str], file: &str) -> Process
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn readers_run_together_and_a_writer_alone() {
     let (redis, place) = (Redis::start(), Place::new());
     let readers = ["a", "b"].map(|file| hold(&redis, &place, &["n", "--shared"], file));
@@ -41,6 +42,7 @@ fn readers_run_together_and_a_writer_alone() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn at_most_so_many_commands_run_at_once() {
     let (redis, place) = (Redis::start(), Place::new());
     let _first = hold(&redis, &place, &["n", "--at-most", "2"], "a");
@@ -84,6 +86,7 @@ mod memcached {
     use super::*;
 
     #[test]
+    #[ignore = "needs a server: run `cargo xtask test`"]
     fn a_server_without_shared_locks_is_refused() {
         let (server, place) = (Memcached::start().unwrap(), Place::new());
         let refused =

@@ -46,6 +46,7 @@ fn backends_of_this_build() -> Vec<&'static str> {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_servers_guarantees_are_those_of_its_configuration() {
     let redis = Redis::start();
     let shown = stdout(polylock().args(["guarantees", &redis.url()]));

@@ -16,6 +16,7 @@ use crate::support::{Place, Process, Redis, code, pid_in, run_at, runs, text, un
 const WORK: &str = "exec 2> /dev/null; echo $$ > pid; sleep 9; exit 9";
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_lock_is_held_while_nobody_reads_the_log() {
     let (place, redis) = (Place::new(), Redis::start());
     for url in [place.url(), redis.url()] {
@@ -32,6 +33,7 @@ fn a_lock_is_held_while_nobody_reads_the_log() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_loss_ends_command_while_nobody_reads_the_log() {
     let (place, redis) = (Place::new(), Redis::start());
     let (_reader, full) = full_pipe();

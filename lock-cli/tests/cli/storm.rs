@@ -29,12 +29,14 @@ mod full {
     use super::*;
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn two_hundred_increments_on_a_directory_lose_no_update() {
         let place = Place::new();
         Storm::new(&place, &place.url(), "30s", 200).run(&[]);
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn two_hundred_increments_on_redis_lose_no_update() {
         let (place, redis) = (Place::new(), Redis::start());
         Storm::new(&place, &redis.url(), "30s", 200).run(&[]);
@@ -49,6 +51,7 @@ fn killed_runs_lose_no_update_of_others_on_a_directory() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn killed_runs_lose_no_update_of_others_on_redis() {
     let (place, redis) = (Place::new(), Redis::start());
     // Every killed holder costs the others a lease.

@@ -43,6 +43,7 @@ mod full {
     use super::*;
 
     #[tokio::test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     async fn a_long_history_is_reported_until_it_is_compacted() {
         let server = Server::start(&[]);
         let (backend, mut admin) = (server.backend().await, server.admin().await);
@@ -58,6 +59,7 @@ mod full {
     }
 
     #[tokio::test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     async fn members_that_the_url_leaves_out_are_reported() {
         let cluster = Server::cluster("etcd");
         assert!(has_remedy(&cluster[0].backend().await, &format!("http://{}", cluster[2].address())).await);

@@ -50,7 +50,11 @@ async fn locked_rows_cost_no_other_lock(kind: Kind) {
 mod full {
     use crate::support::Kind;
 
-    on_both!(many_locked_rows_cost_no_other_lock, flavor = "multi_thread");
+    on_both!(
+        #[ignore = "slow: run `cargo xtask test --full`"]
+        many_locked_rows_cost_no_other_lock,
+        flavor = "multi_thread"
+    );
     async fn many_locked_rows_cost_no_other_lock(kind: Kind) {
         super::with_locked_rows(kind, 10).await;
     }

@@ -139,6 +139,7 @@ mod full {
     use super::*;
 
     #[tokio::test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     async fn a_user_with_sha256_password_logs_in_to_a_verified_server() {
         if try_url(&DRIVER).await {
             return;

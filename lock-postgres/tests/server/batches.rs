@@ -61,6 +61,7 @@ async fn locked_rows_cost_no_other_lock() {
 
 mod full {
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     async fn many_locked_rows_cost_no_other_lock() {
         super::with_locked_rows(10).await;
     }

@@ -228,6 +228,7 @@ mod full {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     async fn locks_exclude_wherever_a_client_interrupts_a_plain_restore() {
         let server = &Postgres::start(&[]).unwrap();
         let backend = connect(server, "locks").await.unwrap();

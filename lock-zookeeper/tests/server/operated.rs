@@ -121,6 +121,7 @@ mod full {
     use super::*;
 
     #[tokio::test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     async fn a_server_in_read_only_mode_is_refused() {
         let members = ZooKeeper::start_with(2, "", &["-Dreadonlymode.enabled=true"]).unwrap().into_members();
         members[1].act(ServerAction::Kill).unwrap();

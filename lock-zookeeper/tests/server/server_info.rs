@@ -42,6 +42,7 @@ mod full {
     use super::*;
 
     #[tokio::test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     async fn servers_that_the_url_leaves_out_are_reported() {
         let ensemble = Ensemble::start(3);
         for (options, findings) in [(ensemble.options_of(0), 1), (ensemble.options(), 0)] {

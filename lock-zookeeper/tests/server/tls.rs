@@ -60,6 +60,7 @@ mod full {
     use crate::support::{TIMEOUT, options};
 
     #[tokio::test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     async fn a_session_reconnects_when_its_key_can_no_longer_be_read() {
         let certificates = Certificates::with_authority().unwrap();
         let (server, secure) = ZooKeeper::start_with_tls(&certificates).unwrap();

@@ -146,7 +146,7 @@ impl Mutant {
             SIMULATION => limited(&run, "600"),
             // The last round may begin just before the minute is over.
             SOAK => limited(run.args(["--", "--soak", "1m", "--seed", &self.case]), "600"),
-            _ => limited(run.args(["--", "--exact", &self.case]), "120"),
+            _ => limited(run.args(["--", "--include-ignored", "--exact", &self.case]), "120"),
         };
         run.envs(places.iter().cloned());
         Ok(Some(run.output().map_err(|e| format!("{}: {e}", shown(&run)))?))

@@ -1,6 +1,7 @@
 //! Tests with `#[ignore = "REASON"]`. The reason decides whether they run.
 //!
-//! A test cannot skip itself once it runs. So one that needs privileges is ignored, and runs if this machine grants them.
+//! A test cannot skip itself once it runs. So a test that is slow or needs a server is ignored, which keeps it out of
+//! `cargo test`, and always runs here. A test that needs privileges is ignored too, and runs if this machine grants them.
 
 use std::{collections::HashMap, env, process::Command};
 
@@ -14,6 +15,9 @@ const SKIP_NOTHING: &str = "POLYLOCK_SKIP_NOTHING";
 
 /// How the reason begins for a function that other tests start as a child process.
 const NOT_A_TEST: &str = "not a test";
+
+/// The advice in the reason of a test that is slow, or that needs a program which xtask installs.
+const USE_XTASK: &str = ": run `cargo xtask test";
 
 /// The reasons that name a privilege, each with a script that succeeds if this user has it.
 const NEEDS: &[(&str, &str)] = &[
@@ -57,9 +61,10 @@ pub(super) fn skipped(output: &str) -> impl Iterator<Item = (&str, &str)> {
 }
 
 fn is_granted(reason: &str) -> bool {
-    NEEDS.iter().filter(|(need, _)| *need == reason).any(|(_, script)| {
-        env::var_os(SKIP_NOTHING).is_some() || succeeds(Command::new("sh").args(["-c", script]))
-    })
+    reason.contains(USE_XTASK)
+        || NEEDS.iter().filter(|(need, _)| *need == reason).any(|(_, script)| {
+            env::var_os(SKIP_NOTHING).is_some() || succeeds(Command::new("sh").args(["-c", script]))
+        })
 }
 
 #[cfg(test)]
@@ -84,5 +89,12 @@ mod tests {
         let is_root = stdout_of(Command::new("id").arg("-u")).unwrap() == "0\n";
         assert_eq!(can_run(&["plain", "a::root"]), is_root || env::var_os(SKIP_NOTHING).is_some());
         assert!(!can_run(&["plain"]) && !can_run(&["a::root", "other"]));
+    }
+
+    #[test]
+    fn a_test_that_only_cargo_leaves_out_always_runs() {
+        assert!(is_granted("needs a server: run `cargo xtask test`"));
+        assert!(is_granted("slow: run `cargo xtask test --full`"));
+        assert!(!is_granted("needs Linux"));
     }
 }

@@ -20,6 +20,7 @@ macro_rules! on {
             use super::*;
 
             #[test]
+            #[ignore = "needs a server: run `cargo xtask test`"]
             fn a_run_is_as_on_a_directory() {
                 runs_as_on_a_directory(&$start.unwrap());
             }
@@ -28,12 +29,14 @@ macro_rules! on {
                 use super::*;
 
                 #[test]
+                #[ignore = "slow: run `cargo xtask test --full`"]
                 fn check_passes_every_time() {
                     passes_ten_checks(&$start.unwrap().url(None));
                 }
             }
 
             $(#[test]
+            #[ignore = "needs a server: run `cargo xtask test`"]
             fn a_job_runs_once_per_slot() {
                 slots::once_per_slot(&$start.unwrap().url(None), std::time::Duration::from_secs($seconds));
             })?
@@ -55,18 +58,21 @@ mod full {
     use crate::one_of::four_of_twenty_work;
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn redis() {
         let server = Redis::start(&[]).unwrap();
         four_of_twenty_work(&server.url(None));
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn postgres() {
         let server = Postgres::start(&[]).unwrap();
         four_of_twenty_work(&server.url(None));
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn kubernetes() {
         let server = Kubernetes::start().unwrap();
         four_of_twenty_work(&server.url(None));
@@ -74,6 +80,7 @@ mod full {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn the_printed_schema_creates_the_tables() {
     let schema = |url: &str| polylock().args(["schema", "--url", url]).output().unwrap();
     let server = Postgres::start(&[]).unwrap();
@@ -86,6 +93,7 @@ fn the_printed_schema_creates_the_tables() {
 
 /// The warning appears without `-v` if the installed version is one that the library warns of.
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn the_configured_etcd_is_checked() {
     let server = Etcd::start().unwrap();
     let url = format!("etcd://{}?connect_timeout=30s", server.wire().unwrap());
@@ -100,6 +108,7 @@ fn the_configured_etcd_is_checked() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn an_etcd_prefix_with_a_trailing_slash_is_warned_of() {
     let (place, server) = (Place::new(), Etcd::start().unwrap());
     let errors = |prefix: &str| {

@@ -3,11 +3,13 @@ use lock_conformance::{Server, servers::Minio};
 use crate::support::{Place, hold_at, polylock, run_at, text};
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_run_is_as_on_a_directory() {
     super::runs_as_on_a_directory(&Minio::start().unwrap());
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn the_variables_of_aws_reach_the_same_jobs_as_a_url_with_keys() {
     let (place, server) = (Place::new(), Minio::start().unwrap());
     let job = |url: &str| run_at(url, &place.path(""), &["n", "--once", "v1", "--", "echo", "ran"]);
@@ -24,6 +26,7 @@ fn the_variables_of_aws_reach_the_same_jobs_as_a_url_with_keys() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn no_variable_of_aws_moves_the_locks_of_a_url_in_silence() {
     let (place, server) = (Place::new(), Minio::start().unwrap());
     let patience = "connect_timeout=30s&request_timeout=30s&ttl=5m";

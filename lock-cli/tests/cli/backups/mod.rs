@@ -32,6 +32,7 @@ mod full {
     use super::*;
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn postgres() {
         let (server, place) = (Postgres::start(&[]).unwrap(), Place::new());
         let programs = server.sql("SELECT setting FROM pg_config WHERE name = 'BINDIR'").unwrap();
@@ -47,6 +48,7 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn mysql() {
         let (server, place) = (Mysql::mariadb(&[]).unwrap(), Place::new());
         let (socket, dump) = (server.sql("SELECT @@socket").unwrap(), place.path("dump"));
@@ -67,6 +69,7 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn redis() {
         let (data, place) = (Place::new(), Place::new());
         let server = Redis::start(&["--dir", data.path("").to_str().unwrap()]).unwrap();
@@ -80,6 +83,7 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn etcd() {
         let (server, place) = (Etcd::start().unwrap(), Place::new());
         let snapshot = place.path("snapshot");

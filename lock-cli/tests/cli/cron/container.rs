@@ -83,6 +83,7 @@ fn raw_output_keeps_even_very_long_lines() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn the_probe_outlives_the_server_and_the_metrics_do_not() {
     let (redis, place) = (Redis::start(), Place::new());
     fs::write(place.path("crontab"), "# name: n\n@yearly true").unwrap();

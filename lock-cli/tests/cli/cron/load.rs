@@ -22,6 +22,7 @@ fn wait_for_lines(place: &Place, lines: usize) {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn the_soft_limit_on_files_applies_to_the_commands_but_not_to_the_replica() {
     run_together(12, 32, 256);
 }
@@ -34,11 +35,13 @@ mod full {
     use super::*;
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn three_hundred_jobs_run_together_with_1024_files() {
         run_together(300, 1024, 1024);
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn a_background_process_loses_no_output_long_after_its_job_has_ended() {
         let place = Place::new();
         let crontab = "* * * * * * mkdir first 2>/dev/null && (seq 50000; sleep 6; seq 50000) & true";
@@ -47,6 +50,7 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn blocked_output_leaks_nothing_and_stops_no_silent_job() {
         let (redis, place) = (Redis::start(), Place::new());
         let loud: String = (0..4).map(|job| format!("* * * * * * printf '\\%050000d' {job}\n")).collect();
@@ -63,6 +67,7 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn a_thousand_jobs_run_once_each_and_nobody_reports_an_outage() {
         let (redis, place) = (Redis::start(), Place::new());
         let when = (Timestamp::now() + 45.seconds()).strftime("%S %M %H * * *").to_string();

@@ -115,6 +115,7 @@ fn check_reads_a_file_however_it_was_saved_and_needs_no_server() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn lines_get_their_variables_and_input_and_hup_reads_the_file_again() {
     let (redis, place) = (Redis::start(), Place::new());
     let first = "SHELL=/bin/bash\nA=1\n# name: a\n* * * * * * echo ${BASH:+bash} $A $(cat) 5\\%; printf bad >&2%x%y\n";
@@ -141,6 +142,7 @@ fn lines_get_their_variables_and_input_and_hup_reads_the_file_again() {
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn a_job_outlives_hup_term_and_the_timeout_of_another() {
     let (redis, place) = (Redis::start(), Place::new());
     let crontab = "# name: slow
@@ -177,6 +179,7 @@ mod full {
 
     mod redis {
         #[test]
+        #[ignore = "slow: run `cargo xtask test --full`"]
         fn each_time_runs_once_through_rolling_restarts_and_an_edit() {
             super::roll(&super::Redis::start().url());
         }
@@ -186,6 +189,7 @@ mod full {
         use super::{Postgres, Server};
 
         #[test]
+        #[ignore = "slow: run `cargo xtask test --full`"]
         fn each_time_runs_once_through_rolling_restarts_and_an_edit() {
             super::roll(&Postgres::start(&[]).unwrap().url(None));
         }

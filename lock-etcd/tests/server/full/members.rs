@@ -32,6 +32,7 @@ async fn leader(servers: &[Server]) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: run `cargo xtask test --full`"]
 async fn holder_and_waiter_survive_a_killed_leader() {
     for program in programs() {
         let servers = Server::cluster(&program);
@@ -49,6 +50,7 @@ async fn holder_and_waiter_survive_a_killed_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: run `cargo xtask test --full`"]
 async fn a_killed_member_is_skipped_without_an_error() {
     for program in programs() {
         let servers = Server::cluster(&program);
@@ -67,6 +69,7 @@ async fn a_killed_member_is_skipped_without_an_error() {
 /// The leader, to which both clients are connected, is stopped for longer than the ttl. The lock stays held,
 /// and can be released to the next waiter.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: run `cargo xtask test --full`"]
 async fn a_lock_is_kept_and_handed_over_while_a_member_is_stopped() {
     for program in programs() {
         let servers = Server::cluster(&program);
@@ -96,6 +99,7 @@ async fn a_lock_is_kept_and_handed_over_while_a_member_is_stopped() {
 
 /// A claim survives two changes of the leader.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: run `cargo xtask test --full`"]
 async fn tokens_grow_from_leader_to_leader() {
     for program in programs() {
         let servers = Server::cluster(&program);

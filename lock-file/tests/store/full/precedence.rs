@@ -44,6 +44,7 @@ impl Drop for KillOnDrop {
 }
 
 #[tokio::test]
+#[ignore = "slow: run `cargo xtask test --full`"]
 async fn a_stream_of_short_readers_costs_no_reader_its_lock() {
     let (locks, folder) = (Locks::new(), tempfile::tempdir().unwrap());
     let (source, library) =

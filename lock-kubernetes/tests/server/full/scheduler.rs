@@ -23,6 +23,7 @@ impl Drop for Scheduler {
 }
 
 #[tokio::test]
+#[ignore = "slow: run `cargo xtask test --full`"]
 async fn the_lock_passes_to_a_scheduler_and_back() {
     let server = namespace();
     let (backend, ours) = (admin(&server).await, claim_for("shared", 8));

@@ -198,17 +198,20 @@ async fn clients_of_two_nodes_take_turns(how: How, ttl: Duration, least: u32) {
 }
 
 #[tokio::test]
+#[ignore = "slow: run `cargo xtask test --full`"]
 async fn try_acquire_works_on_two_nodes() {
     clients_of_two_nodes_take_turns(How::Tries, Duration::from_secs(10), 20).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: run `cargo xtask test --full`"]
 async fn acquire_works_on_two_nodes() {
     // A release notifies nobody on the other node. A waiting claim asks three times in each ttl.
     clients_of_two_nodes_take_turns(How::Waits, Duration::from_secs(2), 4).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: run `cargo xtask test --full`"]
 async fn a_node_guarantees_nothing_through_faults() {
     let cluster = Cluster::start().await;
     for node in &cluster.nodes {

@@ -25,17 +25,19 @@ pub(crate) enum Kind {
 
 /// Runs a function that takes a [`Kind`] as two tests, one for each server.
 macro_rules! on_both {
-    ($test:ident $(, $($runtime:tt)*)?) => {
+    ($(#[$on_mariadb:meta])* $test:ident $(, $($runtime:tt)*)?) => {
         mod $test {
             use $crate::support::Kind;
 
             #[tokio::test$(($($runtime)*))?]
+            $(#[$on_mariadb])*
             async fn mariadb() {
                 super::$test(Kind::MariaDb).await;
             }
 
             mod full {
                 #[tokio::test$(($($runtime)*))?]
+                #[ignore = "slow: run `cargo xtask test --full`"]
                 async fn mysql() {
                     super::super::$test(super::Kind::Oracle).await;
                 }

@@ -218,6 +218,7 @@ impl Rule {
 }
 
 #[test]
+#[ignore = "slow: run `cargo xtask test --full`"]
 fn tokens_grow_and_somebody_gets_the_lock() {
     let checker = Rule::SameToken.checker().symmetry().threads(2).spawn_dfs().join();
     checker.assert_properties();
@@ -229,6 +230,7 @@ fn tokens_grow_and_somebody_gets_the_lock() {
 }
 
 #[test]
+#[ignore = "slow: run `cargo xtask test --full`"]
 fn simpler_rules_give_wrong_tokens() {
     for rule in [Rule::LargestToken, Rule::LargestTokenOrMore] {
         let checker = rule.checker().threads(2).spawn_bfs().join();

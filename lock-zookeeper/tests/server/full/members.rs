@@ -84,6 +84,7 @@ async fn survives(ensemble: &Ensemble, member: usize, pause: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: run `cargo xtask test --full`"]
 async fn a_lock_survives_a_killed_leader() {
     let ensemble = Ensemble::start(3);
     let leader = ensemble.leader();
@@ -91,6 +92,7 @@ async fn a_lock_survives_a_killed_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: run `cargo xtask test --full`"]
 async fn a_lock_survives_a_killed_follower() {
     let ensemble = Ensemble::start(3);
     let follower = (ensemble.leader() + 1) % 3;
@@ -98,6 +100,7 @@ async fn a_lock_survives_a_killed_follower() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: run `cargo xtask test --full`"]
 async fn a_lock_survives_a_stopped_follower() {
     let ensemble = Ensemble::start(3);
     let follower = (ensemble.leader() + 1) % 3;
@@ -105,6 +108,7 @@ async fn a_lock_survives_a_stopped_follower() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: run `cargo xtask test --full`"]
 async fn a_lock_survives_a_stopped_leader() {
     let ensemble = Ensemble::start(3);
     let leader = ensemble.leader();
@@ -114,6 +118,7 @@ async fn a_lock_survives_a_stopped_leader() {
 /// A server without a leader still answers reads, so the claim's node seems to exist. But the leader may have
 /// expired the session. Only a write proves that it has not.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: run `cargo xtask test --full`"]
 async fn a_server_without_its_leader_renews_nothing() {
     let ensemble = Ensemble::configured(3, "syncLimit=400\n");
     let leader = ensemble.leader();
@@ -141,6 +146,7 @@ async fn a_server_without_its_leader_renews_nothing() {
 
 /// A claim that a killed leader has granted is still found by its owner.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: run `cargo xtask test --full`"]
 async fn tokens_grow_from_leader_to_leader() {
     let ensemble = Ensemble::start(3);
     let backend = ensemble.backend().await;
@@ -175,6 +181,7 @@ async fn tokens_grow_from_leader_to_leader() {
 /// A server is stopped when it receives the request to create a node. It forwards the request after the claim
 /// was released on another server.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: run `cargo xtask test --full`"]
 async fn a_request_that_is_forwarded_after_the_release_has_no_effect() {
     let ensemble = Ensemble::start(3);
     let (backend, admin) = (ensemble.backend().await, ensemble.admin().await);

@@ -145,6 +145,7 @@ mod full {
     use super::*;
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn each_start_of_a_year_runs_once_with_a_frequent_schedule() {
         check_year(24, |line| (line.hours.len() > 2).then(|| Schedule::cron(line.cron).unwrap()));
     }
