@@ -23,39 +23,55 @@ use serde_json::Value;
 
 use crate::support::{Place, hold_at, polylock, shown, text};
 
-const LISTS: [(&str, &str); 4] = [
+const LISTS: [(&str, &str); 5] = [
     ("0.1.0", include_str!("0.1.0.txt")),
     ("0.1.1", include_str!("0.1.1.txt")),
     ("0.1.2", include_str!("0.1.2.txt")),
     ("0.1.3", include_str!("0.1.3.txt")),
+    ("0.1.4", include_str!("0.1.4.txt")),
 ];
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn the_flags_of_every_release_work() {
     run_commands("flags");
 }
 
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn the_exit_codes_of_every_release_are_kept() {
     run_commands("exit codes");
 }
 
 #[test]
 #[cfg_attr(any(not(target_os = "linux"), polylock_portable), ignore = "needs Linux")]
+#[cfg_attr(
+    all(target_os = "linux", not(polylock_portable)),
+    ignore = "needs a server: run `cargo xtask test`"
+)]
 fn the_json_fields_of_every_release_are_printed() {
     run_commands("json fields");
 }
 
 #[cfg(all(feature = "mysql", feature = "postgres"))]
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn schemas_are_printed_as_in_every_release() {
     run_commands("schema");
 }
 
 #[cfg(feature = "bench")]
 #[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 fn the_benchmark_works_as_in_every_release() {
     run_commands("bench");
+}
+
+#[cfg(feature = "conformance")]
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn the_conformance_suite_works_as_in_every_release() {
+    run_commands("conformance");
 }
 
 /// These workloads take many seconds, so their figures are read from the list and written again.
@@ -131,7 +147,7 @@ fn settings(url: &str) -> polylock::Result<String> {
 /// Runs the commands of this section of every list.
 fn run_commands(title: &str) {
     let mut commands = 0;
-    for (release, list) in LISTS {
+    for (release, list) in LISTS.into_iter().filter(|(_, list)| !section(list, title).is_empty()) {
         let (place, redis) = (Place::new(), Redis::start(&[]).unwrap());
         let _holder = hold_at(&place.url(), &place, "busy");
         let environment = section(list, "environment").join("\n");
