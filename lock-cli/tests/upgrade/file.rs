@@ -232,10 +232,11 @@ mod full {
         side_by_side::{
             check_histories, check_jobs, check_locks, check_shares, follows, waits_through_renewals,
         },
-        version::{V0_1_0, V0_1_1, V0_1_2, V0_1_3},
+        version::{V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, Version},
     };
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_1_runs_beside_this_version() {
         let directories = [empty_directory(), empty_directory()];
         let urls = directories.each_ref().map(url);
@@ -244,6 +245,7 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_2_runs_beside_this_version() {
         let directories = [empty_directory(), empty_directory()];
         let urls = directories.each_ref().map(url);
@@ -254,20 +256,32 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_3_runs_beside_this_version() {
+        check_everything(V0_1_3);
+    }
+
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn v0_1_4_runs_beside_this_version() {
+        check_everything(V0_1_4);
+    }
+
+    fn check_everything(release: Version) {
         let directories = [empty_directory(), empty_directory()];
         let urls = directories.each_ref().map(url);
-        check_locks(V0_1_3, &urls);
-        check_jobs(V0_1_3, &urls);
-        check_histories(V0_1_3, &urls[0]);
-        check_shares(V0_1_3, &urls[0]);
-        managed_jobs::check_side_by_side(V0_1_3, &urls[0]);
+        check_locks(release, &urls);
+        check_jobs(release, &urls);
+        check_histories(release, &urls[0]);
+        check_shares(release, &urls[0]);
+        managed_jobs::check_side_by_side(release, &urls[0]);
     }
 
     /// The leases are longer than a test waits.
     const READER: &[&str] = &["--shared", "--ttl=5m"];
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn a_writer_of_0_1_1_waits_for_the_last_reader() {
         for first_to_leave in [0, 1] {
             let directory = empty_directory();
@@ -288,6 +302,7 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn readers_wait_for_a_writer_of_0_1_1() {
         let directory = empty_directory();
         let lock = Lock::new(&url(&directory), FREE);
@@ -300,6 +315,7 @@ mod full {
 
     /// A run is killed when it is dropped.
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn a_writer_of_0_1_1_gets_the_lock_of_killed_readers() {
         let directory = empty_directory();
         let lock = Lock::new(&url(&directory), FREE);
@@ -326,6 +342,7 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn this_version_follows_0_1_0() {
         let directory = empty_directory();
         follows(&url(&directory), V0_1_0, Current);
@@ -333,6 +350,7 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_1_uses_a_converted_file_and_0_1_0_refuses_it() {
         let directory = empty_directory();
         let lock = Lock::new(&url(&directory), FREE);

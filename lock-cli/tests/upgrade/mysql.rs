@@ -162,16 +162,18 @@ mod full {
             check_histories, check_jobs, check_locks, check_readers, check_shares, follows,
             waits_through_renewals,
         },
-        version::{V0_1_0, V0_1_1, V0_1_2, V0_1_3},
+        version::{V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, Version},
     };
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn the_tables_of_all_releases_open_on_oracle() {
         let program = Mysql::find_oracle().expect("Oracle's mysqld is missing; set POLYLOCK_MYSQLD");
         check_samples(&Mysql::oracle(program, &[]).unwrap());
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_1_runs_beside_this_version() {
         let server = Mysql::mariadb(&["--max-connections=300"]).unwrap();
         let urls = urls(&server);
@@ -180,6 +182,7 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_2_runs_beside_this_version() {
         let server = Mysql::mariadb(&["--max-connections=300"]).unwrap();
         let urls = urls(&server);
@@ -190,17 +193,29 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_3_runs_beside_this_version() {
-        let server = Mysql::mariadb(&["--max-connections=300"]).unwrap();
-        let urls = urls(&server);
-        check_locks(V0_1_3, &urls);
-        check_jobs(V0_1_3, &urls);
-        check_histories(V0_1_3, &urls[0]);
-        check_shares(V0_1_3, &urls[0]);
-        managed_jobs::check_side_by_side(V0_1_3, &urls[0]);
+        check_everything(V0_1_3);
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn v0_1_4_runs_beside_this_version() {
+        check_everything(V0_1_4);
+    }
+
+    fn check_everything(release: Version) {
+        let server = Mysql::mariadb(&["--max-connections=300"]).unwrap();
+        let urls = urls(&server);
+        check_locks(release, &urls);
+        check_jobs(release, &urls);
+        check_histories(release, &urls[0]);
+        check_shares(release, &urls[0]);
+        managed_jobs::check_side_by_side(release, &urls[0]);
+    }
+
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn a_writer_of_0_1_1_takes_turns_with_readers() {
         let server = Mysql::mariadb(&[]).unwrap();
         let url = Database::new(&server, "app").url();
@@ -209,6 +224,7 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn this_version_follows_0_1_0() {
         let server = Mysql::mariadb(&[]).unwrap();
         for url in urls(&server) {
@@ -217,6 +233,7 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_0_keeps_its_lock_through_the_conversion_and_goes_on_beside_0_1_1() {
         let server = Mysql::mariadb(&[]).unwrap();
         let url = Database::new(&server, "app").url();

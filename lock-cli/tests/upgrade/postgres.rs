@@ -1,6 +1,9 @@
 //! A sample is a dump of the schema, with its functions and rows.
 
+use std::time::Duration;
+
 use lock_conformance::{Server, servers::Postgres};
+use polylock::blocking::{self, GuardExt};
 
 use crate::{
     managed_jobs,
@@ -23,6 +26,24 @@ fn the_schema_of_0_1_2_opens() {
 #[test]
 fn the_schema_of_0_1_3_opens() {
     managed_jobs::check_sample(&url(&opens_with_shares_and_history("0.1.3/postgres.sql")));
+}
+
+#[test]
+fn the_schema_of_0_1_4_opens() {
+    let server = opens_with_shares_and_history("0.1.4/postgres.sql");
+    managed_jobs::check_sample(&url(&server));
+    check_copied_record(&url(&server)).unwrap();
+}
+
+/// Checks that a second copy updates the record that the release has copied, instead of reporting a conflict.
+fn check_copied_record(url: &str) -> polylock::Result<()> {
+    let source = blocking::connect("memory:?ttl=1h&request_timeout=1h")?.lock("cursor")?;
+    source.acquire()?.blocking_write_record("second")?;
+    let target = blocking::connect(&format!("{url}&request_timeout=1m"))?;
+    assert_eq!(target.lock("cursor")?.read_record()?.unwrap().value, b"first");
+    source.copy_to(&target, Duration::from_mins(1))?;
+    assert_eq!(target.lock("cursor")?.read_record()?.unwrap().value, b"second");
+    Ok(())
 }
 
 fn opens_with_shares_and_history(file: &str) -> Postgres {
@@ -67,10 +88,11 @@ mod full {
         lock::Lock,
         sample::FREE,
         side_by_side::{check_histories, check_jobs, check_locks, check_readers, check_shares},
-        version::{V0_1_1, V0_1_2, V0_1_3},
+        version::{V0_1_1, V0_1_2, V0_1_3, V0_1_4, Version},
     };
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_1_runs_beside_this_version() {
         let server = Postgres::start(&["max_connections=300"]).unwrap();
         let urls = urls(&server);
@@ -79,6 +101,7 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_2_runs_beside_this_version() {
         let server = Postgres::start(&["max_connections=300"]).unwrap();
         let urls = urls(&server);
@@ -89,17 +112,29 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_3_runs_beside_this_version() {
-        let server = Postgres::start(&["max_connections=300"]).unwrap();
-        let urls = urls(&server);
-        check_locks(V0_1_3, &urls);
-        check_jobs(V0_1_3, &urls);
-        check_histories(V0_1_3, &urls[0]);
-        check_shares(V0_1_3, &urls[0]);
-        managed_jobs::check_side_by_side(V0_1_3, &urls[0]);
+        check_everything(V0_1_3);
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn v0_1_4_runs_beside_this_version() {
+        check_everything(V0_1_4);
+    }
+
+    fn check_everything(release: Version) {
+        let server = Postgres::start(&["max_connections=300"]).unwrap();
+        let urls = urls(&server);
+        check_locks(release, &urls);
+        check_jobs(release, &urls);
+        check_histories(release, &urls[0]);
+        check_shares(release, &urls[0]);
+        managed_jobs::check_side_by_side(release, &urls[0]);
+    }
+
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn a_writer_of_0_1_1_takes_turns_with_readers() {
         let server = Postgres::start(&[]).unwrap();
         let url = url(&server);

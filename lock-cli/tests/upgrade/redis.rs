@@ -63,10 +63,11 @@ mod full {
         side_by_side::{
             check_histories, check_jobs, check_locks, check_periods, check_shares, excludes, follows,
         },
-        version::{V0_1_0, V0_1_1, V0_1_2, V0_1_3},
+        version::{V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, Version},
     };
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_1_runs_beside_this_version() {
         let server = Redis::start(&[]).unwrap();
         check_locks(V0_1_1, &urls(&server));
@@ -74,6 +75,7 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_2_runs_beside_this_version() {
         let server = Redis::start(&[]).unwrap();
         let urls = urls(&server);
@@ -84,32 +86,53 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_3_runs_beside_this_version() {
-        let server = Redis::start(&[]).unwrap();
-        let urls = urls(&server);
-        check_locks(V0_1_3, &urls);
-        check_jobs(V0_1_3, &urls);
-        check_histories(V0_1_3, &urls[0]);
-        check_shares(V0_1_3, &urls[0]);
-        managed_jobs::check_side_by_side(V0_1_3, &urls[0]);
+        check_everything(V0_1_3);
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn v0_1_4_runs_beside_this_version() {
+        check_everything(V0_1_4);
+    }
+
+    fn check_everything(release: Version) {
+        let server = Redis::start(&[]).unwrap();
+        let urls = urls(&server);
+        check_locks(release, &urls);
+        check_jobs(release, &urls);
+        check_histories(release, &urls[0]);
+        check_shares(release, &urls[0]);
+        managed_jobs::check_side_by_side(release, &urls[0]);
+    }
+
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_1_shares_periods_with_this_version_in_every_time_zone() {
         check_periods(V0_1_1, &Redis::start(&[]).unwrap().url(None));
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_2_shares_periods_with_this_version_in_every_time_zone() {
         check_periods(V0_1_2, &Redis::start(&[]).unwrap().url(None));
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_3_shares_periods_with_this_version_in_every_time_zone() {
         check_periods(V0_1_3, &Redis::start(&[]).unwrap().url(None));
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn v0_1_4_shares_periods_with_this_version_in_every_time_zone() {
+        check_periods(V0_1_4, &Redis::start(&[]).unwrap().url(None));
+    }
+
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn this_version_follows_0_1_0() {
         let server = Redis::start(&[]).unwrap();
         for url in urls(&server) {

@@ -57,10 +57,14 @@ mod full {
     use crate::{
         managed_jobs,
         side_by_side::{check_histories, check_jobs, check_locks, check_shares, excludes, follows},
-        version::{V0_1_0, V0_1_1, V0_1_2, V0_1_3, Version::Current},
+        version::{
+            V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4,
+            Version::{self, Current},
+        },
     };
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_1_runs_beside_this_version() {
         let server = ZooKeeper::start().unwrap();
         check_locks(V0_1_1, &urls(&server));
@@ -68,6 +72,7 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_2_runs_beside_this_version() {
         let server = ZooKeeper::start().unwrap();
         let urls = urls(&server);
@@ -78,17 +83,29 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_3_runs_beside_this_version() {
-        let server = ZooKeeper::start().unwrap();
-        let urls = urls(&server);
-        check_locks(V0_1_3, &urls);
-        check_jobs(V0_1_3, &urls);
-        check_histories(V0_1_3, &urls[0]);
-        check_shares(V0_1_3, &urls[0]);
-        managed_jobs::check_side_by_side(V0_1_3, &urls[0]);
+        check_everything(V0_1_3);
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn v0_1_4_runs_beside_this_version() {
+        check_everything(V0_1_4);
+    }
+
+    fn check_everything(release: Version) {
+        let server = ZooKeeper::start().unwrap();
+        let urls = urls(&server);
+        check_locks(release, &urls);
+        check_jobs(release, &urls);
+        check_histories(release, &urls[0]);
+        check_shares(release, &urls[0]);
+        managed_jobs::check_side_by_side(release, &urls[0]);
+    }
+
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn this_version_follows_0_1_0() {
         let server = ZooKeeper::start().unwrap();
         for url in urls(&server) {

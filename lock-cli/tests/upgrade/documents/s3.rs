@@ -50,10 +50,11 @@ mod full {
     use super::*;
     use crate::{
         side_by_side::{check_histories, check_jobs, check_locks},
-        version::{V0_1_2, V0_1_3},
+        version::{V0_1_2, V0_1_3, V0_1_4, Version},
     };
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_2_runs_beside_this_version() {
         let server = Minio::start().unwrap();
         let urls = [url(&server, ""), url(&server, "/app/locks")];
@@ -63,12 +64,23 @@ mod full {
     }
 
     #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_3_runs_beside_this_version() {
+        check_everything(V0_1_3);
+    }
+
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn v0_1_4_runs_beside_this_version() {
+        check_everything(V0_1_4);
+    }
+
+    fn check_everything(release: Version) {
         let server = Minio::start().unwrap();
         let urls = [url(&server, ""), url(&server, "/app/locks")];
-        check_locks(V0_1_3, &urls);
-        check_jobs(V0_1_3, &urls);
-        check_histories(V0_1_3, &urls[0]);
-        managed_jobs::check_side_by_side(V0_1_3, &urls[0]);
+        check_locks(release, &urls);
+        check_jobs(release, &urls);
+        check_histories(release, &urls[0]);
+        managed_jobs::check_side_by_side(release, &urls[0]);
     }
 }
