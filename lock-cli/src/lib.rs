@@ -89,7 +89,7 @@ fn act(args: Args) -> Result<Exit, Failure> {
 /// Sends the events of the library and of this command to stderr, as far as `-v` asks for them.
 ///
 /// A warning about the URL is always shown, because it can mean that clients do not exclude each other. So is one
-/// about a job that is left out, or missing from the list of jobs.
+/// about a job that is left out, or missing from the list of jobs, and one about new tables that can stop replication.
 fn start_logging(verbose: u8, always_warn: bool) {
     use tracing::level_filters::LevelFilter;
     use tracing_subscriber::{filter::Targets, fmt, prelude::*};
@@ -100,7 +100,8 @@ fn start_logging(verbose: u8, always_warn: bool) {
         2 => LevelFilter::DEBUG,
         _ => LevelFilter::TRACE,
     };
-    let always = ["polylock::url", "polylock::jobs"].map(|target| (target, LevelFilter::WARN));
+    let always =
+        ["polylock::url", "polylock::jobs", "polylock::schema"].map(|target| (target, LevelFilter::WARN));
     let shown = Targets::new().with_default(level).with_targets(always);
     tracing_subscriber::registry()
         .with(fmt::layer().with_writer(|| stderr::Events).with_ansi(false))

@@ -2,6 +2,7 @@
 
 mod backend;
 mod catalog;
+mod check;
 mod connection;
 mod connector;
 mod dialect;
@@ -20,6 +21,7 @@ mod pending_acquires;
 mod pool;
 mod prepared;
 mod probe;
+mod publications;
 mod replication;
 mod requests;
 mod schema;
@@ -38,6 +40,12 @@ pub use backend::PostgresBackend;
 pub use fence::Fence;
 pub use options::PostgresOptions;
 pub use scratch::scratch;
+
+/// What polylock's own crates share. This is not part of the API.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::check::prepare_check;
+}
 
 /// Connects to `postgres://` and `postgresql://` URLs, and to those with the schemes of Django, Rails and SQLAlchemy.
 pub const DRIVER: Driver = Driver {

@@ -3,6 +3,9 @@ use lock_core::{Error, Name, Result};
 /// The comment of the table of locks. A client refuses a table that has another one.
 pub(crate) const FORMAT: &str = "polylock, format 1";
 
+/// The name of a temporary schema consists of this prefix and 16 hexadecimal digits.
+pub(crate) const SCRATCH: &str = "polylock_scratch_";
+
 const DEFAULT: &str = "polylock";
 
 /// The files that create the tables, functions and procedures, in order.
@@ -45,6 +48,13 @@ impl Schema {
     /// The name, which needs no escaping inside quotes.
     pub(crate) fn name(&self) -> &str {
         &self.0
+    }
+
+    /// Returns `true` for the temporary schema of a test or benchmark.
+    pub(crate) fn is_scratch(&self) -> bool {
+        self.0
+            .strip_prefix(SCRATCH)
+            .is_some_and(|id| id.len() == 16 && id.bytes().all(|b| b.is_ascii_hexdigit()))
     }
 
     /// The name as it appears in statements.

@@ -9,17 +9,21 @@ use crate::{
     PostgresOptions,
     connector::Connector,
     error::{Failure, name_product, unexpected_answer},
+    schema::SCRATCH,
     sql_text::{on_one_line, on_primary},
 };
 
 /// Chooses a new schema as a temporary [`Scratch`] namespace. The user needs `CREATE` on the database.
+///
+/// Connecting to the namespace fails with `Unsupported` if a publication would include its tables, because they would
+/// stop the replication to every subscriber.
 ///
 /// # Errors
 ///
 /// Returns `InvalidInput` if the URL is invalid.
 pub fn scratch(url: &str) -> Result<Scratch> {
     Scratch::new(&crate::DRIVER, url, |url, id| {
-        url.set_option("schema", &format!("polylock_scratch_{id}"));
+        url.set_option("schema", &format!("{SCRATCH}{id}"));
         PostgresOptions::from_url(url.clone()).map(ScratchSchema)
     })
 }

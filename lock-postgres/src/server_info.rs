@@ -13,6 +13,7 @@ use crate::{
     catalog::Catalog,
     connector::Connector,
     keys::Key,
+    publications::{Publication, unless_denied},
     schema::Schema,
     sql_text::{on_one_line, on_primary, text, with_literals},
 };
@@ -51,6 +52,8 @@ async fn findings(connection: &mut PgConnection, schema: &Schema) -> sqlx::Resul
     });
     let mut findings = findings.collect::<sqlx::Result<Vec<_>>>()?;
     findings.extend(schema_damage(&Catalog::read(connection, schema).await?, schema));
+    let publication = unless_denied(Publication::find(connection, schema).await)?;
+    findings.extend(publication.as_ref().map(Publication::finding));
     let limits = on_primary(&on_one_line(include_str!("statements/connection_limits.sql")));
     for row in sqlx::raw_sql(limits).fetch_all(&mut *connection).await? {
         findings.extend(few_connections(

@@ -15,6 +15,7 @@ use crate::{
     pool::Pools,
     prepared::Prepared,
     probe::Probe,
+    publications::Publication,
     schema::{FORMAT, Schema},
     sql_text::on_primary,
     statements::Statements,
@@ -102,13 +103,37 @@ pub(crate) async fn create(
     schema: &Schema,
     keys: &[Key],
 ) -> Result<Catalog> {
+    // No subscriber can have been prepared for a schema with a random name.
+    let if_published = if schema.is_scratch() { IfPublished::Refuse } else { IfPublished::Warn };
+    create_with(connection, connector, schema, keys, if_published).await
+}
+
+/// What to do if a [`Publication`] includes the new tables.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum IfPublished {
+    Warn,
+    Refuse,
+}
+
+/// Like [`create`], but the caller decides what happens to published tables.
+pub(crate) async fn create_with(
+    connection: &mut PgConnection,
+    connector: &Connector,
+    schema: &Schema,
+    keys: &[Key],
+    if_published: IfPublished,
+) -> Result<Catalog> {
+    if if_published == IfPublished::Refuse {
+        refuse_publication(connection, connector, schema).await?;
+    }
     // The end of the transaction also ends the advisory lock.
     let begin = format!(
         "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL client_min_messages = warning; SET LOCAL lock_timeout TO DEFAULT; \
          SELECT pg_advisory_xact_lock({CREATION})"
     );
     let purpose = "creating the schema";
-    connector.step(purpose, sqlx::raw_sql(AssertSqlSafe(begin)).execute(&mut *connection)).await?;
+    let begun = connector.step(purpose, sqlx::raw_sql(AssertSqlSafe(begin)).execute(&mut *connection)).await;
+    begun.map_err(|error| explain_statement_mode(error, schema))?;
     let catalog = connector.step(purpose, Catalog::read(connection, schema)).await?;
     let statements = missing(connector, schema, &catalog, keys)?;
     if !statements.is_empty() && connector.step(purpose, is_being_restored(connection)).await? {
@@ -120,13 +145,49 @@ pub(crate) async fn create(
     }
     // After an error, the transaction answers no more questions.
     let remedy = connector.step(purpose, remedy(connection, schema, &catalog)).await?;
-    let statements = on_primary(&(statements + "COMMIT"));
-    match connector.step(purpose, sqlx::raw_sql(statements).execute(connection)).await {
-        Err(error) if error.kind() == ErrorKind::Denied => {
-            Err(Error::new(error.kind(), format!("{error}; {remedy}")))
-        }
-        outcome => outcome.map(|_| catalog),
+    let commit = if if_published == IfPublished::Warn { "COMMIT" } else { "" };
+    let creating = sqlx::raw_sql(on_primary(&format!("{statements}{commit}"))).execute(&mut *connection);
+    connector.step(purpose, creating).await.map_err(|error| match error.kind() {
+        ErrorKind::Denied => Error::new(error.kind(), format!("{error}; {remedy}")),
+        _ => error,
+    })?;
+    if if_published == IfPublished::Refuse {
+        // An event trigger may have added the new tables to a publication.
+        refuse_publication(connection, connector, schema).await?;
+        connector.step(purpose, sqlx::raw_sql("COMMIT").execute(connection)).await?;
+    } else if !statements.is_empty()
+        && let Ok(Some(publication)) = connector.step(purpose, Publication::find(connection, schema)).await
+    {
+        publication.warn();
     }
+    Ok(catalog)
+}
+
+/// Fails with `Unsupported` if the schema's tables are published, or would be.
+pub(crate) async fn refuse_publication(
+    connection: &mut PgConnection,
+    connector: &Connector,
+    schema: &Schema,
+) -> Result<()> {
+    let found = connector.step("reading the publications", Publication::find(connection, schema)).await?;
+    found.map_or(Ok(()), |publication| Err(publication.refusal()))
+}
+
+/// PgBouncer uses one code for all its errors, so only the text shows that it allows no transactions.
+fn explain_statement_mode(error: Error, schema: &Schema) -> Error {
+    if !error.to_string().contains("statement pooling") {
+        return error;
+    }
+    let remedy = if schema.is_scratch() {
+        "connect to the server itself, or to a pool in transaction mode"
+    } else {
+        "run the SQL from `polylock schema` (in a program: `PostgresOptions::migration`) once, and locks will work \
+         through this pooler"
+    };
+    let text = format!(
+        "polylock needs a transaction to create its tables, which a pooler in statement mode does not allow; {remedy}"
+    );
+    Error::new(error.kind(), text)
 }
 
 /// Returns the statements that create what is missing.
@@ -181,12 +242,11 @@ async fn remedy(connection: &mut PgConnection, schema: &Schema, catalog: &Catalo
     } else {
         format!("CREATE ON DATABASE {database}")
     };
-    Ok(format!(
-        "to create the tables, the user needs `GRANT {right} TO {user}`. Or let the database's owner {migrate}"
-    ))
+    let grant = format!("to create the tables, the user needs `GRANT {right} TO {user}`");
+    Ok(if schema.is_scratch() { grant } else { format!("{grant}. Or let the database's owner {migrate}") })
 }
 
-fn check_version(number: Option<u32>) -> Result<()> {
+pub(crate) fn check_version(number: Option<u32>) -> Result<()> {
     let Some(version) = number.map(|number| number / 10_000).filter(|version| *version < OLDEST_VERSION)
     else {
         return Ok(());

@@ -26,6 +26,10 @@ impl Clients {
     /// Connects one more client.
     pub(super) async fn connect(&mut self) -> Result<(Locks, Arc<dyn Backend>)> {
         let Location { driver, url, options, .. } = self.location.clone();
+        #[cfg(feature = "postgres")]
+        if driver.name == "postgres" && self.all.is_empty() {
+            polylock::backend::postgres::__private::prepare_check(url.clone()).await?;
+        }
         let backend: Arc<dyn Backend> = (driver.connect)(url).await?.into();
         let locks = Locks::with_options(backend.clone(), options.with_grace(self.grace()))?;
         self.all.push(locks.clone());

@@ -1,0 +1,62 @@
+//! Keeps `polylock check` from stopping a database's logical replication.
+
+use lock_core::{Error, ErrorKind, Result, backend::Url};
+use sqlx::{Connection, PgConnection};
+
+use crate::{
+    PostgresOptions,
+    catalog::Catalog,
+    connector::Connector,
+    error::name_product,
+    keys::Key,
+    publications::subscription,
+    schema::Schema,
+    setup::{IfPublished, check_version, create_with, refuse_publication},
+};
+
+/// Creates the schema if it is missing, unless a check would then disturb logical replication.
+///
+/// # Errors
+///
+/// `Unsupported` if new tables would be published, or if a subscription fills the existing ones. The other errors are
+/// those of [`PostgresBackend::connect`](crate::PostgresBackend::connect).
+///
+/// # Cancel safety
+///
+/// Dropping the future closes the connection. The schema may have been created.
+pub async fn prepare_check(url: Url) -> Result<()> {
+    let options = PostgresOptions::from_url(url)?;
+    let prepared = async {
+        let connector = Connector::new(&options).await?;
+        let (mut connection, _) = connector.connect_own().await?;
+        let prepared = prepare(&mut connection, &connector, &options.schema).await;
+        let prepared = name_product(prepared, &mut connection, options.sql.login.connect_timeout).await;
+        let _ = connection.close().await;
+        prepared
+    };
+    prepared.await.map_err(|error| options.sql.login.redact(error))
+}
+
+async fn prepare(connection: &mut PgConnection, connector: &Connector, schema: &Schema) -> Result<()> {
+    check_version(connection.server_version_num())?;
+    let catalog = connector.step("reading the schema", Catalog::read(connection, schema)).await?;
+    if catalog.format.is_none() {
+        return create_with(connection, connector, schema, Key::FOR_LOCKS, IfPublished::Refuse)
+            .await
+            .map(drop);
+    }
+    // The first request that needs a missing table would create it.
+    if !Key::FOR_LOCKS.iter().chain(Key::FOR_RECORDS).all(|key| catalog.owns(key.table)) {
+        refuse_publication(connection, connector, schema).await?;
+    }
+    let Some(name) = connector.step("reading the subscriptions", subscription(connection, schema)).await?
+    else {
+        return Ok(());
+    };
+    let text = format!(
+        "the subscription {name:?} copies locks into the schema {}, and a lock that is taken here can stop it with a \
+         duplicate key; connect to the publisher, or set another `schema` in the URL",
+        schema.quoted()
+    );
+    Err(Error::new(ErrorKind::Unsupported, text))
+}
