@@ -8,7 +8,11 @@ use sqlx::AssertSqlSafe;
 
 use crate::{
     MysqlOptions,
-    connection::{connector::Connector, error::Failure},
+    connection::{
+        connector::Connector,
+        error::{Failure, read_only},
+    },
+    schema::catalog::is_read_only,
     server_info::risks::connection_limits,
     statements::table::Table,
 };
@@ -49,9 +53,17 @@ impl Namespace for Tables {
             [table.locks().to_owned(), table.queues(), table.shares(), table.records(), table.fences()];
         let statement = AssertSqlSafe(format!("DROP TABLE IF EXISTS `{}`", names.join("`, `")));
         let mut connection = connector.connect().await.map_err(|error| self.login.redact(error))?;
-        let dropped = sqlx::raw_sql(statement).execute(&mut *connection).await;
+        let dropping = async {
+            // Even if it finds no table, an administrator's DROP adds a transaction to a replica's binary log. The replica
+            // then differs from its primary, which can stop its replication.
+            if is_read_only(&mut connection).await? {
+                return Err(read_only(connector.server()).into());
+            }
+            sqlx::raw_sql(statement).execute(&mut *connection).await.map_err(Failure::from)
+        };
+        let dropped = dropping.await;
         connector.close(connection).await;
-        dropped.map(|_| None).map_err(|error| Failure::from(error).into_error(connector.server()))
+        dropped.map(|_| None).map_err(|failure| failure.into_error(connector.server()))
     }
 
     async fn free_connections(&self) -> Result<Option<u32>> {
