@@ -1,6 +1,7 @@
 //! Runs the suite on a server that it has not started, and that others may be using.
 
 mod budget;
+mod denial;
 mod interrupt;
 mod junit;
 mod namespaces;
@@ -13,7 +14,10 @@ mod tests;
 use std::{
     fmt,
     panic::resume_unwind,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     thread,
     time::{Duration, Instant},
 };
@@ -110,6 +114,12 @@ impl RunningServer {
         // The caller may be an async test, on whose thread no other runtime can run.
         thread::scope(|scope| scope.spawn(|| self.test_and_clean_up(stop, progress)).join())
             .unwrap_or_else(|panic| resume_unwind(panic))
+            .map_err(|error| match error.kind() {
+                ErrorKind::Denied => {
+                    Error::new(error.kind(), format!("the server could not be tested: {error}"))
+                }
+                _ => error,
+            })
     }
 
     fn test_and_clean_up(
@@ -124,15 +134,16 @@ impl RunningServer {
         let budget =
             Budget::new(unused.driver(), runtime.block_on(unused.free_connections())?, self.connections)?;
         // Nothing is written to a server from which it could not be removed.
-        runtime.block_on(unused.remove()).map_err(|error| {
-            Error::new(
-                error.kind(),
-                format!("the suite did not start, because a trial of its cleanup failed: {error}"),
-            )
-        })?;
+        runtime.block_on(unused.remove()).map_err(namespaces::failed_trial)?;
 
         let namespaces = Namespaces::new(&self.url, self.scratch, progress);
-        let run = Run { runtime: &runtime, namespaces: &namespaces, stop: stop.child_token(), progress };
+        let run = Run {
+            runtime: &runtime,
+            namespaces: &namespaces,
+            stop: stop.child_token(),
+            was_denied: AtomicBool::new(false),
+            progress,
+        };
         let tested = run.all_cases(self, budget);
         let (notes, errors) = runtime.block_on(namespaces.remove_all());
         errors.iter().for_each(|error| progress(error));
@@ -155,14 +166,17 @@ struct Run<'a> {
     runtime: &'a Runtime,
     namespaces: &'a Namespaces<'a>,
     stop: CancellationToken,
+    /// Whether a case could not be tested for lack of a permission.
+    was_denied: AtomicBool,
     progress: &'a (dyn Fn(&str) + Sync),
 }
 
 impl Run<'_> {
     fn all_cases(&self, settings: &RunningServer, budget: Budget) -> Result<Report> {
         let shared = self.runtime.block_on(self.namespaces.create())?;
-        let target = Arc::new(self.runtime.block_on(Target::examine(shared, settings.ttl))?);
+        let target = self.runtime.block_on(Target::examine(shared, settings.ttl))?;
         let selected = selection::select(&target, &settings.filter)?;
+        self.runtime.block_on(target.shared.try_removal())?;
         let mut report = Report::new(&target.title);
         (self.progress)(&format!("testing {} with a ttl of {:.1?}, {budget}", target.title, target.ttl));
 
@@ -190,13 +204,16 @@ impl Run<'_> {
         report.cases.sort_by(|a, b| (a.law, &a.name).cmp(&(b.law, &b.name)));
         if self.stop.is_cancelled() {
             report.errors.push("the run was stopped before all cases had ended".into());
+        } else if self.was_denied.load(Relaxed) {
+            report.errors.push(report::DENIED.into());
+            report.notes.extend_from_slice(&target.missing_permissions);
         } else if report.cases.iter().all(|case| matches!(case.verdict, Verdict::Untested(_))) {
             report.errors.push("none of the cases could be tested".into());
         }
         Ok(report)
     }
 
-    fn one_case(&self, target: &Arc<Target>, Selected { case, obstacle, .. }: &Selected) -> Verdict {
+    fn one_case(&self, target: &Target, Selected { case, obstacle, .. }: &Selected) -> Verdict {
         if let Some(obstacle) = obstacle {
             return Verdict::Untested(obstacle.clone());
         }
@@ -209,8 +226,13 @@ impl Run<'_> {
             Ok(own) => own.unwrap_or_else(|| target.shared.clone()),
             Err(error) => return self.give_up(&error),
         };
+        let target = Arc::new(target.for_one_case());
         let test = Test::new(target.clone(), Arc::new(namespace), case.name, false, Arc::default());
         let verdict = play(case, test.limited(budget::BACKENDS_PER_CASE, target.long_lease), &self.stop);
+        if let (Verdict::Failed(_), Some(error)) = (&verdict, target.denial.error()) {
+            self.was_denied.store(true, Relaxed);
+            return Verdict::Untested(format!("the user lacks a permission: {error}"));
+        }
         // A server that has gone away has broken no law, and every further case would wait for it.
         if matches!(verdict, Verdict::Failed(_))
             && let Err(error) = self.runtime.block_on(target.shared.visit())

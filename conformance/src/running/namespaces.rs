@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use lock_core::{
-    Options, Result,
+    Error, Options, Result,
     backend::{Backend, Driver, Mutex, Scratch, Url},
 };
 use tokio::time::timeout;
@@ -62,6 +62,16 @@ impl Namespace {
         self.0.driver()
     }
 
+    /// Tests the permission to delete, on the servers that check it only if there is something to delete. Call this
+    /// after the first lock, so that little stays behind if it fails.
+    pub(super) async fn try_removal(&self) -> Result<()> {
+        if matches!(self.driver().name, "kubernetes" | "s3" | "zookeeper") {
+            self.0.remove().await.map_err(failed_trial)?;
+            self.visit().await?;
+        }
+        Ok(())
+    }
+
     /// Connects and disconnects. It makes a second attempt in case the machine was busy.
     pub(super) async fn visit(&self) -> Result<()> {
         let url = self.url(None);
@@ -78,6 +88,13 @@ impl Server for Namespace {
     fn url(&self, _link: Option<SocketAddr>) -> String {
         budget::url_of(&self.0)
     }
+}
+
+pub(super) fn failed_trial(error: Error) -> Error {
+    Error::new(
+        error.kind(),
+        format!("the suite did not start, because a trial of its cleanup failed: {error}"),
+    )
 }
 
 /// Connects without the URL's options for the engine, such as `ttl`, because each case sets its own.

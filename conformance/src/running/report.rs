@@ -5,6 +5,8 @@ use crate::{
     play::{Verdict, explain},
 };
 
+pub(super) const DENIED: &str = "some cases could not be tested, because the user lacks a permission";
+
 /// The result of the suite on a [`RunningServer`](crate::RunningServer).
 ///
 /// `Display` lists each law as passed, failed or not tested, and explains every failure.
@@ -29,9 +31,18 @@ pub(super) struct CaseResult {
 
 impl Report {
     /// Returns `true` if the suite ran to its end, at least one case passed, none failed, and the cleanup succeeded.
+    /// A run in which a case lacked a permission is incomplete, so this returns `false` for it.
     #[must_use]
     pub fn is_ok(&self) -> bool {
         self.errors.is_empty() && Counts::of(&self.cases).failed == 0
+    }
+
+    /// Returns `true` if nothing went wrong except for missing permissions. This method exists for the exit code of
+    /// `polylock conformance` and is not part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lacks_only_permissions(&self) -> bool {
+        self.errors == [DENIED] && Counts::of(&self.cases).failed == 0
     }
 
     pub(super) fn new(server: &str) -> Self {
@@ -54,8 +65,14 @@ impl fmt::Display for Report {
         self.notes.iter().try_for_each(|note| writeln!(f, "note: {}", printable(note)))?;
         self.errors.iter().try_for_each(|error| writeln!(f, "error: {}", printable(error)))?;
         let Counts { passed, failed, untested } = Counts::of(&self.cases);
-        let (server, result) =
-            (printable(&self.server), if self.is_ok() { "passed" } else { "did not pass" });
+        let server = printable(&self.server);
+        let result = if self.is_ok() {
+            "passed"
+        } else if self.lacks_only_permissions() {
+            "could not be tested completely"
+        } else {
+            "did not pass"
+        };
         write!(f, "{server} {result}. Cases: {passed} passed, {failed} failed, {untested} not tested.")
     }
 }

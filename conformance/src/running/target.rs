@@ -15,7 +15,10 @@ use lock_core::{
 use lock_document::testing::find_store;
 use tokio::time::timeout;
 
-use super::namespaces::{Namespace, close, connect};
+use super::{
+    denial::{Denial, missing_permissions},
+    namespaces::{Namespace, close, connect},
+};
 use crate::{Fixture, Need, Server, Test, raw_client::SLACK};
 
 /// The ttls with which the cases work.
@@ -29,7 +32,7 @@ const LONG_ON_A_QUORUM: Duration = Duration::from_secs(50);
 
 const QUORUM: &str = "redis-quorum";
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Target {
     /// The product and its version.
     pub(super) title: String,
@@ -38,6 +41,8 @@ pub(super) struct Target {
     pub(super) ttl: Duration,
     pub(super) long_lease: Duration,
     pub(super) has_store: bool,
+    pub(super) missing_permissions: Vec<String>,
+    pub(super) denial: Denial,
     name: &'static str,
     guarantees: Guarantees,
 }
@@ -52,18 +57,31 @@ impl Target {
         })?
     }
 
+    /// Returns a copy that notes the denied requests of one case.
+    pub(super) fn for_one_case(&self) -> Self {
+        Self { denial: Denial::default(), ..self.clone() }
+    }
+
     async fn ask(backend: &dyn Backend, shared: Namespace, ttl: Option<Duration>) -> Result<Self> {
         let is_quorum = Url::parse(&shared.url(None))?.scheme().ends_with("-quorum");
         let (name, long_lease) =
             if is_quorum { (QUORUM, LONG_ON_A_QUORUM) } else { (shared.driver().name, Test::LONG) };
         let claim =
             || Ok::<_, Error>(Claim::new(Name::new("probe")?, Owner::random()?, long_lease.mul_f64(1.1)));
+        let info = backend.server_info().await?;
+        let missing_permissions = missing_permissions(&info);
+        let explain = |error: Error| match error.kind() {
+            ErrorKind::Denied if !missing_permissions.is_empty() => {
+                Error::new(error.kind(), format!("{error}; {}", missing_permissions.join("; ")))
+            }
+            _ => error,
+        };
         // If locks do not work at all, one error says more than a failure of every case.
         let mut times = [Duration::ZERO; 5];
         for time in &mut times {
             let (claim, start) = (claim()?, Instant::now());
-            backend.acquire(&claim).await?;
-            backend.release(&claim).await?;
+            backend.acquire(&claim).await.map_err(explain)?;
+            backend.release(&claim).await.map_err(explain)?;
             *time = start.elapsed();
         }
         times.sort();
@@ -72,8 +90,18 @@ impl Target {
         let shortest = if has_store { 2 * TTL } else { TTL };
         let ttl = ttl.unwrap_or_else(|| (15 * times[2]).clamp(shortest, *TTLS.end()));
         let guarantees = backend.guarantees();
-        let title = backend.server_info().await?.version.unwrap_or_else(|| guarantees.backend.into());
-        Ok(Self { title, shared, ttl, long_lease, has_store, name, guarantees })
+        let title = info.version.unwrap_or_else(|| guarantees.backend.into());
+        Ok(Self {
+            title,
+            shared,
+            ttl,
+            long_lease,
+            has_store,
+            missing_permissions,
+            denial: Denial::default(),
+            name,
+            guarantees,
+        })
     }
 }
 
@@ -101,6 +129,6 @@ impl Fixture for Target {
     }
 
     async fn connect(&self, url: &str) -> Result<Box<dyn Backend>> {
-        connect(self.shared.driver(), url).await
+        self.denial.watch(connect(self.shared.driver(), url).await)
     }
 }

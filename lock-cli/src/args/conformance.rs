@@ -17,7 +17,7 @@ The suite works under a unique prefix or in tables of its own, and removes them 
 Ctrl-C. It never restarts, flushes or reconfigures the server. It needs a build with the feature `conformance`.
 
 Exit codes: 0 if the server passed; 1 if a case or the cleanup failed; 64 if an argument is invalid or the server is not \
-supported; 69 if the server cannot be reached, refuses the user or has too few free connections.")]
+supported; 69 if the server cannot be reached or has too few free connections, or if the user lacks a permission.")]
 pub(crate) struct Conformance {
     /// URL of the server; other users can read arguments, so put a URL with a password into a file
     #[arg(required_unless_present = "url_file", conflicts_with = "url_file")]

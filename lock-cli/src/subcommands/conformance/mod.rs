@@ -61,6 +61,12 @@ async fn run(suite: RunningServer) -> Result<(Report, Exit), Failure> {
         }
     };
     let report = ended.map_err(|error| Failure::internal("the suite crashed", &error.into()))??;
-    let finished = Exit::Code(if report.is_ok() { 0 } else { exit::NO });
+    let finished = Exit::Code(if report.is_ok() {
+        0
+    } else if report.lacks_only_permissions() {
+        exit::UNAVAILABLE
+    } else {
+        exit::NO
+    });
     Ok((report, interrupted.unwrap_or(finished)))
 }
