@@ -18,6 +18,28 @@ impl Failure {
     }
 }
 
+/// Returns `true` if a server has refused a request for lack of a permission. The errors of child processes and of
+/// libraries in other languages arrive only as text.
+pub(crate) fn is_denial(text: &str) -> bool {
+    const WORDINGS: [&str; 8] = [
+        // Redis
+        "no permissions to",
+        "the user executing the script can't",
+        "acl failure in script",
+        // etcd and PostgreSQL
+        "etcdserver: permission denied",
+        "permission denied for",
+        // MySQL
+        "command denied",
+        // Kubernetes
+        "is forbidden: user",
+        // S3
+        "accessdenied",
+    ];
+    let text = text.to_lowercase();
+    WORDINGS.iter().any(|wording| text.contains(wording))
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)

@@ -29,6 +29,7 @@ mod servers;
 #[doc(hidden)]
 pub mod suite;
 mod target;
+mod trial;
 mod worker;
 mod workload;
 

@@ -1,6 +1,7 @@
 //! A run: every workload on every server.
 
 use std::{
+    collections::BTreeMap,
     pin::pin,
     time::{Duration, SystemTime},
 };
@@ -12,12 +13,14 @@ use crate::{
     backends::{self, contenders},
     comparison::Comparison,
     contender::{self, Contender},
-    failure::{Failure, Result},
+    failure::{Failure, Result, is_denial},
     measure,
     plan::{Plan, Progress},
     probe::Probe,
-    results::{self, Measurement, Outcome, Results, Settings, Workload},
+    results::{self, Kind, Measurement, Outcome, Results, Settings, Workload},
+    servers::store,
     target::Target,
+    trial,
     workload::{self, Harness, Outcomes, Participant},
 };
 
@@ -85,8 +88,9 @@ pub(crate) async fn run_in(
                 continue;
             }
         };
+        let mut has_data = false;
         let connected = tokio::select! {
-            connected = connect(&mut target, &scratch) => Some(connected),
+            connected = connect(&mut target, &scratch, &mut has_data) => Some(connected),
             () = &mut stop => None,
         };
         let (mut is_stopped, mut warnings) = (connected.is_none(), Vec::new());
@@ -94,6 +98,8 @@ pub(crate) async fn run_in(
             let mut harness =
                 Harness { plan, target: &target, processes: Vec::new(), participants: Vec::new(), progress };
             warnings = harness.reductions();
+            warnings.extend(contenders::without_sessions(&target));
+            let first = comparison.results.measurements.len();
             tokio::select! {
                 () = measure_at(scope, &mut harness, probe, server, &mut comparison) => {}
                 () = &mut stop => is_stopped = true,
@@ -101,15 +107,12 @@ pub(crate) async fn run_in(
             progress.begin(&format!("{}: cleaning up", target.kind()), 0);
             let _ = timeout(PROBE_TIMEOUT, harness.disconnect()).await;
             drop(harness);
+            warnings.extend(denials(&comparison.results.measurements[first..]));
+        } else if let Some(Err(failure)) = connected {
+            add_unreachable(&mut comparison.results, plan, &target, &failure);
+        }
+        if has_data {
             warnings.extend(scratch.remove().await.unwrap_or_else(|error| Some(error.to_string())));
-        } else {
-            if let Some(Err(failure)) = connected {
-                add_unreachable(&mut comparison.results, plan, &target, &failure);
-            }
-            // Only on S3 does a failed attempt to connect write something: the object on which it tests the store.
-            if target.backend() == "s3" {
-                let _ = timeout(PROBE_TIMEOUT, scratch.remove()).await;
-            }
         }
         for warning in warnings {
             let warning = format!("{} ({}): {}", target.kind(), target.shown(), target.redact(&warning));
@@ -127,19 +130,56 @@ pub(crate) async fn run_in(
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Sets the target's connection budget, and asks the server to describe itself.
-async fn connect(target: &mut Target, scratch: &Scratch) -> Result<(Box<dyn Probe>, results::Server)> {
-    let connecting = async {
-        target.limit(scratch, scratch.free_connections().await?)?;
-        if let Some(refusal) = target.budget.refusal(Workload::Uncontended) {
-            return Err(Failure::new(refusal));
-        }
+/// The time for a trial lock, which may have to create tables or wait for a Redis quorum that has just started.
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(90);
+
+const DENIED: &str = "could not be tested, because the user lacks a permission";
+
+/// Sets the target's connection budget, checks that the run can lock and clean up, and asks the server to describe
+/// itself. Sets `has_data` before it writes anything.
+async fn connect(
+    target: &mut Target,
+    scratch: &Scratch,
+    has_data: &mut bool,
+) -> Result<(Box<dyn Probe>, results::Server)> {
+    target.limit(scratch, within(PROBE_TIMEOUT, scratch.free_connections()).await??)?;
+    if let Some(refusal) = target.budget.refusal(Workload::Uncontended) {
+        return Err(Failure::new(refusal));
+    }
+    trial::cleanup(scratch).await?;
+    *has_data = true;
+    within(TRIAL_TIMEOUT, trial::lock(target)).await??;
+    // These servers check the permission to delete only if there is something to delete.
+    if matches!(target.backend(), "kubernetes" | "s3" | "zookeeper") {
+        trial::cleanup(scratch).await?;
+    }
+    let describing = async {
         let mut probe = backends::probe(target).await?;
-        let server = probe.describe().await?;
+        let server = match probe.describe().await {
+            // Recent versions of etcd show their status only to an administrator.
+            Err(failure) if is_denial(failure.text()) => store::describe(target, "not told").await?,
+            described => described?,
+        };
         Ok((probe, server))
     };
-    let connected = timeout(PROBE_TIMEOUT, connecting).await;
-    connected.map_err(|_| Failure::new(format!("no answer within {PROBE_TIMEOUT:?}")))?
+    within(PROBE_TIMEOUT, describing).await?
+}
+
+async fn within<T>(limit: Duration, requests: impl Future<Output = T> + Send) -> Result<T> {
+    timeout(limit, requests).await.map_err(|_| Failure::new(format!("no answer within {limit:?}")))
+}
+
+/// Returns one warning for each contender that was skipped for lack of a permission.
+fn denials(measurements: &[Measurement]) -> Vec<String> {
+    let mut warnings = BTreeMap::new();
+    for Measurement { contender, outcome, .. } in measurements {
+        if let Outcome::Absent(why) = outcome
+            && why.starts_with(DENIED)
+        {
+            warnings.insert(&contender.name, format!("{:?} {why}", contender.name));
+        }
+    }
+    warnings.into_values().collect()
 }
 
 async fn measure_at(
@@ -221,6 +261,11 @@ fn add_unreachable(results: &mut Results, plan: &Plan, target: &Target, failure:
 fn add(results: &mut Results, target: &Target, server: usize, workload: Workload, measured: Outcomes) {
     for (contender, outcome) in measured {
         let outcome = match outcome {
+            Outcome::Failed(text) if is_denial(&text) && !text.starts_with("could not be tested") => {
+                let text = format!("{DENIED}: {}", target.redact(&text));
+                // The run is still useful without the other contenders.
+                if contender.kind == Kind::Ours { Outcome::Failed(text) } else { Outcome::Absent(text) }
+            }
             Outcome::Failed(text) => Outcome::Failed(target.redact(&text)),
             other => other,
         };

@@ -24,6 +24,8 @@ pub(crate) struct Target {
     scratch_url: String,
     id: String,
     pub(crate) budget: Budget,
+    /// Whether locks that belong to an SQL session do not work, as behind a pooler.
+    pub(crate) lacks_sessions: bool,
 }
 
 impl Target {
@@ -35,6 +37,7 @@ impl Target {
             scratch_url: String::new(),
             id: String::new(),
             budget: Budget::default(),
+            lacks_sessions: false,
         };
         if target.find(&parsed).is_some() {
             return Ok(target);

@@ -26,6 +26,13 @@ pub(crate) fn rivals(target: &Target, peers: bool) -> Vec<Box<dyn Contender>> {
     in_rust(target, peers).into_iter().filter(|contender| contender.identity().kind != Kind::Raw).collect()
 }
 
+/// Returns a warning if contenders are left out because the target offers them no session.
+pub(crate) fn without_sessions(target: &Target) -> Option<String> {
+    let text = "the contenders that need a session were skipped, because session locks are unsafe through a pooler \
+                or proxy, and missing on some clusters";
+    target.lacks_sessions.then(|| text.into())
+}
+
 fn in_rust(target: &Target, peers: bool) -> Vec<Box<dyn Contender>> {
     let kind = target.kind();
     let drivers = find(&kind).map_or(&[][..], |backend| backend.drivers);
@@ -37,7 +44,14 @@ fn in_rust(target: &Target, peers: bool) -> Vec<Box<dyn Contender>> {
         "redis-sentinel" | "redis-quorum" => &[peers::RSLOCK],
         _ => &[],
     };
-    let boxed = |driver: &Driver| Box::new(*driver) as Box<dyn Contender>;
+    let boxed = |driver: &Driver| {
+        // A pooler would pass their locks on to other clients, and on PostgreSQL their prepared statements too.
+        let needs_session = driver.kind == Kind::Cheapest || target.backend() == "postgres";
+        if needs_session && target.lacks_sessions {
+            return left_out::because(driver, "it needs a server session of its own");
+        }
+        Box::new(*driver) as Box<dyn Contender>
+    };
     let mut all: Vec<Box<dyn Contender>> = vec![Box::new(Ours)];
     all.extend(drivers.iter().filter(|driver| peers || driver.kind != Kind::Peer).map(boxed));
     if peers {

@@ -1,4 +1,4 @@
-//! Peers that open their own connections are given no password and no TLS, so they must not run where a URL has them.
+//! Stand-ins for the contenders that must not run on a target.
 
 use std::sync::Arc;
 
@@ -13,7 +13,8 @@ use crate::{
     target::Target,
 };
 
-/// Returns the peer, or a stand-in that never connects if the target needs more than plain TCP.
+/// Returns the peer, or a stand-in that never connects if the target needs more than plain TCP. Peers that open their
+/// own connections are given no password and no TLS.
 pub(super) fn unless_plain(peer: Box<dyn Contender>, target: &Target) -> Box<dyn Contender> {
     let reason = match login::of(target) {
         Ok(login) if login.tls_mode() != TlsMode::Off => "this library is not measured with TLS",
@@ -24,7 +25,12 @@ pub(super) fn unless_plain(peer: Box<dyn Contender>, target: &Target) -> Box<dyn
         Ok(_) => return peer,
         Err(_) => "the login in the URL cannot be read",
     };
-    Box::new(LeftOut { identity: peer.identity(), reason })
+    because(&*peer, reason)
+}
+
+/// Returns a stand-in that never connects, and gives this reason for every workload.
+pub(super) fn because(contender: &dyn Contender, reason: &'static str) -> Box<dyn Contender> {
+    Box::new(LeftOut { identity: contender.identity(), reason })
 }
 
 struct LeftOut {

@@ -25,6 +25,6 @@ pub(crate) mod login;
 pub(crate) mod none;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 mod pool;
-mod store;
+pub(crate) mod store;
 #[cfg(any(feature = "etcd", feature = "redis", feature = "zookeeper"))]
 mod stream;

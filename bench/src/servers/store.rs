@@ -3,7 +3,7 @@
 use crate::{failure::Result, results, target::Target};
 
 /// Asks the backend for the server's version.
-pub(super) async fn describe(target: &Target, durability: &str) -> Result<results::Server> {
+pub(crate) async fn describe(target: &Target, durability: &str) -> Result<results::Server> {
     let backend = (target.driver()?.connect)(target.backend_url()?).await?;
     let info = backend.server_info().await;
     backend.close().await;

@@ -82,7 +82,7 @@ impl Client for Session {
             Kind::Cheapest => Box::new(Put { kv, lease, key: key(format!("{name}-cheapest"))? }),
             _ => Box::new(Call {
                 leases: self.leases.clone(),
-                name: format!("{name}-call"),
+                name: key(format!("{name}-call"))?,
                 lease: None,
                 key: Vec::new(),
             }),

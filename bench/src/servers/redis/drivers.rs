@@ -1,15 +1,18 @@
 //! The bare driver on Redis: our scripts, the cheapest sequence, and a stand-in for Redisson's scheme.
 
-use std::{collections::HashMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::HashMap, convert::Infallible, slice, sync::Arc, time::Duration};
 
 use polylock::backend::Mutex;
 
 use async_trait::async_trait;
 use polylock::{Name, backend::Owner};
-use redis::{AsyncConnectionConfig, PushInfo, PushKind, Script, Value, aio::MultiplexedConnection, cmd};
+use redis::{AsyncConnectionConfig, PushInfo, PushKind, Value, aio::MultiplexedConnection, cmd};
 use tokio::{sync::Notify, time::timeout};
 
-use super::connection::{dial, dial_with};
+use super::{
+    connection::{dial, dial_with},
+    script::Script,
+};
 use crate::{
     contender::{
         Client, Lock,
@@ -80,16 +83,15 @@ struct Raw {
 impl Lock for Raw {
     async fn acquire(&mut self) -> Result {
         self.owner = format!("{}:", Owner::random()?.to_hex());
-        let mut call = self.acquire.key(&self.keys);
-        call.arg(&self.owner).arg(LEASE.as_millis() as u64).arg(":host:1234").arg("").arg("1");
-        match call.invoke_async(&mut self.connection).await? {
+        let arguments = (&self.owner, LEASE.as_millis() as u64, ":host:1234", "", "1");
+        match self.acquire.call(&mut self.connection, &self.keys, arguments).await? {
             Value::Int(_) => Ok(()),
             other => Err(Failure::new(format!("the bare lock is taken: {other:?}"))),
         }
     }
 
     async fn release(&mut self) -> Result {
-        released(self.release.key(&self.keys).arg(&self.owner).invoke_async(&mut self.connection).await?)
+        released(self.release.call(&mut self.connection, &self.keys, &self.owner).await?)
     }
 }
 
@@ -123,7 +125,7 @@ impl Lock for Cheapest {
     }
 
     async fn release(&mut self) -> Result {
-        released(self.delete.key(&self.key).arg(&self.owner).invoke_async(&mut self.connection).await?)
+        released(self.delete.call(&mut self.connection, slice::from_ref(&self.key), &self.owner).await?)
     }
 }
 
@@ -184,9 +186,8 @@ struct Race {
 impl Race {
     /// `None` if it is held now, else when the holder's lease ends.
     async fn take(&mut self) -> Result<Option<Duration>> {
-        let mut call = self.take.key(&self.keys[0]);
-        call.arg(LEASE.as_millis() as u64).arg(&self.owner);
-        let left: Option<i64> = call.invoke_async(&mut self.connection).await?;
+        let arguments = (LEASE.as_millis() as u64, &self.owner);
+        let left: Option<i64> = self.take.call(&mut self.connection, &self.keys[..1], arguments).await?;
         Ok(left.map(|left| Duration::from_millis(left.max(0).unsigned_abs())))
     }
 
@@ -218,7 +219,6 @@ impl Lock for Race {
     }
 
     async fn release(&mut self) -> Result {
-        let mut call = self.give.key(&self.keys);
-        released(call.arg(&self.owner).invoke_async(&mut self.connection).await?)
+        released(self.give.call(&mut self.connection, &self.keys, &self.owner).await?)
     }
 }

@@ -3,3 +3,4 @@ pub(crate) mod drivers;
 #[cfg(feature = "peers")]
 pub(crate) mod peers;
 pub(crate) mod probe;
+mod script;

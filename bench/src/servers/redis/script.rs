@@ -1,0 +1,35 @@
+//! Runs Lua scripts with the permissions that locks need. The driver's own type also needs `SCRIPT LOAD`.
+
+use redis::{FromRedisValue, RedisResult, ToRedisArgs, aio::MultiplexedConnection, cmd};
+
+#[derive(Clone)]
+pub(super) struct Script {
+    code: &'static str,
+    hash: String,
+}
+
+impl Script {
+    pub(super) fn new(code: &'static str) -> Self {
+        Self { code, hash: redis::Script::new(code).get_hash().into() }
+    }
+
+    /// Calls the script by its hash, and sends its code if the server does not know it yet.
+    pub(super) async fn call<T: FromRedisValue + Send>(
+        &self,
+        connection: &mut MultiplexedConnection,
+        keys: &[String],
+        arguments: impl ToRedisArgs + Send + Sync,
+    ) -> RedisResult<T> {
+        let command = |name, script: &str| {
+            let mut command = cmd(name);
+            command.arg(script).arg(keys.len()).arg(keys).arg(&arguments);
+            command
+        };
+        match command("EVALSHA", &self.hash).query_async(connection).await {
+            Err(error) if error.code() == Some("NOSCRIPT") => {
+                command("EVAL", self.code).query_async(connection).await
+            }
+            answer => answer,
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Tries one lock and its removal before a run puts a server under load.
+
+use std::time::Duration;
+
+use polylock::{
+    Error, ErrorKind, Locks, Options,
+    backend::{Scratch, Url},
+    guarantees::Wakeup,
+};
+
+use crate::{
+    failure::{Failure, Result},
+    target::Target,
+};
+
+/// Takes one lock, and notes in the target whether a pooler shares the server's sessions among its clients.
+pub(crate) async fn lock(target: &mut Target) -> Result {
+    let mut url = Url::parse(target.ours())?;
+    // With this option, the PostgreSQL backend would not look for a pooler.
+    url.take_option("listen");
+    let options = url.take_core_options(Options::default())?;
+    let locks = Locks::with_options((target.driver()?.connect)(url).await?, options)?;
+    target.lacks_sessions =
+        matches!(target.backend(), "mysql" | "postgres") && locks.guarantees().wakeup != Wakeup::Push;
+    let locking = async { locks.lock(target.name("trial"))?.acquire().await?.release().await };
+    let result = match locking.await {
+        Ok(_) => Ok(()),
+        Err(error) => Err(explain(error, &locks).await),
+    };
+    locks.close(Duration::from_secs(2)).await;
+    result
+}
+
+/// Checks that the namespace can be removed.
+pub(crate) async fn cleanup(scratch: &Scratch) -> Result {
+    let explain =
+        |error| Failure::new(format!("could not be tested, because a trial of the cleanup failed: {error}"));
+    scratch.remove().await.map(drop).map_err(explain)
+}
+
+/// Adds the backend's findings to a denial, because Redis 7.0 does not say which command of a script it has denied.
+async fn explain(error: Error, locks: &Locks) -> Failure {
+    if error.kind() != ErrorKind::Denied {
+        return error.into();
+    }
+    let mut text = error.to_string();
+    for finding in
+        locks.server_info().await.unwrap_or_default().findings.iter().filter(|found| found.is_error)
+    {
+        text = format!("{text}; {}", finding.problem);
+    }
+    Failure::new(text)
+}
