@@ -42,7 +42,9 @@ fn a_namespace_is_inside_that_of_the_url_and_keeps_the_other_options() {
         ("file:///a%20b/?ttl=1s\n", "file:///a%20b/polylock-scratch-ID?ttl=1s"),
         ("redis://me:s3?cr3t@h?%70refix=a%26*", "redis://me:s3?cr3t@h?prefix=a%26*scratch-ID:"),
         ("redis-quorum://a,b,c", "redis-quorum://a,b,c?prefix=polylock:scratch-ID:"),
+        #[cfg(feature = "etcd")]
         ("etcd://h/app/", "etcd://h/app//polylock/%25scratch-ID"),
+        #[cfg(feature = "etcd")]
         ("http://a:1/,http://b:2/", "http://a:1/,http://b:2/polylock/%25scratch-ID"),
         ("zk://h/locks//", "zk://h/locks/%25scratch-ID"),
         (

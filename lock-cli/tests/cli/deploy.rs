@@ -90,6 +90,7 @@ fn the_containers_run_each_job_of_their_crontab() {
 }
 
 #[test]
+#[ignore = "needs systemd: run `cargo xtask test`"]
 fn systemd_takes_the_service_and_the_timer() {
     let place = Place::new();
     let programs = programs(&place);
