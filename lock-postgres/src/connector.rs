@@ -1,4 +1,10 @@
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use lock_core::{Result, backend::Address};
@@ -14,14 +20,14 @@ use crate::{
     connection::{Connection, Lent},
     error::Failure,
     login::Login,
-    session::Session,
+    session::{Session, keepalive},
     sql_text::on_primary,
 };
 
 /// Opens connections.
 ///
-/// It configures nothing in a session, unless the application does that in its own: through a pooler, the next
-/// statement may run in another one.
+/// A pooler passes a session on to other clients. So unless the connections are known to be direct, they get only the
+/// settings that the application has in its own sessions.
 #[derive(Clone, Debug)]
 pub(crate) struct Connector {
     pub(crate) login: Arc<Login>,
@@ -33,6 +39,8 @@ pub(crate) struct Connector {
     session: Option<Session>,
     /// Where notifications are received, if that is not the server itself.
     listen: Option<Address>,
+    /// Whether the probe has found no pooler in front of the server. All clones share it.
+    is_direct: Arc<AtomicBool>,
 }
 
 impl Connector {
@@ -46,6 +54,7 @@ impl Connector {
             lender: options.pool.clone(),
             session: None,
             listen: options.listen.clone(),
+            is_direct: Arc::default(),
         };
         if let Some(pool) = &options.pool {
             let (lent, session, _) = connector.borrow(pool).await?;
@@ -60,6 +69,11 @@ impl Connector {
         Self { lender: None, ..self.clone() }
     }
 
+    /// Records that no pooler is in front of the server.
+    pub(crate) fn set_direct(&self) {
+        self.is_direct.store(true, Relaxed);
+    }
+
     pub(crate) fn server(&self) -> &Address {
         self.login.server()
     }
@@ -71,9 +85,11 @@ impl Connector {
         Ok((connection, target))
     }
 
-    /// Gives a connection of ours the settings of the application's, and runs `statements`.
+    /// Gives a connection of ours its keepalive and the settings of the application's, and runs `statements`.
     pub(crate) async fn configure(&self, connection: &mut PgConnection, statements: &str) -> Result<()> {
-        let text = self.session.as_ref().map(Session::statements).unwrap_or_default() + statements;
+        let mut text = if self.is_direct.load(Relaxed) { keepalive("true") } else { String::new() };
+        text.extend(self.session.as_ref().map(Session::statements));
+        text += statements;
         if !text.is_empty() {
             self.step("setting up the session", sqlx::raw_sql(on_primary(&text)).execute(connection)).await?;
         }
@@ -94,7 +110,10 @@ impl Connector {
         let open = |target| async move { self.login.access.open(&target, listen).await };
         let (mut listener, pool) = self.login.open(server, open).await?;
         listener.eager_reconnect(false);
-        let listening = self.login.access.in_time(server, listener.listen(channel)).await?;
+        // The driver needs to know the channel only in order to reconnect, which it must not do here.
+        let statements = on_primary(&format!("{} LISTEN {channel}", keepalive("true")));
+        let listening =
+            self.login.access.in_time(server, sqlx::raw_sql(statements).execute(&mut listener)).await?;
         listening.map_err(|error| Failure::from(error).into_error(server))?;
         Ok((listener, pool))
     }

@@ -2,11 +2,12 @@ use std::sync::Arc;
 
 use lock_core::{Result, backend::Owner};
 use lock_sql::{Connector as _, runtime_shut_down};
-use sqlx::PgConnection;
+use sqlx::{PgConnection, Row};
 
 use crate::{
     connection::Connection,
-    pool::Pool,
+    pool::{Pool, PooledConnection},
+    session::keepalive,
     sql_text::{on_primary, text},
 };
 
@@ -31,21 +32,28 @@ impl Probe {
         opened.await.map_err(runtime_shut_down)?
     }
 
-    /// Asks on another connection whether this one has a session.
-    pub(crate) async fn is_direct(&self, other: &mut PgConnection) -> sqlx::Result<bool> {
+    /// Asks on another connection whether this one has a session. If so, the same request sets the keepalive of the
+    /// other connection, unless that belongs to the application.
+    pub(crate) async fn is_direct(&self, other: &mut PooledConnection) -> sqlx::Result<bool> {
         // PgBouncer also gives the name to the session in which it looks up the password.
-        let query = format!(
-            "SELECT 1 FROM pg_stat_activity WHERE application_name = '{}' AND usename = session_user \
-             AND query IN ('', '<insufficient privilege>')",
+        let has_session = format!(
+            "EXISTS (SELECT FROM pg_stat_activity WHERE application_name = '{}' AND usename = session_user \
+             AND query IN ('', '<insufficient privilege>'))",
             self.name
         );
-        Ok(sqlx::raw_sql(on_primary(&query)).fetch_optional(other).await?.is_some())
+        let mut statements = format!("SELECT {has_session};");
+        if matches!(other.inner(), Connection::Own(..)) {
+            statements += &keepalive(&has_session);
+        }
+        let rows = sqlx::raw_sql(on_primary(&statements)).fetch_all(&mut **other).await?;
+        rows.first().ok_or(sqlx::Error::RowNotFound)?.try_get_unchecked(0)
     }
 
     /// Keeps a direct connection for renewals, and closes any other.
     pub(crate) async fn end(mut self, is_direct: bool, background: &Pool) -> Result<()> {
         let connector = background.connector();
         if is_direct {
+            connector.set_direct();
             let rename =
                 format!("SELECT set_config('application_name', {}, false)", text(&connector.application));
             connector.configure(&mut self.connection, &rename).await?;

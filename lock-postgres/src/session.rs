@@ -1,6 +1,6 @@
 use sqlx::{AssertSqlSafe, PgConnection, Row};
 
-use crate::sql_text::{NO_LOAD_BALANCE, text};
+use crate::sql_text::{NO_LOAD_BALANCE, on_one_line, text};
 
 /// The settings that decide what a request may do and when it is durable, and the expressions that read them.
 const SETTINGS: [(&str, &str); 4] = [
@@ -39,4 +39,9 @@ impl Session {
         };
         SETTINGS.iter().zip(&self.0).map(set).collect()
     }
+}
+
+/// Returns the statement that makes the server detect a dead client. It has an effect only if `condition` is true.
+pub(crate) fn keepalive(condition: &str) -> String {
+    format!("{} AND {condition};", on_one_line(include_str!("statements/keepalive.sql")))
 }
