@@ -37,6 +37,8 @@ pub(crate) struct Statements {
     check_records: KeyCheck,
     acquire_batch: Arc<str>,
     release_batch: Arc<str>,
+    must_wait: Arc<str>,
+    must_wait_for_shares: Arc<str>,
     renew: Arc<str>,
     renew_batch: Arc<str>,
     locked_version: Arc<str>,
@@ -79,6 +81,11 @@ impl Statements {
             check_records: check(Key::FOR_RECORDS),
             acquire_batch: text(include_str!("statements/acquire_batch.sql")),
             release_batch: text(include_str!("statements/release_batch.sql")),
+            must_wait: text(include_str!("statements/must_wait.sql")),
+            must_wait_for_shares: text(concat!(
+                include_str!("statements/must_wait.sql"),
+                include_str!("statements/shares/must_wait.sql")
+            )),
             renew: text(include_str!("statements/renew.sql")),
             renew_batch: text(include_str!("statements/renew_batch.sql")),
             locked_version: text(include_str!("statements/locked_version.sql")),
@@ -134,6 +141,12 @@ impl Statements {
             );
         }
         self.call("acquire", &arguments, 4)
+    }
+
+    /// Returns a row if the claim is in the queue and cannot have the lock yet.
+    pub(crate) fn must_wait(&self, claim: &Claim) -> AssertSqlSafe<String> {
+        let statement = if is_shared(claim) { &self.must_wait_for_shares } else { &self.must_wait };
+        on_primary(&with_literals(statement, &[&text(claim.name.as_str()), &uuid(claim.owner)]).0)
     }
 
     /// Returns whether the claim was there. `unanswered` says that an earlier request of the claim may still

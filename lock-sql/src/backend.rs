@@ -1,4 +1,4 @@
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use lock_core::{
@@ -11,8 +11,8 @@ use lock_core::{
 };
 
 use crate::{
-    Failure, LockBatches, LockRequests, Renew, RenewalBatches, Retries, Retry, runtime_shut_down,
-    with_round_trips,
+    Failure, LockBatches, LockRequests, Renew, RenewalBatches, Retries, Retry, polling::Polling,
+    runtime_shut_down, with_round_trips,
 };
 
 /// What one try of a request returns.
@@ -48,6 +48,7 @@ pub trait OperatorRequests: Retry {
 pub struct SqlBackend<R: LockRequests + Renew> {
     requests: Arc<R>,
     locks: LockBatches<R>,
+    polling: Polling,
     renewals: Arc<RenewalBatches<R>>,
     guarantees: Guarantees,
 }
@@ -59,9 +60,28 @@ impl<R: LockRequests + Renew> SqlBackend<R> {
     ///
     /// There is no runtime, or no background thread.
     pub fn new(requests: R, guarantees: Guarantees) -> Result<Self> {
+        // The pool is suspended soon, unless the client acquires a lock.
+        requests.pools().application().keep_active(Duration::ZERO);
         let requests = Arc::new(requests);
         let renewals = Arc::new(RenewalBatches::new(requests.clone()));
-        Ok(Self { locks: LockBatches::new(requests.clone())?, requests, renewals, guarantees })
+        Ok(Self {
+            locks: LockBatches::new(requests.clone())?,
+            polling: Polling::new(),
+            requests,
+            renewals,
+            guarantees,
+        })
+    }
+
+    /// Keeps the application's pool active if the claim holds its lock now, or is handed the lock later.
+    fn keep_active_while_held(&self, claim: &Claim, attempt: &mut Attempt) {
+        let (pool, lease) = (self.requests.pools().application(), claim.lease);
+        let Attempt::Busy(busy) = attempt else { return pool.keep_active(lease) };
+        if let Some(notification) = busy.notification.take() {
+            let pool = pool.clone();
+            busy.notification =
+                Some(Box::pin(async move { notification.await.inspect(|_| pool.keep_active(lease)) }));
+        }
     }
 
     /// Starts a request that can be dropped at any time, because it leaves nothing to clean up.
@@ -85,10 +105,17 @@ impl<R: LockRequests + Renew + RecordRequests + OperatorRequests> Backend for Sq
     }
 
     async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
-        self.locks.acquire(claim).await
+        if let Some(busy) = self.polling.poll(&self.requests, claim).await? {
+            return Ok(Attempt::Busy(busy));
+        }
+        let mut attempt = self.locks.acquire(claim).await?;
+        self.polling.answered(claim, &attempt);
+        self.keep_active_while_held(claim, &mut attempt);
+        Ok(attempt)
     }
 
     async fn renew(&self, claim: &Claim) -> Result<Renewal> {
+        self.requests.pools().application().keep_active(claim.lease);
         with_round_trips(|| self.renewals.renew(claim)).await.map_err(runtime_shut_down)?
     }
 

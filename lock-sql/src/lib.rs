@@ -12,6 +12,7 @@ mod listener_tasks;
 mod lock_batches;
 mod locked_rows;
 mod options;
+mod polling;
 mod pool;
 mod pools;
 mod relay;
@@ -54,3 +55,9 @@ pub use subscriptions::{Subscription, Subscriptions};
 pub use syntax::{Effect, Syntax, authority};
 pub use target::Target;
 pub use unused_rows::UnusedRows;
+
+/// What only polylock's own backends use. It is not part of the API.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::pool::maintenance::KEEPALIVE_INTERVAL;
+}

@@ -34,6 +34,12 @@ pub trait LockRequests: Retry + fmt::Debug + Send + 'static {
         pending: &Self::Pending,
     ) -> impl Future<Output = Result<Attempt>> + Send;
 
+    /// Returns `true` if the claim is in the queue and cannot have the lock yet. This request must not write.
+    #[doc(hidden)]
+    fn must_wait(&self, _claim: &Claim) -> impl Future<Output = Result<bool, Failure<Self::Dialect>>> + Send {
+        async { Ok(false) }
+    }
+
     /// Releases the lock, or leaves the queue. Sets `sent` when something is sent.
     fn release(&self, claim: &Claim, sent: &AtomicBool) -> impl Future<Output = Result<Release>> + Send;
 
@@ -156,7 +162,7 @@ impl<R: LockRequests> LockBatches<R> {
     /// Returns `None` for a request that is not fit for a batch.
     async fn join(&self, kind: RequestKind, claim: &Claim) -> Result<Option<Batched<Statements<R>>>> {
         let requests = &self.statements.requests;
-        let is_background = Arc::ptr_eq(requests.pools().here(), requests.pools().background());
+        let is_background = Arc::ptr_eq(requests.pools().of_this_thread(), requests.pools().background());
         let batches = if is_background { &self.background } else { &self.application };
         // Only after the end of an earlier batch does `may_batch` know whether that was answered.
         batches.in_order(claim).await;

@@ -5,6 +5,9 @@ use lock_core::{Result, backend::Connections};
 use crate::{Connector, Pool, locked_rows::LockedRows, runtime_shut_down, start};
 
 /// The two pools of a backend: one on the application's runtime, and one on the background thread.
+///
+/// The second pool keeps renewals independent of all other requests. A client that holds no lock has nothing to renew,
+/// so it suspends the first pool, and sends its requests on the connection that it keeps for future renewals.
 #[derive(Debug)]
 pub struct Pools<C: Connector> {
     pools: Connections<Arc<Pool<C>>>,
@@ -26,8 +29,18 @@ impl<C: Connector> Pools<C> {
     /// The connections for a request that starts on this thread.
     #[must_use]
     pub fn here(&self) -> &Arc<Pool<C>> {
-        let here = self.pools.here();
-        if here.is_shut_down() { self.background() } else { here }
+        let pool = self.of_this_thread();
+        if pool.is_suspended() { self.background() } else { pool }
+    }
+
+    /// Like [`here`](Self::here), but also returns a suspended pool.
+    pub(crate) fn of_this_thread(&self) -> &Arc<Pool<C>> {
+        let pool = self.pools.here();
+        if pool.is_shut_down() { self.background() } else { pool }
+    }
+
+    pub(crate) fn application(&self) -> &Arc<Pool<C>> {
+        self.pools.both()[0]
     }
 
     /// The connections that belong to the background thread.

@@ -15,7 +15,7 @@ use lock_core::{
     backend::{Claim, Owner, RecordWrite},
     state::{Record, RecordVersion},
 };
-use lock_sql::lease_in_microseconds;
+use lock_sql::{is_shared, lease_in_microseconds};
 use sqlx::{AssertSqlSafe, MySql, mysql::MySqlArguments, query::Query};
 
 pub(crate) use self::dialect::Dialect;
@@ -53,6 +53,8 @@ pub(crate) struct Statements {
     acquire_contended: Acquire,
     try_acquire_contended: Acquire,
     release_contended: Arc<str>,
+    must_wait: Arc<str>,
+    must_wait_for_shares: Arc<str>,
     renew: Arc<str>,
     locked_rows: Arc<str>,
     notify: Arc<str>,
@@ -121,6 +123,11 @@ impl Statements {
             acquire_contended: acquire_text(QUEUE[0]),
             try_acquire_contended: acquire_text(QUEUE[1]),
             release_contended: text(release_contended),
+            must_wait: text(include_str!("must_wait.sql")),
+            must_wait_for_shares: text(concat!(
+                include_str!("must_wait.sql"),
+                include_str!("shares/must_wait.sql")
+            )),
             renew: text(include_str!("renew.sql")),
             locked_rows: text(include_str!("locked_rows.sql")),
             notify: text(include_str!("notify.sql")),
@@ -167,6 +174,12 @@ impl Statements {
     pub(crate) fn acquire_contended(&self, claim: &Claim, create_row: bool) -> Arc<str> {
         let acquire = if claim.queue { &self.acquire_contended } else { &self.try_acquire_contended };
         if create_row { acquire.creates_row.clone() } else { acquire.expects_row.clone() }
+    }
+
+    /// Returns a row if the claim is in the queue and cannot have the lock yet.
+    pub(crate) fn must_wait(&self, claim: &Claim) -> AssertSqlSafe<String> {
+        let statement = if is_shared(claim) { &self.must_wait_for_shares } else { &self.must_wait };
+        with_literals(statement, &[&hex(claim.name.as_str()), &hex(claim.owner.as_bytes())])
     }
 
     pub(crate) fn release_contended(&self) -> Arc<str> {

@@ -37,6 +37,11 @@ impl LockRequests for Requests {
         self.acquire_alone(claim, since, pending)
     }
 
+    async fn must_wait(&self, claim: &Claim) -> Result<bool, Failure> {
+        let connection = self.pool().checkout().await?;
+        Ok(!send(connection, self.statements.must_wait(claim), claim.lease).await?.is_empty())
+    }
+
     fn release(&self, claim: &Claim, sent: &AtomicBool) -> impl Future<Output = Result<Release>> + Send {
         self.release_alone(claim, sent)
     }

@@ -1,6 +1,7 @@
 use std::{
     ops::{Deref, DerefMut},
     sync::Arc,
+    time::Duration,
 };
 
 use lock_core::{
@@ -11,6 +12,7 @@ use tokio::{
     sync::{OwnedSemaphorePermit, oneshot},
     time::timeout,
 };
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
     Connector, Idle, Pool, TEST_AFTER_IDLE,
@@ -18,13 +20,20 @@ use super::{
 };
 use crate::{round_trips::round_trip_done, runtime_shut_down};
 
+/// How long a request waits for an open connection that may be dead: either for the result of its test, or for its
+/// return after the server has refused a new one.
+const MAX_WAIT: Duration = Duration::from_millis(500);
+
+/// A connection, and the token that counts it as in use.
+type InUse<C> = (<C as Connector>::Connection, TaskTrackerToken);
+
 /// A connection for one request. It dereferences to that of the driver. Dropping it closes the connection.
 #[derive(Debug)]
 pub struct PooledConnection<C: Connector> {
     connection: C::Connection,
     pub(super) pool: Arc<Pool<C>>,
-    /// It is taken away when the connection only waits for a late answer.
-    pub(super) permit: Arc<Mutex<Option<OwnedSemaphorePermit>>>,
+    /// Both are taken away when the connection only waits for a late answer.
+    pub(super) permit: Arc<Mutex<Option<(OwnedSemaphorePermit, TaskTrackerToken)>>>,
     /// Its request must not wait for a locked row.
     pub(crate) is_spare: bool,
 }
@@ -41,12 +50,12 @@ impl<C: Connector> Pool<C> {
     /// If the future is dropped, a connection that was being opened stays in the pool.
     pub async fn checkout(self: &Arc<Self>) -> Result<PooledConnection<C>> {
         let connection = || async {
-            match self.idle_connection().await {
-                Some(connection) => Ok(connection),
-                None => tokio::select! {
+            match self.wait_in_queue().await {
+                (Some(connection), token) => Ok((connection, token)),
+                (None, token) => tokio::select! {
                     biased;
-                    returned = self.next_returned() => Ok(returned),
-                    may_connect = take_permit(&self.connect_permits) => self.new_connection(Some(may_connect?)).await,
+                    returned = self.next_returned() => Ok((returned, token)),
+                    may_connect = take_permit(&self.connect_permits) => self.grow(token, Some(may_connect?)).await,
                 },
             }
         };
@@ -66,30 +75,57 @@ impl<C: Connector> Pool<C> {
     pub async fn checkout_for_renewal(self: &Arc<Self>) -> Result<PooledConnection<C>> {
         let connection = || async {
             match self.idle_connection().await {
-                Some(connection) => Ok(connection),
-                None => self.new_connection(None).await,
+                Some(connection) => Ok((connection, self.in_use.token())),
+                None => self.grow(self.in_use.token(), None).await,
             }
         };
         let (connection, permit) = self.renewal_permits.admit(connection).await?;
         Ok(PooledConnection::new(connection, self, permit))
     }
 
-    async fn idle_connection(&self) -> Option<C::Connection> {
-        while let Some(Idle { mut connection, since }) = self.take_idle() {
-            if Moment::now().saturating_since(since) < TEST_AFTER_IDLE {
+    /// Waits for one of the pool's connections. Returns `None` if the caller should open a new one.
+    async fn wait_in_queue(self: &Arc<Self>) -> (Option<C::Connection>, TaskTrackerToken) {
+        let _first_in_queue = self.queue.lock().await;
+        let mut connection = self.idle_connection().await;
+        if connection.is_none() && !self.borrows() {
+            connection = tokio::select! {
+                biased;
+                returned = self.next_returned_if_any() => returned,
+                () = self.growth.due() => None,
+            };
+        }
+        (connection, self.in_use.token())
+    }
+
+    async fn idle_connection(self: &Arc<Self>) -> Option<C::Connection> {
+        while let Some(Idle { connection, since }) = self.take_idle() {
+            let now = Moment::now();
+            if now.saturating_since(since) < TEST_AFTER_IDLE {
                 return Some(connection);
             }
-            match timeout(self.connector.timeout(), self.connector.test(&mut connection)).await {
-                Ok(true) => {
-                    round_trip_done();
-                    return Some(connection);
-                }
-                Ok(false) => {}
-                // The others would not answer either.
-                Err(_) => self.close_idle(),
+            match timeout(MAX_WAIT, self.test_in_background(connection)).await {
+                Ok(Ok(true)) => round_trip_done(),
+                Ok(_) => {}
+                Err(_) => self.close_idle_unless_answered(now),
             }
         }
         None
+    }
+
+    /// Opens a connection. If that fails, as on a full server, waits briefly for a connection that is in use.
+    async fn grow(
+        self: &Arc<Self>,
+        token: TaskTrackerToken,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Result<InUse<C>> {
+        let error = match self.new_connection(permit).await {
+            Err(error) if !self.borrows() => error,
+            outcome => return Ok((outcome?, token)),
+        };
+        drop(token);
+        let returned = timeout(MAX_WAIT, self.next_returned_if_any()).await.ok().flatten().ok_or(error)?;
+        self.growth.pause();
+        Ok((returned, self.in_use.token()))
     }
 
     /// Opens a connection, unless another one returns first. Keeps `permit` until the attempt has ended.
@@ -120,6 +156,22 @@ impl<C: Connector> Pool<C> {
         Ok(returned)
     }
 
+    /// Waits for a connection that is in use. Returns `None` as soon as there is no such connection.
+    async fn next_returned_if_any(&self) -> Option<C::Connection> {
+        loop {
+            tokio::select! {
+                biased;
+                returned = self.next_returned() => return Some(returned),
+                () = self.in_use.wait() => {}
+            }
+            // The last connection may have returned just now, and a renewal may already have taken it.
+            let idle = self.take_idle();
+            if idle.is_some() || self.in_use.is_empty() {
+                return idle.map(|idle| idle.connection);
+            }
+        }
+    }
+
     async fn next_returned(&self) -> C::Connection {
         loop {
             self.returned.notified().await;
@@ -131,8 +183,8 @@ impl<C: Connector> Pool<C> {
 }
 
 impl<C: Connector> PooledConnection<C> {
-    fn new(connection: C::Connection, pool: &Arc<Pool<C>>, Permit { permit, is_spare }: Permit) -> Self {
-        Self { connection, pool: pool.clone(), permit: Arc::new(Mutex::new(Some(permit))), is_spare }
+    fn new((connection, token): InUse<C>, pool: &Arc<Pool<C>>, Permit { permit, is_spare }: Permit) -> Self {
+        Self { connection, pool: pool.clone(), permit: Arc::new(Mutex::new(Some((permit, token)))), is_spare }
     }
 
     /// Returns the connection to its pool. It must not be inside a transaction.

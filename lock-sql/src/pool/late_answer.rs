@@ -2,11 +2,8 @@ use std::{pin::Pin, time::Duration};
 
 use tokio::time::timeout;
 
-use super::{Connector, PooledConnection};
+use super::{Connector, LATE_ANSWER_TIMEOUTS, PooledConnection};
 use crate::round_trips::round_trip_done;
-
-/// How many times [`Connector::timeout`] a connection waits for the answer to a request that was given up.
-const TIMEOUTS: u32 = 5;
 
 impl<C: Connector> PooledConnection<C> {
     /// Sends a request. If this future is dropped, the request goes on in the background for at most `limit`, and
@@ -32,7 +29,7 @@ impl<C: Connector> PooledConnection<C> {
         let (pool, permit) = (self.pool.clone(), self.permit.clone());
         let go_on = move |request: Pin<Box<F>>| {
             drop(permit.lock().take());
-            let limit = limit.min(pool.connector.timeout().saturating_mul(TIMEOUTS));
+            let limit = limit.min(pool.connector.timeout().saturating_mul(LATE_ANSWER_TIMEOUTS));
             let Ok(permit) = pool.late_permits.clone().try_acquire_owned() else { return };
             if !limit.is_zero() {
                 pool.runtime.spawn(async move {

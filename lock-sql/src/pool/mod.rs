@@ -1,12 +1,23 @@
 //! Connections to the server, one for each request that is in flight.
+//!
+//! The server's connections are shared with the application, so a pool has only as many as its present work needs.
+//! `checkout` queues the requests, `growth` decides when the queue justifies another connection, and `maintenance`
+//! closes the connections that are no longer used.
 
 mod checkout;
 mod connector;
+mod growth;
 mod late_answer;
+pub(crate) mod maintenance;
 mod permits;
 mod readiness;
+#[cfg(test)]
+mod tests;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use lock_core::{
     Error,
@@ -15,19 +26,23 @@ use lock_core::{
 use tokio::{
     runtime::Handle,
     sync::{Notify, Semaphore},
+    task::JoinHandle,
     time::timeout,
 };
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::{
+    sync::{CancellationToken, DropGuard},
+    task::TaskTracker,
+};
 
-use self::permits::Permits;
 pub use self::{checkout::PooledConnection, connector::Connector};
+use self::{growth::Growth, permits::Permits};
 
 /// A connection that was idle for longer is tested before it is used. The server or a firewall may have
 /// closed it meanwhile.
 const TEST_AFTER_IDLE: Duration = Duration::from_secs(5);
 
-/// A connection that nobody needed for this long is closed.
-const MAX_IDLE: Duration = Duration::from_secs(60);
+/// How many times [`Connector::timeout`] a connection may take to answer a request for which nobody waits any more.
+const LATE_ANSWER_TIMEOUTS: u32 = 5;
 
 /// A pool of connections. They belong to the runtime on which the pool was made.
 ///
@@ -44,6 +59,12 @@ pub struct Pool<C: Connector> {
     state: Mutex<State<C::Connection>>,
     /// Notified when a connection returns.
     returned: Notify,
+    /// Has a token for each connection that is expected to return soon.
+    in_use: TaskTracker,
+    /// Locked by the first of the requests that wait for a connection. Renewals do not queue.
+    queue: tokio::sync::Mutex<()>,
+    growth: Growth,
+    is_suspended: AtomicBool,
     permits: Permits,
     /// Renewals have their own, so that they never wait for other requests.
     renewal_permits: Permits,
@@ -63,6 +84,10 @@ struct State<C> {
     /// When a request last ended well, unless a connection has broken or failed to open since.
     last_success: Option<Moment>,
     last_refusal: Option<(Moment, Error)>,
+    /// See [`Pool::keep_active`].
+    active_until: Option<Moment>,
+    /// See [`Pool::borrows`].
+    borrows: bool,
 }
 
 #[derive(Debug)]
@@ -79,14 +104,13 @@ impl<C: Connector> Pool<C> {
         let permits = || Arc::new(Semaphore::new(max_connections));
         let (shut_down, dropped, runtime) =
             (CancellationToken::new(), CancellationToken::new(), Handle::current());
-        // A runtime that shuts down drops its tasks, and so the guard in this one.
+        // A runtime that shuts down drops its tasks, and so this guard.
         let (guard, pool_dropped) = (shut_down.clone().drop_guard(), dropped.clone());
-        runtime.spawn(async move {
-            pool_dropped.cancelled().await;
-            drop(guard);
-        });
+        // Only a closed tracker reports that it is empty.
+        let in_use = TaskTracker::new();
+        in_use.close();
         let with_spare = || Permits::new(max_connections, connector.allows_spare());
-        Arc::new(Self {
+        let pool = Arc::new(Self {
             permits: with_spare(),
             renewal_permits: with_spare(),
             connector,
@@ -94,12 +118,28 @@ impl<C: Connector> Pool<C> {
             runtime,
             runtime_shut_down: shut_down,
             _dropped: dropped.drop_guard(),
-            state: Mutex::new(State { idle: Vec::new(), last_success: None, last_refusal: None }),
+            state: Mutex::new(State {
+                idle: Vec::new(),
+                last_success: None,
+                last_refusal: None,
+                active_until: None,
+                borrows: false,
+            }),
             returned: Notify::new(),
+            in_use,
+            queue: tokio::sync::Mutex::default(),
+            growth: Growth::new(),
+            is_suspended: AtomicBool::new(false),
             connect_permits: permits(),
             late_permits: permits(),
             attempt: Mutex::default(),
-        })
+        });
+        let maintenance = maintenance::run(Arc::downgrade(&pool));
+        pool.runtime.spawn(async move {
+            pool_dropped.run_until_cancelled(maintenance).await;
+            drop(guard);
+        });
+        pool
     }
 
     /// Returns the connector that opens this pool's connections.
@@ -124,6 +164,10 @@ impl<C: Connector> Pool<C> {
     ///
     /// If the future is dropped, some connections stay open, and one may not be closed gracefully.
     pub async fn close(&self) {
+        if self.is_suspended() {
+            // The pool may be about to resume, which would open a connection.
+            self.state.lock().active_until = Some(Moment::now());
+        }
         let closing = async {
             self.say_goodbye().await;
             // The requests of a runtime that shuts down never end. And no renewal may have to wait behind this.
@@ -167,18 +211,41 @@ impl<C: Connector> Pool<C> {
         let (now, kept) = (Moment::now(), self.connector.keep(connection));
         let mut state = self.state.lock();
         state.last_success = Some(now);
+        state.borrows |= kept.is_none();
         let Some(connection) = kept else { return };
         state.idle.push(Idle { connection, since: now });
-        let has_surplus =
-            state.idle.len() > self.max_idle || now.saturating_since(state.idle[0].since) > MAX_IDLE;
-        let surplus = has_surplus.then(|| state.idle.remove(0));
+        let surplus = (state.idle.len() > self.max_idle).then(|| state.idle.remove(0));
         drop(state);
         self.returned.notify_one();
         if let Some(Idle { connection, .. }) = surplus {
-            let connector = self.connector.clone();
-            self.runtime
-                .spawn(async move { timeout(connector.timeout(), connector.close(connection)).await });
+            self.close_in_background(connection);
         }
+    }
+
+    /// Returns `true` if the connector borrows its connections from the application's pool. They never return to this
+    /// pool, so waiting for one is pointless.
+    fn borrows(&self) -> bool {
+        self.state.lock().borrows
+    }
+
+    fn close_in_background(&self, connection: C::Connection) {
+        let connector = self.connector.clone();
+        self.runtime.spawn(async move { timeout(connector.timeout(), connector.close(connection)).await });
+    }
+
+    /// Tests a connection, and returns it to the pool if the server answers. The test is patient, because a server that
+    /// is slow may also be too full for a replacement.
+    fn test_in_background(self: &Arc<Self>, mut connection: C::Connection) -> JoinHandle<bool> {
+        let pool = self.clone();
+        let test = async move {
+            let limit = pool.connector.timeout().saturating_mul(LATE_ANSWER_TIMEOUTS);
+            let is_alive = timeout(limit, pool.connector.test(&mut connection)).await.unwrap_or(false);
+            if is_alive {
+                pool.put_back(connection);
+            }
+            is_alive
+        };
+        self.in_use.spawn_on(test, &self.runtime)
     }
 
     /// Takes the connection that was used last, so that the others grow old and are closed.
