@@ -69,7 +69,8 @@ impl lock_sql::Connector for Connector {
     }
 
     async fn test(&self, connection: &mut Connection) -> bool {
-        connection.ping().await.is_ok()
+        // A proxy may answer a ping itself, and the session behind it would then reach its `wait_timeout`.
+        connection.execute("DO 0").await.is_ok()
     }
 
     async fn close(&self, connection: Connection) {

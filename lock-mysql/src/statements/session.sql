@@ -15,8 +15,8 @@ SET
     innodb_lock_wait_timeout = 1,
     -- The same goes for a table that a backup has locked, so that a renewal can report the cause before it times out.
     lock_wait_timeout = 1,
-    -- Idle connections are closed by the pool, not by the server.
-    wait_timeout = 86400;
+    -- The client tests an idle connection every 30 seconds, so a session that is silent for this long has lost its client.
+    wait_timeout = 90;
 
 -- `init_connect` may have begun a transaction.
 COMMIT;

@@ -8,14 +8,15 @@ use lock_core::{
     Error, ErrorKind, FencingToken, Result,
     backend::{Grant, Lease, Moment, Owner},
 };
-use lock_sql::{Class, Connector as _};
-use sqlx::{Connection, Either, Executor, MySqlConnection, Row, mysql::MySqlRow};
+use lock_sql::{__private::KEEPALIVE_INTERVAL, Class, Connector as _};
+use sqlx::{Connection as _, Either, Executor, MySqlConnection, Row, mysql::MySqlRow};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use super::Shared;
 use crate::connection::{
+    Connection,
     connector::Connector,
     error::{Failure, unexpected_answer},
     session_lock::SessionLock,
@@ -36,22 +37,25 @@ struct Listener {
     /// By which others find it while it waits.
     lock: SessionLock,
     connection: MySqlConnection,
-    /// The lock for which it waits. The other connection has it.
+    /// The lock for which it waits. Another connection, the *blocker*, holds this lock.
     taken: SessionLock,
-    other: MySqlConnection,
 }
 
 impl Listener {
-    async fn connect(connector: &Connector) -> Result<Self> {
-        let (connection, other) = tokio::try_join!(connector.connect(), connector.connect())?;
-        let taken = other.lock.ok_or_else(|| Error::new(ErrorKind::Unsupported, "MySQL refuses GET_LOCK"))?;
-        Ok(Self { lock: SessionLock::random()?, connection: connection.mysql, taken, other: other.mysql })
+    /// Returns the listener and its blocker.
+    async fn connect(connector: &Connector) -> Result<(Self, Connection)> {
+        let (connection, blocker) = tokio::try_join!(connector.connect(), connector.connect())?;
+        let taken = blocker
+            .lock
+            .clone()
+            .ok_or_else(|| Error::new(ErrorKind::Unsupported, "MySQL refuses GET_LOCK"))?;
+        Ok((Self { lock: SessionLock::random()?, connection: connection.mysql, taken }, blocker))
     }
 
     /// Ends both connections with a goodbye. They are closed in any case.
-    async fn close(mut self) {
+    async fn close(mut self, blocker: Connection) {
         // This frees the lock for which the last statement waits. The server must be able to send its answer.
-        let _ = self.other.close().await;
+        let _ = blocker.mysql.close().await;
         let _ = self.connection.ping().await;
         let _ = self.connection.close().await;
     }
@@ -65,9 +69,9 @@ impl Shared {
             return;
         }
         match Listener::connect(self.pool.connector()).await {
-            Ok(listener) => {
+            Ok((listener, blocker)) => {
                 self.subscriptions.set_connected(Some(listener.lock.clone()));
-                self.tasks.spawn(self.pool.runtime(), |stop| run(self.clone(), listener, stop));
+                self.tasks.spawn(self.pool.runtime(), |stop| run(self.clone(), listener, blocker, stop));
             }
             Err(error) => {
                 debug!(?error, "no connection for notifications; waiting claims poll");
@@ -165,10 +169,11 @@ impl Shared {
 }
 
 /// Runs until the connection ends. All subscribers ask again then.
-async fn run(shared: Arc<Shared>, mut listener: Listener, stop: CancellationToken) {
+async fn run(shared: Arc<Shared>, mut listener: Listener, mut blocker: Connection, stop: CancellationToken) {
     let connected_at = Moment::now();
     tokio::select! {
         () = stop.cancelled() => {}
+        () = keep_alive(shared.pool.connector(), &mut blocker) => debug!("the listener's second connection has failed"),
         ended = shared.listen(&mut listener) => {
             if let Err(error) = ended {
                 debug!(?error, "the connection for notifications has failed");
@@ -178,5 +183,15 @@ async fn run(shared: Arc<Shared>, mut listener: Listener, stop: CancellationToke
         }
     }
     shared.subscriptions.set_ended(&listener.lock, connected_at);
-    let _ = timeout(shared.pool.connector().timeout(), listener.close()).await;
+    let _ = timeout(shared.pool.connector().timeout(), listener.close(blocker)).await;
+}
+
+/// Keeps an idle connection from reaching its `wait_timeout`. Resolves when the connection is dead.
+async fn keep_alive(connector: &Connector, connection: &mut Connection) {
+    loop {
+        tokio::time::sleep(KEEPALIVE_INTERVAL).await;
+        if timeout(KEEPALIVE_INTERVAL, connector.test(connection)).await != Ok(true) {
+            return;
+        }
+    }
 }
