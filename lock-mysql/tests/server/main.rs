@@ -15,6 +15,9 @@ mod connections;
 mod cost;
 mod damage;
 mod faults;
+#[path = "../../../lock-sql/tests/support/fleet.rs"]
+mod fleet;
+mod footprint;
 #[path = "../../../lock-sql/tests/support/late_answers.rs"]
 mod late_answers;
 #[path = "../../../lock-sql/tests/support/lock_batches.rs"]

@@ -9,6 +9,9 @@ mod connections;
 mod crash;
 mod errors;
 mod failover;
+#[path = "../../../lock-sql/tests/support/fleet.rs"]
+mod fleet;
+mod footprint;
 #[path = "../../../lock-sql/tests/support/late_answers.rs"]
 mod late_answers;
 #[path = "../../../lock-sql/tests/support/lock_batches.rs"]

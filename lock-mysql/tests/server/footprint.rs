@@ -1,0 +1,86 @@
+//! What a client costs a server that it shares with an application.
+
+use lock_mysql::MysqlBackend;
+
+use crate::{
+    fleet::{self, Firewall},
+    support::{Kind, Server, TIMEOUT},
+};
+
+async fn connect(server: &Server, port: u16) -> MysqlBackend {
+    MysqlBackend::connect(server.options().port(port).connect_timeout(TIMEOUT)).await.unwrap()
+}
+
+/// The server counts only those connections that were opened while their user had a limit.
+fn limit_connections(server: &Server, limit: u32) {
+    server.sql(&format!("ALTER USER 'locks'@'127.0.0.1' WITH MAX_USER_CONNECTIONS {limit}"));
+}
+
+on_both!(the_connections_of_a_burst_are_closed, flavor = "multi_thread");
+async fn the_connections_of_a_burst_are_closed(kind: Kind) {
+    let server = &Server::start(kind, &[]);
+    let backend = connect(server, server.port).await;
+    fleet::the_connections_of_a_burst_are_closed(backend, || server.connections()).await;
+}
+
+on_both!(a_forgotten_idle_connection_fails_no_request);
+async fn a_forgotten_idle_connection_fails_no_request(kind: Kind) {
+    let server = &Server::start(kind, &[]);
+    let firewall = Firewall::to(format!("127.0.0.1:{}", server.port)).await;
+    fleet::a_forgotten_idle_connection_fails_no_request(connect(server, firewall.port()).await, &firewall)
+        .await;
+}
+
+on_both!(a_candidate_has_three_connections_and_can_lead_on_a_full_server, flavor = "multi_thread");
+async fn a_candidate_has_three_connections_and_can_lead_on_a_full_server(kind: Kind) {
+    let server = &Server::start(kind, &[]);
+    limit_connections(server, 100);
+    let backends = [connect(server, server.port).await, connect(server, server.port).await];
+    let is_minimal = || server.listeners() == 1 && server.connections() == 3;
+    let change = || {
+        limit_connections(server, 1);
+        server.sql("UPDATE polylock SET deadline = '1970-01-01'");
+    };
+    fleet::a_candidate_needs_one_connection_beside_its_listener(backends, is_minimal, change).await;
+}
+
+on_both!(without_room_for_a_listener_waiting_claims_only_read_until_their_turn);
+async fn without_room_for_a_listener_waiting_claims_only_read_until_their_turn(kind: Kind) {
+    let server = &Server::start(kind, &[]);
+    limit_connections(server, 2);
+    let queue = || server.sql("SELECT deadline FROM polylock_queue");
+    fleet::polling_claims_only_read_until_their_turn(connect(server, server.port).await, queue).await;
+}
+
+mod full {
+    use std::{collections::HashSet, time::Duration};
+
+    use super::*;
+    use crate::support::{claim, held, lasting, subscribed, until};
+
+    on_both!(
+        #[ignore = "slow: run `cargo xtask test --full`"]
+        the_server_ends_forgotten_sessions_and_keeps_idle_ones
+    );
+    async fn the_server_ends_forgotten_sessions_and_keeps_idle_ones(kind: Kind) {
+        let server = &Server::start(kind, &[]);
+        let sessions = || -> HashSet<_> {
+            server.sessions(|session| session.user == "locks").into_iter().map(|session| session.id).collect()
+        };
+        let (alive, mut holder) = (connect(server, server.port).await, claim("a"));
+        holder.lease = Duration::from_secs(600);
+        held(&alive, &holder).await;
+        let _alive = subscribed(&alive, &lasting("a")).await;
+        until("both pools and the listener", || server.connections() == 4).await;
+        let living = sessions();
+
+        let firewall = Firewall::to(format!("127.0.0.1:{}", server.port)).await;
+        let forgotten = connect(server, firewall.port()).await;
+        let _forgotten = subscribed(&forgotten, &lasting("a")).await;
+        until("both listeners", || server.listeners() == 2).await;
+        firewall.forget_connections();
+        // The listener's statement runs for a minute before its `wait_timeout` begins.
+        tokio::time::sleep(Duration::from_secs(150)).await;
+        until("exactly the sessions of the other client are left", || sessions() == living).await;
+    }
+}
