@@ -149,10 +149,7 @@ async fn connect(
     trial::cleanup(scratch).await?;
     *has_data = true;
     within(TRIAL_TIMEOUT, trial::lock(target)).await??;
-    // These servers check the permission to delete only if there is something to delete.
-    if matches!(target.backend(), "kubernetes" | "s3" | "zookeeper") {
-        trial::cleanup(scratch).await?;
-    }
+    trial::deletion(scratch).await?;
     let describing = async {
         let mut probe = backends::probe(target).await?;
         let server = match probe.describe().await {

@@ -38,6 +38,19 @@ pub(crate) async fn cleanup(scratch: &Scratch) -> Result {
     scratch.remove().await.map(drop).map_err(explain)
 }
 
+/// Removes the trial's lock, on the servers that check the permission to delete only if there is something to delete.
+pub(crate) async fn deletion(scratch: &Scratch) -> Result {
+    let permission = match scratch.driver().name {
+        "kubernetes" => "the verb `delete`",
+        "s3" => "`s3:DeleteObject`",
+        "zookeeper" => "`DELETE` on the URL's path",
+        _ => return Ok(()),
+    };
+    cleanup(scratch)
+        .await
+        .map_err(|failure| Failure::new(format!("{failure}; check that the user has {permission}")))
+}
+
 /// Adds the backend's findings to a denial, because Redis 7.0 does not say which command of a script it has denied.
 async fn explain(error: Error, locks: &Locks) -> Failure {
     if error.kind() != ErrorKind::Denied {

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use lock_core::{
-    Error, Options, Result,
+    Error, ErrorKind, Options, Result,
     backend::{Backend, Driver, Mutex, Scratch, Url},
 };
 use tokio::time::timeout;
@@ -65,11 +65,17 @@ impl Namespace {
     /// Tests the permission to delete, on the servers that check it only if there is something to delete. Call this
     /// after the first lock, so that little stays behind if it fails.
     pub(super) async fn try_removal(&self) -> Result<()> {
-        if matches!(self.driver().name, "kubernetes" | "s3" | "zookeeper") {
-            self.0.remove().await.map_err(failed_trial)?;
-            self.visit().await?;
-        }
-        Ok(())
+        let permission = match self.driver().name {
+            "kubernetes" => "the verb `delete`",
+            "s3" => "`s3:DeleteObject`",
+            "zookeeper" => "`DELETE` on the URL's path",
+            _ => return Ok(()),
+        };
+        // The server has just granted a lock, so a denial is the likely cause. S3 does not always report it as one.
+        let explain =
+            |error| Error::new(ErrorKind::Denied, format!("{error}; check that the user has {permission}"));
+        self.0.remove().await.map_err(failed_trial).map_err(explain)?;
+        self.visit().await
     }
 
     /// Connects and disconnects. It makes a second attempt in case the machine was busy.
