@@ -46,4 +46,6 @@ mod stderr;
 mod storm;
 mod support;
 mod terminal;
+#[cfg(all(feature = "all", feature = "bench", feature = "conformance"))]
+mod tools;
 mod url_file;

@@ -62,6 +62,7 @@ impl PgBouncer {
             "[databases]\n\
              locks = host=127.0.0.1 port={port}\n\
              looked_up = host=127.0.0.1 port={port} dbname=locks auth_user=locks\n\
+             by_statement = host=127.0.0.1 port={port} dbname=locks pool_mode=statement\n\
              [pgbouncer]\n\
              pool_mode = transaction\n\
              listen_addr = 127.0.0.1\n\

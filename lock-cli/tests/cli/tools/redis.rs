@@ -1,0 +1,47 @@
+use lock_conformance::{Server, servers::Redis};
+
+use super::{BENCH, SUITE, expect, expect_complete_bench, expect_refusals, page};
+
+/// Gives a user the permissions for locks and those in the table of a tool's page, and then applies `change`.
+fn user(server: &Redis, tool: &str, change: &str) -> String {
+    let (readme, tool) = (page("lock-redis/README.md"), page(tool));
+    let command = readme.split("```").find_map(|block| block.strip_prefix("text\nACL SETUSER")).unwrap();
+    let row = tool.lines().find(|line| line.starts_with("| Redis ")).unwrap();
+    let mut words = vec!["ACL", "SETUSER"];
+    words.extend(command.split_whitespace());
+    words.extend(row.split('`').filter(|word| word.starts_with(['+', '~'])));
+    words.extend(change.split_whitespace());
+    server.command(&words).unwrap();
+    format!("redis://locks:password@{}", server.address())
+}
+
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn the_documented_permissions_are_enough() {
+    let server = Redis::start(&[]).unwrap();
+    expect_complete_bench(&user(&server, "bench/README.md", ""));
+    expect(SUITE, &user(&server, "docs/conformance.md", ""), 0, &[]);
+}
+
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn a_missing_permission_is_named_and_is_no_fault_of_the_server() {
+    let server = Redis::start(&[]).unwrap();
+    let without = |rule| user(&server, "docs/conformance.md", rule);
+    expect(SUITE, &without("-append"), 69, &["could not be tested", "lacks +append", " 0 failed"]);
+    expect_refusals(&without("-time"), "lacks +time");
+    expect_refusals(&without("-scan"), "'scan'");
+    expect(BENCH, &without(""), 0, &["\"cheapest\" could not be tested"]);
+    assert_eq!(server.command(&["KEYS", "*"]).unwrap().trim(), "");
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn the_whole_suite_passes_with_the_documented_permissions() {
+        let server = Redis::start(&[]).unwrap();
+        expect(crate::tools::WHOLE_SUITE, &user(&server, "docs/conformance.md", ""), 0, &[]);
+    }
+}
