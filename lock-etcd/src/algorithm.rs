@@ -10,7 +10,8 @@
 //! ```
 //!
 //! The transactions are at the end of this file. `backend/position.rs` tracks a claim across repeated and unanswered
-//! requests, and `backend/release.rs` decides whether its lease can be reused.
+//! requests, `backend/long_queue.rs` limits what it watches, and `backend/release.rs` decides whether its lease can be
+//! reused.
 
 use etcd_client::{Compare, CompareOp, DeleteOptions, GetOptions, GetResponse, Txn, TxnOp, TxnOpResponse};
 use lock_core::{
@@ -43,6 +44,17 @@ impl EtcdBackend {
         // If the subscription exists before the claim's key is created, it has all keys that are older.
         let mut subscription = if claim.queue { self.subscriptions.existing(&keys.queue) } else { None };
         let mut is_repeated = self.claims.get(claim).is_some();
+        if is_repeated
+            && claim.queue
+            && let Some(blocker) = self.claims.blocker(claim)
+        {
+            if let Some((notification, lease)) = self.stay_behind(claim, keys, blocker).await? {
+                return Ok(busy(Some(notification), lease));
+            }
+            subscription = self.subscriptions.subscribe(&keys.queue).await?;
+            // In a queue that moves quickly, the lease needs no renewal yet.
+            is_repeated = self.claims.get(claim).is_some_and(|state| !state.lease.is_fresh());
+        }
         loop {
             match self.ensure_enqueued(claim, keys, subscription.as_ref(), is_repeated).await? {
                 QueuePosition::Holds(state) => return Ok(Attempt::Held(grant(state)?)),
@@ -55,6 +67,11 @@ impl EtcdBackend {
                 }
                 QueuePosition::Behind(state, created) => {
                     if let Some(subscription) = subscription {
+                        let blocker = subscription.borrow().blocker(created);
+                        if let Some(blocker) = blocker {
+                            drop(subscription);
+                            return Ok(busy(self.watch_blocker(claim, keys, blocker).await?, state.lease));
+                        }
                         let notification = notification(subscription, keys.clone(), created);
                         return Ok(busy(Some(notification), state.lease));
                     }
@@ -120,6 +137,9 @@ impl EtcdBackend {
     pub(crate) async fn renew_claim(&self, claim: &Claim) -> Result<Renewal> {
         let keys = self.keys(claim);
         let known = self.claims.get(claim).filter(|state| state.created.is_some());
+        if known.is_some_and(|state| !state.lease.is_usable()) {
+            self.requests().connections.pending.set_urgent(true);
+        }
         let (kept, oldest) = self.keep_alive_and_read(claim, &keys, known).await?;
         let Some(own) = queue::held(&keys, &oldest) else { return Ok(self.forget_lost(claim)) };
         let lease = match known {

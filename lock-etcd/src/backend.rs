@@ -1,5 +1,6 @@
 mod eviction;
 mod inspection;
+mod long_queue;
 pub(crate) mod position;
 mod records;
 mod release;

@@ -5,7 +5,7 @@ use lock_core::{
     backend::{Claim, Moment, Mutex, Owner},
 };
 
-use crate::lease::Lease;
+use crate::{lease::Lease, queue_view::Blocker};
 
 /// Minimum number of remembered claims before those with expired leases are removed.
 const MIN_SWEEP: usize = 1024;
@@ -19,7 +19,7 @@ pub(crate) struct Claims(Mutex<Remembered>);
 
 #[derive(Debug, Default)]
 struct Remembered {
-    claims: HashMap<(Name, Owner), ClaimState>,
+    claims: HashMap<(Name, Owner), (ClaimState, Option<Blocker>)>,
     sweep_at: usize,
 }
 
@@ -61,20 +61,31 @@ impl ClaimState {
 
 impl Claims {
     pub(crate) fn get(&self, claim: &Claim) -> Option<ClaimState> {
-        self.0.lock().claims.get(&key(claim)).copied()
+        self.0.lock().claims.get(&key(claim)).map(|(state, _)| *state)
     }
 
     pub(crate) fn set(&self, claim: &Claim, state: ClaimState) {
         let mut remembered = self.0.lock();
         if remembered.claims.len() >= remembered.sweep_at.max(MIN_SWEEP) {
-            remembered.claims.retain(|_, state| !state.lease.has_expired());
+            remembered.claims.retain(|_, (state, _)| !state.lease.has_expired());
             remembered.sweep_at = remembered.claims.len() * 2;
         }
-        remembered.claims.insert(key(claim), state);
+        remembered.claims.entry(key(claim)).or_insert((state, None)).0 = state;
+    }
+
+    /// Returns the key that the claim watches instead of its queue.
+    pub(crate) fn blocker(&self, claim: &Claim) -> Option<Blocker> {
+        self.0.lock().claims.get(&key(claim))?.1.clone()
+    }
+
+    pub(crate) fn set_blocker(&self, claim: &Claim, blocker: Option<Blocker>) {
+        if let Some((_, remembered)) = self.0.lock().claims.get_mut(&key(claim)) {
+            *remembered = blocker;
+        }
     }
 
     pub(crate) fn remove(&self, claim: &Claim) -> Option<ClaimState> {
-        self.0.lock().claims.remove(&key(claim))
+        self.0.lock().claims.remove(&key(claim)).map(|(state, _)| state)
     }
 }
 

@@ -1,7 +1,10 @@
 //! Makes clients of the driver. The channel is ours, because the driver's TLS refuses certificates that `etcdctl` accepts.
 
 use std::{
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -26,14 +29,21 @@ const PING_INTERVAL: Duration = Duration::from_secs(6);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The driver's client for one member, and the channel below it.
+#[derive(Clone)]
 pub(crate) struct Client {
     pub(crate) driver: etcd_client::Client,
     pub(crate) channel: Channel,
     token: Arc<OnceLock<HeaderValue>>,
+    was_accepted: Arc<AtomicBool>,
 }
 
 impl Client {
-    /// Logs in. A client does so only once, and is replaced when its token expires.
+    /// Returns `true` if the member's host has accepted the TCP connection.
+    pub(crate) fn was_accepted(&self) -> bool {
+        self.was_accepted.load(Relaxed)
+    }
+
+    /// Logs in. A client keeps its first token, and is replaced when that token expires.
     pub(crate) async fn log_in(&self, user: String, password: String) -> Result<(), DriverError> {
         let answer = self.driver.auth_client().authenticate(user, password).await?;
         let token =
@@ -55,6 +65,12 @@ pub(crate) async fn new(member: &Address, login: &Login) -> Result<Client, Failu
     tcp.set_nodelay(true);
     tcp.set_keepalive(Some(PING_INTERVAL));
     tcp.set_connect_timeout(Some(login.connect_timeout));
+    let was_accepted = Arc::new(AtomicBool::new(false));
+    let accepted = was_accepted.clone();
+    let tcp = tcp.map_response(move |stream| {
+        accepted.store(true, Relaxed);
+        stream
+    });
     let channel = match tls(login).await? {
         None => endpoint.connect_with_connector_lazy(tcp),
         Some(tls) => {
@@ -72,7 +88,7 @@ pub(crate) async fn new(member: &Address, login: &Login) -> Result<Client, Failu
     let channel = with_headers(channel, Arc::clone(&token));
     let driver = etcd_client::Client::from_channel(channel.clone(), None).await;
     let driver = driver.map_err(|failed| error::from_driver("the connection setup", &failed))?;
-    Ok(Client { driver, channel, token })
+    Ok(Client { driver, channel, token, was_accepted })
 }
 
 /// Adds the login's token to each request, and asks a member without a leader to fail instead of waiting.

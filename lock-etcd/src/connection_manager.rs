@@ -16,7 +16,7 @@ use tokio::{
     time::{Sleep, sleep},
 };
 
-use crate::{connection::Connection, connector::Connector, error::Failure};
+use crate::{connection::Connection, connector::Connector, error::Failure, pending_clients::PendingClients};
 
 /// Delay before opening a second connection. It gives a connection that is being checked time to answer, and
 /// lets a short-lived process exit without opening the background connection.
@@ -29,6 +29,7 @@ const CONNECT_DELAY: Duration = Duration::from_millis(100);
 /// have given up. So the connection is [checked](Self::start_check), and used in the meantime.
 pub(crate) struct ConnectionManager {
     connector: Arc<Connector>,
+    pub(crate) pending: Arc<PendingClients>,
     /// The runtime of the connections.
     pub(crate) runtime: Handle,
     /// The runtime for timers. A request may be made on a runtime that has none.
@@ -52,7 +53,15 @@ impl ConnectionManager {
     pub(crate) fn new(connector: Arc<Connector>, timers: Handle) -> Result<Self, Error> {
         let runtime = current_runtime()?;
         let (current, failures) = (watch::Sender::new(0), AtomicU32::new(0));
-        Ok(Self { connector, runtime, timers, current, failures, last_attempt: Mutex::default() })
+        Ok(Self {
+            connector,
+            pending: Arc::default(),
+            runtime,
+            timers,
+            current,
+            failures,
+            last_attempt: Mutex::default(),
+        })
     }
 
     pub(crate) fn members(&self) -> usize {
@@ -99,13 +108,13 @@ impl ConnectionManager {
             return attempt.clone();
         }
         let failures = self.failures.load(Relaxed);
-        let connector = self.connector.clone();
+        let (connector, pending) = (self.connector.clone(), self.pending.clone());
         let outcome = SharedAttempt::start(&self.runtime, async move {
             // Even a pause of zero would last until the next tick of the timer.
             if failures > 0 {
                 sleep(connector.pause(failures)).await;
             }
-            connector.connect(number, failures).await
+            connector.connect(number, failures, &pending).await
         });
         last.insert(Attempt { number, outcome }).clone()
     }
@@ -130,6 +139,7 @@ impl ConnectionManager {
 
     /// Records that a server has answered.
     pub(crate) fn answered(&self) {
+        self.pending.set_urgent(false);
         if self.failures.load(Relaxed) > 0 {
             self.failures.store(0, Relaxed);
         }
@@ -156,7 +166,10 @@ impl ConnectionManager {
         tokio::select! {
             biased;
             answer = self.connector.probe(&connection) => match answer {
-                Ok(()) => connection.is_being_checked.store(false, Relaxed),
+                Ok(()) => {
+                    self.pending.clear();
+                    connection.is_being_checked.store(false, Relaxed);
+                }
                 Err(_) => self.discard(connection.number),
             },
             next = self.connect_next(&connection) => {
@@ -176,7 +189,9 @@ impl ConnectionManager {
         let mut failures = 0;
         loop {
             failures += 1;
-            if let Ok(connection) = self.connector.connect(number + u64::from(failures), failures - 1).await {
+            if let Ok(connection) =
+                self.connector.connect(number + u64::from(failures), failures - 1, &self.pending).await
+            {
                 return connection;
             }
             sleep(self.connector.pause(failures)).await;

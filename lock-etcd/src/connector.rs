@@ -15,6 +15,7 @@ use crate::{
     EtcdOptions, client,
     connection::Connection,
     error::{self, Failure, Outcome},
+    pending_clients::PendingClients,
     version,
 };
 
@@ -48,11 +49,16 @@ impl Connector {
     ///
     /// The probe is necessary, because the driver reports no failure to connect. It connects again for every
     /// request instead.
-    pub(crate) async fn connect(&self, number: u64, failures: u32) -> Result<Arc<Connection>, Failure> {
+    pub(crate) async fn connect(
+        &self,
+        number: u64,
+        failures: u32,
+        pending: &PendingClients,
+    ) -> Result<Arc<Connection>, Failure> {
         let address =
             &self.options.members[usize::try_from(number).unwrap_or(0) % self.options.members.len()];
         let credentials = self.options.credentials().await?;
-        let client = client::new(address, &self.options.login).await?;
+        let client = pending.get(address, &self.options.login).await?;
         // The first request includes the handshakes. That of TLS is a step of its own.
         let has_tls = self.options.login.tls_mode() != TlsMode::Off;
         let mut limit = self.options.login.connect_timeout.saturating_mul(1 + u32::from(has_tls));
@@ -63,6 +69,7 @@ impl Connector {
             let is_last_member = (failures as usize).saturating_add(1).is_multiple_of(self.members());
             self.step(
                 address,
+                pending,
                 "the login",
                 if is_last_member { patient } else { limit },
                 client.log_in(user, password),
@@ -75,10 +82,11 @@ impl Connector {
         let connection = Connection::new(number, &client.driver, client.channel, login_time);
         // Both requests are sent at the same time, so the second one takes no additional time.
         let (probed, ()) = tokio::join!(
-            self.step(address, "the first read", limit, self.probe(&connection)),
+            self.step(address, pending, "the first read", limit, self.probe(&connection)),
             self.check_version(&client.driver, address)
         );
         probed?;
+        pending.clear();
         debug!(%address, "connected to etcd");
         Ok(Arc::new(connection))
     }
@@ -109,12 +117,14 @@ impl Connector {
     async fn step(
         &self,
         member: &Address,
+        pending: &PendingClients,
         name: &str,
         limit: Duration,
         request: impl Future<Output = Result<(), DriverError>>,
     ) -> Result<(), Failure> {
         let answer = timeout(limit, request).await.map_err(|_| error::connect_timeout(member, name))?;
         answer.map_err(|failed| {
+            pending.remove(member);
             let failure =
                 error::while_connecting(name, &failed, member, &self.options.login, &self.options.prefix);
             if failure.outcome == Outcome::Unknown {

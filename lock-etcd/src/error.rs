@@ -51,6 +51,7 @@ const RESOURCE_EXHAUSTED: i32 = 8;
 const FAILED_PRECONDITION: i32 = 9;
 const OUT_OF_RANGE: i32 = 11;
 const UNIMPLEMENTED: i32 = 12;
+const UNAVAILABLE: i32 = 14;
 const UNAUTHENTICATED: i32 = 16;
 
 /// Translates an error of the driver. `request` describes what was sent, such as "the login".
@@ -99,6 +100,11 @@ pub(crate) fn from_driver(request: &str, error: &DriverError) -> Failure {
         }
         _ => connection_failed(request, error, &message),
     }
+}
+
+/// Returns `true` if the member cannot serve requests, for example because it has no leader or did not answer a ping.
+pub(crate) fn is_unavailable(error: &DriverError) -> bool {
+    matches!(error, DriverError::GRpcStatus(status) if i32::from(status.code()) == UNAVAILABLE)
 }
 
 /// A failure that does not come from etcd itself, but from the connection or a proxy.

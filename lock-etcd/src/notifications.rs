@@ -1,4 +1,4 @@
-use lock_core::backend::Notification;
+use lock_core::backend::{Notification, round_trip_done};
 use tokio::sync::{mpsc, oneshot};
 use tracing::debug;
 
@@ -8,7 +8,7 @@ use crate::{
     pending_request::PendingRequest,
     queue_view::Position,
     requests::Requests,
-    watch_stream::{self, WatchRequest},
+    watch_stream::{self, Command, WatchRequest},
     watched_queues::{Subscription, WatchedQueues},
 };
 
@@ -16,12 +16,13 @@ use crate::{
 ///
 /// A queue is watched from when a claim joins it until this process has not competed for the lock for a few seconds.
 /// The watch reports all keys of the queue. So a hand-over needs neither a new watch nor a read.
+/// In a long queue, only the claims near the front do this; see `backend/long_queue.rs`.
 pub(crate) struct Subscriptions {
     /// Uses the same connection as the watches. The leases of waiting claims are renewed on it, too: if it
     /// hangs, both move to another connection.
     pub(crate) requests: Requests,
     watched: WatchedQueues,
-    to_watch: mpsc::UnboundedSender<WatchRequest>,
+    to_watch: mpsc::UnboundedSender<Command>,
 }
 
 impl Subscriptions {
@@ -46,6 +47,7 @@ impl Subscriptions {
         let subscription = self.request_watch(queue).await.ok();
         if subscription.is_some() {
             pending.answered();
+            round_trip_done();
         }
         Ok(subscription)
     }
@@ -53,6 +55,11 @@ impl Subscriptions {
     /// Starts to watch a queue for later claims, without waiting for the server. The watch ends if nobody subscribes.
     pub(crate) fn start_watch(&self, queue: &str) {
         drop(self.request_watch(queue));
+    }
+
+    /// Ends the watch on a queue now, unless it has subscribers.
+    pub(crate) fn leave(&self, queue: &str) {
+        let _ = self.to_watch.send(Command::Leave(queue.to_owned()));
     }
 
     /// Waits until the watch has reported the key that this revision created. Returns `false` if the watch
@@ -82,16 +89,21 @@ impl Subscriptions {
     fn request_watch(&self, queue: &str) -> oneshot::Receiver<Subscription> {
         let (answer, subscription) = oneshot::channel();
         // If the runtime has shut down, there is no answer.
-        let _ = self.to_watch.send(WatchRequest { queue: queue.to_owned(), answer });
+        let _ = self.to_watch.send(Command::Watch(WatchRequest { queue: queue.to_owned(), answer }));
         subscription
     }
 }
 
 /// Resolves when the claim is not behind another one any more: when it is the first, when its key was deleted
-/// and must be created again, or when the watch has ended.
+/// and must be created again, or when the watch has ended. Also resolves when the queue has become so long that the
+/// claim should watch a blocker instead.
 pub(crate) fn notification(mut subscription: Subscription, keys: Keys, created: i64) -> Notification {
     Box::pin(async move {
-        let _ = subscription.wait_for(|view| view.position(&keys.own, created) != Position::Behind).await;
+        let _ = subscription
+            .wait_for(|view| {
+                view.position(&keys.own, created) != Position::Behind || view.blocker(created).is_some()
+            })
+            .await;
         None
     })
 }

@@ -5,6 +5,14 @@ use lock_core::backend::Shares;
 
 use crate::keys;
 
+/// The most exclusive claims in a short queue. Up to here, sending every event to every waiter costs less than the
+/// watches and reads that a [`Blocker`] needs.
+const MAX_SHORT_QUEUE: usize = 40;
+
+/// How many exclusive claims are between a claim and its blocker. Watching the queue again takes two round trips, and
+/// each of these claims takes at least one to release the lock.
+const CLAIMS_BETWEEN: usize = 2;
+
 /// The keys in the queue of one lock, as a watch reports them.
 ///
 /// It starts with a linearizable read that is sent when the watch exists. The watch reports every later
@@ -16,6 +24,8 @@ pub(crate) struct QueueView {
     entries: HashMap<Vec<u8>, Entry>,
     /// The view has all changes up to this revision.
     revision: i64,
+    /// Whether the queue has used up its [`ReadBudget`](crate::read_budget::ReadBudget).
+    pub(crate) is_costly_to_read: bool,
 }
 
 /// A key in the queue.
@@ -26,6 +36,13 @@ struct Entry {
     has_lease: bool,
     /// How much of the lock the claim wants.
     shares: Shares,
+}
+
+/// The key of an older exclusive claim. A waiter cannot get the lock while this key exists.
+#[derive(Clone, Debug)]
+pub(crate) struct Blocker {
+    pub(crate) key: String,
+    created: i64,
 }
 
 /// The position of a claim in the queue.
@@ -47,7 +64,7 @@ impl QueueView {
     /// Makes a view of all keys in the queue, as they were at this revision.
     pub(crate) fn new(keys: &[KeyValue], revision: i64) -> Self {
         let entries = keys.iter().map(|kv| (kv.key().to_vec(), Entry::new(kv))).collect();
-        Self { entries, revision }
+        Self { entries, revision, is_costly_to_read: false }
     }
 
     /// Applies the events of the watch. Skips those that the view has already.
@@ -86,6 +103,33 @@ impl QueueView {
         }
     }
 
+    /// Returns the key that the claim with this creation revision should watch instead of the queue. Returns `None` if
+    /// the queue uses no blockers, or the claim is near its front.
+    pub(crate) fn blocker(&self, created: i64) -> Option<Blocker> {
+        if !self.uses_blockers() {
+            return None;
+        }
+        let mut older: Vec<_> = self.exclusive().filter(|&(other, _)| other < created).collect();
+        older.sort_unstable();
+        let (created, key) = older.into_iter().nth_back(CLAIMS_BETWEEN)?;
+        Some(Blocker { key: str::from_utf8(key).ok()?.to_owned(), created })
+    }
+
+    pub(crate) fn is_deleted(&self, blocker: &Blocker) -> bool {
+        self.position(&blocker.key, blocker.created) == Position::Deleted
+    }
+
+    /// Returns `true` if only the claims near the front should watch the whole queue.
+    pub(crate) fn uses_blockers(&self) -> bool {
+        !self.is_costly_to_read && self.exclusive().nth(MAX_SHORT_QUEUE).is_some()
+    }
+
+    /// Returns the creation revision and the key of each claim that wants the whole lock.
+    fn exclusive(&self) -> impl Iterator<Item = (i64, &[u8])> {
+        let exclusive = self.entries.iter().filter(|(_, entry)| entry.shares == Shares::ALL);
+        exclusive.map(|(key, entry)| (entry.created, &**key))
+    }
+
     /// Returns `true` if more than one claim is in the queue.
     pub(crate) fn has_several_claims(&self) -> bool {
         self.entries.len() > 1
@@ -117,7 +161,7 @@ pub(crate) mod tests {
     /// A view at revision 6, with keys that were created by the revisions 3 and 5.
     pub(crate) fn view() -> QueueView {
         let entries = [(b"a".to_vec(), entry(3)), (b"b".to_vec(), entry(5))].into();
-        QueueView { entries, revision: 6 }
+        QueueView { entries, revision: 6, is_costly_to_read: false }
     }
 
     fn entry(created: i64) -> Entry {
@@ -155,6 +199,19 @@ pub(crate) mod tests {
         assert_eq!(positions(&view)[2..], [Position::Holds, Position::Behind]);
         view.set(b"a", None, 6);
         assert_eq!(positions(&view)[2..], [Position::Holds, Position::Holds]);
+    }
+
+    /// A reader could get the lock beside another reader, so it would wait too long for that key.
+    #[test]
+    fn only_an_exclusive_claim_in_a_long_queue_is_a_blocker() {
+        let mut view = QueueView::new(&[], 0);
+        for revision in 1..=100 {
+            let shares = if revision % 2 == 0 { Shares::ALL } else { Shares::ONE };
+            view.set(revision.to_string().as_bytes(), Some(Entry { shares, ..entry(revision) }), revision);
+            assert!(revision > 20 || view.blocker(revision).is_none());
+        }
+        let blockers = [6, 7, 99, 100].map(|created| view.blocker(created).map(|blocker| blocker.created));
+        assert_eq!(blockers, [None, Some(2), Some(94), Some(94)]);
     }
 
     #[test]

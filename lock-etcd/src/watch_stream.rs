@@ -11,20 +11,28 @@ use tokio::{
 use tracing::{debug, warn};
 
 use crate::{
-    error::Failure,
+    error::{self, Failure},
     pending_request::PendingRequest,
     queue,
     queue_view::QueueView,
+    read_budget::ReadBudget,
     requests::Requests,
     watched_queues::{Subscription, WatchedQueues},
 };
 
-/// How often to look for unused queues. A queue stays watched for at least one interval after its last
+/// How often to look for unused queues. A short queue stays watched for at least one interval after its last
 /// waiter, so that a lock that passes from waiter to waiter keeps its watch.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long to wait before asking again after the server has refused a watch. Waiters poll in the meantime.
 const REFUSED_FOR: Duration = Duration::from_secs(10);
+
+/// What the backend asks of the stream.
+pub(crate) enum Command {
+    Watch(WatchRequest),
+    /// Ends the watch on this queue, unless it has subscribers.
+    Leave(String),
+}
 
 /// A request to watch a queue. `answer` is dropped if the queue cannot be watched.
 pub(crate) struct WatchRequest {
@@ -36,7 +44,7 @@ pub(crate) struct WatchRequest {
 pub(crate) async fn run(
     requests: Requests,
     watched: WatchedQueues,
-    mut to_watch: mpsc::UnboundedReceiver<WatchRequest>,
+    mut to_watch: mpsc::UnboundedReceiver<Command>,
 ) {
     let mut refused_until: Option<Instant> = None;
     let mut was_refused = false;
@@ -44,6 +52,7 @@ pub(crate) async fn run(
     while let Some(first) = to_watch.recv().await
         && !to_watch.is_closed()
     {
+        let Command::Watch(first) = first else { continue };
         if refused_until.is_some_and(|until| Instant::now() < until) {
             continue;
         }
@@ -87,6 +96,7 @@ struct WatchStream {
     /// By watch: the names of the other queues.
     queues: HashMap<i64, String>,
     reads: JoinSet<(i64, Result<GetResponse, Failure>)>,
+    budget: ReadBudget,
     /// Watches are numbered from 0, because etcd's gRPC proxy may ignore the number in a request and count like this.
     last_id: i64,
     /// Whether the server has accepted a watch of this user.
@@ -109,6 +119,7 @@ impl WatchStream {
             pending: HashMap::new(),
             queues: HashMap::new(),
             reads: JoinSet::new(),
+            budget: ReadBudget::default(),
             last_id: -1,
             was_accepted: false,
         }
@@ -117,7 +128,7 @@ impl WatchStream {
     async fn run(
         &mut self,
         first: WatchRequest,
-        to_watch: &mut mpsc::UnboundedReceiver<WatchRequest>,
+        to_watch: &mut mpsc::UnboundedReceiver<Command>,
     ) -> StreamEnd {
         let connections = self.requests.connections.clone();
         let Ok(connection) = connections.connection().await else { return StreamEnd::Broken };
@@ -140,6 +151,10 @@ impl WatchStream {
                 response = responses.message() => {
                     let response =
                         response.inspect_err(|error| debug!(%error, "the stream for watches has ended"));
+                    if response.as_ref().is_err_and(error::is_unavailable) {
+                        // Otherwise the driver would silently connect to the same member again.
+                        connections.discard(connection.number);
+                    }
                     let Ok(Some(response)) = response else { return StreamEnd::Broken };
                     if response.created() && response.canceled() {
                         debug!(reason = response.cancel_reason(), "etcd refused a watch");
@@ -151,24 +166,32 @@ impl WatchStream {
                         return StreamEnd::Refused;
                     }
                     self.handle_response(&response);
+                    let queue = self.queues.get(&response.watch_id());
+                    let left = queue.and_then(|queue| self.watched.remove_if_left(queue));
+                    if !self.cancel(left, &mut sender).await {
+                        return StreamEnd::Broken;
+                    }
                 }
                 Some(Ok((id, read))) = self.reads.join_next() => {
                     if !self.handle_read(id, read) {
                         return StreamEnd::Broken;
                     }
                 }
-                request = to_watch.recv() => {
-                    let Some(request) = request else { return StreamEnd::BackendDropped };
-                    if !self.watch(request, &mut sender).await {
+                command = to_watch.recv() => {
+                    let is_sent = match command {
+                        Some(Command::Watch(request)) => self.watch(request, &mut sender).await,
+                        Some(Command::Leave(queue)) => {
+                            self.cancel(self.watched.remove_if_unsubscribed(&queue), &mut sender).await
+                        }
+                        None => return StreamEnd::BackendDropped,
+                    };
+                    if !is_sent {
                         return StreamEnd::Broken;
                     }
                 }
                 _ = sweep.tick(), if !self.watched.is_empty() => {
-                    for id in self.watched.remove_unused() {
-                        self.queues.remove(&id);
-                        if sender.cancel(id).await.is_err() {
-                            return StreamEnd::Broken;
-                        }
+                    if !self.cancel(self.watched.remove_unused(), &mut sender).await {
+                        return StreamEnd::Broken;
                     }
                 }
             }
@@ -206,6 +229,17 @@ impl WatchStream {
         sent
     }
 
+    /// Ends watches. Returns `false` if the stream is broken.
+    async fn cancel(&mut self, ids: impl IntoIterator<Item = i64>, sender: &mut WatchRequestSender) -> bool {
+        for id in ids {
+            self.queues.remove(&id);
+            if sender.cancel(id).await.is_err() {
+                return false;
+            }
+        }
+        true
+    }
+
     fn handle_response(&mut self, response: &WatchResponse) {
         let id = response.watch_id();
         if let Some(pending) = self.pending.get_mut(&id) {
@@ -234,6 +268,7 @@ impl WatchStream {
         let Some(revision) = read.header().map(|header| header.revision()) else { return false };
         let mut view = QueueView::new(read.kvs(), revision);
         view.apply(&pending.events);
+        view.is_costly_to_read = view.uses_blockers() && !self.budget.spend(&pending.queue);
         self.queues.insert(id, pending.queue.clone());
         let subscription = self.watched.add(pending.queue, id, view);
         for answer in pending.answers {

@@ -1,6 +1,6 @@
 use std::{collections::HashMap, mem, sync::Arc};
 
-use etcd_client::Event;
+use etcd_client::{Event, EventType};
 use lock_core::backend::Mutex;
 use tokio::sync::watch;
 
@@ -17,6 +17,8 @@ struct WatchedQueue {
     watch_id: i64,
     view: watch::Sender<QueueView>,
     activity: Activity,
+    /// How many keys were deleted since the queue last had a subscriber.
+    unseen_deletions: usize,
 }
 
 /// What has happened in a queue since the last check.
@@ -32,19 +34,27 @@ impl WatchedQueues {
         let mut queues = self.0.lock();
         let watched = queues.get_mut(queue)?;
         watched.activity.was_subscribed = true;
+        watched.unseen_deletions = 0;
         Some(watched.view.subscribe())
     }
 
     /// Adds a queue that is watched from now on.
     pub(crate) fn add(&self, queue: String, watch_id: i64, view: QueueView) -> Subscription {
         let (view, subscription) = watch::channel(view);
-        self.0.lock().insert(queue, WatchedQueue { watch_id, view, activity: Activity::default() });
+        self.0.lock().insert(
+            queue,
+            WatchedQueue { watch_id, view, activity: Activity::default(), unseen_deletions: 0 },
+        );
         subscription
     }
 
     /// Applies events to the view of a queue, and notifies its subscribers.
     pub(crate) fn apply(&self, queue: &str, events: &[Event]) {
         if let Some(watched) = self.0.lock().get_mut(queue) {
+            if watched.view.is_closed() {
+                watched.unseen_deletions +=
+                    events.iter().filter(|event| event.event_type() == EventType::Delete).count();
+            }
             watched.view.send_modify(|view| view.apply(events));
             watched.activity.was_contended |= watched.view.borrow().has_several_claims();
         }
@@ -53,6 +63,24 @@ impl WatchedQueues {
     /// Removes a queue, and notifies its subscribers.
     pub(crate) fn remove(&self, queue: &str) {
         self.0.lock().remove(queue);
+    }
+
+    /// Removes a queue that has no subscribers, and returns its watch.
+    pub(crate) fn remove_if_unsubscribed(&self, queue: &str) -> Option<i64> {
+        self.remove_if(queue, |watched| watched.view.is_closed())
+    }
+
+    /// Removes a long queue that has moved on without this process, and returns its watch.
+    ///
+    /// The first deletion is usually this process's own release, after which it may join the queue again.
+    pub(crate) fn remove_if_left(&self, queue: &str) -> Option<i64> {
+        self.remove_if(queue, |watched| watched.unseen_deletions > 1 && watched.view.borrow().uses_blockers())
+    }
+
+    fn remove_if(&self, queue: &str, condition: impl FnOnce(&WatchedQueue) -> bool) -> Option<i64> {
+        let mut queues = self.0.lock();
+        queues.get(queue).filter(|watched| condition(watched))?;
+        queues.remove(queue).map(|watched| watched.watch_id)
     }
 
     /// Removes all queues, and notifies all subscribers.

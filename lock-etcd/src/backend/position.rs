@@ -166,9 +166,6 @@ impl EtcdBackend {
 
     /// Returns the position of a waiting claim as the watch has reported it. Returns `None` if the claim
     /// has expired.
-    ///
-    /// Renews the lease of a claim that asks again and still waits. A claim that holds the lock now is renewed
-    /// only if less than half of its lease is left.
     async fn reported_position(
         &self,
         claim: &Claim,
@@ -193,6 +190,22 @@ impl EtcdBackend {
         if let Some(key) = subscription.borrow().older_without_lease(created) {
             return Err(error::key_without_lease(key));
         }
+        self.keep_position(claim, keys, created, state, position, is_repeated).await
+    }
+
+    /// Keeps a claim at the position that a watch reports. Returns `None` if the claim has expired.
+    ///
+    /// Renews the lease of a claim that asks again and still waits. A claim that holds the lock now is renewed
+    /// only if less than half of its lease is left.
+    pub(super) async fn keep_position(
+        &self,
+        claim: &Claim,
+        keys: &Keys,
+        created: i64,
+        state: ClaimState,
+        position: impl Fn() -> Position,
+        is_repeated: bool,
+    ) -> Result<Option<QueuePosition>, Failure> {
         let skip_renewal = match position() {
             Position::Holds => state.lease.is_usable(),
             _ if !is_repeated => true,

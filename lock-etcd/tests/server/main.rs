@@ -8,6 +8,7 @@ mod batches;
 mod compatibility;
 mod cost;
 mod faults;
+mod fleet;
 mod interop;
 mod leases;
 mod operated;

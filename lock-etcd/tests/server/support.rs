@@ -102,10 +102,10 @@ impl Server {
 
     /// The sum of the counters with this name that have all these words in their labels.
     pub(crate) fn metric(&self, name: &str, words: &[&str]) -> u64 {
-        let (page, name) = (self.0.metrics().unwrap(), format!("{name}{{"));
-        let lines = page
-            .lines()
-            .filter(|line| line.starts_with(&name) && words.iter().all(|word| line.contains(word)));
+        let page = self.0.metrics().unwrap();
+        let lines = page.lines().filter(|line| {
+            line.split(['{', ' ']).next() == Some(name) && words.iter().all(|word| line.contains(word))
+        });
         let numbers = lines.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap() as u64);
         numbers.sum()
     }

@@ -1,0 +1,41 @@
+use std::{collections::HashMap, time::Duration};
+
+use tokio::time::Instant;
+
+/// After this many turns of every waiter, a read costs the server about as much as the events that it saves.
+const MAX_READS: u32 = 100;
+
+/// How long etcd keeps deleted keys with the recommended compaction.
+const PERIOD: Duration = Duration::from_hours(1);
+
+/// Limits how often this client reads a long queue in order to watch it again.
+///
+/// Each turn leaves a deleted key, which etcd scans on every read until it compacts its history. If a long queue moves
+/// quickly for a long time, it is therefore cheaper to keep watching it.
+#[derive(Default)]
+pub(crate) struct ReadBudget(HashMap<String, (Instant, u32)>);
+
+impl ReadBudget {
+    /// Counts a read of the queue. Returns `true` if the client can afford another one.
+    pub(crate) fn spend(&mut self, queue: &str) -> bool {
+        let now = Instant::now();
+        self.0.retain(|_, (since, _)| now < *since + PERIOD);
+        let (_, reads) = self.0.entry(queue.to_owned()).or_insert((now, 0));
+        *reads += 1;
+        *reads < MAX_READS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn each_queue_has_a_budget_for_each_period() {
+        let mut budget = ReadBudget::default();
+        assert!((1..MAX_READS).all(|_| budget.spend("a")));
+        assert!(!budget.spend("a") && budget.spend("b"));
+        tokio::time::advance(PERIOD).await;
+        assert!(budget.spend("a"));
+    }
+}
