@@ -16,11 +16,11 @@ pub(crate) fn lint() -> Result {
     report.step("mutants apply", |_| mutants::check_patches());
     report.step("book", |_| book::build());
     report.step("protoc", |_| setup::install_protoc());
-    // `--all-targets` would leave out the test programs with `test = false`.
-    let mut clippy = cargo(
-        "clippy --workspace --all-features --lib --bins --examples --benches --tests --test * -- -D warnings",
-    );
-    report.step("clippy", |_| run("clippy", &mut clippy));
+    let clippy = |targets| {
+        run("clippy", &mut cargo(&format!("clippy --workspace --all-features {targets} -- -D warnings")))
+    };
+    // `--all-targets` leaves out the test programs with `test = false`.
+    report.step("clippy", |_| ["--all-targets", "--test *"].into_iter().try_for_each(clippy));
     let mut doc = cargo("doc --workspace --all-features --no-deps");
     report.step("rustdoc", |_| run("rustdoc", doc.env("RUSTDOCFLAGS", "-D warnings")));
     report.step("ruff and mypy", |_| python());

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::{
     backends,
-    step::{Result, cargo, lean, shown, stdout_of},
+    step::{Result, cargo, shown, stdout_of},
 };
 
 /// The variable that chooses among the servers of a conformance program.
@@ -33,26 +33,35 @@ pub(crate) struct Server {
 }
 
 pub(crate) fn build() -> Result<Vec<Program>> {
-    // `--test *` adds the programs with `test = false`. `cargo test --examples` would build the examples as tests.
-    built_by(&mut lean(cargo("build --workspace --all-features --tests --test * --examples")))
+    // Only `--test *` builds the programs with `test = false`, and Cargo ignores it beside `--tests`.
+    let mut programs = built_by(&mut cargo("test --workspace --all-features"))?;
+    programs.extend(built_by(&mut cargo("test --workspace --all-features --test *"))?);
+    programs.sort_by(|one, other| {
+        (&one.folder, &one.target, &one.path).cmp(&(&other.folder, &other.target, &other.path))
+    });
+    programs.dedup_by(|one, other| one.path == other.path);
+    for backend in backends::names() {
+        if !programs.iter().any(|program| program.is_conformance() && program.backend() == Some(backend)) {
+            return Err(format!("Cargo has not built the conformance suite for {backend}").into());
+        }
+    }
+    Ok(programs)
 }
 
 /// Builds the tests of `file:` and of the command into this folder, with the code that macOS gets.
 pub(crate) fn build_portable(folder: &Path) -> Result<Vec<Program>> {
-    let mut build = cargo("test --no-run -p lock-file -p polylock-cli --no-default-features --features");
+    let mut build = cargo("test -p lock-file -p polylock-cli --no-default-features --features");
     build.arg("polylock-cli/file,polylock-cli/memory,polylock-cli/redis");
     built_by(build.env("RUSTFLAGS", "--cfg polylock_portable -D warnings").env("CARGO_TARGET_DIR", folder))
 }
 
 fn built_by(build: &mut Command) -> Result<Vec<Program>> {
-    build.arg("--message-format=json-render-diagnostics");
+    build.args(["--no-run", "--message-format=json-render-diagnostics"]);
     let output = build.stderr(Stdio::inherit()).output()?;
     if !output.status.success() {
         return Err(format!("{} failed", shown(build)).into());
     }
-    let mut programs: Vec<_> = String::from_utf8(output.stdout)?.lines().filter_map(Program::parse).collect();
-    programs.sort_by(|one, other| (&one.folder, &one.target).cmp(&(&other.folder, &other.target)));
-    Ok(programs)
+    Ok(String::from_utf8(output.stdout)?.lines().filter_map(Program::parse).collect())
 }
 
 impl Program {

@@ -22,7 +22,7 @@ use crate::{
     servers::Places,
     setup::{self, PYTHON},
     simulate,
-    step::{Result, cargo, lean, shown},
+    step::{Result, cargo, shown},
 };
 
 /// Runs the tests of these backends and of Python, or without names, all tests that need only packages of Debian.
@@ -67,7 +67,7 @@ fn rust(report: &mut Report, backends: &[String], places: &Places) {
 }
 
 fn documentation(count: &mut Count) -> Result {
-    let mut command = lean(cargo("test --workspace --all-features --doc --no-fail-fast"));
+    let mut command = cargo("test --workspace --all-features --doc --no-fail-fast");
     eprintln!("\n=== documentation tests\n    {}", shown(&command));
     let output = command.output()?;
     let text = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
