@@ -235,7 +235,7 @@ impl Cluster {
             "--token-auth-file=tokens.csv",
             "--authorization-mode=RBAC",
             "--service-account-issuer=https://127.0.0.1",
-            "--service-account-key-file=server.key",
+            "--service-account-key-file=server.pem",
             "--service-account-signing-key-file=server.key",
         ]);
         self.process.start(command, || {
