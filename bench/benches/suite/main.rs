@@ -1,5 +1,6 @@
 //! `cargo xtask bench`: the benchmark on servers of its own.
 
+mod fleet;
 mod servers;
 mod session;
 
@@ -14,12 +15,12 @@ use std::{
 
 use clap::{Parser, ValueEnum};
 use lock_bench::{
-    Plan, PlanArguments, Silent, report,
+    Failure, Plan, PlanArguments, Silent, report,
     results::{Results, Settings, Workload},
-    suite::SuiteResults,
+    suite::{SuiteResults, write_fleet_section},
 };
 use servers::Backend;
-use session::{Session, block_on, text};
+use session::Session;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
@@ -30,6 +31,7 @@ const SAVED: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/benchmarks.json");
 ///
 /// By default, the headline figures have 5 rounds of 2 s. If a measurement fails, the results are saved but the page is
 /// not written. A run with backends, --parts, --only, --skip or --quick only prints its tables, unless you add --merge.
+/// The exception is `--parts fleet` without backends, which rewrites its own section of the page.
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask bench")]
 struct Arguments {
@@ -37,7 +39,7 @@ struct Arguments {
     backends: Vec<Backend>,
     #[command(flatten)]
     plan: PlanArguments,
-    /// Measure only these parts [default: all; with --only, all but the command]
+    /// Measure only these parts [default: all; --only omits command and fleet; --skip and --quick omit fleet]
     #[arg(long, value_name = "PART", value_delimiter = ',')]
     parts: Vec<Part>,
     /// Where the servers that sync to disk keep their data; every user must be able to enter it
@@ -53,6 +55,9 @@ struct Arguments {
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = SAVED)]
     #[arg(conflicts_with_all = ["backends", "json", "merge", "parts", "PlanArguments"])]
     from: Option<PathBuf>,
+    /// Makes this a child process, which measures a fleet with this number of clients and prints JSON.
+    #[arg(long, hide = true)]
+    one_fleet: Option<usize>,
     /// `cargo bench` passes this.
     #[arg(long = "bench", hide = true)]
     _bench: bool,
@@ -68,6 +73,8 @@ enum Part {
     Disk,
     /// The whole time of `polylock run`
     Command,
+    /// The connections and requests of 20 and of 200 independent clients
+    Fleet,
 }
 
 impl fmt::Display for Part {
@@ -88,6 +95,12 @@ fn main() -> ExitCode {
 
 #[allow(clippy::print_stdout)] // The table is what the program is for.
 fn bench(arguments: &Arguments) -> Result<ExitCode> {
+    if let (Some(clients), &[backend]) = (arguments.one_fleet, &*arguments.backends) {
+        let load = fleet::measure_one(backend, clients)
+            .map_err(|error| format!("{backend}, {clients} clients: {error}"))?;
+        println!("{}", serde_json::to_string(&load)?);
+        return Ok(ExitCode::SUCCESS);
+    }
     let current = PathBuf::from(env::var_os("POLYLOCK_CURRENT_DIR").unwrap_or_default());
     if let Some(path) = &arguments.from {
         write_page(&read(&current.join(path))?)?;
@@ -117,6 +130,11 @@ fn bench(arguments: &Arguments) -> Result<ExitCode> {
     if let Some(path) = saved {
         eprintln!("bench: the results are saved in {}", path.display());
         write_page(&session.results)?;
+    } else if backends.is_empty() && arguments.parts == [Part::Fleet] {
+        let page = docs().join("benchmarks.md");
+        write_fleet_section(&session.results, &page)
+            .map_err(|error| format!("cannot write {}: {error}", page.display()))?;
+        eprintln!("bench: wrote the section \"Many clients\" of {}", page.display());
     }
     let broken = session.results.broken();
     broken.iter().for_each(|what| eprintln!("bench: {what}"));
@@ -126,6 +144,7 @@ fn bench(arguments: &Arguments) -> Result<ExitCode> {
 impl Arguments {
     fn parts(&self) -> Vec<Part> {
         let is_chosen = |part: &Part| match &*self.parts {
+            [] if *part == Part::Fleet => !self.plan.is_partial(),
             [] => *part != Part::Command || !self.plan.names_workloads(),
             parts => parts.contains(part),
         };
@@ -169,10 +188,25 @@ fn read_to_merge(path: &Path, new: &Results) -> Result<SuiteResults> {
 }
 
 fn write_page(results: &SuiteResults) -> Result {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("docs");
-    let page = docs.join("benchmarks.md");
-    report::write_manual(results, &docs)
+    let page = docs().join("benchmarks.md");
+    report::write_manual(results, &docs())
         .map_err(|error| format!("cannot write {}: {error}", page.display()))?;
     eprintln!("bench: wrote {} and its charts", page.display());
     Ok(())
+}
+
+fn docs() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("docs")
+}
+
+/// Runs a future on a runtime of its own, so that no task of one part runs during the next.
+fn block_on<T>(future: impl Future<Output = T>) -> Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let output = runtime.block_on(future);
+    runtime.shutdown_background();
+    Ok(output)
+}
+
+fn text(failure: Failure) -> String {
+    failure.to_string()
 }

@@ -7,8 +7,8 @@ use lock_bench::{results::Workload, suite::Link};
 use lock_conformance::{
     Server,
     servers::{
-        Directory, Etcd, Kubernetes, Minio, Mysql, Postgres, Redis, RedisCluster, RedisQuorum, SentinelGroup,
-        ZooKeeper,
+        Directory, Etcd, Kubernetes, Minio, Mysql, PgBouncer, Postgres, Redis, RedisCluster, RedisQuorum,
+        SentinelGroup, ZooKeeper,
     },
 };
 
@@ -32,6 +32,7 @@ pub(crate) enum Backend {
     Mariadb,
     Mysql,
     Postgres,
+    Pgbouncer,
     Kubernetes,
     S3,
 }
@@ -55,9 +56,10 @@ impl Backend {
         let is_compared =
             matches!(self, Self::Redis | Self::Etcd | Self::Zookeeper | Self::Mariadb | Self::Postgres);
         match part {
-            Part::Local => true,
+            Part::Local => self != Self::Pgbouncer,
             Part::Link | Part::Disk => is_compared,
             Part::Command => is_compared || self == Self::File,
+            Part::Fleet => is_compared || self == Self::Pgbouncer,
         }
     }
 
@@ -115,8 +117,23 @@ impl Backend {
                 Box::new(Mysql::oracle(Mysql::find_oracle().ok_or("there is no mysqld")?, &[CONNECTIONS])?)
             }
             Self::Postgres => Box::new(Postgres::start(&[])?),
+            Self::Pgbouncer => Box::new(PgBouncer::start()?),
             Self::Kubernetes => Box::new(Kubernetes::start()?),
             Self::S3 => Box::new(Minio::start()?),
+        };
+        Ok(Running { backend: self, server: Some(server) })
+    }
+
+    /// Starts a server that has room for hundreds of clients with the default options.
+    pub(crate) fn start_for_fleet(self) -> Result<Running> {
+        let server: Box<dyn Server> = match self {
+            // These are ZooKeeper's usual settings, which determine how often a client pings.
+            Self::Zookeeper => {
+                Box::new(ZooKeeper::start_with(1, "tickTime=2000\nmaxSessionTimeout=40000\n", &[])?)
+            }
+            Self::Mariadb => Box::new(Mysql::mariadb(&["--max-connections=1500"])?),
+            Self::Postgres => Box::new(Postgres::start(&["max_connections=1500"])?),
+            _ => return self.start(),
         };
         Ok(Running { backend: self, server: Some(server) })
     }
@@ -156,6 +173,13 @@ impl fmt::Display for Backend {
 impl Running {
     pub(crate) fn url(&self, link: Option<&Link>) -> String {
         self.server.as_ref().map_or_else(|| "memory:".into(), |server| server.url(link.map(Link::address)))
+    }
+
+    /// Returns a URL that leads through `relay`, and has no option except the one that turns TLS off.
+    pub(crate) fn default_url(&self, relay: SocketAddr) -> String {
+        let url = self.server.as_ref().map(|server| server.url(Some(relay))).unwrap_or_default();
+        let (base, options) = url.split_once('?').unwrap_or((&url, ""));
+        if options.contains("tls=off") { format!("{base}?tls=off") } else { base.into() }
     }
 
     pub(crate) fn version(&self) -> Option<String> {

@@ -10,7 +10,7 @@ use std::{
 
 use futures_util::future::join_all;
 use lock_bench::{
-    Failure, Plan, Progress,
+    Plan, Progress,
     results::{Results, Workload},
     suite::{self, CommandTime, Link, Program, Setting, SuiteResults},
 };
@@ -18,8 +18,9 @@ use lock_conformance::servers::in_folder;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::{
-    Part, Result,
+    Part, Result, block_on, fleet,
     servers::{Backend, Running},
+    text,
 };
 
 const ROUND_TRIP: Duration = Duration::from_millis(1);
@@ -46,6 +47,11 @@ impl Session {
         }
         let mut crashing = Vec::new();
         for &backend in backends {
+            let mut parts = self.parts.clone();
+            parts.retain(|part| backend.has(*part) && *part != Part::Fleet);
+            if parts.is_empty() {
+                continue;
+            }
             if let Some(why) = backend.missing() {
                 eprintln!("bench: {backend} is left out: {why}");
                 continue;
@@ -53,12 +59,13 @@ impl Session {
             let mut running = None;
             self.attempt(backend, "start", |_| backend.start().map(|server| running = Some(server)))?;
             let Some(running) = running else { continue };
-            for part in self.parts.clone().into_iter().filter(|part| backend.has(*part)) {
+            for part in parts {
                 self.attempt(backend, &part.to_string(), |session| match part {
                     Part::Local => session.local(&running),
                     Part::Link => session.link(&running),
                     Part::Disk => session.disk(backend),
                     Part::Command => session.command(&running),
+                    Part::Fleet => unreachable!("the fleets of all servers are measured together"),
                 })?;
             }
             if self.parts.contains(&Part::Local)
@@ -67,14 +74,18 @@ impl Session {
                 crashing.push(running);
             }
         }
-        self.crash(&crashing)
+        self.crash(&crashing)?;
+        drop(crashing);
+        if self.parts.contains(&Part::Fleet) { self.fleets(backends) } else { Ok(()) }
     }
 
     /// Records each part as failed until it has been measured, so that an interrupted run cannot become the page.
     fn mark_pending(&mut self, backends: &[Backend]) {
         for backend in backends.iter().filter(|backend| backend.missing().is_none()) {
             let parts = self.parts.iter().filter(|part| backend.has(**part)).map(Part::to_string);
-            let crashes = self.parts.contains(&Part::Local) && backend.tells(Workload::Crash);
+            let crashes = self.parts.contains(&Part::Local)
+                && backend.has(Part::Local)
+                && backend.tells(Workload::Crash);
             for what in parts.chain(crashes.then(|| "crash".to_owned())) {
                 self.results.failures.insert(format!("{backend}, {what}"), "not measured yet".into());
             }
@@ -185,6 +196,17 @@ impl Session {
         Ok(())
     }
 
+    fn fleets(&mut self, backends: &[Backend]) -> Result {
+        let backends: Vec<_> = backends.iter().copied().filter(|backend| backend.has(Part::Fleet)).collect();
+        for (backend, loads) in backends.iter().zip(fleet::measure(&backends)) {
+            self.attempt(*backend, "fleet", |session| {
+                session.results.fleets.insert(backend.to_string(), loads?);
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
     /// Returns the plan for one server, with those of its workloads that are among `workloads`.
     fn plan_for(&self, running: &Running, workloads: &[Workload]) -> Plan {
         let mut plan = Plan { urls: vec![running.url(None)], ..self.plan.clone() };
@@ -257,18 +279,6 @@ async fn run_in_time(setting: Setting, plan: &Plan) -> (Results, bool) {
 fn limit(plan: &Plan) -> Duration {
     Duration::from_secs_f64(60.0 + plan.rounds as f64 * (20.0 + 40.0 * plan.seconds))
         + (plan.waiting + plan.holding) * 4
-}
-
-/// Runs a future on a runtime of its own, so that no task of one part runs during the next.
-pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> Result<T> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let output = runtime.block_on(future);
-    runtime.shutdown_background();
-    Ok(output)
-}
-
-pub(crate) fn text(failure: Failure) -> String {
-    failure.to_string()
 }
 
 /// A line on stderr for each workload.

@@ -1,7 +1,8 @@
-//! What `cargo xtask bench` measures beyond a [`run`](crate::run): a distant server, a disk, and the command.
+//! What `cargo xtask bench` measures beyond a [`run`](crate::run): a distant server, a disk, the command and fleets.
 
 mod command;
 mod disk;
+mod fleet;
 mod link;
 pub(crate) mod page;
 pub(crate) mod relay;
@@ -11,10 +12,12 @@ mod results;
 
 pub use command::{Program, time_programs};
 pub use disk::sync_time;
+pub use fleet::Fleet;
 pub use link::Link;
+pub use page::write_fleet_section;
 pub use replica::replica_memory;
 pub use requests::requests_of_a_pair;
-pub use results::{CommandTime, LinkTimes, SuiteResults};
+pub use results::{CommandTime, FleetLoad, LinkTimes, Load, SuiteResults};
 
 use crate::{
     backends::contenders,

@@ -1,4 +1,4 @@
-//! A TCP relay that delays, in a process of its own.
+//! A TCP relay that delays and counts. A [`Link`](super::Link) runs it in a process of its own.
 //!
 //! It holds each reply back for a whole round trip, and passes requests on at once. A client cannot tell that from half
 //! the delay in each direction, and it takes half as many timers.
@@ -9,7 +9,7 @@ use std::{
     os::fd::OwnedFd,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -63,12 +63,14 @@ pub(crate) async fn serve() -> Result {
     }
 }
 
-struct Relay {
+pub(super) struct Relay {
     server: SocketAddr,
     delay: Duration,
     /// All bytes have the same delay, so one queue keeps those of all connections in the order of their times.
     queue: UnboundedSender<Delayed>,
-    requests: AtomicU64,
+    /// The number of connections that are open.
+    pub(super) connections: AtomicUsize,
+    pub(super) requests: AtomicU64,
     replies: AtomicU64,
 }
 
@@ -79,7 +81,7 @@ struct Delayed {
 }
 
 impl Relay {
-    async fn start(server: SocketAddr, delay: Duration) -> io::Result<(SocketAddr, Arc<Self>)> {
+    pub(super) async fn start(server: SocketAddr, delay: Duration) -> io::Result<(SocketAddr, Arc<Self>)> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let (queue, delayed) = unbounded_channel();
         // Tokio's timers have steps of a millisecond.
@@ -88,7 +90,14 @@ impl Relay {
         #[allow(deprecated, reason = "its replacement needs `unsafe`, for a promise that an `OwnedFd` keeps")]
         let timer = AsyncFd::new(timer)?;
         tokio::spawn(deliver(delayed, timer));
-        let relay = Arc::new(Self { server, delay, queue, requests: 0.into(), replies: 0.into() });
+        let relay = Arc::new(Self {
+            server,
+            delay,
+            queue,
+            connections: 0.into(),
+            requests: 0.into(),
+            replies: 0.into(),
+        });
         let started = (listener.local_addr()?, relay.clone());
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
@@ -134,7 +143,10 @@ impl Relay {
             }
             to_client.shutdown().await
         };
-        try_join!(requests, replies, delayed).map(drop)
+        self.connections.fetch_add(1, Relaxed);
+        let ended = try_join!(requests, replies, delayed);
+        self.connections.fetch_sub(1, Relaxed);
+        ended.map(drop)
     }
 
     fn hold(&self, bytes: Vec<u8>, connection: &UnboundedSender<Vec<u8>>) {
@@ -202,6 +214,17 @@ mod tests {
         client.read_to_end(&mut arrived).await.unwrap();
         assert_eq!(arrived, (0..200).collect::<Vec<_>>());
         assert!(begin.elapsed() < delay * 200, "one reply was delayed after the other");
+    }
+
+    #[tokio::test]
+    async fn a_connection_counts_until_it_is_closed() {
+        let (relay, mut client, mut server) = connection(Duration::ZERO).await;
+        client.shutdown().await.unwrap();
+        server.read_to_end(&mut Vec::new()).await.unwrap();
+        assert_eq!(relay.connections.load(Relaxed), 1);
+        drop(server);
+        client.read_to_end(&mut Vec::new()).await.unwrap();
+        assert_eq!(relay.connections.load(Relaxed), 0);
     }
 
     #[tokio::test]

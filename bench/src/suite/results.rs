@@ -34,6 +34,9 @@ pub struct SuiteResults {
     /// The requests of an acquire and a release, by contender.
     #[serde(default)]
     pub requests: BTreeMap<String, BTreeMap<String, f64>>,
+    /// The load of each number of clients.
+    #[serde(default)]
+    pub fleets: BTreeMap<String, Vec<FleetLoad>>,
     /// Why a part was not measured to its end. The key names the backend and the part.
     #[serde(default)]
     pub failures: BTreeMap<String, String>,
@@ -59,6 +62,28 @@ pub struct CommandTime {
     pub link_ms: Option<f64>,
 }
 
+/// The load that a [`Fleet`](super::Fleet) puts on its server.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct FleetLoad {
+    /// The number of clients.
+    pub clients: usize,
+    /// Each client has used a lock once, and now does nothing.
+    pub idle: Load,
+    /// One client holds a lock, and all others wait for it.
+    pub waiting: Load,
+    /// The clients pass the lock on as fast as they can.
+    pub handover: Load,
+}
+
+/// The connections and requests of all clients together.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Load {
+    /// The number of open connections.
+    pub connections: usize,
+    /// The requests per second, or per hand-over in [`FleetLoad::handover`].
+    pub requests: f64,
+}
+
 impl From<Results> for SuiteResults {
     fn from(local: Results) -> Self {
         Self {
@@ -70,6 +95,7 @@ impl From<Results> for SuiteResults {
             commands: BTreeMap::new(),
             replica_mb: None,
             requests: BTreeMap::new(),
+            fleets: BTreeMap::new(),
             failures: BTreeMap::new(),
         }
     }

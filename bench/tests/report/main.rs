@@ -1,5 +1,6 @@
 //! What a reader finds in the reports, whatever is in the results.
 
+mod fleet;
 mod hostile;
 mod manual;
 mod page;

@@ -4,7 +4,7 @@ use super::{
     cell::Cell,
     chart::{Group, chart},
     comparison, escape, markdown,
-    number::{median, number},
+    number::{count, median, number},
     page::{Section, Table, numbers, words},
     row::{Row, server},
 };
@@ -74,6 +74,7 @@ pub(super) fn files(all: &SuiteResults) -> Vec<(&'static str, String)> {
         ("{commands}", shown(commands(all)) + &all.replica_mb.map(replica).unwrap_or_default()),
         ("{stores}", shown(self::stores(all, &stores))),
         ("{holding}", shown(holding(results, &contenders))),
+        ("{fleets}", shown(fleets(all))),
         ("{method}", method(results)),
         ("{servers}", shown(servers(all))),
     ];
@@ -99,6 +100,7 @@ pub(super) fn summary(all: &SuiteResults) -> Vec<Section> {
     let tables = [
         ("Stores", self::stores(all, &stores)),
         ("The command", commands(all)),
+        ("Many clients", fleets(all)),
         ("Locks a second", comparison::table(all, Workload::Throughput)),
         ("Hand-overs a second", comparison::table(all, Workload::HandoverBetween)),
         ("Lock and unlock, median µs", comparison::table(all, Workload::Uncontended)),
@@ -198,6 +200,27 @@ fn commands(all: &SuiteResults) -> Table {
     }
     let columns = [words("server"), words("program"), numbers("median ms"), numbers("1 ms away, median ms")];
     Table { columns: columns.into(), lines }
+}
+
+fn fleets(all: &SuiteResults) -> Table {
+    let mut lines = Vec::new();
+    for (backend, fleets) in &all.fleets {
+        lines.extend(fleets.iter().map(|fleet| {
+            let loads = [fleet.idle, fleet.waiting, fleet.handover];
+            let cells = loads.into_iter().flat_map(|load| [count(load.connections), number(load.requests)]);
+            [backend.clone(), count(fleet.clients)].into_iter().chain(cells).collect()
+        }));
+    }
+    let heads = [
+        "clients",
+        "idle, connections",
+        "idle, requests a second",
+        "waiting, connections",
+        "waiting, requests a second",
+        "hand-overs, connections",
+        "requests a hand-over",
+    ];
+    Table { columns: [words("server")].into_iter().chain(heads.map(numbers)).collect(), lines }
 }
 
 fn holding(results: &Results, contenders: &[Contender]) -> Table {

@@ -4,7 +4,7 @@ mod chart;
 mod comparison;
 mod manual;
 
-use std::{fs, io, path::Path};
+use std::{fs, io, ops::Range, path::Path};
 
 use super::SuiteResults;
 use crate::report::{cell, escape, markdown, number, page, ratio, row, table, terminal};
@@ -25,6 +25,21 @@ pub fn write_manual(results: &SuiteResults, folder: &Path) -> io::Result<()> {
     manual(results).into_iter().try_for_each(|(name, text)| fs::write(folder.join(name), text))
 }
 
+/// Rewrites the section "Many clients" of the existing `page`, and keeps the other sections.
+///
+/// # Errors
+///
+/// Writes nothing and returns an error if a measurement failed, or if the page lacks the section.
+pub fn write_fleet_section(results: &SuiteResults, page: &Path) -> io::Result<()> {
+    let broken = results.broken();
+    if !broken.is_empty() {
+        return Err(io::Error::other(broken.join("\n  ")));
+    }
+    let (mut text, (_, new)) = (fs::read_to_string(page)?, manual(results).remove(0));
+    text.replace_range(fleet_section(&text)?, &new[fleet_section(&new)?]);
+    fs::write(page, text)
+}
+
 /// Returns the file name and the text of the page `docs/benchmarks.md` and of each of its charts.
 #[doc(hidden)]
 #[must_use]
@@ -39,4 +54,10 @@ pub fn suite_tables(results: &SuiteResults) -> String {
     let settings =
         results.settings().map(|(title, results)| format!("=== Servers {title}\n\n{}", table(results)));
     settings.collect::<String>() + &terminal::write(&manual::summary(results))
+}
+
+fn fleet_section(page: &str) -> io::Result<Range<usize>> {
+    let start = page.find("## Many clients\n");
+    let start = start.ok_or_else(|| io::Error::other("the page has no section \"Many clients\""))?;
+    Ok(start..page[start..].find("\n## ").map_or(page.len(), |length| start + length))
 }
