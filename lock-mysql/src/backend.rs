@@ -18,7 +18,7 @@ use crate::{
     connection::{
         connector::Connector,
         error::Failure,
-        pool::{Pool, PooledConnection, Pools},
+        pool::{Pool, Pools, read},
     },
     requests::{Requests, pending_acquires::PendingAcquire},
     schema::setup::set_up,
@@ -103,14 +103,12 @@ impl LockRequests for Requests {
 
     async fn must_wait(&self, claim: &Claim) -> Result<bool, Failure> {
         let statement = self.statements.must_wait(claim);
-        let read = |mut connection: PooledConnection| async move {
-            let rows = sqlx::raw_sql(statement).fetch_all(&mut *connection).await.map_err(Failure::from);
-            if rows.as_ref().err().is_none_or(Failure::is_contention) {
-                connection.put_back();
-            }
-            Ok(!rows?.is_empty())
+        let request = |connection| async move {
+            let (connection, rows) = read(connection, statement).await?;
+            connection.put_back();
+            Ok(!rows.is_empty())
         };
-        self.pool().checkout().await?.send(claim.lease, read, |_| async {}).await
+        self.pool().checkout().await?.send(claim.lease, request, |_| async {}).await
     }
 
     fn release(&self, claim: &Claim, sent: &AtomicBool) -> impl Future<Output = Result<Release>> + Send {

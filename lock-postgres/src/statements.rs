@@ -20,6 +20,10 @@ use crate::{
 const BATCH_SETTINGS: &str =
     "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '20ms'; ";
 
+/// Comes before a read. While a table is locked, abandoned reads would otherwise pile up on the server, because a
+/// blocked session does not notice that its client has gone.
+const READ_SETTINGS: &str = "SET LOCAL lock_timeout = '1s'; ";
+
 /// Makes a read fail on a standby, whose data may be stale. A standby cannot assign a transaction ID.
 const FAIL_ON_STANDBY: &str = "; SELECT pg_current_xact_id()::text WHERE pg_is_in_recovery()";
 
@@ -72,7 +76,8 @@ impl Statements {
             .into_iter()
             .filter(|(key, ..)| catalog.owns(key.table) && catalog.index(*key).is_some());
         let check = |keys: &'static [Key]| KeyCheck::new(schema, catalog, keys);
-        let fresh_read = |file: &str| text(&(file.to_owned() + FAIL_ON_STANDBY));
+        let read = |file: &str| text(&(READ_SETTINGS.to_owned() + file));
+        let fresh_read = |file: &str| read(&(file.to_owned() + FAIL_ON_STANDBY));
         Self {
             schema: schema.clone(),
             check_row: check(&[Key::LOCKS]),
@@ -81,24 +86,24 @@ impl Statements {
             check_records: check(Key::FOR_RECORDS),
             acquire_batch: text(include_str!("statements/acquire_batch.sql")),
             release_batch: text(include_str!("statements/release_batch.sql")),
-            must_wait: text(include_str!("statements/must_wait.sql")),
-            must_wait_for_shares: text(concat!(
+            must_wait: read(include_str!("statements/must_wait.sql")),
+            must_wait_for_shares: read(concat!(
                 include_str!("statements/must_wait.sql"),
                 include_str!("statements/shares/must_wait.sql")
             )),
             renew: text(include_str!("statements/renew.sql")),
             renew_batch: text(include_str!("statements/renew_batch.sql")),
             locked_version: text(include_str!("statements/locked_version.sql")),
-            read_record: text(include_str!("statements/read_record.sql")),
+            read_record: read(include_str!("statements/read_record.sql")),
             read_fresh_record: fresh_read(include_str!("statements/read_record.sql")),
             replace_restored_record: text(include_str!("statements/replace_restored_record.sql")),
             record_keys: fresh_read(include_str!("statements/record_keys.sql")),
             raise_token: text(include_str!("statements/raise_token.sql")),
-            status: text(include_str!("statements/status.sql")),
-            names: text(include_str!("statements/names.sql")),
+            status: read(include_str!("statements/status.sql")),
+            names: read(include_str!("statements/names.sql")),
             evict: text(include_str!("statements/evict.sql")),
             renew_shares: text(include_str!("statements/shares/renew.sql")),
-            status_of_shares: text(include_str!("statements/shares/status.sql")),
+            status_of_shares: read(include_str!("statements/shares/status.sql")),
             evict_shares: text(include_str!("statements/shares/evict.sql")),
             delete_unused: deletions
                 .map(|(_, file, literals)| with_literals(&text(file), literals).0.into())

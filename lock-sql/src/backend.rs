@@ -1,4 +1,4 @@
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc};
 
 use async_trait::async_trait;
 use lock_core::{
@@ -60,8 +60,7 @@ impl<R: LockRequests + Renew> SqlBackend<R> {
     ///
     /// There is no runtime, or no background thread.
     pub fn new(requests: R, guarantees: Guarantees) -> Result<Self> {
-        // The pool is suspended soon, unless the client acquires a lock.
-        requests.pools().application().keep_active(Duration::ZERO);
+        requests.pools().application().allow_suspension();
         let requests = Arc::new(requests);
         let renewals = Arc::new(RenewalBatches::new(requests.clone()));
         Ok(Self {
@@ -73,14 +72,15 @@ impl<R: LockRequests + Renew> SqlBackend<R> {
         })
     }
 
-    /// Keeps the application's pool active if the claim holds its lock now, or is handed the lock later.
-    fn keep_active_while_held(&self, claim: &Claim, attempt: &mut Attempt) {
+    /// Reserves a connection for renewals, and another for ordinary requests as soon as the claim holds its lock.
+    fn reserve_connections(&self, claim: &Claim, attempt: &mut Attempt) {
+        self.requests.pools().background().reserve(claim.lease);
         let (pool, lease) = (self.requests.pools().application(), claim.lease);
-        let Attempt::Busy(busy) = attempt else { return pool.keep_active(lease) };
+        let Attempt::Busy(busy) = attempt else { return pool.reserve(lease) };
         if let Some(notification) = busy.notification.take() {
             let pool = pool.clone();
             busy.notification =
-                Some(Box::pin(async move { notification.await.inspect(|_| pool.keep_active(lease)) }));
+                Some(Box::pin(async move { notification.await.inspect(|_| pool.reserve(lease)) }));
         }
     }
 
@@ -110,12 +110,13 @@ impl<R: LockRequests + Renew + RecordRequests + OperatorRequests> Backend for Sq
         }
         let mut attempt = self.locks.acquire(claim).await?;
         self.polling.answered(claim, &attempt);
-        self.keep_active_while_held(claim, &mut attempt);
+        self.reserve_connections(claim, &mut attempt);
         Ok(attempt)
     }
 
     async fn renew(&self, claim: &Claim) -> Result<Renewal> {
-        self.requests.pools().application().keep_active(claim.lease);
+        self.requests.pools().application().reserve(claim.lease);
+        self.requests.pools().background().reserve(claim.lease);
         with_round_trips(|| self.renewals.renew(claim)).await.map_err(runtime_shut_down)?
     }
 

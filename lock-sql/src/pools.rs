@@ -1,4 +1,10 @@
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use lock_core::{Result, backend::Connections};
 
@@ -73,7 +79,12 @@ impl<C: Connector> Pools<C> {
         &self,
         request: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<T> {
-        start(self.here(), Duration::MAX, |_sent| request).await.map_err(runtime_shut_down)?
+        let request = |sent: Arc<AtomicBool>| {
+            // On the connection for renewals, a cancelled request gets time to finish, so that the connection survives.
+            sent.store(self.application().is_suspended(), Relaxed);
+            request
+        };
+        start(self.here(), Duration::MAX, request).await.map_err(runtime_shut_down)?
     }
 
     /// Closes all connections gracefully.

@@ -73,6 +73,10 @@ impl lock_sql::Connector for Connector {
         connection.execute("DO 0").await.is_ok()
     }
 
+    fn has_idle_timeout(&self) -> bool {
+        true
+    }
+
     async fn close(&self, connection: Connection) {
         // It is closed in any case.
         let _ = connection.mysql.close().await;

@@ -1,8 +1,8 @@
 use std::{sync::Arc, time::Duration};
 
-use sqlx::{AssertSqlSafe, Executor, SqlSafeStr};
+use sqlx::{AssertSqlSafe, Executor, SqlSafeStr, mysql::MySqlRow};
 
-use crate::connection::connector::Connector;
+use crate::connection::{connector::Connector, error::Failure};
 
 pub(crate) type Pools = lock_sql::Pools<Connector>;
 
@@ -29,4 +29,21 @@ pub(crate) async fn prepare(connection: PooledConnection, text: &Arc<str>) -> sq
         |prepared: sqlx::Result<PooledConnection>| async { drop(prepared.map(PooledConnection::put_back)) };
     // Boxed, so that the future of an uncontended acquire stays small.
     Box::pin(connection.send(Duration::MAX, request, late)).await
+}
+
+/// Runs a read, and returns its rows with the connection. If a table is locked, the connection goes back to its pool,
+/// because the server may be too full for another one.
+pub(crate) async fn read(
+    mut connection: PooledConnection,
+    text: AssertSqlSafe<String>,
+) -> Result<(PooledConnection, Vec<MySqlRow>), Failure> {
+    match sqlx::raw_sql(text).fetch_all(&mut *connection).await.map_err(Failure::from) {
+        Ok(rows) => Ok((connection, rows)),
+        Err(failure) => {
+            if failure.is_contention() {
+                connection.put_back();
+            }
+            Err(failure)
+        }
+    }
 }

@@ -8,7 +8,10 @@ use lock_sql::{ClaimRow, OperatorRequests, RowRequests as _, if_shares_exist, lo
 use sqlx::{Row, mysql::MySqlRow};
 
 use super::Requests;
-use crate::{connection::error::Failure, server_info};
+use crate::{
+    connection::{error::Failure, pool::read},
+    server_info,
+};
 
 impl OperatorRequests for Requests {
     async fn server_info(&self, wakeup: Wakeup) -> Result<ServerInfo> {
@@ -16,8 +19,8 @@ impl OperatorRequests for Requests {
     }
 
     async fn status(&self, name: &Name) -> Result<LockStatus, Failure> {
-        let mut connection = self.pool().checkout().await?;
-        let rows = sqlx::raw_sql(self.statements.status(name)).fetch_all(&mut *connection).await?;
+        let (mut connection, rows) =
+            read(self.pool().checkout().await?, self.statements.status(name)).await?;
         let mut status = lock_status(rows.iter().map(claim).collect::<sqlx::Result<_>>()?);
         if may_be_shared(&status) {
             let rows = sqlx::raw_sql(self.statements.shares.status(name)).fetch_all(&mut *connection).await;
@@ -30,8 +33,7 @@ impl OperatorRequests for Requests {
     }
 
     async fn names(&self, prefix: &str) -> Result<Vec<Name>, Failure> {
-        let mut connection = self.pool().checkout().await?;
-        let rows = sqlx::raw_sql(self.statements.names(prefix)).fetch_all(&mut *connection).await?;
+        let (connection, rows) = read(self.pool().checkout().await?, self.statements.names(prefix)).await?;
         connection.put_back();
         // Only somebody else can have stored a name that is not valid.
         let name = |row: &MySqlRow| Ok(Name::new(row.try_get_unchecked::<String, _>(0)?).ok());

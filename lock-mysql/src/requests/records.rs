@@ -10,7 +10,10 @@ use sqlx::Row;
 
 use super::Requests;
 use crate::{
-    connection::error::{Failure, read_only},
+    connection::{
+        error::{Failure, read_only},
+        pool::read,
+    },
     schema::damage::Damage,
     statements::layout::RECORDS,
 };
@@ -20,9 +23,8 @@ const FORMAT: i64 = 1;
 
 impl RecordRequests for Requests {
     async fn read_record(&self, name: &Name, key: &str) -> Result<Option<Record>, Failure> {
-        let mut connection = self.pool().checkout().await?;
-        let mut rows =
-            sqlx::raw_sql(self.statements.read_record(name, key)).fetch_all(&mut *connection).await?;
+        let (connection, mut rows) =
+            read(self.pool().checkout().await?, self.statements.read_record(name, key)).await?;
         let replica = rows.pop_if(|row| matches!(row.try_get_unchecked::<Option<i64>, _>(0), Ok(None)));
         if replica.is_some() && self.takes_locks.load(Relaxed) {
             // This closes the connection. A new one may reach the primary.
@@ -58,8 +60,8 @@ impl RecordRequests for Requests {
     }
 
     async fn record_keys(&self, name: &Name) -> Result<Vec<String>, Failure> {
-        let mut connection = self.pool().checkout().await?;
-        let rows = sqlx::raw_sql(self.statements.record_keys(name)).fetch_all(&mut *connection).await?;
+        let (connection, rows) =
+            read(self.pool().checkout().await?, self.statements.record_keys(name)).await?;
         connection.put_back();
         let keys: Vec<Vec<u8>> =
             rows.iter().map(|row| row.try_get_unchecked(0)).collect::<sqlx::Result<_>>()?;

@@ -41,7 +41,13 @@ async fn a_candidate_has_three_connections_and_can_lead_on_a_full_server(kind: K
         limit_connections(server, 1);
         server.sql("UPDATE polylock SET deadline = '1970-01-01'");
     };
-    fleet::a_candidate_needs_one_connection_beside_its_listener(backends, is_minimal, change).await;
+    let lock_records = async || {
+        let mut backup = server.application().await;
+        sqlx::raw_sql("LOCK TABLES polylock_record WRITE").execute(&mut backup).await.unwrap();
+        backup
+    };
+    fleet::a_candidate_needs_one_connection_beside_its_listener(backends, is_minimal, change, lock_records)
+        .await;
 }
 
 on_both!(without_room_for_a_listener_waiting_claims_only_read_until_their_turn);
@@ -57,6 +63,22 @@ mod full {
 
     use super::*;
     use crate::support::{claim, held, lasting, subscribed, until};
+
+    on_both!(
+        #[ignore = "slow: run `cargo xtask test --full`"]
+        a_holder_gets_two_connections_and_replaces_dead_ones
+    );
+    async fn a_holder_gets_two_connections_and_replaces_dead_ones(kind: Kind) {
+        let server = &Server::start(kind, &[]);
+        let end = || {
+            for session in server.sessions(|session| session.user == "locks") {
+                server.sql(&format!("KILL {}", session.id));
+            }
+        };
+        let backend = connect(server, server.port).await;
+        fleet::a_holder_gets_two_connections_and_replaces_dead_ones(backend, || server.connections(), end)
+            .await;
+    }
 
     on_both!(
         #[ignore = "slow: run `cargo xtask test --full`"]

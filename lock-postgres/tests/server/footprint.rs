@@ -51,7 +51,17 @@ async fn a_candidate_has_two_connections_and_can_lead_on_a_full_server() {
         || sessions(server, "query LIKE '%LISTEN%'").len() == 1 && sessions(server, "true").len() == 2;
     let change = "ALTER ROLE locks CONNECTION LIMIT 0; UPDATE polylock.locks SET deadline = 'epoch'";
     let change = || drop(server.sql(change).unwrap());
-    fleet::a_candidate_needs_one_connection_beside_its_listener(backends, is_minimal, change).await;
+    server
+        .sql("SET password_encryption = md5; CREATE ROLE backup LOGIN PASSWORD 'secret' IN ROLE locks")
+        .unwrap();
+    let lock_records = async || {
+        let mut backup =
+            PgConnection::connect(&crate::url(server).replace("//locks", "//backup")).await.unwrap();
+        sqlx::raw_sql("BEGIN; LOCK polylock.records").execute(&mut backup).await.unwrap();
+        backup
+    };
+    fleet::a_candidate_needs_one_connection_beside_its_listener(backends, is_minimal, change, lock_records)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -92,6 +102,7 @@ async fn no_setting_leaks_through_a_pooler() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_server_probes_every_connection_after_ten_idle_seconds() {
     let server = &Postgres::start(&[]).unwrap();
+    server.sql("REVOKE SELECT ON pg_settings FROM PUBLIC").unwrap();
     let is_probed = |client: &u16| {
         let ends = format!("0100007F:{:04X} 0100007F:{client:04X}", server.address().port());
         let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
@@ -113,5 +124,23 @@ async fn the_server_probes_every_connection_after_ten_idle_seconds() {
         })
         .await;
         backend.close().await;
+    }
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    async fn a_holder_gets_two_connections_and_replaces_dead_ones() {
+        let server = &Postgres::start(&[]).unwrap();
+        let end = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'locks'";
+        let (count, end) = (|| sessions(server, "true").len(), || drop(server.sql(end).unwrap()));
+        fleet::a_holder_gets_two_connections_and_replaces_dead_ones(
+            connect(patient(server)).await,
+            count,
+            end,
+        )
+        .await;
     }
 }

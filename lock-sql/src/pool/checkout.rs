@@ -20,9 +20,8 @@ use super::{
 };
 use crate::{round_trips::round_trip_done, runtime_shut_down};
 
-/// How long a request waits for an open connection that may be dead: either for the result of its test, or for its
-/// return after the server has refused a new one.
-const MAX_WAIT: Duration = Duration::from_millis(500);
+/// See [`Pool::patience`].
+const MIN_PATIENCE: Duration = Duration::from_millis(500);
 
 /// A connection, and the token that counts it as in use.
 type InUse<C> = (<C as Connector>::Connection, TaskTrackerToken);
@@ -103,13 +102,19 @@ impl<C: Connector> Pool<C> {
             if now.saturating_since(since) < TEST_AFTER_IDLE {
                 return Some(connection);
             }
-            match timeout(MAX_WAIT, self.test_in_background(connection)).await {
+            match timeout(self.patience(), self.test_in_background(connection)).await {
                 Ok(Ok(true)) => round_trip_done(),
                 Ok(_) => {}
                 Err(_) => self.close_idle_unless_answered(now),
             }
         }
         None
+    }
+
+    /// How long a request waits for an open connection that may be dead: either for the result of its test, or for its
+    /// return after the server has refused a new one.
+    fn patience(&self) -> Duration {
+        (MIN_PATIENCE + self.state.lock().round_trip).min(self.connector.timeout())
     }
 
     /// Opens a connection. If that fails, as on a full server, waits briefly for a connection that is in use.
@@ -123,7 +128,8 @@ impl<C: Connector> Pool<C> {
             outcome => return Ok((outcome?, token)),
         };
         drop(token);
-        let returned = timeout(MAX_WAIT, self.next_returned_if_any()).await.ok().flatten().ok_or(error)?;
+        let returned =
+            timeout(self.patience(), self.next_returned_if_any()).await.ok().flatten().ok_or(error)?;
         self.growth.pause();
         Ok((returned, self.in_use.token()))
     }

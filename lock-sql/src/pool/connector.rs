@@ -30,6 +30,12 @@ pub trait Connector: fmt::Debug + Send + Sync + 'static {
         true
     }
 
+    /// Whether the server ends a session that is silent for a minute or more.
+    #[doc(hidden)]
+    fn has_idle_timeout(&self) -> bool {
+        false
+    }
+
     /// Decides whether to reuse a connection after a successful request, and returns it if so.
     fn keep(&self, connection: Self::Connection) -> Option<Self::Connection> {
         Some(connection)

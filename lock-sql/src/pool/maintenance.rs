@@ -1,4 +1,8 @@
-//! The timer that closes the connections which a pool no longer needs, and keeps the last one alive.
+//! The timer that closes the connections which a pool no longer needs, and looks after the one that it must keep.
+//!
+//! A backend *reserves* a connection in a pool for as long as a lock may depend on it. Without a reservation, the
+//! background pool merely keeps its last connection. The application's pool is *suspended* instead: it closes all of
+//! its connections, and requests use the background pool until it has resumed.
 
 use std::{
     sync::{Arc, Weak, atomic::Ordering::Relaxed},
@@ -12,59 +16,77 @@ use super::{Connector, Idle, Pool};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// A connection that was idle for this long is closed, unless it is the last one of an active pool.
+/// How long a connection may be idle before it is closed, unless it is the last one.
 const MAX_IDLE: Duration = Duration::from_secs(2);
 
 /// How often an idle connection is tested. This also tells firewalls and the server that the client is still alive.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The shortest time for which a pool stays active, so that short leases do not cause frequent logins.
-const MIN_ACTIVE: Duration = Duration::from_secs(10);
+/// The shortest reservation, and the pause after a failed login. Both keep the timer from logging in frequently.
+const LOGIN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Maintains a pool for as long as it exists.
 pub(super) async fn run<C: Connector>(pool: Weak<Pool<C>>) {
+    let mut next_login = Moment::now();
     loop {
         sleep(INTERVAL).await;
         let Some(pool) = pool.upgrade() else { return };
-        pool.suspend_or_resume().await;
+        if next_login <= Moment::now() && pool.lacks_reserved_connection() {
+            match pool.checkout().await {
+                Ok(connection) => {
+                    connection.put_back();
+                    pool.is_suspended.store(false, Relaxed);
+                }
+                Err(_) => next_login = Moment::now() + LOGIN_INTERVAL,
+            }
+        }
         pool.maintain_idle_connections();
     }
 }
 
 impl<C: Connector> Pool<C> {
-    /// Keeps this pool active for at least this long. Afterwards the pool is suspended, and closes even its last
-    /// connection. A pool on which this is never called stays active.
-    pub(crate) fn keep_active(&self, length: Duration) {
-        let until = Moment::now() + length.max(MIN_ACTIVE);
+    /// Makes this pool keep a working connection for at least this long.
+    pub(crate) fn reserve(&self, length: Duration) {
+        let until = Moment::now() + length.max(LOGIN_INTERVAL);
         let mut state = self.state.lock();
-        state.active_until = state.active_until.max(Some(until));
+        state.reserved_until = state.reserved_until.max(until);
+        state.is_closed = false;
     }
 
-    /// Returns `true` if requests should use another pool.
+    /// Lets this pool suspend itself whenever it has no reservation, starting a few seconds from now.
+    pub(crate) fn allow_suspension(&self) {
+        self.reserve(Duration::ZERO);
+        self.state.lock().may_suspend = true;
+    }
+
+    /// Returns `true` if requests should use the background pool.
     pub(crate) fn is_suspended(&self) -> bool {
         self.is_suspended.load(Relaxed)
     }
 
-    async fn suspend_or_resume(self: &Arc<Self>) {
-        let has_expired = self.state.lock().active_until.is_some_and(|until| until <= Moment::now());
-        if has_expired && !self.borrows() {
-            self.is_suspended.store(true, Relaxed);
-        } else if self.is_suspended()
-            // While the server is full, requests must keep using the pool that has a connection.
-            && let Ok(connection) = self.checkout().await
-        {
-            connection.put_back();
-            self.is_suspended.store(false, Relaxed);
-        }
+    fn is_reserved(&self) -> bool {
+        Moment::now() < self.state.lock().reserved_until
+    }
+
+    fn lacks_reserved_connection(&self) -> bool {
+        let is_needed = self.is_reserved() && !self.borrows();
+        let state = self.state.lock();
+        let is_empty = state.idle.is_empty() && self.in_use.is_empty();
+        is_needed && !state.is_closed && (is_empty || self.is_suspended())
     }
 
     fn maintain_idle_connections(self: &Arc<Self>) {
+        if !self.is_reserved() && !self.borrows() && self.state.lock().may_suspend {
+            self.is_suspended.store(true, Relaxed);
+        }
         let keep = usize::from(!self.is_suspended() && !self.borrows());
         while let Some(connection) = self.take_oldest(MAX_IDLE, keep) {
             self.close_in_background(connection);
         }
-        // A dead connection is replaced only by the next request, so an idle client never wakes a paused database.
-        if let Some(connection) = self.take_oldest(KEEPALIVE_INTERVAL, 0) {
+        // An idle client stays silent if it can, so that a database that pauses when it is unused can do so.
+        if (self.is_reserved() || self.connector.has_idle_timeout())
+            && let Some(connection) = self.take_oldest(KEEPALIVE_INTERVAL, 0)
+        {
             self.test_in_background(connection);
         }
     }

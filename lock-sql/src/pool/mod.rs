@@ -84,8 +84,14 @@ struct State<C> {
     /// When a request last ended well, unless a connection has broken or failed to open since.
     last_success: Option<Moment>,
     last_refusal: Option<(Moment, Error)>,
-    /// See [`Pool::keep_active`].
-    active_until: Option<Moment>,
+    /// How long the last successful test of a connection took.
+    round_trip: Duration,
+    /// See [`Pool::reserve`].
+    reserved_until: Moment,
+    /// See [`Pool::allow_suspension`].
+    may_suspend: bool,
+    /// Whether the pool was closed after its last reservation. If so, only a request may open a connection.
+    is_closed: bool,
     /// See [`Pool::borrows`].
     borrows: bool,
 }
@@ -122,7 +128,10 @@ impl<C: Connector> Pool<C> {
                 idle: Vec::new(),
                 last_success: None,
                 last_refusal: None,
-                active_until: None,
+                round_trip: Duration::ZERO,
+                reserved_until: Moment::now(),
+                may_suspend: false,
+                is_closed: false,
                 borrows: false,
             }),
             returned: Notify::new(),
@@ -164,10 +173,7 @@ impl<C: Connector> Pool<C> {
     ///
     /// If the future is dropped, some connections stay open, and one may not be closed gracefully.
     pub async fn close(&self) {
-        if self.is_suspended() {
-            // The pool may be about to resume, which would open a connection.
-            self.state.lock().active_until = Some(Moment::now());
-        }
+        self.state.lock().is_closed = true;
         let closing = async {
             self.say_goodbye().await;
             // The requests of a runtime that shuts down never end. And no renewal may have to wait behind this.
@@ -239,8 +245,10 @@ impl<C: Connector> Pool<C> {
         let pool = self.clone();
         let test = async move {
             let limit = pool.connector.timeout().saturating_mul(LATE_ANSWER_TIMEOUTS);
+            let began = Moment::now();
             let is_alive = timeout(limit, pool.connector.test(&mut connection)).await.unwrap_or(false);
             if is_alive {
+                pool.state.lock().round_trip = Moment::now().saturating_since(began);
                 pool.put_back(connection);
             }
             is_alive

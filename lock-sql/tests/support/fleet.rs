@@ -98,11 +98,13 @@ pub(crate) async fn a_forgotten_idle_connection_fails_no_request(backend: impl B
     assert!(lock.try_acquire().await.unwrap().is_some());
 }
 
-/// `is_minimal` returns `true` if the server has the listener and one other connection.
-pub(crate) async fn a_candidate_needs_one_connection_beside_its_listener<B: Backend>(
+/// `is_minimal` returns `true` if the server has the listener and one other connection. `lock_records` locks the table
+/// of records until its result is dropped.
+pub(crate) async fn a_candidate_needs_one_connection_beside_its_listener<B: Backend, T>(
     [leader, candidate]: [B; 2],
     is_minimal: impl Fn() -> bool + Send + Sync,
     fill_server_and_end_lease: impl FnOnce() + Send,
+    lock_records: impl AsyncFnOnce() -> T,
 ) {
     held(&leader, &claim("leader", Shares::ALL)).await;
     leader.close().await;
@@ -125,6 +127,10 @@ pub(crate) async fn a_candidate_needs_one_connection_beside_its_listener<B: Back
     };
     timeout(TIMEOUT, renewed).await.unwrap();
     guard.write_record("elected").await.unwrap();
+    // A read that fails must not cost the only connection.
+    let table_lock = lock_records().await;
+    other.read_record().await.unwrap_err();
+    drop(table_lock);
     assert_eq!(guard.release().await.unwrap(), Ended::Released);
 }
 
@@ -152,4 +158,20 @@ pub(crate) async fn polling_claims_only_read_until_their_turn(
         backend.release(ahead).await.unwrap();
         held(&backend, waiter).await;
     }
+}
+
+/// The backend must hold no lock yet. `end_sessions` ends all of its sessions on the server.
+pub(crate) async fn a_holder_gets_two_connections_and_replaces_dead_ones(
+    backend: impl Backend,
+    connections: impl Fn() -> usize + Send + Sync,
+    end_sessions: impl FnOnce() + Send,
+) {
+    sleep(Duration::from_secs(10)).await;
+    until("the idle client has one connection", || connections() == 1).await;
+    held(&backend, &claim("a", Shares::ALL)).await;
+    until("the holder has two", || connections() == 2).await;
+    end_sessions();
+    // Nobody renews this lock, so only the periodic test can notice.
+    sleep(Duration::from_secs(30)).await;
+    until("the holder has two again", || connections() == 2).await;
 }
