@@ -52,8 +52,8 @@ impl EtcdBackend {
                 return Ok(busy(Some(notification), lease));
             }
             subscription = self.subscriptions.subscribe(&keys.queue).await?;
-            // In a queue that moves quickly, the lease needs no renewal yet.
-            is_repeated = self.claims.get(claim).is_some_and(|state| !state.lease.is_fresh());
+            // A repeated request renews the lease. That could delay the claim's turn, so it is left out if possible.
+            is_repeated = self.claims.get(claim).is_some_and(|state| !state.lease.can_skip_a_renewal());
         }
         loop {
             match self.ensure_enqueued(claim, keys, subscription.as_ref(), is_repeated).await? {
@@ -137,8 +137,8 @@ impl EtcdBackend {
     pub(crate) async fn renew_claim(&self, claim: &Claim) -> Result<Renewal> {
         let keys = self.keys(claim);
         let known = self.claims.get(claim).filter(|state| state.created.is_some());
-        if known.is_some_and(|state| !state.lease.is_usable()) {
-            self.requests().connections.pending.set_urgent(true);
+        if let Some(state) = known {
+            self.requests().connections.pending.renewing(state.lease);
         }
         let (kept, oldest) = self.keep_alive_and_read(claim, &keys, known).await?;
         let Some(own) = queue::held(&keys, &oldest) else { return Ok(self.forget_lost(claim)) };

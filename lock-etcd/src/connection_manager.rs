@@ -139,7 +139,7 @@ impl ConnectionManager {
 
     /// Records that a server has answered.
     pub(crate) fn answered(&self) {
-        self.pending.set_urgent(false);
+        self.pending.answered();
         if self.failures.load(Relaxed) > 0 {
             self.failures.store(0, Relaxed);
         }

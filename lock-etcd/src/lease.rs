@@ -41,6 +41,11 @@ impl Lease {
         self.age() <= self.length() / 2
     }
 
+    /// Returns `true` if a waiter can leave the renewal to its next request, a third of a lease from now.
+    pub(crate) fn can_skip_a_renewal(&self) -> bool {
+        self.age() <= self.length() * 2 / 5
+    }
+
     pub(crate) fn has_expired(&self) -> bool {
         self.age() >= self.length()
     }

@@ -1,18 +1,21 @@
 use std::{
     collections::HashMap,
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
-use lock_core::backend::{Address, Login, Mutex};
+use lock_core::backend::{Address, Login, Moment, Mutex};
 
 use crate::{
     client::{self, Client},
     error::Failure,
+    lease::Lease,
 };
 
 /// How long attempts to connect may share a socket that has not answered.
 const REUSE_FOR: Duration = Duration::from_secs(10);
+
+/// A holder whose renewal is unanswered gets at least this much of its lease to try new sockets.
+const TIME_FOR_FAILOVER: Duration = Duration::from_secs(15);
 
 /// The clients that still wait for their first answer, at most one for each member.
 ///
@@ -21,7 +24,8 @@ const REUSE_FOR: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(crate) struct PendingClients {
     by_member: Mutex<HashMap<String, (Client, Instant)>>,
-    is_urgent: AtomicBool,
+    /// When a held lock will be in danger, unless the server answers first.
+    urgent_at: Mutex<Option<Moment>>,
 }
 
 impl PendingClients {
@@ -30,7 +34,7 @@ impl PendingClients {
         if let Some((client, opened)) = self.by_member.lock().get(&member.to_string())
             && client.was_accepted()
             && opened.elapsed() < REUSE_FOR
-            && !self.is_urgent.load(Relaxed)
+            && self.urgent_at.lock().is_none_or(|at| Moment::now() < at)
         {
             return Ok(client.clone());
         }
@@ -49,9 +53,16 @@ impl PendingClients {
         self.by_member.lock().clear();
     }
 
-    /// Sets whether a held lock is in danger. Every attempt then opens a new socket, because the address may belong to a
-    /// load balancer that picks another member.
-    pub(crate) fn set_urgent(&self, is_urgent: bool) {
-        self.is_urgent.store(is_urgent, Relaxed);
+    /// Notes that a holder is renewing this lease. Once little of it is left, every attempt opens a new socket, because
+    /// the address may belong to a load balancer that picks another member.
+    pub(crate) fn renewing(&self, lease: Lease) {
+        let at = lease.since + lease.length().saturating_sub(TIME_FOR_FAILOVER);
+        let mut urgent_at = self.urgent_at.lock();
+        *urgent_at = Some(urgent_at.map_or(at, |earlier| earlier.min(at)));
+    }
+
+    /// Notes that the server has answered.
+    pub(crate) fn answered(&self) {
+        *self.urgent_at.lock() = None;
     }
 }

@@ -17,7 +17,7 @@ const CLAIMS_BETWEEN: usize = 2;
 ///
 /// It starts with a linearizable read that is sent when the watch exists. The watch reports every later
 /// change, in order. Revisions only grow, so no new key can get before an existing one: a claim that held the lock
-/// once holds it for as long as its key exists. Nothing else is concluded from a view, and this
+/// once holds it for as long as its key exists. A grant depends on nothing else in the view, and this
 /// is true even if the view is old. Whether the key still exists depends on its lease.
 #[derive(Debug)]
 pub(crate) struct QueueView {

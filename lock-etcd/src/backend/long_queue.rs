@@ -4,7 +4,8 @@
 //! therefore watches only its [`Blocker`], a key a few places ahead. When that key is deleted, the claim watches the
 //! whole queue again, early enough to take its turn without a request.
 //!
-//! A blocker only decides when the claim looks at the queue. Its deletion never grants the lock.
+//! A blocker only decides when the claim looks at the queue. Its deletion never grants the lock. If somebody deletes
+//! the claim's own key, the claim notices that only at its periodic read, about once per lease.
 
 use lock_core::backend::{Claim, Notification};
 

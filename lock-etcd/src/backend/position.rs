@@ -213,7 +213,7 @@ impl EtcdBackend {
                 // If the watch ever misses an event, no claim waits for longer than this. The lease is
                 // renewed only if little of it is left. Otherwise the next request renews it, so that this is
                 // a single request, too.
-                let skip_renewal = state.lease.age() <= state.lease.length() * 2 / 5;
+                let skip_renewal = state.lease.can_skip_a_renewal();
                 let read = self.read_position(claim, keys, created, state.lease, skip_renewal).await?;
                 if matches!(read, Some(QueuePosition::Holds(_))) && position() == Position::Behind {
                     self.subscriptions.reconnect();

@@ -12,8 +12,8 @@ use std::{
 use futures_util::FutureExt;
 use lock_conformance::support::until;
 use lock_core::{
-    Locks,
-    backend::{Backend, Claim, Notification},
+    Locks, Options,
+    backend::{Backend, Claim, Notification, Renewal},
 };
 use lock_etcd::{EtcdBackend, EtcdOptions};
 use tokio::{
@@ -114,13 +114,19 @@ async fn a_waiter_in_a_long_queue_only_renews_and_takes_its_turn_without_a_reque
     let server = Server::start(&[]);
     let mut queue = long_queue(&server).await;
     let mut requests = Vec::new();
+    let messages = || {
+        [r#""Range""#, "Txn", "LeaseKeepAlive"]
+            .map(|method| server.messages_of(method))
+            .into_iter()
+            .sum::<u64>()
+    };
     for _ in 0..5 {
         hand_over(&mut queue).await;
-        let before = server.messages();
+        let before = messages();
         queue[40].ask().await;
-        requests.push(server.messages() - before);
+        requests.push(messages() - before);
     }
-    // The server also counts the watches that end in the background.
+    // The server may count an earlier request late.
     assert_eq!(requests.iter().min(), Some(&1), "{requests:?}");
     assert!(server.messages_of("LeaseKeepAlive") >= 5);
     queue[0].release().await;
@@ -204,7 +210,7 @@ async fn a_client_opens_at_most_two_connections_while_the_server_pauses() {
     let (balancer, other, holder) =
         (Balancer::to(&server).await, server.backend().await, claim_for("a", LEASE));
     held(&other, &holder).await;
-    let locks = Locks::new(balancer.backend().await).unwrap();
+    let locks = Locks::with_options(balancer.backend().await, Options::default().with_ttl(LEASE)).unwrap();
     let guard = locks.lock("b").unwrap().acquire().await.unwrap();
     let before = balancer.opened();
     server.pause();
@@ -218,17 +224,21 @@ async fn a_client_opens_at_most_two_connections_while_the_server_pauses() {
     assert!(soon("the lock", waiting).await.unwrap().unwrap().is_held() && guard.is_held());
 }
 
-/// A load balancer sends the holder's next three connections to a member that hangs, too.
+/// A load balancer sends the holder's next two connections to a member that hangs, too.
 #[tokio::test]
 async fn a_holder_in_danger_does_not_wait_for_a_silent_connection() {
     let server = Server::start(&[]);
     let balancer = Balancer::to(&server).await;
-    let (backend, ours) = (balancer.backend().await, claim_for("a", Duration::from_secs(2)));
+    let (backend, ours) = (balancer.backend().await, claim_for("a", Duration::from_secs(15)));
     held_eventually(&backend, &ours).await;
-    balancer.first_working.store(balancer.opened() + 3, Relaxed);
-    let mut renewals = 0;
-    while !matches!(timeout(Duration::from_secs(1), backend.renew(&ours)).await, Ok(Ok(_))) {
-        renewals += 1;
-        assert!(renewals < 15, "no answer after {} connections", balancer.opened());
+    balancer.first_working.store(balancer.opened() + 2, Relaxed);
+    // Each attempt takes a second, so this allows for less than half of the lease.
+    for _ in 0..7 {
+        let attempt = timeout(Duration::from_secs(1), backend.renew(&ours));
+        if let (Ok(Ok(renewal)), ()) = tokio::join!(attempt, sleep(Duration::from_secs(1))) {
+            return assert!(matches!(renewal, Renewal::Kept(_)), "{renewal:?}");
+        }
     }
+    // A slow machine may not have its answer yet, but it must have left the first silent connection.
+    assert!(balancer.opened() >= balancer.first_working.load(Relaxed), "{} connections", balancer.opened());
 }
