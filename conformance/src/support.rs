@@ -47,8 +47,8 @@ pub fn passed_alone() -> bool {
     if test == "main" || env::args().any(|argument| argument == "--exact") {
         return false;
     }
-    let output =
-        env::current_exe().and_then(|program| Command::new(program).args(["--exact", &test]).output());
+    let output = env::current_exe()
+        .and_then(|program| Command::new(program).args(["--include-ignored", "--exact", &test]).output());
     let output = output.unwrap_or_else(|error| panic!("{test} cannot be started: {error}"));
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && text.contains(" 1 passed;"), "{text}");

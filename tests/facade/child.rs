@@ -12,7 +12,7 @@ const FOLDER: &str = "POLYLOCK_TEST_FOLDER";
 /// Starts the test with this name. It finds the URL and the folder with [`task`].
 pub(crate) fn start(test: &str, url: &str, folder: &Path) -> Child {
     let mut command = Command::new(env::current_exe().unwrap());
-    command.args(["--exact", test, "--nocapture"]).env(URL, url).env(FOLDER, folder);
+    command.args(["--include-ignored", "--exact", test, "--nocapture"]).env(URL, url).env(FOLDER, folder);
     command.stdout(Stdio::null()).spawn().unwrap()
 }
 

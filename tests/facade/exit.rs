@@ -71,12 +71,13 @@ fn a_program_that_ends_leaves_no_lock() {
     for (name, _) in PROGRAMS {
         let url = |link| format!("{}?ttl=1h&prefix={name}", server.url(link));
         let output = Command::new(env::current_exe().unwrap())
-            .args(["--exact", "exit::a_program_that_ends_leaves_no_lock", "--nocapture"])
+            .args(["--include-ignored", "--exact", "exit::a_program_that_ends_leaves_no_lock", "--nocapture"])
             .env("POLYLOCK_TEST_URL", url(Some(distance.address())))
             .env("POLYLOCK_TEST_PROGRAM", name)
             .output()
             .unwrap();
-        assert!(output.status.success(), "{name}: {output:?}");
+        let has_run = !String::from_utf8_lossy(&output.stdout).contains("test result");
+        assert!(output.status.success() && has_run, "{name}: {output:?}");
         if blocking::connect(&url(None)).unwrap().lock("job").unwrap().try_acquire().unwrap().is_none() {
             left.push(name);
         }

@@ -64,7 +64,9 @@ impl UrlTable<'_> {
     fn outcome(&self, variables: &str, url: &str) -> String {
         let temporary = Directory::new("file").unwrap();
         let mut command = Command::new(env::current_exe().unwrap());
-        command.args(["--exact", "--nocapture", thread::current().name().unwrap()]).env_clear();
+        command
+            .args(["--include-ignored", "--exact", "--nocapture", thread::current().name().unwrap()])
+            .env_clear();
         command.env(URL, url).env("HOME", self.certificates.folder()).env("TMPDIR", temporary.path());
         command.env("SSL_CERT_FILE", self.certificates.file("self-signed.pem"));
         command.envs(variables.split_whitespace().map(|variable| variable.split_once('=').unwrap()));
