@@ -263,7 +263,8 @@ async fn a_waiting_client_asks_three_times_in_a_ttl(test: Test) -> Outcome {
     let (before, since) = (waiter.link.requests().total, Moment::now());
     tokio::time::sleep(ttl * 2).await;
     let (sent, span) = (waiter.link.requests().total - before, Moment::now().saturating_since(since));
-    let most = 3.0 * span.div_duration_f64(ttl) + 3.0;
+    // Meanwhile a SQL client closes one connection, and tests and prepares the other.
+    let most = 3.0 * span.div_duration_f64(ttl) + 5.0;
     expect!(sent > 0 && sent as f64 <= most, "{sent} requests in {span:?}");
     held.release().await?;
     woken(&test, "the notification", &mut waiting).await?.release().await?;
