@@ -88,10 +88,12 @@ fn no_two_awkward_commands_work_at_once_on_a_directory() {
     try_on_a_directory(COMMANDS);
 }
 
-#[test]
-#[ignore = "needs a server: run `cargo xtask test`"]
-fn no_two_awkward_commands_work_at_once_on_redis() {
-    try_on_redis(COMMANDS);
+mod full {
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn no_two_awkward_commands_work_at_once_on_redis() {
+        super::try_on_redis(super::COMMANDS);
+    }
 }
 
 #[test]

@@ -39,6 +39,8 @@ const DEMANDING: &[(&str, usize)] = &[
     ("overload::a_burst", ONE_AT_A_TIME),
     ("recovery::an_outage_shorter", PLACES / 4),
     ("conformance on etcd", ONE_AT_A_TIME),
+    // This suite needs less than the others, because it mostly waits for whole seconds to pass.
+    ("conformance on memcached", PLACES / 4),
     // Each check races three clients as fast as the server answers.
     ("cli check::", PLACES / 4),
     ("check_passes_every_time", PLACES / 2),
@@ -171,7 +173,10 @@ fn suites(program: &Program, tests: Tests) -> Result<Vec<Job>> {
             jobs.push(if is_heavy { Job { places: PLACES, ..job } } else { job });
         }
         let threads = if is_heavy { HEAVY_CASES_AT_ONCE } else { CASES_AT_ONCE };
-        suite.arg(format!("--test-threads={threads}"));
+        // Without a server, the suite's own default is higher.
+        if is_heavy || !matches!(program.backend(), Some("memory" | "file")) {
+            suite.arg(format!("--test-threads={threads}"));
+        }
         let places = if is_heavy { PLACES / 2 } else { demand(&title).unwrap_or(SUITE) };
         jobs.push(Job { title, command: suite, places, is_suite: true, is_example: false });
     }

@@ -3,6 +3,8 @@
 mod s3;
 mod slots;
 
+use std::time::Duration;
+
 use lock_conformance::{
     Server,
     servers::{Etcd, Kubernetes, Memcached, Mysql, Postgres, Redis, ZooKeeper},
@@ -33,24 +35,35 @@ macro_rules! on {
                 fn check_passes_every_time() {
                     passes_ten_checks(&$start.unwrap().url(None));
                 }
-            }
 
-            $(#[test]
-            #[ignore = "needs a server: run `cargo xtask test`"]
-            fn a_job_runs_once_per_slot() {
-                slots::once_per_slot(&$start.unwrap().url(None), std::time::Duration::from_secs($seconds));
-            })?
+                $(#[test]
+                #[ignore = "slow: run `cargo xtask test --full`"]
+                fn a_job_runs_once_per_slot() {
+                    slots::once_per_slot(&$start.unwrap().url(None), Duration::from_secs($seconds));
+                })?
+            }
         }
     };
 }
 
-on!(redis: Redis::start(&[]), slots of 4 s);
+on!(redis: Redis::start(&[]));
 on!(mysql: Mysql::mariadb(&[]), slots of 4 s);
 on!(etcd: Etcd::start(), slots of 8 s);
 on!(zookeeper: ZooKeeper::start(), slots of 8 s);
 on!(postgres: Postgres::start(&[]));
 on!(memcached: Memcached::start());
 on!(kubernetes: Kubernetes::start());
+
+/// The other servers repeat this test in `full`.
+mod a_job_runs_once_per_slot {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs a server: run `cargo xtask test`"]
+    fn redis() {
+        slots::once_per_slot(&Redis::start(&[]).unwrap().url(None), Duration::from_secs(4));
+    }
+}
 
 /// Twenty commands with `--one-of`.
 mod full {
