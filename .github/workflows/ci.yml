@@ -28,12 +28,12 @@ jobs:
           echo "$(brew --prefix coreutils)/libexec/gnubin" >> "$GITHUB_PATH"
           echo "$(brew --prefix util-linux)/bin" >> "$GITHUB_PATH"
       - run: cargo test --locked -p lock-file
-      # The second run has the tests that the first one ignores because they start Redis.
+      # The second run has the tests that the first one ignores because they are slow or start Redis.
       - shell: bash
         run: |
           tests=(cargo test --locked -p polylock-cli --no-default-features --features "file,memory,redis" -- --test-threads=3)
           "${tests[@]}" | tee tests.log
-          sed -n 's/^test \(.*\) ... ignored, needs a server.*/\1/p' tests.log | xargs "${tests[@]}" --ignored --exact
+          sed -n 's/^test \(.*\) ... ignored, .*cargo xtask test.*/\1/p' tests.log | xargs "${tests[@]}" --ignored --exact
   windows:
     runs-on: windows-latest
     timeout-minutes: 30

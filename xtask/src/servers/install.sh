@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs the Debian packages that the arguments name, and leaves none of their services running or enabled.
-# The services of packages that were installed already stay as they are.
+# The services of packages that were installed already stay as they are. A removed package counts as new.
 set -eu
 
 policy=/usr/sbin/policy-rc.d
@@ -17,13 +17,13 @@ disable() {
     name=${1##*/}
     case ${1#/usr} in
     /etc/init.d/*)
-        update-rc.d "$name" disable
+        update-rc.d "$name" disable || status=1
         "$created_policy" || service "$name" stop >/dev/null 2>&1 || true
         ;;
     /lib/systemd/system/*/* | *@.*) ;;
     /lib/systemd/system/*.service | /lib/systemd/system/*.socket | /lib/systemd/system/*.timer)
         # Debian's helper works without systemd, and remembers the choice when the package is upgraded.
-        DPKG_MAINTSCRIPT_PACKAGE=$package deb-systemd-helper disable "$name"
+        DPKG_MAINTSCRIPT_PACKAGE=$package deb-systemd-helper disable "$name" || status=1
         [ ! -d /run/systemd/system ] || systemctl stop "$name"
         ;;
     esac

@@ -40,6 +40,12 @@ impl Ignored {
             return Ok(Self(HashMap::new()));
         }
         let output = stdout_of(program.command().arg("--exact").args(names))?;
+        // A mistyped reason would otherwise keep a test from ever running.
+        if let Some((name, reason)) = skipped(&output).find(|(_, reason)| !is_known(reason)) {
+            return Err(
+                format!("{name} is ignored for an unknown reason, {reason:?}; see CONTRIBUTING.md").into()
+            );
+        }
         Ok(Self(skipped(&output).map(|(name, reason)| (name.into(), reason.into())).collect()))
     }
 
@@ -58,6 +64,13 @@ impl Ignored {
 pub(super) fn skipped(output: &str) -> impl Iterator<Item = (&str, &str)> {
     let tests = output.lines().filter_map(|line| line.strip_prefix("test ")?.split_once(" ... ignored"));
     tests.map(|(name, reason)| (name, reason.trim_start_matches(", ")))
+}
+
+fn is_known(reason: &str) -> bool {
+    reason.contains(USE_XTASK)
+        || reason.starts_with(NOT_A_TEST)
+        || reason == "needs Linux"
+        || NEEDS.iter().any(|(need, _)| *need == reason)
 }
 
 fn is_granted(reason: &str) -> bool {
@@ -96,5 +109,6 @@ mod tests {
         assert!(is_granted("needs a server: run `cargo xtask test`"));
         assert!(is_granted("slow: run `cargo xtask test --full`"));
         assert!(!is_granted("needs Linux"));
+        assert!(is_known("needs root") && !is_known("needs a server") && !is_known(""));
     }
 }

@@ -25,6 +25,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 def is_repeated(item: pytest.Item, newer_suites: list[Path]) -> bool:
     # The methods of a class may depend on each other, so the class is compared as a whole.
     name = re.split(r"::|\[", item.nodeid)[1]
+    if name not in dict(statements_of(item.path)):
+        return False
     code = code_of(item.path, name)
     # A test that uses `__file__` reads files of its own release, such as the manual.
     if any("__file__" in statement for statement in code):
