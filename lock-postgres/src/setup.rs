@@ -169,7 +169,14 @@ pub(crate) async fn refuse_publication(
     connector: &Connector,
     schema: &Schema,
 ) -> Result<()> {
-    let found = connector.step("reading the publications", Publication::find(connection, schema)).await?;
+    let found = connector.step("reading the publications", Publication::find(connection, schema)).await;
+    let found = found.map_err(|error| match error.kind() {
+        ErrorKind::Denied => Error::new(
+            error.kind(),
+            format!("{error}; grant SELECT on that catalog, so that polylock can tell whether new tables would stop replication"),
+        ),
+        _ => error,
+    })?;
     found.map_or(Ok(()), |publication| Err(publication.refusal()))
 }
 

@@ -229,9 +229,11 @@ impl Run<'_> {
         let target = Arc::new(target.for_one_case());
         let test = Test::new(target.clone(), Arc::new(namespace), case.name, false, Arc::default());
         let verdict = play(case, test.limited(budget::BACKENDS_PER_CASE, target.long_lease), &self.stop);
-        if let (Verdict::Failed(_), Some(error)) = (&verdict, target.denial.error()) {
+        if let (Verdict::Failed(failure), Some(error)) = (&verdict, target.denial.error()) {
             self.was_denied.store(true, Relaxed);
-            return Verdict::Untested(format!("the user lacks a permission: {error}"));
+            return Verdict::Untested(format!(
+                "the user lacks a permission: {error}; the case ended with: {failure}"
+            ));
         }
         // A server that has gone away has broken no law, and every further case would wait for it.
         if matches!(verdict, Verdict::Failed(_))
