@@ -50,7 +50,7 @@ impl Contender {
         soon("a notification", self.notification.take().unwrap()).await;
     }
 
-    async fn release(&self) {
+    async fn release(&mut self) {
         self.backend.release(&self.claim).await.unwrap();
     }
 }
@@ -77,7 +77,7 @@ async fn ask_if_notified(queue: &mut VecDeque<Contender>) {
 
 /// Passes the lock to the next client, and returns the previous holder.
 async fn hand_over(queue: &mut VecDeque<Contender>) -> EtcdBackend {
-    let previous = queue.pop_front().unwrap();
+    let mut previous = queue.pop_front().unwrap();
     previous.release().await;
     queue[0].notified().await;
     held(&queue[0].backend, &queue[0].claim).await;
@@ -155,7 +155,7 @@ async fn a_client_that_joins_a_long_queue_very_often_keeps_watching_it() {
     for joins in [110, 20] {
         let before = server.messages_of(r#""Range""#);
         for _ in 0..joins {
-            let contender = Contender::join(backend).await;
+            let mut contender = Contender::join(backend).await;
             contender.release().await;
             backend = contender.backend;
         }
