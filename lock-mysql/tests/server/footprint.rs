@@ -98,9 +98,11 @@ mod full {
 
         let firewall = Firewall::to(format!("127.0.0.1:{}", server.port)).await;
         let forgotten = connect(server, firewall.port()).await;
-        let _forgotten = subscribed(&forgotten, &lasting("a")).await;
+        let notification = subscribed(&forgotten, &lasting("a")).await;
         until("both listeners", || server.listeners() == 2).await;
         firewall.forget_connections();
+        // The client would replace its connections. The firewall hides from the server that they are closed.
+        drop((forgotten, notification));
         // The listener's statement runs for a minute before its `wait_timeout` begins.
         tokio::time::sleep(Duration::from_secs(150)).await;
         until("exactly the sessions of the other client are left", || sessions() == living).await;
