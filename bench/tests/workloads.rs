@@ -140,7 +140,7 @@ fn redis() -> Result<(), Failed> {
 fn tls() -> Result<(), Failed> {
     use lock_conformance::servers::{Certificates, Redis};
 
-    let files = Certificates::with_authority()?;
+    let files = Certificates::with_authority_p256()?;
     let file = |name| files.file(name);
     // The only port has TLS, and asks for a client's certificate.
     let server = Redis::start_with("redis-server", |port| {

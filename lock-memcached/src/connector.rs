@@ -208,7 +208,7 @@ mod tests {
     #[tokio::test]
     #[ignore = "needs a server: run `cargo xtask test`"]
     async fn tls_works_and_each_refusal_prints_the_url_to_use() {
-        let files = Certificates::with_authority().unwrap();
+        let files = Certificates::with_authority_p256().unwrap();
         let (secure, plain) = (Memcached::start_with_tls(&files).unwrap(), Memcached::start().unwrap());
         let (at, plain, ca) = (url(&secure), url(&plain), files.file("ca.pem"));
         let client = format!("cert={}&key={}", files.file("client.pem"), files.file("client.key"));

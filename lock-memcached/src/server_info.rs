@@ -160,7 +160,7 @@ mod tests {
     #[tokio::test]
     #[ignore = "needs a server: run `cargo xtask test`"]
     async fn an_open_server_a_proxy_and_full_memory_are_risks() {
-        let files = Certificates::with_authority().unwrap();
+        let files = Certificates::with_authority_p256().unwrap();
         let server = Memcached::start_with_tls(&files).unwrap();
         let url = format!(
             "{}?connect_timeout=30&tls=encrypt&cert={}&key={}",

@@ -220,10 +220,10 @@ mod tests {
     #[test]
     #[ignore = "needs openssl: run `cargo xtask test`"]
     fn a_server_is_accepted_only_if_it_is_trusted_named_and_valid() {
-        let files = Certificates::with_authority().unwrap();
+        let files = Certificates::with_authority_p256().unwrap();
         files.add_unusual().unwrap();
         // Another authority of the same name.
-        let stranger = Certificates::with_authority().unwrap();
+        let stranger = Certificates::with_authority_p256().unwrap();
         let load = |file: String| CertificateDer::from_pem_file(file).unwrap();
         let own = |name: &str| load(files.file(&format!("{name}.pem")));
         let algorithms = crypto::ring::default_provider().signature_verification_algorithms;

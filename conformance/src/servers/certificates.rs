@@ -2,14 +2,18 @@ use std::{io, path::Path, process::Command};
 
 use super::{Scratch, output_of, scratch};
 
-/// The kind of key to generate. An RSA key would take about thirty times as long.
-const KEY: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
+const RSA: &str = "rsa:2048";
+const P256: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
 
 /// Keys and certificates for tests with TLS, made by `openssl` in a folder that is removed on drop.
 ///
 /// Each has a name, and the files `NAME.pem` and `NAME.key`.
 #[derive(Debug)]
-pub struct Certificates(Scratch);
+pub struct Certificates {
+    folder: Scratch,
+    /// The kind of key to generate, as `openssl req -newkey` takes it.
+    key: &'static str,
+}
 
 impl Certificates {
     /// Creates a self-signed certificate `server` for `localhost`, which is not a certificate authority.
@@ -18,7 +22,17 @@ impl Certificates {
     ///
     /// `openssl` fails.
     pub fn self_signed() -> io::Result<Self> {
-        let certificates = Self(scratch()?);
+        Self::make_self_signed(RSA)
+    }
+
+    /// Uses P-256 keys, which are generated thirty times as fast as RSA keys. This is not public API.
+    #[doc(hidden)]
+    pub fn self_signed_p256() -> io::Result<Self> {
+        Self::make_self_signed(P256)
+    }
+
+    fn make_self_signed(key: &'static str) -> io::Result<Self> {
+        let certificates = Self { folder: scratch()?, key };
         certificates.make("server", &leaf("DNS:localhost"))?;
         Ok(certificates)
     }
@@ -29,7 +43,17 @@ impl Certificates {
     ///
     /// `openssl` fails.
     pub fn with_authority() -> io::Result<Self> {
-        let certificates = Self(scratch()?);
+        Self::make_with_authority(RSA)
+    }
+
+    /// Uses P-256 keys, which are generated thirty times as fast as RSA keys. This is not public API.
+    #[doc(hidden)]
+    pub fn with_authority_p256() -> io::Result<Self> {
+        Self::make_with_authority(P256)
+    }
+
+    fn make_with_authority(key: &'static str) -> io::Result<Self> {
+        let certificates = Self { folder: scratch()?, key };
         certificates.make("ca", "")?;
         let signed = format!("-CA ca.pem -CAkey ca.key {}", leaf("DNS:localhost,IP:127.0.0.1,IP:127.0.0.2"));
         certificates.make("server", &signed)?;
@@ -55,7 +79,7 @@ impl Certificates {
     /// The folder of the files.
     #[must_use]
     pub fn folder(&self) -> &Path {
-        self.0.path()
+        self.folder.path()
     }
 
     /// The path of a file, such as `server.key`.
@@ -75,8 +99,9 @@ impl Certificates {
     }
 
     fn make(&self, name: &str, options: &str) -> io::Result<()> {
+        let key = self.key;
         self.openssl(&format!(
-            "req -x509 -newkey {KEY} -nodes -days 2 -subj /CN={name} -keyout {name}.key -out {name}.pem {options}"
+            "req -x509 -newkey {key} -nodes -days 2 -subj /CN={name} -keyout {name}.key -out {name}.pem {options}"
         ))
     }
 }

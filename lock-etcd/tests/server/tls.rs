@@ -29,7 +29,7 @@ async fn assert_refused(url: &str, words: &[&str]) {
 
 #[tokio::test]
 async fn client_and_server_verify_each_other() {
-    let certificates = Certificates::with_authority().unwrap();
+    let certificates = Certificates::with_authority_p256().unwrap();
     certificates.add_unusual().unwrap();
     let file = |name: &str| certificates.file(name);
     let (ca, cert, key) = (file("ca.pem"), file("server.pem"), file("server.key"));
@@ -65,7 +65,7 @@ async fn client_and_server_verify_each_other() {
 
 #[tokio::test]
 async fn a_self_signed_certificate_is_its_own_authority() {
-    let certificates = Certificates::self_signed().unwrap();
+    let certificates = Certificates::self_signed_p256().unwrap();
     // As manuals make it: it is marked as an authority.
     let request =
         "req -x509 -key server.key -subj /CN=etcd -addext subjectAltName=DNS:localhost -out server.pem";

@@ -303,7 +303,7 @@ async fn guarantees_depend_on_the_configuration(kind: Kind) {
 
 on_both!(tls_is_verified_against_the_given_roots);
 async fn tls_is_verified_against_the_given_roots(kind: Kind) {
-    let files = Certificates::self_signed().unwrap();
+    let files = Certificates::self_signed_p256().unwrap();
     let (key, certificate) = (files.file("server.key"), files.file("server.pem"));
     let server = Server::start(kind, &[&format!("--ssl-cert={certificate}"), &format!("--ssl-key={key}")]);
     server.sql("ALTER USER 'locks'@'127.0.0.1' REQUIRE SSL");

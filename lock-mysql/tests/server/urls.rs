@@ -19,7 +19,7 @@ struct Hosted(Server, Certificates);
 impl Hosted {
     /// A server that requires TLS, and has the certificate of this name.
     fn with_tls(kind: Kind, name: &str) -> Self {
-        let certificates = Certificates::with_authority().unwrap();
+        let certificates = Certificates::with_authority_p256().unwrap();
         certificates.add_unusual().unwrap();
         let file = |option: &str, file: &str| format!("--ssl-{option}={}", certificates.file(file));
         let (certificate, key) = (file("cert", &format!("{name}.pem")), file("key", &format!("{name}.key")));
@@ -123,7 +123,7 @@ async fn a_server_without_tls_says_so(kind: Kind) {
     }
     let server =
         Server::start(kind, &[if kind == Kind::Oracle { "--tls-version=" } else { "--skip-ssl" }, BIND]);
-    let certificates = Certificates::self_signed().unwrap();
+    let certificates = Certificates::self_signed_p256().unwrap();
     fs::copy(certificates.file("server.pem"), certificates.file("self-signed.pem")).unwrap();
     Hosted(server, certificates).check(&[
         ("mysql://{login}?charset=utf8mb4", "error: does not use TLS"),

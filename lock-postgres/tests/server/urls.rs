@@ -11,7 +11,7 @@ use crate::{
 };
 
 fn certificates() -> Certificates {
-    let certificates = Certificates::with_authority().unwrap();
+    let certificates = Certificates::with_authority_p256().unwrap();
     certificates.add_unusual().unwrap();
     certificates
 }

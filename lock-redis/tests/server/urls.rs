@@ -64,7 +64,7 @@ fn client(files: &Certificates) -> String {
 /// Services with a public authority need no `ca`.
 #[tokio::test]
 async fn the_urls_of_hosting_services_work() {
-    let files = Certificates::with_authority().unwrap();
+    let files = Certificates::with_authority_p256().unwrap();
     let (secure, plain) = (hosted(&files, "server"), Server::start(&["--requirepass", KEY]));
     let (tls, tcp) = (format!("localhost:{}", secure.port), format!("localhost:{}", plain.port));
     let (ca, encoded) =
@@ -150,7 +150,7 @@ async fn a_unix_socket_works() {
 
 #[tokio::test]
 async fn the_certificates_that_redis_cli_accepts_work() {
-    let files = Certificates::with_authority().unwrap();
+    let files = Certificates::with_authority_p256().unwrap();
     files.add_unusual().unwrap();
     let (own, old) = (hosted(&files, "self-signed"), hosted(&files, "version-1"));
     works(&format!("rediss://:{KEY}@localhost:{}?ca={}", own.port, files.file("self-signed.pem"))).await;
@@ -162,7 +162,7 @@ async fn the_certificates_that_redis_cli_accepts_work() {
 
 #[tokio::test]
 async fn a_server_that_asks_for_a_client_certificate_gets_it_or_is_named() {
-    let files = Certificates::with_authority().unwrap();
+    let files = Certificates::with_authority_p256().unwrap();
     let server = Server::start_with(|port| with_tls(&files, "server", port));
     let at = format!("localhost:{}", server.port);
     works(&format!("rediss://{at}?{}", client(&files))).await;
@@ -182,7 +182,7 @@ async fn a_server_that_asks_for_a_client_certificate_gets_it_or_is_named() {
 
 #[tokio::test]
 async fn a_port_with_tls_is_named_in_every_topology() {
-    let files = Certificates::with_authority().unwrap();
+    let files = Certificates::with_authority_p256().unwrap();
     let server = hosted(&files, "server");
     let at = format!("localhost:{}", server.port);
     for (plain, secure, rest) in [
@@ -212,7 +212,7 @@ async fn a_port_without_tls_is_named() {
 
 #[tokio::test]
 async fn a_quorum_and_sentinels_get_the_client_certificate() {
-    let files = Certificates::with_authority().unwrap();
+    let files = Certificates::with_authority_p256().unwrap();
     let durable = Redis::DURABLE.iter().map(ToString::to_string);
     let start = |_| {
         Server::start_with(|port| {

@@ -56,7 +56,7 @@ async fn the_file_of_the_secret_key_is_read_for_each_request() {
 /// In a build of the whole workspace, rustls has two providers.
 #[tokio::test]
 async fn tls_works_with_a_private_authority_and_installs_no_provider() {
-    let files = Certificates::with_authority().unwrap();
+    let files = Certificates::with_authority_p256().unwrap();
     let server = Minio::start_with_tls(&files).unwrap();
     let url = server.url(None);
     for (option, mode) in

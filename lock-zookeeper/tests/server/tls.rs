@@ -21,7 +21,7 @@ async fn assert_refused(url: String, words: &[&str]) {
 /// This program has two crypto providers and installs no default, with which the driver alone would panic.
 #[tokio::test]
 async fn client_and_server_verify_each_other() {
-    let certificates = Certificates::with_authority().unwrap();
+    let certificates = Certificates::with_authority_p256().unwrap();
     certificates.add_unusual().unwrap();
     let (server, secure) = ZooKeeper::start_with_tls(&certificates).unwrap();
     let file = |name: &str| certificates.file(name);
@@ -62,7 +62,7 @@ mod full {
     #[tokio::test]
     #[ignore = "slow: run `cargo xtask test --full`"]
     async fn a_session_reconnects_when_its_key_can_no_longer_be_read() {
-        let certificates = Certificates::with_authority().unwrap();
+        let certificates = Certificates::with_authority_p256().unwrap();
         let (server, secure) = ZooKeeper::start_with_tls(&certificates).unwrap();
         let file = |name| certificates.file(name);
         let options =
