@@ -13,9 +13,9 @@ use crate::{Error, Result};
 pub fn parse_duration(text: &str) -> Result<Duration> {
     let text = text.trim();
     let parsed = match &*text.to_lowercase() {
-        "hourly" => Some(Duration::from_hours(1)),
-        "daily" => Some(Duration::from_hours(24)),
-        "weekly" => Some(Duration::from_hours(7 * 24)),
+        "hourly" => Some(Duration::from_secs(3600)),
+        "daily" => Some(Duration::from_secs(24 * 3600)),
+        "weekly" => Some(Duration::from_secs(7 * 24 * 3600)),
         lower => match lower.parse() {
             Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
             Err(_) => humantime::parse_duration(text).or_else(|_| humantime::parse_duration(lower)).ok(),

@@ -18,7 +18,7 @@ struct Slot<V> {
 }
 
 /// How much longer than its lease an entry stays after its last use.
-const MARGIN: Duration = Duration::from_mins(10);
+const MARGIN: Duration = Duration::from_secs(10 * 60);
 
 const FIRST_SWEEP: usize = 64;
 
@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn only_entries_that_nobody_uses_are_forgotten() {
-        let (minute, mut map) = (Duration::from_mins(1), ExpiringMap::new());
+        let (minute, mut map) = (Duration::from_secs(60), ExpiringMap::new());
         let at = |minutes| Moment::from_start(minute * minutes);
         map.insert(0, "in use", minute, at(0));
         map.insert(1, "long", minute * 1_000, at(0));

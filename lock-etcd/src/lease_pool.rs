@@ -28,7 +28,7 @@ const SURPLUS_KEPT: Duration = Duration::from_secs(1);
 /// An idle lease is revoked if no claim has used it for this many times its length.
 const UNUSED_LENGTHS: u32 = 8;
 /// A longer lease is revoked instead of kept, because it would outlive a killed process by its length.
-const MAX_LENGTH: Duration = Duration::from_mins(10);
+const MAX_LENGTH: Duration = Duration::from_secs(10 * 60);
 /// The timeout of the pool's own requests. A request that was given up may still arrive within this time.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Queued revocations wait while this many of the pool's tasks are running. The limit is low because

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 const MAX_READS: u32 = 100;
 
 /// How long etcd keeps deleted keys with the recommended compaction.
-const PERIOD: Duration = Duration::from_hours(1);
+const PERIOD: Duration = Duration::from_secs(3600);
 
 /// Limits how often this client reads a long queue in order to watch it again.
 ///

@@ -36,9 +36,9 @@ pub(crate) const FLOOR: &str = ".floor";
 const NEW_FLOOR: &str = ".floor.new";
 
 /// A state file is removed when its name was not used for this long, and a temporary file at this age.
-const UNUSED_AFTER: Duration = Duration::from_hours(1);
+const UNUSED_AFTER: Duration = Duration::from_secs(3600);
 /// How often the processes that use a directory look for such files.
-const INTERVAL: Duration = Duration::from_mins(10);
+const INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Floor {

@@ -15,7 +15,7 @@ use crate::{directory::Directory, error::failed};
 const DIRECTORY: &str = ".alive";
 
 /// How long the file of a dead process is kept: longer than any lease that may name it.
-const KEEP_FOR: Duration = Duration::from_hours(72);
+const KEEP_FOR: Duration = Duration::from_secs(72 * 3600);
 
 /// Shows other processes that this one is alive, by a file with a `flock` lock. The kernel ends the lock when
 /// the last descriptor is closed.

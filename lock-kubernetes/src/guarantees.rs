@@ -23,6 +23,6 @@ pub(crate) fn store_options() -> StoreOptions {
     guarantees.wakeup = Wakeup::Push;
     let mut options = StoreOptions::new(guarantees);
     // No two states of a Lease have the same `resourceVersion`, unless etcd was restored meanwhile.
-    options.reuse_for = Duration::from_mins(5);
+    options.reuse_for = Duration::from_secs(5 * 60);
     options
 }

@@ -26,7 +26,7 @@ use crate::{
 
 /// For how long an object that this process has seen counts as existing. Its marker may have been written while a
 /// drive was away, too. Not for ever, because people may delete both.
-const MEMORY: Duration = Duration::from_mins(10);
+const MEMORY: Duration = Duration::from_secs(10 * 60);
 
 /// How often the number of drives is asked for.
 const TRIES: usize = 3;

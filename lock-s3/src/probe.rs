@@ -9,7 +9,7 @@ use crate::objects::{Object, Objects};
 
 /// For how long one client's write with a true condition spares the others theirs. All clients use the same key,
 /// which R2 lets them write once a second, and of which a bucket may keep every version.
-const PROOF_LASTS: Duration = Duration::from_mins(1);
+const PROOF_LASTS: Duration = Duration::from_secs(60);
 
 /// What the probe has learnt.
 #[derive(Clone, Copy, Debug)]

@@ -39,7 +39,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(five_thousand_jobs_are_listed, RECORDS, Need::FullTier, Need::OwnServer, Need::Fixture("redis")),
 ];
 
-const DAY: Duration = Duration::from_hours(24);
+const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// Returns `true` if the backend is known to raise its tokens. Others may refuse.
 fn raises_tokens(test: &Test) -> bool {

@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// How often the record is written again: far more often than [`Record::LIFETIME`].
-const WRITE_EVERY: Duration = Duration::from_hours(24);
+const WRITE_EVERY: Duration = Duration::from_secs(24 * 3600);
 
 /// Keeps a record on the server for as long as its writer holds the lock.
 #[derive(Debug)]

@@ -21,10 +21,10 @@ pub(super) struct Listing {
 
 /// How long a finished job waits to be listed, because its process may exit next. This is twice as long as a dead
 /// process can hold the lock of the index.
-const AFTER_THE_JOB: Duration = Duration::from_mins(1);
+const AFTER_THE_JOB: Duration = Duration::from_secs(60);
 
 /// How long the task tries. Later runs of the job begin their own.
-const LONGEST: Duration = Duration::from_hours(1);
+const LONGEST: Duration = Duration::from_secs(3600);
 
 const RETRY: Duration = Duration::from_secs(1);
 

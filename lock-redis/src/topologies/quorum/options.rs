@@ -44,7 +44,7 @@ impl QuorumOptions {
         if servers.iter().any(|server| server.replicas > 0) {
             return Err(Error::invalid_input("a Redis quorum does not support `replicas`"));
         }
-        Ok(Self { servers, max_lease: Duration::from_mins(1) })
+        Ok(Self { servers, max_lease: Duration::from_secs(60) })
     }
 
     /// Parses `redis-quorum://[user[:password]@]host[:port],host[:port],…[/database][?key=value&…]`, with TLS

@@ -30,7 +30,7 @@ const SHARD_PAGES: usize = 32;
 const MAX_PAGES: usize = 100;
 
 /// How old the entry of a job grows before the job writes it again.
-const REFRESH: Duration = Duration::from_hours(7 * 24);
+const REFRESH: Duration = Duration::from_secs(7 * 24 * 3600);
 
 type Page = Vec<(WallTime, Name)>;
 

@@ -81,7 +81,7 @@ impl Slot {
     pub const MIN_PERIOD: Duration = Duration::from_secs(1);
 
     /// The maximum length of a slot, which is 31 days.
-    pub const MAX_PERIOD: Duration = Duration::from_hours(31 * 24);
+    pub const MAX_PERIOD: Duration = Duration::from_secs(31 * 24 * 3600);
 
     /// Maximum length of a [key](Self::key) in bytes.
     pub const MAX_KEY_LEN: usize = 250;

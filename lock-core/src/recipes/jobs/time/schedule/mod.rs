@@ -17,11 +17,11 @@ use super::{
 };
 use crate::{Error, Result, backend::time_of_day};
 
-const DAY: Duration = Duration::from_hours(24);
-const WEEK: Duration = Duration::from_hours(7 * 24);
+const DAY: Duration = Duration::from_secs(24 * 3600);
+const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Cron starts a job within the minute of its time. A short slot allows only a tenth of its length.
-const PUNCTUAL: Duration = Duration::from_mins(1);
+const PUNCTUAL: Duration = Duration::from_secs(60);
 
 /// The times at which a job is to run: a cron expression or a period, in a time zone.
 ///
