@@ -30,11 +30,8 @@ const FAR_IN_FULL: &[&str] = &["inspection", "records", "shares"];
 /// The distance, as between two data centres. The names of these cases begin with `at_20_ms::`.
 const ROUND_TRIP: Duration = Duration::from_millis(20);
 
-/// How many cases run at once by default if there is no server to overload. Most of them only wait for leases to end.
-const THREADS_WITHOUT_A_SERVER: usize = 24;
-
 /// Lists or runs the cases that apply to the fixture, as the command line says.
-pub(crate) fn run(fixture: Arc<dyn Fixture>) -> ExitCode {
+pub(crate) fn run(fixture: Arc<dyn Fixture>, default_threads: Option<usize>) -> ExitCode {
     let mut arguments: Vec<String> = env::args().collect();
     if arguments.iter().any(|argument| argument == "--list-law-mutants") {
         return list_law_mutants(&*fixture);
@@ -53,9 +50,7 @@ pub(crate) fn run(fixture: Arc<dyn Fixture>) -> ExitCode {
     let full = arguments.iter().any(|argument| argument == "--full") || env::var_os(FULL).is_some();
     arguments.retain(|argument| argument != "--full");
     let mut arguments = Arguments::from_iter(arguments);
-    if !full && fixture.guarantees().scope != Scope::Network {
-        arguments.test_threads.get_or_insert(THREADS_WITHOUT_A_SERVER);
-    }
+    arguments.test_threads = arguments.test_threads.or_else(|| default_threads.filter(|_| !full));
     logs::start();
 
     let harness = Arc::new(Harness { fixture, full, exact: arguments.exact, shared: Mutex::default() });

@@ -18,13 +18,14 @@ const SERVER: &str = "POLYLOCK_SERVER";
 pub struct Suite {
     always: Vec<Arc<dyn Fixture>>,
     in_full: Vec<Arc<dyn Fixture>>,
+    default_threads: Option<usize>,
 }
 
 impl Suite {
     /// Creates the suite with the fixture that runs by default.
     #[must_use]
     pub fn new(fixture: impl Fixture) -> Self {
-        Self { always: vec![Arc::new(fixture)], in_full: Vec::new() }
+        Self { always: vec![Arc::new(fixture)], in_full: Vec::new(), default_threads: None }
     }
 
     /// Adds a fixture that every test run should include.
@@ -39,6 +40,13 @@ impl Suite {
     pub fn in_full(mut self, fixture: impl Fixture) -> Self {
         self.in_full.push(Arc::new(fixture));
         self
+    }
+
+    /// Runs many cases of the default tier at once, because most only wait for leases to end. This is not public API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_many_threads(self) -> Self {
+        Self { default_threads: Some(24), ..self }
     }
 
     /// Does what [`main`](crate::main) does, with the chosen fixture.
@@ -56,7 +64,7 @@ impl Suite {
         };
         holder::child::run(fixture)
             .or_else(|| soak::run_child(&**fixture))
-            .unwrap_or_else(|| harness::run(fixture.clone()))
+            .unwrap_or_else(|| harness::run(fixture.clone(), self.default_threads))
     }
 
     fn list(&self) -> io::Result<()> {

@@ -12,7 +12,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use lock_conformance::{Fixture, Need, Server, ServerAction};
+use lock_conformance::{Fixture, Need, Server, ServerAction, Suite};
 use lock_core::{
     Error, Name, Result,
     backend::Backend,
@@ -21,7 +21,7 @@ use lock_core::{
 };
 
 fn main() -> ExitCode {
-    lock_conformance::main(MemoryFixture::default())
+    Suite::new(MemoryFixture::default()).with_many_threads().run()
 }
 
 /// Stores by their URL, as servers are by their address.

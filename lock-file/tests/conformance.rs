@@ -2,10 +2,10 @@
 
 use std::process::ExitCode;
 
-use lock_conformance::{DriverFixture, Need, servers::Directory};
+use lock_conformance::{DriverFixture, Need, Suite, servers::Directory};
 use lock_file::DRIVER;
 
 fn main() -> ExitCode {
     let fixture = DriverFixture::new("file", DRIVER, || Directory::new("file"));
-    lock_conformance::main(fixture.with_offers(&[Need::DeleteRecord, Need::LoseData]))
+    Suite::new(fixture.with_offers(&[Need::DeleteRecord, Need::LoseData])).with_many_threads().run()
 }
