@@ -18,6 +18,7 @@ pub struct Error(Arc<Inner>);
 struct Inner {
     kind: ErrorKind,
     is_busy: bool,
+    is_worth_retrying: bool,
     message: String,
     lock_name: Option<Box<str>>,
     source: Option<Arc<dyn StdError + Send + Sync>>,
@@ -57,7 +58,14 @@ impl Error {
     /// Creates an error. The message should say what failed and, if possible, how to fix it.
     #[must_use]
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self(Arc::new(Inner { kind, is_busy: false, message: message.into(), lock_name: None, source: None }))
+        Self(Arc::new(Inner {
+            kind,
+            is_busy: false,
+            is_worth_retrying: false,
+            message: message.into(),
+            lock_name: None,
+            source: None,
+        }))
     }
 
     /// Creates an error of the kind [`ErrorKind::InvalidInput`].
@@ -84,6 +92,7 @@ impl Error {
         Self(Arc::new(Inner {
             kind: ErrorKind::Timeout,
             is_busy: true,
+            is_worth_retrying: false,
             message,
             lock_name: None,
             source: None,
@@ -131,6 +140,17 @@ impl Error {
     #[must_use]
     pub fn is_transient(&self) -> bool {
         matches!(self.0.kind, ErrorKind::Unavailable | ErrorKind::Timeout)
+    }
+
+    /// Returns `true` if polylock should repeat the request for as long as the caller waits.
+    pub(crate) fn is_worth_retrying(&self) -> bool {
+        self.is_transient() || self.0.is_worth_retrying
+    }
+
+    /// Marks a refusal that may pass. Its kind stays the same, because programs and exit codes depend on it.
+    pub(crate) fn worth_retrying(mut self) -> Self {
+        Arc::make_mut(&mut self.0).is_worth_retrying = true;
+        self
     }
 
     /// Returns `true` if nothing accepted the connection to the server.

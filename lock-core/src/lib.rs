@@ -1,5 +1,7 @@
 #![doc = include_str!("../README.md")]
 
+#[doc(hidden)]
+pub mod __private;
 pub mod backend;
 #[doc(hidden)]
 pub mod deprecated;

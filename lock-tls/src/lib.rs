@@ -7,7 +7,14 @@ pub mod files;
 mod p521;
 pub mod pem;
 mod problem;
+mod reloading;
 mod verifier;
+
+/// Code that polylock's own crates share. It is not public API, and can change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::reloading::Reloading;
+}
 
 pub use tokio_rustls::client::TlsStream;
 

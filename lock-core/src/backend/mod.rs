@@ -4,8 +4,9 @@
 //! backend of a URL. [`memory`](crate::memory) is the shortest one. The crate `lock-conformance` tests any
 //! backend.
 
-mod config;
+pub(crate) mod config;
 pub(crate) mod contract;
+pub(crate) mod network;
 mod platform;
 mod scratch;
 mod support;

@@ -187,7 +187,7 @@ impl Releaser {
         };
         match released {
             Ok(_) => {}
-            Err(error) if !was_held && !error.is_transient() => {
+            Err(error) if !was_held && !error.is_worth_retrying() => {
                 debug!(name = %claim.name, %error, "the server refused the claim and its release");
             }
             Err(error) => {

@@ -68,7 +68,7 @@ impl LockState {
         let answer = async {
             loop {
                 match self.requests.ask(doing, name, request()).await {
-                    Err(error) if error.is_transient() && self.requests.clock.now() < give_up => {
+                    Err(error) if error.is_worth_retrying() && self.requests.clock.now() < give_up => {
                         debug!(%name, %error, "retrying");
                     }
                     answer => return answer,

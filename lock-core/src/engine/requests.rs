@@ -20,7 +20,7 @@ use crate::{
     Error, ErrorKind, Name, Result,
     backend::{
         Attempt, Backend, BackgroundThread, Backoff, Claim, Clock, Lease, MAX_ROUND_TRIPS, Moment, Release,
-        Renewal, watch_round_trips,
+        Renewal, network::lookup::is_lookup_slow, watch_round_trips,
     },
 };
 
@@ -154,7 +154,7 @@ impl Requests {
             }
             let timer = timer.get_or_insert_with(|| self.clock.sleep_until(self.clock.now() + timeout));
             ready!(timer.as_mut().poll(context));
-            Poll::Ready(Err(Error::new(ErrorKind::Timeout, "the server did not answer in time")))
+            Poll::Ready(Err(timed_out()))
         });
         answer.await.map_err(|error| error.during(doing, name))
     }
@@ -190,7 +190,7 @@ impl Requests {
             };
             repeated = true;
             let again = self.clock.now() + backoff.pause();
-            if !(error.is_transient() || despite_refusals) || again >= until {
+            if !(error.is_worth_retrying() || despite_refusals) || again >= until {
                 return Err(error);
             }
             self.clock.sleep_until(again).await;
@@ -228,4 +228,9 @@ impl Requests {
             None => std::future::pending().await,
         }
     }
+}
+
+fn timed_out() -> Error {
+    let hint = if is_lookup_slow() { "; this process is waiting for a slow DNS lookup" } else { "" };
+    Error::new(ErrorKind::Timeout, format!("the server did not answer in time{hint}"))
 }

@@ -255,7 +255,7 @@ impl Waiter {
         // Without a deadline the caller gets the error once the server has answered nobody for a whole lease.
         let since = (*self.failing_since.get_or_insert(now)).max(requests.flow.last_answer());
         let hopeless = self.deadline.is_none() && now.saturating_since(since) >= self.settings.lease();
-        if !error.is_transient() || hopeless || self.is_past_deadline() {
+        if !error.is_worth_retrying() || hopeless || self.is_past_deadline() {
             return Next::Return(Err(error));
         }
         debug!(name = %self.name(), %error, "retrying to acquire the lock");

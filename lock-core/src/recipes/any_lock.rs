@@ -253,7 +253,7 @@ async fn keep_trying(locks: &[&Lock], pause: Duration) -> Result<HeldLock> {
 
 /// Leaves it to a wait to decide whether the server is gone for good.
 fn unless_transient(tried: Result<Option<HeldLock>>) -> Result<Option<HeldLock>> {
-    tried.or_else(|error| if error.is_transient() { Ok(None) } else { Err(error) })
+    tried.or_else(|error| if error.is_worth_retrying() { Ok(None) } else { Err(error) })
 }
 
 /// Returns `None` only at the deadline.

@@ -151,7 +151,7 @@ impl Observer {
                     return Ok(leader);
                 }
                 Ok(_) => {}
-                Err(error) if error.is_transient() => {
+                Err(error) if error.is_worth_retrying() => {
                     debug!(%error, "could not look up the leader");
                     notification = None;
                 }

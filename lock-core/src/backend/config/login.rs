@@ -1,5 +1,6 @@
-use std::{error::Error as _, fmt, io, iter, time::Duration};
+use std::{error::Error as _, fmt, io, iter, sync::Arc, time::Duration};
 
+use super::url::UrlFile;
 use crate::{
     Error, Result,
     backend::{Authority, MaskedUrl, Password, Tls, TlsMode, TlsSpelling, Url},
@@ -40,6 +41,9 @@ pub struct Login {
     schemes: Option<[String; 2]>,
     /// Whether the URL's servers and path could be part of its password.
     is_ambiguous: bool,
+    /// The backend's default for `connect_timeout`, unless the URL has set that option.
+    default_connect_timeout: Option<Duration>,
+    url_file: Option<Arc<UrlFile>>,
 }
 
 impl Login {
@@ -60,6 +64,8 @@ impl Login {
             spellings: vec![TlsSpelling::OWN],
             schemes,
             is_ambiguous: false,
+            default_connect_timeout: Some(connect_timeout),
+            url_file: None,
         }
     }
 
@@ -79,8 +85,19 @@ impl Login {
         self.tls = Tls::take(url, &self.spellings)?;
         if let Some(timeout) = url.take_duration("connect_timeout")?.filter(|timeout| !timeout.is_zero()) {
             self.connect_timeout = timeout;
+            self.default_connect_timeout = None;
         }
+        self.url_file.clone_from(&url.file);
         Ok(self)
+    }
+
+    /// Returns `connect_timeout` if the user has set it.
+    pub(crate) fn explicit_connect_timeout(&self) -> Option<Duration> {
+        Some(self.connect_timeout).filter(|timeout| Some(*timeout) != self.default_connect_timeout)
+    }
+
+    pub(crate) fn url_file(&self) -> Option<&UrlFile> {
+        self.url_file.as_deref()
     }
 
     /// Lets the URL's scheme enable TLS, as `rediss` does for `redis`. Call it after [`read`](Self::read).

@@ -68,7 +68,7 @@ impl MaskedUrl {
 }
 
 /// Whether the value of this option may be a secret itself, and not the file of one.
-fn is_secret(key: &str) -> bool {
+pub(super) fn is_secret(key: &str) -> bool {
     let key = percent_decode_str(key).decode_utf8_lossy().to_lowercase();
     !key.ends_with("file") && ["pass", "pwd", "secret", "token", "auth"].iter().any(|word| key.contains(word))
 }

@@ -7,4 +7,4 @@ pub(super) mod login;
 pub(super) mod masked_url;
 pub(super) mod password;
 pub(super) mod tls;
-pub(super) mod url;
+pub(crate) mod url;

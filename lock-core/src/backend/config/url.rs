@@ -1,7 +1,11 @@
-use std::{fmt, time::Duration};
+mod file;
+
+use std::{fmt, sync::Arc, time::Duration};
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
+pub(crate) use self::file::UrlFile;
+pub use self::file::follow_url_file;
 use super::authority::{are_servers, split_login};
 use crate::{
     Error, Options, Result,
@@ -21,6 +25,7 @@ pub struct Url {
     rest: String,
     query: Vec<(String, String)>,
     masked: MaskedUrl,
+    pub(super) file: Option<Arc<UrlFile>>,
 }
 
 impl Url {
@@ -50,7 +55,7 @@ impl Url {
         })?;
         let scheme = scheme.to_ascii_lowercase();
         let masked = MaskedUrl::new(&scheme, rest, query);
-        let mut parsed = Self { scheme, rest: rest.into(), query: Vec::new(), masked };
+        let mut parsed = Self { scheme, rest: rest.into(), query: Vec::new(), masked, file: None };
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (key, value) = pair.split_once('=').ok_or_else(|| {
                 invalid("the options of the URL are not valid; write them as ?key=value&key=value")
@@ -81,7 +86,7 @@ impl Url {
     #[must_use]
     pub fn respelled(self, scheme: &str, rest: &str) -> Self {
         let masked = self.masked.respelled(scheme, rest);
-        Self { scheme: scheme.into(), rest: rest.into(), query: self.query, masked }
+        Self { scheme: scheme.into(), rest: rest.into(), query: self.query, masked, file: self.file }
     }
 
     /// The URL as it was written, with the password masked. Errors use it to print the URL that would work.

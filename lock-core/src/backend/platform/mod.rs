@@ -2,5 +2,6 @@
 
 pub(super) mod clock;
 pub(super) mod mutex;
+pub(super) mod per_process;
 pub(super) mod random;
 pub(super) mod runtime;

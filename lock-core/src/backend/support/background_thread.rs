@@ -1,6 +1,6 @@
 use std::{
     fmt, process,
-    sync::{Arc, OnceLock, Weak, mpsc},
+    sync::{Arc, Weak, mpsc},
     thread::{self, ThreadId},
 };
 
@@ -11,7 +11,7 @@ use tokio::{
 
 use crate::{
     Error, ErrorKind, Result,
-    backend::{Clock, Moment, Mutex, Sleep},
+    backend::{Clock, Moment, Mutex, Sleep, platform::per_process::PerProcess},
 };
 
 /// The thread on which polylock renews locks and releases dropped guards.
@@ -26,17 +26,9 @@ pub struct BackgroundThread {
     _stop: oneshot::Sender<()>,
 }
 
-/// The background thread of one process.
-///
-/// A child of `fork` cannot reuse its parent's entry: a thread that does not exist in the child may have the mutex. So
-/// it appends an entry, and only the last one is in use.
-struct Shared {
-    process: u32,
-    thread: Mutex<Weak<BackgroundThread>>,
-    child: OnceLock<Box<Self>>,
-}
+type Shared = PerProcess<Mutex<Weak<BackgroundThread>>>;
 
-static SHARED: OnceLock<Box<Shared>> = OnceLock::new();
+static SHARED: Shared = PerProcess::new();
 
 impl BackgroundThread {
     /// Returns the background thread of this process, starting it if necessary.
@@ -48,14 +40,8 @@ impl BackgroundThread {
         Self::of_process(&SHARED, process::id())
     }
 
-    fn of_process(first: &OnceLock<Box<Shared>>, process: u32) -> Result<Arc<Self>> {
-        let new = || Box::new(Shared { process, thread: Mutex::default(), child: OnceLock::new() });
-        let mut entry = first.get_or_init(new);
-        // An ancestor that has ended may have had the same ID.
-        while entry.child.get().is_some() || entry.process != process {
-            entry = entry.child.get_or_init(new);
-        }
-        let mut shared = entry.thread.lock();
+    fn of_process(threads: &Shared, process: u32) -> Result<Arc<Self>> {
+        let mut shared = threads.of(process).lock();
         if let Some(running) = shared.upgrade() {
             return Ok(running);
         }
@@ -144,10 +130,10 @@ mod tests {
 
     #[test]
     fn a_child_of_fork_starts_its_own_thread_and_needs_no_mutex_of_its_parent() {
-        let first = OnceLock::new();
+        let first = PerProcess::new();
         let thread_of = |process| BackgroundThread::of_process(&first, process).unwrap();
         let parent = thread_of(1);
-        let _locked_at_the_fork = first.get().unwrap().thread.lock();
+        let _locked_at_the_fork = first.of(1).lock();
         let child = thread_of(2);
         assert_ne!(child.id, parent.id);
         assert_eq!(thread_of(2).id, child.id);

@@ -100,7 +100,7 @@ async fn add_despite_outages(job: &Lock, now: WallTime) -> Result<()> {
         // Reading the index works after `close`, and would be repeated for as long as the server is gone.
         job.engine.check_open()?;
         match job_index::add(job, now).await {
-            Err(error) if error.is_transient() || error.kind() == ErrorKind::Lost => {
+            Err(error) if error.is_worth_retrying() || error.kind() == ErrorKind::Lost => {
                 debug!(name = %job.name(), %error, "{NOT_LISTED}; retrying");
             }
             added => return added,

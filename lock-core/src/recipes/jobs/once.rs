@@ -137,7 +137,9 @@ impl Lock {
                 Ok(Some(completion)) => return Ok(Some(Once::Done(completion))),
                 Ok(None) => {}
                 // `acquire` waits for a server that does not answer.
-                Err(error) if error.is_transient() => info!(%error, "could not read whether the job is done"),
+                Err(error) if error.is_worth_retrying() => {
+                    info!(%error, "could not read whether the job is done")
+                }
                 Err(error) => return Err(error.into()),
             }
             let Some(guard) = acquire(time_to_wait().into_iter().chain(time_to_start()).min()).await? else {

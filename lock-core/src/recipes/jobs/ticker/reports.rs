@@ -36,7 +36,7 @@ impl Ticker {
 
     /// Returns `true` if a later request may succeed.
     pub(super) fn note_outage(&mut self, error: &Error) -> bool {
-        if !error.is_transient() && error.kind() != ErrorKind::Lost {
+        if !error.is_worth_retrying() && error.kind() != ErrorKind::Lost {
             return false;
         }
         let (now, tolerance) = (now(&self.lock.engine.requests), self.look_every());

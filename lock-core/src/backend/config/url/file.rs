@@ -1,0 +1,63 @@
+//! Notices new credentials in the file from which a URL was read.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use super::Url;
+use crate::{
+    Error, Result,
+    backend::{
+        config::{authority::split_login, masked_url::is_secret},
+        runtime_shut_down,
+    },
+};
+
+/// Makes the clients of `url` take their credentials from its file for every new connection.
+///
+/// `read` must have returned `url` for this path. Its errors are logged, so they must not quote the file.
+#[must_use]
+pub fn follow_url_file(mut url: Url, path: &Path, read: fn(&Path) -> Result<Url>) -> Url {
+    url.file = Some(Arc::new(UrlFile { path: path.into(), read, original: url.clone() }));
+    url
+}
+
+pub(crate) struct UrlFile {
+    path: PathBuf,
+    read: fn(&Path) -> Result<Url>,
+    original: Url,
+}
+
+impl UrlFile {
+    /// Returns the file's URL if it has other credentials than the original. Any other difference is an error, because
+    /// clients that moved to another server or namespace would not exclude those that have not moved yet.
+    pub(crate) async fn changed_url(&self) -> Result<Option<Url>> {
+        let (path, read) = (self.path.clone(), self.read);
+        let url =
+            tokio::task::spawn_blocking(move || read(&path)).await.map_err(|_| runtime_shut_down())??;
+        if without_credentials(&url) != without_credentials(&self.original) {
+            return Err(Error::invalid_input(format!(
+                "the URL file {:?} now names another server, namespace or option; a restart is needed to use it",
+                self.path
+            )));
+        }
+        Ok(Some(url).filter(|url| url.with_secrets() != self.original.with_secrets()))
+    }
+}
+
+fn without_credentials(url: &Url) -> (&str, &str, Vec<(&str, &str)>) {
+    let location = url.rest.strip_prefix("//").map_or(&*url.rest, |rest| split_login(rest).1);
+    let mut options: Vec<_> =
+        url.options().filter(|(key, _)| !is_secret(key) && *key != "password_file").collect();
+    options.sort_unstable();
+    (&url.scheme, location, options)
+}
+
+impl PartialEq for UrlFile {
+    fn eq(&self, other: &Self) -> bool {
+        self.path == other.path
+    }
+}
+
+impl Eq for UrlFile {}

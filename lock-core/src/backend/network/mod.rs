@@ -1,0 +1,21 @@
+//! The code that all network backends use to connect, and the rules that they follow.
+//!
+//! 1. **If the server can be reached, the client reaches it.** A slow DNS lookup may finish, and then serves the next
+//!    attempt ([`lookup`]). One bad address or member does not hide the others ([`dial`]). An error names the step that
+//!    failed.
+//! 2. **A dead idle connection does not cost a request.** A backend either keeps testing an idle connection, or
+//!    replaces it within the request's timeout.
+//! 3. **Every new connection uses the current contents of the files** that supply a secret or a trust root. While such
+//!    a file is missing or half written, the client uses its last valid contents ([`credentials`], [`last_valid`]).
+//! 4. **One refusal is not final for a client that has worked before.** The client tries the other members, and keeps
+//!    trying slowly within the caller's deadline ([`logins`]). It never falls back to weaker TLS.
+//! 5. **A grant counts only if it comes from our server and answers our request.** A backend verifies whom it has
+//!    reached at an address that it has learned, and closes a connection whose replies do not match its requests.
+//!
+//! The group `network` of the conformance suite tests the rules that every kind of server can show.
+
+pub(crate) mod credentials;
+pub(crate) mod dial;
+pub(crate) mod last_valid;
+pub(crate) mod logins;
+pub(crate) mod lookup;
