@@ -71,7 +71,8 @@ impl StoreOptions {
 
     /// Rounds down to whole units, as the server does with its times.
     pub(crate) fn round_down(&self, length: Duration) -> Duration {
-        length - Duration::from_nanos_u128(length.as_nanos() % self.unit().as_nanos())
+        let rest = length.as_nanos() % self.unit().as_nanos();
+        length - Duration::new((rest / 1_000_000_000) as u64, (rest % 1_000_000_000) as u32)
     }
 
     fn unit(&self) -> Duration {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use polylock::{Ended, Loss, Result, backend::memory::Memory};
 use tokio::time::{Instant, sleep};
 
-const MINUTE: Duration = Duration::from_mins(1);
+const MINUTE: Duration = Duration::from_secs(60);
 
 #[tokio::test(start_paused = true)]
 async fn memory_follows_paused_time() -> Result<()> {

@@ -13,7 +13,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-const MINUTE: Duration = Duration::from_mins(1);
+const MINUTE: Duration = Duration::from_secs(60);
 
 #[tokio::test(start_paused = true)]
 async fn it_survives_failures_of_the_work_and_ends_when_the_locks_are_closed() {

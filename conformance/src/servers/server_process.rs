@@ -124,7 +124,7 @@ impl ServerProcess {
 
     fn failure(&self, what: &str) -> io::Error {
         let log = self.log();
-        let end = &log[log.floor_char_boundary(log.len().saturating_sub(2000))..];
+        let end = String::from_utf8_lossy(&log.as_bytes()[log.len().saturating_sub(2000)..]);
         io::Error::other(format!("{} {what}\n{end}", self.package))
     }
 }

@@ -269,7 +269,7 @@ fn renewal_after(lock: &LockState, delay: impl FnOnce(Duration, Duration) -> Dur
     let step = (third / 30).min(LONGEST_STEP);
     let at = (lease.since + delay(period, step)).since_start();
     let past_step = at.as_nanos().checked_rem(step.as_nanos()).unwrap_or(0);
-    Moment::from_start(at - Duration::from_nanos_u128(past_step))
+    Moment::from_start(at - Duration::from_nanos(past_step as u64))
 }
 
 fn holds_many(lock: &LockState) -> bool {

@@ -220,7 +220,9 @@ impl Slot {
         self.queue.retain(|waiting| waiting.expiry.is_after(now));
         self.holders.retain(|holder| holder.expiry.is_after(now));
         let (mut free, holders) = (self.free(), self.holders.len());
-        while let Some(first) = self.queue.pop_front_if(|first| first.claim.shares.count() <= free) {
+        while self.queue.front().is_some_and(|first| first.claim.shares.count() <= free)
+            && let Some(first) = self.queue.pop_front()
+        {
             free -= first.claim.shares.count();
             let (token, lease) = (tokens.next(), first.expiry.lease);
             self.holders.push(Holder::new(first.claim, token, first.expiry));

@@ -17,10 +17,10 @@ use crate::{
     },
 };
 
-const MINUTE: Duration = Duration::from_mins(1);
+const MINUTE: Duration = Duration::from_secs(60);
 
 /// Far longer than a lease, which is how long `acquire` waits for a server.
-const OUTAGE: Duration = Duration::from_mins(30);
+const OUTAGE: Duration = Duration::from_secs(1800);
 
 fn every_minute() -> Schedule {
     Schedule::cron("* * * * *").unwrap()

@@ -13,7 +13,7 @@ use crate::memory::{MemoryStore, Object, Server, WriteFault};
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
 /// So long that it never ends by the clock of a client.
-pub(crate) const LEASE: Duration = Duration::from_hours(1);
+pub(crate) const LEASE: Duration = Duration::from_secs(3600);
 
 /// The lease, a second for the rounding and one for the skew.
 pub(crate) const EXPIRY: Duration = Duration::from_secs(3602);

@@ -123,7 +123,7 @@ impl MemoryStore {
 impl Server {
     pub(crate) fn now(&self) -> SystemTime {
         let exact = self.elapsed + self.started.map(|started| started.elapsed()).unwrap_or_default();
-        let rest = Duration::from_nanos_u128(exact.as_nanos() % self.resolution.as_nanos());
+        let rest = Duration::from_nanos((exact.as_nanos() % self.resolution.as_nanos()) as u64);
         SystemTime::UNIX_EPOCH + (exact - rest)
     }
 

@@ -214,7 +214,7 @@ async fn a_change_of_another_user_fails_no_request() {
     let url = format!("etcd://locks:s3cr3t@{}?connect_timeout=30s", server.address());
     let (backend, other) = (connect(&url).await.unwrap(), connect(&url).await.unwrap());
     let add_user = |user| server.control(&["--user", "root:r00t", "user", "add", user]);
-    let [holder, waiter] = ["a"; 2].map(|name| claim_for(name, Duration::from_mins(5)));
+    let [holder, waiter] = ["a"; 2].map(|name| claim_for(name, Duration::from_secs(300)));
     held(&backend, &holder).await;
     add_user("one:x");
     assert!(matches!(backend.renew(&holder).await.unwrap(), Renewal::Kept(_)));

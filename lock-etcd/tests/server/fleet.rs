@@ -24,7 +24,7 @@ use tokio::{
 use crate::support::{Relay, Server, busy, claim_for, held, held_eventually, soon, until_answered};
 
 /// No claim needs a renewal during a test.
-const LEASE: Duration = Duration::from_mins(9);
+const LEASE: Duration = Duration::from_secs(540);
 
 /// A client with one claim in the queue.
 struct Contender {

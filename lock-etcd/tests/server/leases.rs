@@ -81,7 +81,7 @@ async fn few_leases_stay_idle_and_none_after_the_backend_is_dropped() {
 async fn closing_revokes_only_idle_leases() {
     let server = Server::start(&[]);
     let (backend, mut admin) = (server.backend().await, server.admin().await);
-    let [kept, released] = ["a", "b"].map(|name| claim_for(name, Duration::from_mins(5)));
+    let [kept, released] = ["a", "b"].map(|name| claim_for(name, Duration::from_secs(300)));
     held(&backend, &kept).await;
     held(&backend, &released).await;
     backend.release(&released).await.unwrap();

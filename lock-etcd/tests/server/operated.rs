@@ -117,7 +117,7 @@ async fn jobs_can_be_run_reset_resumed_and_listed_after_a_mirror() {
 #[tokio::test]
 async fn a_mirrored_claim_is_an_error_that_names_the_repair() {
     let (old, new) = (Server::start(&[]), Server::start(&[]));
-    held(&old.backend().await, &claim_for("it's", Duration::from_mins(5))).await;
+    held(&old.backend().await, &claim_for("it's", Duration::from_secs(300))).await;
     mirror(&old, &new).await;
     let (backend, mut text) = (new.backend().await, String::new());
     for (queued, shares) in
@@ -142,7 +142,7 @@ async fn a_copied_record_with_the_holders_token_is_not_the_holders() {
     // A new cluster has revision 1, so the claim that follows these two writes gets token 4.
     admin.put("polylock/%record/a/same", "1 4.1 copied", None).await.unwrap();
     admin.put("polylock/%record/a/later", "1 4.9 copied", None).await.unwrap();
-    let ours = claim_for("a", Duration::from_mins(5));
+    let ours = claim_for("a", Duration::from_secs(300));
     let token = held(&backend, &ours).await.token;
     assert_eq!(token.value(), 4);
     for key in ["same", "later"] {
@@ -166,7 +166,7 @@ async fn a_copied_record_with_the_holders_token_is_not_the_holders() {
 async fn a_holder_does_not_keep_a_restored_claim_alive() {
     let server = Server::start(&[]);
     let backend = server.backend().await;
-    let [released, next] = ["a", "b"].map(|name| claim_for(name, Duration::from_mins(10)));
+    let [released, next] = ["a", "b"].map(|name| claim_for(name, Duration::from_secs(600)));
     held(&backend, &released).await;
     let backup = Backup::of(&server);
     backend.release(&released).await.unwrap();
@@ -202,7 +202,7 @@ async fn a_watch_that_is_ahead_of_a_restored_cluster_is_not_believed() {
     let (proxy, backup) = (server.proxy(), Backup::of(&server));
     advance_revision(&server).await;
     let (backend, other) = (proxy.backend().await, proxy.backend().await);
-    let [holder, waiter, next] = ["a"; 3].map(|name| claim_for(name, Duration::from_mins(5)));
+    let [holder, waiter, next] = ["a"; 3].map(|name| claim_for(name, Duration::from_secs(300)));
     held(&other, &holder).await;
     let _watch = busy(&backend, &waiter).await;
     backup.restore(&server);

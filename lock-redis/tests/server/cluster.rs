@@ -21,7 +21,7 @@ async fn connect(cluster: &RedisCluster, replicas: u16) -> RedisBackend {
 
 /// A new claim that queues. Its lease is longer than any test.
 fn claim(name: &str) -> Claim {
-    Claim::new(Name::new(name).unwrap(), Owner::random().unwrap(), Duration::from_mins(5)).queued(true)
+    Claim::new(Name::new(name).unwrap(), Owner::random().unwrap(), Duration::from_secs(300)).queued(true)
 }
 
 /// The names of locks that this primary serves.
@@ -111,7 +111,7 @@ async fn a_lock_is_held_and_waited_for_while_its_slot_moves() {
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_stay_held_while_they_move() {
     let cluster = RedisCluster::start(Redis::DURABLE).unwrap();
-    let options = Options::default().with_ttl(Duration::from_mins(5));
+    let options = Options::default().with_ttl(Duration::from_secs(300));
     let locks = Locks::with_options(connect(&cluster, 0).await, options).unwrap();
     let mut guards = Vec::new();
     for number in 0..1000 {
@@ -145,7 +145,7 @@ async fn a_primary_that_hangs_delays_no_lock_of_the_others() {
     let url = cluster.url(None);
     let backend =
         RedisBackend::connect(RedisOptions::from_url(Url::parse(&url).unwrap()).unwrap()).await.unwrap();
-    let locks = Locks::with_options(backend, Options::default().with_ttl(Duration::from_mins(5))).unwrap();
+    let locks = Locks::with_options(backend, Options::default().with_ttl(Duration::from_secs(300))).unwrap();
     let [hangs, healthy, ..] = cluster.nodes() else { unreachable!() };
     let mut stuck = Vec::new();
     for name in names_on(hangs).take(200) {

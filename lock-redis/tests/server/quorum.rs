@@ -19,7 +19,7 @@ async fn connect(servers: &Servers, options: &str) -> RedisQuorum {
 }
 
 fn claim(name: &str) -> Claim {
-    Claim::new(Name::new(name).unwrap(), Owner::random().unwrap(), Duration::from_mins(1))
+    Claim::new(Name::new(name).unwrap(), Owner::random().unwrap(), Duration::from_secs(60))
 }
 
 /// Renews a claim until all servers have it.

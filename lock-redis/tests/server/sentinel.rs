@@ -30,7 +30,7 @@ async fn connect(url: &str) -> lock_core::Result<RedisBackend> {
 async fn locks(servers: &SentinelGroup) -> Locks {
     let backend = connect(&format!("{}?connect_timeout=10s", servers.url(None))).await.unwrap();
     // Longer than any test, so a renewal shows that something happened.
-    Locks::with_options(backend, Options::default().with_ttl(Duration::from_mins(5))).unwrap()
+    Locks::with_options(backend, Options::default().with_ttl(Duration::from_secs(300))).unwrap()
 }
 
 /// Waits until so many clients receive the announcements of the first sentinel.
@@ -40,7 +40,7 @@ async fn until_listening(servers: &SentinelGroup, clients: usize) {
 }
 
 fn claim() -> Claim {
-    Claim::new(Name::new("a").unwrap(), Owner::random().unwrap(), Duration::from_mins(5))
+    Claim::new(Name::new("a").unwrap(), Owner::random().unwrap(), Duration::from_secs(300))
 }
 
 fn ask(server: &Redis, command: &str) -> String {

@@ -27,7 +27,7 @@ async fn an_uncontended_pair_is_three_requests_in_two_round_trips() {
     let tap = Tap::on(server.servers().remove(0)).await;
     let backend = backend(&tap).await;
     // A long lease, so that the driver does not reconnect while the answers are held back.
-    let claim = || Claim::new(name("a"), Owner::random().unwrap(), Duration::from_mins(2));
+    let claim = || Claim::new(name("a"), Owner::random().unwrap(), Duration::from_secs(120));
     // The server may delete an empty container at any moment, and creating it again takes more requests.
     let admin =
         Client::connector().with_session_timeout(TIMEOUT).connect(&server.servers()[0]).await.unwrap();

@@ -257,7 +257,7 @@ async fn a_waiter_whose_node_was_deleted_is_not_granted_the_lock_by_a_release() 
 #[tokio::test]
 async fn a_holder_whose_session_has_ended_is_notified_immediately() {
     let server = Ensemble::start(1);
-    let options = Options::default().with_ttl(Duration::from_mins(5));
+    let options = Options::default().with_ttl(Duration::from_secs(300));
     let locks = Locks::with_options(server.backend().await, options).unwrap();
     let guard = locks.lock("a").unwrap().acquire().await.unwrap();
     let first = guard.fencing_token();

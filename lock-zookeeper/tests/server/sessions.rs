@@ -27,7 +27,7 @@ async fn many_locks_are_spread_over_several_sessions() {
     let (backend, admin) = (Arc::new(server.backend().await), server.admin().await);
     // Each slash takes three bytes in a path.
     let long = |number| name(&format!("{number}{}", "/".repeat(250)));
-    let lease = Duration::from_mins(5);
+    let lease = Duration::from_secs(300);
     let claims: Vec<_> =
         (0..LOCKS).map(|number| Claim::new(long(number), Owner::random().unwrap(), lease)).collect();
     let key = |name: &Name| (DRIVER.key)(&Url::parse("zookeeper://h/locks").unwrap(), name).unwrap();
@@ -122,7 +122,7 @@ async fn closing_ends_the_sessions_in_which_no_lock_is_held() {
 async fn a_lock_is_renewed_as_soon_as_the_server_is_back() {
     let server = Ensemble::start(1);
     // Longer than a server takes to start on a busy machine.
-    let options = Options::default().with_ttl(Duration::from_mins(2));
+    let options = Options::default().with_ttl(Duration::from_secs(120));
     let locks = Locks::with_options(server.backend().await, options).unwrap();
     let guard = locks.lock("a").unwrap().acquire().await.unwrap();
     server.kill(0);
@@ -151,7 +151,7 @@ async fn a_long_ttl_is_limited_by_the_server_and_waiters_stay_in_the_queue() {
     }
     let (log, _logging) = crate::support::log();
     let server = Ensemble::configured(1, "maxSessionTimeout=6000\n");
-    let options = Options::default().with_ttl(Duration::from_mins(10));
+    let options = Options::default().with_ttl(Duration::from_secs(600));
     let locks = async || Locks::with_options(server.backend().await, options.clone()).unwrap();
     let (holder, first, second) = (locks().await, locks().await, locks().await);
     let guard = holder.lock("a").unwrap().acquire().await.unwrap();
@@ -186,7 +186,7 @@ async fn a_long_ttl_is_limited_by_the_server_and_waiters_stay_in_the_queue() {
 #[tokio::test]
 async fn a_lease_that_is_shorter_than_the_grace_is_a_permanent_error() {
     let server = Ensemble::configured(1, "maxSessionTimeout=3000\n");
-    let options = Options::default().with_ttl(Duration::from_secs(1)).with_grace(Duration::from_hours(1));
+    let options = Options::default().with_ttl(Duration::from_secs(1)).with_grace(Duration::from_secs(3600));
     let locks = Locks::with_options(server.backend().await, options).unwrap();
     let error = timeout(TIMEOUT, locks.lock("a").unwrap().acquire()).await.unwrap().unwrap_err();
     assert!(!error.is_transient() && error.to_string().contains("maxSessionTimeout"), "{error}");

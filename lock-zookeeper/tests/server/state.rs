@@ -78,7 +78,7 @@ async fn only_records_that_are_older_than_their_lifetime_are_deleted() {
     let server = Ensemble::start(1);
     let (backend, admin) = (server.backend().await, server.admin().await);
     // The lease is longer than the server needs to restart.
-    let ours = Claim::new(name("a"), Owner::random().unwrap(), Duration::from_mins(5));
+    let ours = Claim::new(name("a"), Owner::random().unwrap(), Duration::from_secs(300));
     let token = held(&backend, &ours).await.token.value();
     write(&backend, &ours, token, 1).await;
     let record = records(&admin).await.remove(0);

@@ -235,7 +235,7 @@ pub(crate) fn claim(of: &str) -> Claim {
 
 /// Makes a claim whose lease is longer than any test.
 pub(crate) fn long_claim(of: &str) -> Claim {
-    Claim::new(name(of), Owner::random().unwrap(), Duration::from_mins(5))
+    Claim::new(name(of), Owner::random().unwrap(), Duration::from_secs(300))
 }
 
 /// Waits until a node has this many children.

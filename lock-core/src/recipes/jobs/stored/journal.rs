@@ -321,7 +321,7 @@ fn short_key(key: &str) -> String {
     if key.len() <= SHORT_KEY {
         return key.into();
     }
-    format!("{}…", &key[..key.floor_char_boundary(SHORT_KEY - '…'.len_utf8())])
+    format!("{}…", super::truncated(key, SHORT_KEY - '…'.len_utf8()))
 }
 
 fn parse_introduction(text: &str) -> Option<(WallTime, String)> {

@@ -5,3 +5,8 @@ pub(super) mod journal;
 pub(super) mod pause_record;
 pub(super) mod progress;
 pub(super) mod run;
+
+/// Returns as many whole characters from the start of `text` as fit into `bytes`.
+fn truncated(text: &str, bytes: usize) -> &str {
+    (0..=bytes).rev().find_map(|end| text.get(..end)).unwrap_or_default()
+}

@@ -143,7 +143,7 @@ fn lock_name(job: &Name) -> Result<Name> {
     if job.len() + SUFFIX.len() <= Name::MAX_LEN {
         return Name::new(format!("{job}{SUFFIX}"));
     }
-    Name::new(format!("{}.{:016x}{SUFFIX}", &job[..job.floor_char_boundary(200)], stable_hash(job)))
+    Name::new(format!("{}.{:016x}{SUFFIX}", super::truncated(job, 200), stable_hash(job)))
 }
 
 impl fmt::Display for Pause {

@@ -133,7 +133,7 @@ fn check_year(most_hours: usize, schedule: impl Fn(&Line) -> Option<Schedule>) {
 
 #[test]
 fn each_start_of_a_year_runs_once_with_a_period() {
-    check_year(24, |line| Some(Schedule::every(Duration::from_hours(line.period?)).unwrap()));
+    check_year(24, |line| Some(Schedule::every(Duration::from_secs(line.period? * 3600)).unwrap()));
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn the_slots_of_a_schedule_begin_at_the_times_of_cron() {
 fn machines_in_different_zones_run_a_period_once_between_them() {
     let name = Name::new("report").unwrap();
     for line in lines().iter().filter(|line| line.period.is_some_and(|hours| (4..24).contains(&hours))) {
-        let period = Duration::from_hours(line.period.unwrap());
+        let period = Duration::from_secs(line.period.unwrap() * 3600);
         let mut all = Vec::new();
         for zone in ["Europe/London", "America/Los_Angeles", "Asia/Kolkata"] {
             let schedule = Schedule::every(period).unwrap().in_time_zone(zone).unwrap();
