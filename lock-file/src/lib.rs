@@ -1,4 +1,5 @@
-#![doc = include_str!("../README.md")]
+// The examples in the README use the crate `polylock`, so `tests/manual` compiles them.
+#![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
 
 #[cfg(any(target_os = "linux", target_os = "macos"))]
 mod backend;

@@ -1,4 +1,5 @@
-#![doc = include_str!("../README.md")]
+// The examples in the README use the crate `polylock`, so `tests/manual` compiles them.
+#![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
 
 mod backend;
 mod catalog;
