@@ -11,6 +11,7 @@ pub use crate::backend::{
         lookup::{is_lookup_slow, resolve},
     },
 };
+pub use crate::recipes::jobs::stored::job_index::{JobList, job_list};
 
 /// Returns `true` if the error is transient, or is a refused login of a client that has worked before.
 #[must_use]

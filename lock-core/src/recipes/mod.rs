@@ -13,7 +13,7 @@
 mod any_lock;
 mod election;
 mod hash;
-mod jobs;
+pub(crate) mod jobs;
 mod kept_record;
 mod lock_set;
 mod scope;

@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use lock_core::{
+    __private::job_list,
     Lock, Locks,
     memory::Memory,
     recipes::{History, Next, Once, Outcome, Slot},
@@ -116,6 +117,56 @@ async fn only_a_job_that_was_not_interrupted_waits_for_the_list() {
         let began = tokio::time::Instant::now();
         job.fail(outcome).await.unwrap();
         assert_eq!(began.elapsed().as_secs(), seconds);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unlisted_job_runs_once_and_does_not_wait_for_the_list() {
+    let (locks, _) = World::new().client();
+    let (lock, slot) = (locks.lock("orders/42").unwrap(), Slot::key("charge").unwrap());
+    let busy = locks.lock("polylock.jobs").unwrap().acquire().await.unwrap();
+    let began = tokio::time::Instant::now();
+    due(&lock, &slot.clone().unlisted()).await.complete().await.unwrap();
+    assert_eq!(began.elapsed().as_secs(), 0);
+    // The same mark counts for callers that list the job.
+    assert!(matches!(lock.once(&slot).await.unwrap(), Once::Done(_)));
+    assert_eq!(outcomes(&lock).await, [Outcome::Done]);
+
+    drop(busy);
+    tokio::time::sleep(HOUR).await;
+    assert_eq!(locks.jobs().await.unwrap(), []);
+}
+
+#[tokio::test]
+async fn copies_list_only_the_jobs_that_the_source_lists() {
+    let servers = [(); 3].map(|()| Locks::new(Memory::new()).unwrap());
+    let slot = Slot::key("v1").unwrap();
+    for (name, slot) in [("migration", slot.clone()), ("orders/42", slot.unlisted())] {
+        due(&servers[0].lock(name).unwrap(), &slot).await.complete().await.unwrap();
+        for pair in servers.windows(2) {
+            pair[0].lock(name).unwrap().copy_to(&pair[1], HOUR).await.unwrap().unwrap();
+            assert!(pair[1].lock(name).unwrap().completion(&slot).await.unwrap().is_some());
+            assert_eq!(pair[1].jobs().await.unwrap(), ["migration".parse().unwrap()]);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn keyed_jobs_leave_room_for_scheduled_jobs_and_a_full_list_says_so() {
+    let locks = Locks::new(Memory::new()).unwrap();
+    // These names all belong to one shard. A page holds 15 of them, and the list's first lock has 12 pages.
+    let mut names = (0..)
+        .map(|number| format!("{number:0255}"))
+        .filter(|name| lock_core::recipes::stable_hash(name) % 1_000_003 % 16 == 1);
+    let (keyed, scheduled) = (Slot::key("v1").unwrap(), Slot::every(HOUR).unwrap());
+    for (slot, jobs, expected) in
+        [(&keyed, 661, (660, false)), (&scheduled, 119, (779, false)), (&scheduled, 2, (780, true))]
+    {
+        for name in names.by_ref().take(jobs) {
+            due(&locks.lock(name).unwrap(), slot).await.complete().await.unwrap();
+        }
+        let list = job_list(&locks).await.unwrap();
+        assert_eq!((list.names.len(), list.is_full), expected);
     }
 }
 

@@ -57,8 +57,8 @@ impl Job {
     ) -> Result<Self> {
         let now = now(&guard.lock.requests);
         let listing = match (lock, &mut records.journal) {
-            (Some(lock), Some(journal)) => journal.keep_listed(lock, now).await,
-            (Some(lock), None) => Some(Listing::start(lock, now)),
+            (Some(lock), Some(journal)) => journal.keep_listed(lock, slot, now).await,
+            (Some(lock), None) => Listing::start(lock, slot, now),
             (None, _) => None,
         };
         if let Some(journal) = records.journal.as_mut().filter(|_| slot.end.is_some()) {

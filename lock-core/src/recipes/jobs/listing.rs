@@ -5,8 +5,14 @@ use tracing::{debug, warn};
 
 use super::{
     MESSAGES,
-    stored::{job_index, journal::Journal},
-    time::wall_time::{WallTime, now},
+    stored::{
+        job_index::{self, Kind},
+        journal::Journal,
+    },
+    time::{
+        slot::Slot,
+        wall_time::{WallTime, now},
+    },
 };
 use crate::{Error, ErrorKind, Lock, Name, Result, engine::Requests};
 
@@ -34,12 +40,17 @@ impl Listing {
     /// How long the index may delay the start of a job.
     pub(super) const BEFORE_THE_JOB: Duration = Duration::from_secs(5);
 
-    pub(super) fn start(job: &Lock, now: WallTime) -> Self {
+    /// Returns `None` if the slot is [unlisted](Slot::unlisted).
+    pub(super) fn start(job: &Lock, slot: &Slot, now: WallTime) -> Option<Self> {
+        if !slot.is_listed {
+            return None;
+        }
+        let kind = if slot.end.is_some() { Kind::Scheduled } else { Kind::Keyed };
         let (name, requests, lock) = (job.name().clone(), job.engine.requests.clone(), job.clone());
         let task = job.engine.application.spawn(async move {
             let added = tokio::select! {
                 biased;
-                added = add_despite_outages(&lock, now) => added,
+                added = add_despite_outages(&lock, kind, now) => added,
                 () = lock.engine.requests.sleep(LONGEST) => Err(Error::busy()),
             };
             match &added {
@@ -54,7 +65,7 @@ impl Listing {
             }
             added.is_ok()
         });
-        Self { name, requests, task }
+        Some(Self { name, requests, task })
     }
 
     /// Returns whether the job is listed, or `None` if the task goes on after `timeout`.
@@ -81,11 +92,11 @@ impl Listing {
 
 impl Journal {
     /// Adds the job to the index if it is new, or if its entry has grown old. Returns the listing if that goes on.
-    pub(super) async fn keep_listed(&mut self, lock: &Lock, now: WallTime) -> Option<Listing> {
+    pub(super) async fn keep_listed(&mut self, lock: &Lock, slot: &Slot, now: WallTime) -> Option<Listing> {
         if self.listed.is_some_and(|listed| job_index::is_fresh(listed, now)) {
             return None;
         }
-        let mut listing = Listing::start(lock, now);
+        let mut listing = Listing::start(lock, slot, now)?;
         match listing.wait(Listing::BEFORE_THE_JOB).await {
             Some(true) => self.listed = Some(now),
             Some(false) => {}
@@ -95,11 +106,11 @@ impl Journal {
     }
 }
 
-async fn add_despite_outages(job: &Lock, now: WallTime) -> Result<()> {
+async fn add_despite_outages(job: &Lock, kind: Kind, now: WallTime) -> Result<()> {
     loop {
         // Reading the index works after `close`, and would be repeated for as long as the server is gone.
         job.engine.check_open()?;
-        match job_index::add(job, now).await {
+        match job_index::add(job, kind, now).await {
             Err(error) if error.is_worth_retrying() || error.kind() == ErrorKind::Lost => {
                 debug!(name = %job.name(), %error, "{NOT_LISTED}; retrying");
             }

@@ -39,7 +39,7 @@ mod once;
 #[cfg(feature = "schedule")]
 mod repeat;
 mod retry;
-mod stored;
+pub(crate) mod stored;
 #[cfg(feature = "schedule")]
 mod ticker;
 mod time;

@@ -72,6 +72,8 @@ impl Lock {
     /// If a process dies after the job was done and before it was marked, the job is done again. Nothing can
     /// prevent that, unless the job itself notices.
     ///
+    /// If every order or user has its own lock name, use an [unlisted](Slot::unlisted) slot.
+    ///
     /// # Errors
     ///
     /// As [`acquire`](Self::acquire), and [`ErrorKind::Unsupported`](crate::ErrorKind::Unsupported) if the
@@ -267,7 +269,7 @@ async fn record_skip(guard: &Guard, slot: &Slot, lock: Option<&Lock>, records: R
     }
     if let (Some(lock), Some(pause), Skip::Paused(_)) = (lock, pause, skip) {
         lock.keep_paused(&pause, now).await;
-        journal.keep_listed(lock, now).await;
+        journal.keep_listed(lock, slot, now).await;
     }
     if journal != before {
         journal.write(guard).await;

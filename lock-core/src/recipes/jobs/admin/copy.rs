@@ -7,7 +7,11 @@ use tracing::warn;
 use crate::{
     Error, ErrorKind, FencingToken, Guard, Lock, Locks, Result,
     recipes::jobs::{
-        stored::{job_index, journal::Journal, progress::Progress},
+        stored::{
+            job_index::{self, Kind},
+            journal::Journal,
+            progress::Progress,
+        },
         time::{slot::TIMED, wall_time::now},
     },
 };
@@ -65,8 +69,8 @@ impl Lock {
             Copied { records: 0, source_token: from.fencing_token(), target_token: to.fencing_token() };
         if self.engine.guarantees().records {
             copied.records = self.copy_records(keys.await?, &to).await? + self.copy_pause(&target).await?;
-            if to.lock.read_record(Journal::KEY).await?.is_some() {
-                job_index::add(&target, now(&target.engine.requests)).await?;
+            if let Some(journal) = to.lock.read_record(Journal::KEY).await? {
+                self.copy_listing(&Journal::of(Some(journal))?, &target).await?;
             }
             copied.records += self.copy_own_record(&to).await?;
         }
@@ -143,6 +147,18 @@ impl Lock {
         }
         to.write_record_of(LAST_COPIED, ours).await?;
         Ok(must_write.into())
+    }
+
+    /// Lists the job on the target if the source lists it, or if replicas run it on a schedule.
+    async fn copy_listing(&self, journal: &Journal, target: &Self) -> Result<()> {
+        // The history saves reading the list, but lacks the time of a listing that was slow or was made by a copy.
+        let was_listed = Journal::of(self.read_record_of(Journal::KEY).await?)?.listed.is_some();
+        if !was_listed && !journal.repeats && !job_index::contains(self).await? {
+            return Ok(());
+        }
+        let is_keyed = journal.runs.first().is_some_and(|run| run.key.is_some());
+        let kind = if is_keyed { Kind::Keyed } else { Kind::Scheduled };
+        job_index::add(target, kind, now(&target.engine.requests)).await
     }
 
     async fn copy_pause(&self, target: &Self) -> Result<usize> {

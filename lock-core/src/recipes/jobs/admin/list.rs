@@ -11,6 +11,7 @@ impl Locks {
     ///
     /// The names are in the records of the lock `polylock.jobs`, and beyond some hundred also of locks whose names
     /// begin with that. A job that may not acquire these runs, but is not listed. There is room for at least 5,000.
+    /// Jobs with an [unlisted](crate::recipes::Slot::unlisted) slot are left out.
     ///
     /// # Errors
     ///
@@ -20,7 +21,7 @@ impl Locks {
     ///
     /// Dropping the future has no effect.
     pub async fn jobs(&self) -> Result<Vec<Name>> {
-        job_index::names(self).await
+        Ok(job_index::job_list(self).await?.names)
     }
 }
 

@@ -8,7 +8,10 @@ use std::time::Duration;
 
 use crate::{
     Error, ErrorKind, Lock, Locks, Name, Result,
-    recipes::{jobs::time::wall_time::WallTime, stable_hash},
+    recipes::{
+        jobs::time::wall_time::{WallTime, now},
+        stable_hash,
+    },
     state::Record,
 };
 
@@ -26,6 +29,10 @@ const FIRST_PAGES: usize = 12;
 /// How many pages a shard gets. All together have room for 5,000 of the longest names.
 const SHARD_PAGES: usize = 32;
 
+/// How many further pages of a shard only scheduled jobs may use, so that jobs with a name for each order cannot push
+/// them out of the metrics. A shard must still fit into one document on Kubernetes and S3.
+const RESERVED_PAGES: usize = 8;
+
 /// How many pages 0.1.2 gives the first lock at most.
 const MAX_PAGES: usize = 100;
 
@@ -34,19 +41,57 @@ const REFRESH: Duration = Duration::from_secs(7 * 24 * 3600);
 
 type Page = Vec<(WallTime, Name)>;
 
-/// Returns the names of all jobs, sorted.
-pub(crate) async fn names(locks: &Locks) -> Result<Vec<Name>> {
+/// The contents of the list of jobs.
+#[derive(Debug)]
+pub struct JobList {
+    /// The names of the jobs, sorted.
+    pub names: Vec<Name>,
+    /// Whether a scheduled job may be missing because there is no room for its name.
+    pub is_full: bool,
+}
+
+/// Whether a job runs for periods of time or for keys.
+#[derive(Clone, Copy)]
+pub(crate) enum Kind {
+    Scheduled,
+    Keyed,
+}
+
+/// Reads the whole list of jobs.
+///
+/// # Errors
+///
+/// Returns the same errors as [`Locks::jobs`].
+///
+/// # Cancel safety
+///
+/// Dropping the future has no effect.
+pub async fn job_list(locks: &Locks) -> Result<JobList> {
     let first = locks.lock(LOCK)?;
     let mut pages = read(&first).await?;
+    let (now, longest, mut is_full) =
+        (now(&first.engine.requests), Name::new("x".repeat(Name::MAX_LEN))?, false);
     if has_shards_since(&first).await?.is_some() {
         for number in 0..SHARDS {
-            pages.extend(read(&shard(&first, number)?).await?);
+            let shard = read(&shard(&first, number)?).await?;
+            is_full |= insert(&mut shard.clone(), SHARD_PAGES + RESERVED_PAGES, &longest, now).is_none();
+            pages.extend(shard);
         }
     }
     let mut names: Vec<_> = pages.into_iter().flatten().map(|(_, name)| name).collect();
     names.sort();
     names.dedup();
-    Ok(names)
+    Ok(JobList { names, is_full })
+}
+
+/// Returns `true` if the name of this lock is listed.
+pub(crate) async fn contains(job: &Lock) -> Result<bool> {
+    let first = job.helper(Name::new(LOCK)?)?;
+    let mut pages = read(&first).await?;
+    if has_shards_since(&first).await?.is_some() {
+        pages.extend(read(&shard_of(&first, job.name())?).await?);
+    }
+    Ok(pages.iter().flatten().any(|(_, listed)| listed == job.name()))
 }
 
 /// Removes the name of this lock. Returns `true` if it was listed.
@@ -60,7 +105,7 @@ pub(crate) async fn remove(job: &Lock) -> Result<bool> {
 }
 
 /// Adds the name of this lock, or renews its entry.
-pub(crate) async fn add(job: &Lock, now: WallTime) -> Result<()> {
+pub(crate) async fn add(job: &Lock, kind: Kind, now: WallTime) -> Result<()> {
     let first = job.helper(Name::new(LOCK)?)?;
     let since = has_shards_since(&first).await?;
     if since.is_none() && add_to(&first, FIRST_PAGES, job.name(), now).await? {
@@ -71,10 +116,16 @@ pub(crate) async fn add(job: &Lock, now: WallTime) -> Result<()> {
         guard.write_record_of(MORE, now.to_string()).await?;
         guard.release_quietly().await;
     }
-    if add_to(&shard_of(&first, job.name())?, SHARD_PAGES, job.name(), now).await? {
+    let most = match kind {
+        Kind::Scheduled => SHARD_PAGES + RESERVED_PAGES,
+        Kind::Keyed => SHARD_PAGES,
+    };
+    if add_to(&shard_of(&first, job.name())?, most, job.name(), now).await? {
         return Ok(());
     }
-    let text = "the list of jobs is full, with more than 5,000 names; `polylock forget` removes retired ones";
+    let text = "the list of jobs is full, with more than 5,000 names, so this job is missing from `polylock jobs`, \
+                its metrics and `polylock copy`; remove retired jobs with `polylock forget`, and make jobs with a name \
+                for each order unlisted";
     Err(Error::new(ErrorKind::Unsupported, text))
 }
 

@@ -1,6 +1,6 @@
 //! The records of a job, and their formats. Every release must be able to read what the others write.
 
-pub(super) mod job_index;
+pub(crate) mod job_index;
 pub(super) mod journal;
 pub(super) mod pause_record;
 pub(super) mod progress;

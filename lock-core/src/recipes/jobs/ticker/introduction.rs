@@ -40,7 +40,7 @@ impl Ticker {
             let since = recorded.unwrap_or_else(|| journal.begins(slot, self.since));
             if recorded.is_none() {
                 self.introduce(&mut journal, &progress, slot, since);
-                journal.keep_listed(&self.lock, self.since).await;
+                journal.keep_listed(&self.lock, slot, self.since).await;
                 guard.write_record_of(Journal::KEY, journal.encode()).await?;
             }
             guard.release_quietly().await;

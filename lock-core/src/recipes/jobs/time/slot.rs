@@ -39,6 +39,8 @@ pub struct Slot {
     pub(crate) is_local: bool,
     pub(crate) part: Part,
     pub(crate) again: bool,
+    /// Whether a run adds the job to the list of jobs.
+    pub(crate) is_listed: bool,
     pub(crate) origin: Origin,
 }
 
@@ -191,6 +193,33 @@ impl Slot {
         self
     }
 
+    /// Keeps the job out of the [list of jobs](crate::Locks::jobs). Use this when every order or user has its own lock
+    /// name.
+    ///
+    /// All jobs share that list, so adding a name gets slower as the list grows, and can wait for another process. An
+    /// unlisted job does neither. It still has a [history](crate::Lock::history), but `polylock jobs` and `polylock copy`
+    /// find it only if you name it. **If you move to another server without copying the job, it can run again there.**
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # use lock_core::recipes::{Once, Slot};
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let receipt = Slot::key("receipt")?.unlisted();
+    /// if let Once::Due(job) = locks.lock("orders/42")?.once(&receipt).await? {
+    ///     job.run(async { /* send the receipt */ }).await?;
+    ///     job.complete().await?;
+    /// }
+    /// assert!(locks.jobs().await?.is_empty());
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn unlisted(mut self) -> Self {
+        self.is_listed = false;
+        self
+    }
+
     /// Returns the start of the slot, or `None` for a key. A job can use this to find out which period it should
     /// process.
     #[must_use]
@@ -251,6 +280,7 @@ impl Slot {
             is_local: false,
             part: Part::Whole,
             again: false,
+            is_listed: true,
             origin: Origin::Period,
         }
     }
