@@ -30,6 +30,15 @@ impl Locks {
 }
 
 impl LockSet {
+    /// Returns this set with a different ttl for all its locks.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`crate::recipes::LockSet::with_ttl`].
+    pub fn with_ttl(self, ttl: Duration) -> Result<Self> {
+        Ok(Self { set: self.set.with_ttl(ttl)?, locks: self.locks })
+    }
+
     /// Waits until all locks are acquired. See [`crate::recipes::LockSet::acquire`].
     ///
     /// # Errors
@@ -48,6 +57,18 @@ impl LockSet {
     /// Returns the same errors as [`crate::recipes::LockSet::acquire_within`].
     pub fn acquire_within(&self, timeout: Duration) -> Result<Option<GuardSet>> {
         let guards = self.locks.block_on(self.set.acquire_within(timeout))?;
+        Ok(guards.map(|guards| GuardSet(Held::new(guards, &self.locks))))
+    }
+
+    /// Tries to acquire all locks without waiting. Returns `None` if one is busy. See
+    /// [`crate::recipes::LockSet::try_acquire`].
+    /// Keep the returned set in a variable: discarding it releases the locks immediately, and the compiler does not warn you.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`crate::recipes::LockSet::try_acquire`].
+    pub fn try_acquire(&self) -> Result<Option<GuardSet>> {
+        let guards = self.locks.block_on(self.set.try_acquire())?;
         Ok(guards.map(|guards| GuardSet(Held::new(guards, &self.locks))))
     }
 }

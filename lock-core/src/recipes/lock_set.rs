@@ -50,6 +50,15 @@ impl Locks {
 }
 
 impl LockSet {
+    /// Returns this set with a different ttl for all its locks.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Lock::with_ttl`].
+    pub fn with_ttl(self, ttl: Duration) -> Result<Self> {
+        Ok(Self { locks: self.locks.into_iter().map(|lock| lock.with_ttl(ttl)).collect::<Result<_>>()? })
+    }
+
     /// Waits until all locks are acquired.
     ///
     /// # Errors
@@ -79,6 +88,33 @@ impl LockSet {
     /// Cancellation has the same effect as for [`acquire`](Self::acquire).
     pub async fn acquire_within(&self, timeout: Duration) -> Result<Option<GuardSet>> {
         self.acquire_until(Some(self.locks[0].now() + timeout)).await
+    }
+
+    /// Tries to acquire all locks without waiting. If one of them is busy, or is lost before the last one is acquired,
+    /// this releases the others and returns `None`.
+    /// Keep the returned set in a variable: discarding it releases the locks immediately, and the compiler does not warn you.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Lock::try_acquire`].
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancellation has the same effect as for [`acquire`](Self::acquire).
+    pub async fn try_acquire(&self) -> Result<Option<GuardSet>> {
+        let mut guards = Vec::new();
+        for lock in &self.locks {
+            let Some(guard) = lock.try_acquire().await? else { break };
+            guards.push(guard);
+        }
+        if guards.len() == self.locks.len() && guards.iter().all(Guard::is_held) {
+            return Ok(Some(GuardSet { guards }));
+        }
+        // A release in the background could make the caller's next attempt find these locks busy.
+        for guard in guards {
+            guard.release_quietly().await;
+        }
+        Ok(None)
     }
 
     async fn acquire_until(&self, deadline: Option<Moment>) -> Result<Option<GuardSet>> {
@@ -123,10 +159,7 @@ impl GuardSet {
     /// # Cancel safety
     ///
     /// Dropping the returned future drops `work`. The locks stay held.
-    pub fn run<F: Future + Send>(&self, work: F) -> impl Future<Output = Result<F::Output, Loss>>
-    where
-        F::Output: Send,
-    {
+    pub fn run<F: Future>(&self, work: F) -> impl Future<Output = Result<F::Output, Loss>> {
         // An `async fn` would reserve room for `work` twice.
         self.run_boxed(Box::pin(work))
     }

@@ -187,6 +187,29 @@ async fn a_set_is_acquired_as_a_whole_or_not_at_all() {
     assert_eq!(guards.release().await.unwrap_err().kind(), ErrorKind::Lost);
 }
 
+#[tokio::test]
+async fn trying_a_busy_set_leaves_its_other_locks_free() {
+    let store = Memory::new();
+    let [locks, other] = [(); 2].map(|()| Locks::new(store.clone()).unwrap());
+    let busy = other.lock("b").unwrap().acquire().await.unwrap();
+    let set = locks.lock_all(["a", "b"]).unwrap().with_ttl(HOUR).unwrap();
+    assert!(set.try_acquire().await.unwrap().is_none());
+    other.lock("a").unwrap().try_acquire().await.unwrap().expect("`a` is kept").release().await.unwrap();
+    busy.release().await.unwrap();
+
+    let guards = set.try_acquire().await.unwrap().unwrap();
+    assert_eq!(guards.guards().iter().filter(|guard| guard.ttl() > HOUR / 2).count(), 2);
+    assert!(set.with_ttl(Duration::ZERO).is_err());
+}
+
+#[tokio::test]
+async fn work_under_a_set_must_be_send_only_if_it_is_spawned() {
+    let guards = Locks::new(Memory::new()).unwrap().lock_all(["a", "b"]).unwrap().acquire().await.unwrap();
+    let local = std::rc::Rc::new(1);
+    assert_eq!(*guards.run(async { local }).await.unwrap(), 1);
+    assert_eq!(tokio::spawn(async move { guards.run(async { 2 }).await }).await.unwrap(), Ok(2));
+}
+
 #[tokio::test(start_paused = true)]
 async fn work_under_a_large_set_stops_at_its_first_poll_after_a_suspend() {
     let world = World::new();
