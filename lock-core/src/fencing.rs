@@ -1,4 +1,4 @@
-use std::fmt;
+use std::{fmt, num::ParseIntError, str::FromStr};
 
 /// A number that grows every time a lock is acquired.
 ///
@@ -35,5 +35,20 @@ impl FencingToken {
 impl fmt::Display for FencingToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
+    }
+}
+
+/// Parses the decimal number that [`Display`](fmt::Display) writes.
+///
+/// ```
+/// # use lock_core::FencingToken;
+/// assert_eq!("42".parse(), Ok(FencingToken::new(42)));
+/// assert!("-1".parse::<FencingToken>().is_err());
+/// ```
+impl FromStr for FencingToken {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        text.parse().map(Self)
     }
 }
