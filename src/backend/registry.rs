@@ -119,6 +119,13 @@ const FEATURES: &[(&str, &str)] = &[
 ];
 
 fn unknown(scheme: &str) -> Error {
+    if scheme == "withheld" {
+        return Error::invalid_input(
+            "`polylock run` or `polylock cron` has withheld POLYLOCK_URL from this program, because the URL may contain \
+             a password. Pass the URL to the program in another variable or in a file, or replace its password with the \
+             option `password_file`",
+        );
+    }
     let compiled: Vec<_> = available()
         .iter()
         .flat_map(|driver| driver.schemes)
@@ -203,6 +210,11 @@ mod tests {
         for (scheme, _) in FEATURES {
             assert_eq!(text.contains(&format!("{scheme}:")), !scheme.contains('+'), "{text}");
         }
+    }
+
+    #[test]
+    fn a_url_that_the_command_has_withheld_is_answered_with_the_remedy() {
+        assert!(text("withheld:").contains("in another variable"), "{}", text("withheld:"));
     }
 
     #[test]
