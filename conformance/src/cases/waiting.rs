@@ -258,13 +258,13 @@ async fn a_waiting_client_asks_three_times_in_a_ttl(test: Test) -> Outcome {
     let (holder, waiter) = (test.client_with(options()).await?, Arc::new(test.client_with(options()).await?));
     let held = holder.acquire(&name).await?;
     wait(&test, &waiter, &name, &mut waiting).await?;
-    // The first requests open connections and prepare statements.
-    tokio::time::sleep(ttl / 2).await;
+    // The first requests open connections and prepare statements. A SQL client does so again after ten seconds, when it
+    // gives back the connection that a waiter does not need.
+    tokio::time::sleep(Duration::from_secs(15)).await;
     let (before, since) = (waiter.link.requests().total, Moment::now());
     tokio::time::sleep(ttl * 2).await;
     let (sent, span) = (waiter.link.requests().total - before, Moment::now().saturating_since(since));
-    // Meanwhile a SQL client closes one connection, and tests and prepares the other.
-    let most = 3.0 * span.div_duration_f64(ttl) + 5.0;
+    let most = 3.0 * span.div_duration_f64(ttl) + 3.0;
     expect!(sent > 0 && sent as f64 <= most, "{sent} requests in {span:?}");
     held.release().await?;
     woken(&test, "the notification", &mut waiting).await?.release().await?;
