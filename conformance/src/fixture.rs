@@ -10,6 +10,10 @@ use lock_core::{
 /// The default of [`Fixture::ttl`].
 pub(crate) const TTL: Duration = Duration::from_millis(500);
 
+/// The main fixture of each of polylock's network backends.
+const BUILT_IN: &[&str] =
+    &["etcd", "kubernetes", "mariadb", "memcached", "postgres", "redis", "s3", "zookeeper"];
+
 /// Tells the suite how to start a server and how to connect to it.
 ///
 /// [`DriverFixture`](crate::DriverFixture) implements it for every backend that has a driver.
@@ -235,6 +239,9 @@ pub enum Need {
     RecreatesKeys,
     /// The suite runs with `--full`, because the test takes long.
     FullTier,
+    /// The backend is one of polylock's own, which follow more rules than the laws. This is not public API.
+    #[doc(hidden)]
+    BuiltIn,
 }
 
 impl Need {
@@ -247,6 +254,7 @@ impl Need {
             Self::Promised(promise) => guarantees.meets(promise),
             Self::Absent(promise) => !guarantees.meets(promise),
             Self::Fixture(name) => fixture.name() == name,
+            Self::BuiltIn => BUILT_IN.contains(&fixture.name()),
             offered => fixture.offers().contains(&offered),
         }
     }

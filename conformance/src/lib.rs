@@ -22,6 +22,7 @@ pub mod logs;
 mod mutants;
 mod play;
 mod poll_times;
+mod preload;
 mod process;
 mod raw_client;
 mod raw_store;

@@ -37,10 +37,15 @@ pub(crate) fn guarded(program: impl AsRef<OsStr>) -> Command {
 
 /// Starts this program again, with `setting` as JSON in an environment variable, and with pipes for input and output.
 pub(crate) fn reexecute(variable: &str, setting: &impl Serialize) -> io::Result<Child> {
+    spawn(this_program(variable, setting)?)
+}
+
+/// Returns the command that [`reexecute`] starts.
+pub(crate) fn this_program(variable: &str, setting: &impl Serialize) -> io::Result<Command> {
     let mut command = Command::new(env::current_exe()?);
     command.env(variable, serde_json::to_string(setting)?).env(PARENT, std::process::id().to_string());
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0);
-    spawn(command)
+    Ok(command)
 }
 
 /// Ends this process when the one that started it ends.

@@ -14,6 +14,7 @@ mod jobs;
 mod laws;
 mod loss;
 mod names;
+mod network;
 mod overload;
 mod passwords;
 mod races;
@@ -56,6 +57,7 @@ pub(crate) const GROUPS: &[(&str, &[Case])] = &[
     ("ttl", ttl::CASES),
     ("reconnect", reconnect::CASES),
     ("passwords", passwords::CASES),
+    ("network", network::CASES),
     ("recovery", recovery::CASES),
     ("overload", overload::CASES),
     ("batches", batches::CASES),

@@ -35,7 +35,9 @@ pub(crate) fn run(fixture: &Arc<dyn Fixture>) -> Option<ExitCode> {
 
 async fn serve(fixture: &dyn Fixture, setting: Setting) -> Result<(), Error> {
     let backend = mutants::wrap(connect(fixture, &setting.url).await?);
-    let options = Options::default().with_ttl(setting.ttl).with_request_timeout(setting.ttl);
+    let options = setting
+        .ttl
+        .map_or_else(Options::default, |ttl| Options::default().with_ttl(ttl).with_request_timeout(ttl));
     let locks = Locks::with_options(backend, options)?;
     say(&Answer::Ready)?;
     let (sender, mut orders) = tokio::sync::mpsc::unbounded_channel();

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Setting {
     pub(crate) url: String,
-    pub(crate) ttl: Duration,
+    /// The ttl and the request timeout, or `None` for the defaults.
+    pub(crate) ttl: Option<Duration>,
 }
 
 /// One line to a child.

@@ -5,7 +5,7 @@ mod messages;
 
 use std::{
     io::{BufRead, BufReader, Write},
-    path::Path,
+    path::{Path, PathBuf},
     process::{Child, ChildStdin},
     sync::Arc,
     thread,
@@ -49,7 +49,22 @@ pub(crate) struct RemoteHold {
 impl Holder {
     /// Starts the process; returns when it has connected.
     pub(crate) async fn start(url: &str, ttl: Duration, history: Arc<History>) -> Result<Self, Failure> {
-        let mut child = process::reexecute(ROLE, &Setting { url: url.into(), ttl })?;
+        Self::connected(process::reexecute(ROLE, &Setting { url: url.into(), ttl: Some(ttl) })?, history)
+            .await
+    }
+
+    /// Starts a process that has the default options of users, and these environment variables.
+    pub(crate) async fn with_defaults(
+        url: &str,
+        environment: &[(&str, PathBuf)],
+        history: Arc<History>,
+    ) -> Result<Self, Failure> {
+        let mut command = process::this_program(ROLE, &Setting { url: url.into(), ttl: None })?;
+        command.envs(environment.iter().cloned());
+        Self::connected(process::spawn(command)?, history).await
+    }
+
+    async fn connected(mut child: Child, history: Arc<History>) -> Result<Self, Failure> {
         let (Some(orders), Some(output)) = (child.stdin.take(), child.stdout.take()) else {
             return Err(Failure::new("the child has no pipes"));
         };
@@ -67,6 +82,11 @@ impl Holder {
             Answer::Ready => Ok(holder),
             other => Err(Failure::new(format!("the child did not connect: {other:?}"))),
         }
+    }
+
+    /// Returns the ID of the process.
+    pub(crate) fn id(&self) -> u32 {
+        self.child.id()
     }
 
     /// Makes the child wait for the lock. [`granted`](Self::granted) returns when it holds the lock.

@@ -70,6 +70,11 @@ impl Link {
         self.shared.change(|state| state.flows(way, |flow| flow.held = true));
     }
 
+    /// Silently drops all further data of the existing connections, like a firewall that has forgotten them.
+    pub(crate) fn forget_connections(&self) {
+        self.shared.forget.notify_waiters();
+    }
+
     /// Delays all data in this direction by `delay`.
     pub(crate) fn delay(&self, way: Direction, delay: Duration) {
         self.shared.change(|state| state.flows(way, |flow| flow.delay = delay));

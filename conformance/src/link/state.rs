@@ -4,7 +4,7 @@ use lock_core::backend::Mutex;
 
 use lock_core::Name;
 use tokio::sync::{
-    mpsc,
+    Notify, mpsc,
     oneshot::{self, error::TryRecvError},
     watch,
 };
@@ -22,6 +22,8 @@ pub(super) struct Shared {
     /// Requests for different locks do not wait for each other: a backend may answer thousands of them at
     /// once.
     last: Mutex<HashMap<Name, oneshot::Receiver<()>>>,
+    /// Makes the existing connections of a proxy go silent for ever.
+    pub(super) forget: Notify,
     /// Gets a copy of each request on the wire.
     pub(super) tap: Mutex<Option<mpsc::UnboundedSender<Tapped>>>,
 }
@@ -111,7 +113,7 @@ impl Default for Shared {
     fn default() -> Self {
         let (state, requests) =
             (watch::Sender::new(State::default()), watch::Sender::new(Requests::default()));
-        Self { state, requests, last: Mutex::default(), tap: Mutex::default() }
+        Self { state, requests, last: Mutex::default(), forget: Notify::new(), tap: Mutex::default() }
     }
 }
 

@@ -78,6 +78,7 @@ async fn connection(mut client: TcpStream, server: SocketAddr, shared: Arc<Share
         let (from_server, to_server) = server.split();
         tokio::select! {
             () = shared.cut_more_than(cuts) => Err(io::ErrorKind::ConnectionReset.into()),
+            () = shared.forget.notified() => std::future::pending().await,
             ended = async {
                 try_join!(
                     up(from_client, to_server, &shared),

@@ -1,15 +1,15 @@
 use std::{
-    fs,
-    io::{self, Write},
+    fs, io,
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Command,
 };
+
+use crate::preload::compile_library;
 
 /// An adjustable wall clock for one server process. The machine's clock is not changed.
 ///
-/// A small preloaded library overrides the C library's clock. It is compiled with `cc`, which the Rust
-/// toolchain already needs as its linker.
+/// A small preloaded library overrides the C library's clock.
 #[derive(Debug)]
 pub(super) struct WallClock {
     library: PathBuf,
@@ -22,18 +22,7 @@ impl WallClock {
     pub(super) fn new(directory: &Path) -> io::Result<Self> {
         let (library, offset) = (directory.join("clock.so"), directory.join("clock"));
         fs::write(&offset, 0_i64.to_ne_bytes())?;
-        let mut compiler = Command::new("cc");
-        compiler.args(["-shared", "-fPIC", "-O1", "-x", "c", "-o"]).arg(&library).arg("-");
-        let mut compiler = compiler.stdin(Stdio::piped()).spawn().map_err(|error| {
-            io::Error::new(error.kind(), format!("cannot run `cc` to compile clock.c: {error}"))
-        })?;
-        if let Some(mut source) = compiler.stdin.take() {
-            source.write_all(include_bytes!("clock.c"))?;
-        }
-        let status = compiler.wait()?;
-        if !status.success() {
-            return Err(io::Error::other(format!("`cc` failed to compile clock.c: {status}")));
-        }
+        compile_library(include_str!("clock.c"), &library)?;
         Ok(Self { library, offset, millis: 0 })
     }
 

@@ -28,7 +28,8 @@ struct Member {
 
 impl Etcd {
     /// The faults and features that this server supports.
-    pub const OFFERS: &'static [Need] = &[Need::Wire, Need::ServerProcess, Need::DeleteRecord];
+    pub const OFFERS: &'static [Need] =
+        &[Need::Wire, Need::ServerProcess, Need::DeleteRecord, Need::ChangePassword];
 
     /// Starts the `etcd` that is installed, and waits until it is healthy.
     ///
@@ -189,7 +190,10 @@ impl Server for Etcd {
             Some(link) => vec![link.to_string()],
             None => self.members.iter().map(|member| member.clients.to_string()).collect(),
         };
-        format!("etcd://{}", addresses.join(","))
+        match self.members[0].process.password_file().url_option() {
+            Some(option) => format!("etcd://locks@{}?{option}", addresses.join(",")),
+            None => format!("etcd://{}", addresses.join(",")),
+        }
     }
 
     fn wire(&self) -> Option<SocketAddr> {
@@ -210,6 +214,23 @@ impl Server for Etcd {
             }
             _ => self.members.iter().try_for_each(|member| member.process.act(action)),
         }
+    }
+
+    fn change_password(&self) -> io::Result<()> {
+        let process = &self.members[0].process;
+        if self.command(&["user", "list"]).is_ok() {
+            for user in ["root", "locks"] {
+                self.command(&["user", "add", &format!("{user}:{user}")])?;
+                self.command(&["user", "grant-role", user, "root"])?;
+            }
+            self.command(&["auth", "enable"])?;
+        }
+        process.password_file().change(|new| {
+            let input = process.data().with_file_name("new-password");
+            fs::write(&input, format!("{new}\n"))?;
+            let change = ["--user=root:root", "user", "passwd", "locks", "--interactive=false"];
+            output_of(self.etcdctl().args(change).stdin(fs::File::open(input)?))
+        })
     }
 
     fn command(&self, words: &[&str]) -> io::Result<String> {

@@ -1,0 +1,133 @@
+//! Names, addresses and passwords that change while a client runs. The rules are in `lock-core/src/backend/network/`.
+
+mod resolver;
+mod rotation;
+
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    time::Duration,
+};
+
+use lock_core::Options;
+use tokio::{
+    net::{TcpListener, TcpSocket, TcpStream},
+    time::sleep,
+};
+
+use self::{
+    resolver::Resolver,
+    rotation::{a_leader_and_its_standby_outlast_many_rotations, a_refused_login_is_final_only_at_startup},
+};
+use crate::{
+    Need::{BuiltIn, ChangePassword, FullTier, OwnServer, Wire},
+    Test,
+    case::{Case, Failure, Outcome, case},
+    holder::Holder,
+    link::{Direction, Link},
+};
+
+pub(crate) const CASES: &[Case] = &[
+    case!(bad_addresses_do_not_hide_a_good_one, BuiltIn, Wire),
+    case!(a_failed_lookup_is_named_in_the_error, BuiltIn, Wire, FullTier),
+    case!(a_holder_connects_and_reconnects_while_lookups_are_slow, BuiltIn, Wire, FullTier),
+    case!(a_forgotten_idle_connection_costs_no_request, BuiltIn, Wire, FullTier),
+    case!(a_request_whose_replies_are_late_does_not_keep_the_lock, BuiltIn, Wire, FullTier),
+    case!(a_refused_login_is_final_only_at_startup, BuiltIn, Wire, ChangePassword),
+    case!(
+        a_leader_and_its_standby_outlast_many_rotations,
+        BuiltIn,
+        Wire,
+        ChangePassword,
+        OwnServer,
+        FullTier
+    ),
+];
+
+async fn bad_addresses_do_not_hide_a_good_one(test: Test) -> Outcome {
+    let ((_link, good), resolver) = (link(&test)?, Resolver::new()?);
+    let [silent, closed] =
+        [1, 2].map(|last| SocketAddr::from((Ipv4Addr::new(127, 255, fastrand::u8(..), last), good.port())));
+    let _silent = never_answer(silent).await?;
+    resolver.answer(0, &[silent.ip(), closed.ip(), good.ip()])?;
+    let mut client = resolver.client(&test, good).await?;
+    client.acquire(&test.name()).await?;
+    expect!(client.release().await?, "the lock was lost");
+    Ok(())
+}
+
+async fn a_failed_lookup_is_named_in_the_error(test: Test) -> Outcome {
+    let ((_link, address), resolver) = (link(&test)?, Resolver::new()?);
+    resolver.answer(0, &[])?;
+    let error =
+        format!("{:?}", resolver.client(&test, address).await.err().ok_or("connected without an address")?);
+    expect!(error.contains("DNS lookup"), "{error}");
+    Ok(())
+}
+
+/// The resolver takes five seconds if the first name server is down.
+async fn a_holder_connects_and_reconnects_while_lookups_are_slow(test: Test) -> Outcome {
+    let ((link, address), resolver) = (link(&test)?, Resolver::new()?);
+    resolver.answer(5, &[address.ip()])?;
+    let mut holder = resolver.client(&test, address).await?;
+    holder.acquire(&test.name()).await?;
+    // After this time, the answer to the first lookup is too old to be reused.
+    holds_for(&test, &mut holder, Duration::from_secs(12)).await?;
+    link.cut();
+    holds_for(&test, &mut holder, Options::default().ttl).await?;
+    expect!(holder.release().await?, "the lock was lost");
+    Ok(())
+}
+
+async fn a_forgotten_idle_connection_costs_no_request(test: Test) -> Outcome {
+    let client = test.client_with(Options::default()).await?;
+    client.acquire(&test.name()).await?.release().await?;
+    client.link.forget_connections();
+    // Firewalls and load balancers commonly keep an idle connection for a minute or more.
+    for _ in 0..7 {
+        sleep(Duration::from_secs(10)).await;
+        test.history().step();
+    }
+    client
+        .try_acquire(&test.name())
+        .await?
+        .ok_or("busy, although nobody has ever held it")?
+        .release()
+        .await?;
+    Ok(())
+}
+
+async fn a_request_whose_replies_are_late_does_not_keep_the_lock(test: Test) -> Outcome {
+    let (name, timeout) = (test.name(), Duration::from_secs(2));
+    let client =
+        test.client_with(Options::default().with_ttl(test.long()).with_request_timeout(timeout)).await?;
+    let other = test.patient_client().await?;
+    client.acquire(&name).await?.release().await?;
+    client.link.delay(Direction::ToClient, timeout * 3 / 2);
+    expect!(client.try_acquire(&name).await.is_err(), "the request did not time out");
+    // The lease outlasts the case, so only the client's cleanup can free the lock.
+    let held = other.acquire_within(&name, timeout * 4).await?;
+    held.ok_or("the request that timed out still has the lock")?.release().await?;
+    Ok(())
+}
+
+/// Returns a new link to the server, and the address of that link.
+fn link(test: &Test) -> Result<(Link, SocketAddr), Failure> {
+    let link = Link::to(test.server().wire().ok_or("the server has no address")?)?;
+    let address = link.address().ok_or("the link has no address")?;
+    Ok((link, address))
+}
+
+/// Fills the queue of a listener, so that the kernel drops further attempts to connect, as a firewall would.
+async fn never_answer(address: SocketAddr) -> Result<(TcpListener, TcpStream), Failure> {
+    let socket = TcpSocket::new_v4()?;
+    socket.bind(address)?;
+    Ok((socket.listen(0)?, TcpStream::connect(address).await?))
+}
+
+async fn holds_for(test: &Test, holder: &mut Holder, length: Duration) -> Outcome {
+    sleep(length).await;
+    test.history().step();
+    holder.look()?;
+    expect!(holder.granted().await?.held, "the lock was lost");
+    Ok(())
+}

@@ -1,0 +1,52 @@
+//! A name for the server whose lookups a case controls, without root.
+
+use std::{
+    fs, io,
+    net::{IpAddr, SocketAddr},
+};
+
+use lock_core::backend::Url;
+
+use crate::{
+    Test,
+    case::Failure,
+    holder::Holder,
+    preload::compile_library,
+    servers::{Scratch, scratch},
+};
+
+/// The name is `localhost`, because the SQL backends send a password without TLS only to this machine.
+const NAME: &str = "localhost";
+
+pub(super) struct Resolver(Scratch);
+
+impl Resolver {
+    pub(super) fn new() -> Result<Self, Failure> {
+        if !cfg!(all(target_os = "linux", target_env = "gnu")) {
+            return Err(Failure::untested("the test resolver needs glibc"));
+        }
+        let folder = scratch()?;
+        compile_library(include_str!("resolver.c"), &folder.path().join("resolver.so"))?;
+        Ok(Self(folder))
+    }
+
+    /// From now on, a lookup takes this many seconds and returns these addresses.
+    pub(super) fn answer(&self, seconds: u32, addresses: &[IpAddr]) -> io::Result<()> {
+        let addresses: Vec<_> = addresses.iter().map(IpAddr::to_string).collect();
+        fs::write(self.0.path().join("answer"), format!("{seconds} {}", addresses.join(" ")))
+    }
+
+    /// Starts a client that uses this resolver, and the name in place of the IP address of `link`.
+    pub(super) async fn client(&self, test: &Test, link: SocketAddr) -> Result<Holder, Failure> {
+        let by_name = |text: &str| text.replace(&link.to_string(), &format!("{NAME}:{}", link.port()));
+        let url = by_name(&test.server().url(Some(link)));
+        if let Some(kubeconfig) = Url::parse(&url)?.option("kubeconfig") {
+            fs::write(kubeconfig, by_name(&fs::read_to_string(kubeconfig)?))?;
+        }
+        let environment = [
+            ("LD_PRELOAD", self.0.path().join("resolver.so")),
+            ("SUITE_RESOLVER", self.0.path().join("answer")),
+        ];
+        Holder::with_defaults(&url, &environment, test.history().clone()).await
+    }
+}
