@@ -2,17 +2,21 @@
 
 use std::{mem, os::fd::OwnedFd, time::Duration};
 
+use lock_core::__private::is_lookup_slow;
 use polylock::{
-    Locks, Options,
+    Error, ErrorKind, Locks, Options,
     backend::{Backend, Driver},
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::location::Location;
 use crate::output::exit::{self, Failure};
 
 /// How long the exit waits for unanswered releases, in addition to one request timeout.
 pub(crate) const LAST_RELEASES: Duration = Duration::from_secs(1);
+
+/// The pause between two attempts to connect.
+const PAUSE: Duration = Duration::from_millis(500);
 
 /// The locks, and what COMMAND needs to know about their backend.
 #[derive(Debug)]
@@ -53,7 +57,11 @@ impl Server {
             ));
         }
         let address = location.url.to_string().split('?').next().unwrap_or_default().to_owned();
-        let (backend, liveness) = open_with_retries(location, &options).await?;
+        let (backend, liveness) = tokio::select! {
+            opened = open_with_retries(location, &options) => opened?,
+            // Without a time to wait, the only attempt may take as long as its lookup.
+            failure = lookup_outlasts(options.retry_for), if !options.retry_for.is_zero() => return Err(failure),
+        };
         Ok(Self { locks: Locks::with_options(backend, options.locks)?, driver, liveness, address })
     }
 
@@ -63,6 +71,17 @@ impl Server {
             tracing::warn!(%name, "could not release the lock; it may stay taken until its lease ends");
         }
     }
+}
+
+/// Returns if a DNS lookup, which can take half a minute, keeps the user waiting for longer than `limit`.
+async fn lookup_outlasts(limit: Duration) -> Failure {
+    // Even with a very short limit, a lookup has as long as any other step of connecting.
+    sleep(limit.max(Duration::from_secs(2))).await;
+    while !is_lookup_slow() {
+        sleep(PAUSE).await;
+    }
+    let text = "the DNS lookup of the server did not finish in time; check the name servers of this machine";
+    Error::new(ErrorKind::Unavailable, text).into()
 }
 
 async fn open_with_retries(
@@ -83,7 +102,7 @@ async fn open_with_retries(
                     };
                     tracing::info!(error = failure.to_string(), "{problem}; trying again");
                 }
-                tokio::time::sleep(Duration::from_millis(500)).await;
+                sleep(PAUSE).await;
             }
             outcome => return outcome.map_err(|failure| failure.for_backend(location.driver)),
         }

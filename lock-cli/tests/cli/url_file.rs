@@ -2,7 +2,7 @@
 
 use std::{fs, process::Output};
 
-use crate::support::{Place, code, polylock, text};
+use crate::support::{Place, Process, Redis, code, polylock, text, until};
 
 /// `polylock key` shows which URL was read, and needs no server.
 fn key_with(place: &Place, contents: &[u8]) -> Output {
@@ -82,4 +82,32 @@ fn a_variable_loses_its_quotes_and_the_white_space_around_it() {
     assert!(text(&output.stderr).contains("write %0D%0A in its place"), "{output:?}");
     assert_eq!(text(&key("file:///a%0D%0A").stdout), "/a\r\n/n.lock\n");
     assert!(text(&key("file:///a\rb").stderr).contains("control character"));
+}
+
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn a_running_job_follows_a_new_password_in_the_file_but_not_a_new_database() {
+    let (place, redis) = (Place::new(), Redis::start());
+    let rotate = |password: &str, database: u8| {
+        let url = redis.url().replace("//", &format!("//app:{password}@"));
+        fs::write(place.path("url"), format!("{url}/{database}")).unwrap();
+        redis.ask(&format!("ACL SETUSER app on resetpass >{password} ~* &* +@all"));
+        redis.ask("CLIENT KILL USER app");
+    };
+    let keeps_running = || {
+        let before = place.read("runs").len();
+        until("the job runs twice more", || place.read("runs").len() >= before + 2);
+    };
+    rotate("s3cr3t-1", 1);
+    let arguments =
+        ["run", "n", "--url-file=url", "--schedule=* * * * * *", "--repeat", "--", "sh", "-c", "echo >>runs"];
+    let job = Process::start(polylock().args(arguments).current_dir(place.path("")));
+    keeps_running();
+    rotate("s3cr3t-2", 1);
+    keeps_running();
+    rotate("s3cr3t-2", 2);
+    job.says("a restart is needed");
+    keeps_running();
+    assert!(!redis.ask("INFO keyspace").contains("db2:"));
+    assert!(!job.errors().contains("s3cr3t"), "{}", job.errors());
 }

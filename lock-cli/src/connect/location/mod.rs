@@ -14,9 +14,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use lock_core::__private::follow_url_file;
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use polylock::{
-    Name, Options,
+    Error, Name, Options,
     backend::{Backend, Driver, Url, driver_for},
 };
 
@@ -112,15 +113,18 @@ impl Location {
     fn in_file(path: &Path, named_by: Option<&str>) -> Result<Self, Failure> {
         let (url, line) = url_file::read(path)?;
         let named_by = named_by.map(|source| format!(" ({source})")).unwrap_or_default();
-        Self::parse(&url, Some(format!("{}, line {line}{named_by}", path.display())))
+        let mut location = Self::parse(&url, Some(format!("{}, line {line}{named_by}", path.display())))?;
+        // A pipe can be read only once.
+        if path.is_file() {
+            location.url = follow_url_file(location.url, path, read_again);
+        }
+        Ok(location)
     }
 
     pub(crate) fn parse(text: &str, found_in: Option<String>) -> Result<Self, Failure> {
         let origin = found_in.as_deref().unwrap_or("no configuration: this machine only");
-        // `docker --env-file` keeps quotes. A URL that is valid with them keeps them, because other clients may lock
-        // there.
-        let valid = validate(text).or_else(|_| validate(url_file::unquoted(text)));
-        let (driver, url, options) = valid.map_err(|error| Failure::from(error).after(origin))?;
+        let (driver, url, options) =
+            validate_despite_quotes(text).map_err(|error| Failure::from(error).after(origin))?;
         if url.masked().to_string().contains(char::is_control) {
             tracing::warn!(target: "polylock::url", "the URL in {origin} has a control character, such as a carriage return");
         }
@@ -135,6 +139,19 @@ impl Location {
         tracing::info!(%url, found_in = origin, "using the locks of");
         Ok(Self { driver, url, options, found_in })
     }
+}
+
+/// Reads the URL file of a running client. The parser's errors are not passed on, because in a half-written URL the
+/// password can look like a server.
+fn read_again(path: &Path) -> polylock::Result<Url> {
+    let (text, _) = url_file::read(path).map_err(|failure| Error::invalid_input(failure.to_string()))?;
+    let url = validate_despite_quotes(&text).map(|(_, url, _)| url);
+    url.map_err(|_| Error::invalid_input(format!("the URL in {} is not valid", path.display())))
+}
+
+/// `docker --env-file` keeps quotes. A URL that is valid with them keeps them, because other clients may lock there.
+fn validate_despite_quotes(text: &str) -> polylock::Result<(&'static Driver, Url, Options)> {
+    validate(text).or_else(|_| validate(url_file::unquoted(text)))
 }
 
 /// Finds the mistakes of a URL that need no server, while it is known where the URL came from.
@@ -164,10 +181,14 @@ pub(crate) fn withheld() -> Option<&'static str> {
     env::var_os(URL).filter(|url| url.to_str().is_none_or(has_secret)).map(|_| WITHHELD)
 }
 
-/// Whether the URL has a user or a password, before its host or in an option.
+/// Returns `true` if the URL may have a password, before its host or in an option.
+///
+/// A single word before the host is known to be a user name only for the SQL servers. For Redis, it is a password.
 fn has_secret(url: &str) -> bool {
     let Ok(parsed) = Url::parse(url) else { return true };
-    parsed.rest().contains('@') || parsed.masked().to_string().contains("=***")
+    let is_sql = matches!(parsed.scheme(), "postgres" | "postgresql" | "mysql" | "mariadb");
+    let login = parsed.rest().rsplit_once('@').map(|(login, _)| login);
+    login.is_some_and(|login| !is_sql || login.contains(':')) || parsed.masked().to_string().contains("=***")
 }
 
 /// The URL in a file.
@@ -222,10 +243,14 @@ mod tests {
     }
 
     #[test]
-    fn users_and_passwords_are_secrets_and_other_options_are_not() {
-        for open in
-            ["redis://h:1/2?ttl=10s&prefix=a%40b", "file:///var/lib/locks", "redis://h?password_file=/f"]
-        {
+    fn possible_passwords_are_secrets_and_sql_users_and_other_options_are_not() {
+        for open in [
+            "redis://h:1/2?ttl=10s&prefix=a%40b",
+            "file:///var/lib/locks",
+            "redis://h?password_file=/f",
+            "postgres://app@h:5432/a",
+            "mysql://app@h/a",
+        ] {
             assert!(!has_secret(open), "{open}");
         }
         for secret in [
@@ -233,6 +258,9 @@ mod tests {
             "redis://user@h?ttl=10s",
             "redis://:p?w@h",
             "postgres://h/a?password=pw",
+            "postgres://app:pw@h/a",
+            "mysql://app@cloud:p/w@h/a",
+            "postgres://app@h/a?password=pw",
             "no url",
         ] {
             assert!(has_secret(secret), "{secret}");
