@@ -1,6 +1,7 @@
 //! Code that polylock's own crates share. It is not public API, and can change in any release.
 
-use crate::Error;
+use std::{ops::Range, time::SystemTime};
+
 pub use crate::backend::{
     config::url::follow_url_file,
     network::{
@@ -12,9 +13,40 @@ pub use crate::backend::{
     },
 };
 pub use crate::recipes::jobs::stored::job_index::{JobList, job_list};
+use crate::{
+    Error, Lock, Result,
+    recipes::{History, Outcome, Run},
+};
 
 /// Returns `true` if the error is transient, or is a refused login of a client that has worked before.
 #[must_use]
 pub fn is_worth_retrying(error: &Error) -> bool {
     error.is_worth_retrying()
+}
+
+/// Returns a job's history, and the span whose scheduled times should all have a run, if that is known.
+///
+/// The span begins when the job got its schedule, or when its last pause ended. It ends at the first scheduled time
+/// that no process has started or passed over yet.
+///
+/// # Errors
+///
+/// Returns the same errors as [`Lock::history`].
+pub async fn history_and_past_times(job: &Lock) -> Result<(History, Option<Range<SystemTime>>)> {
+    job.history_and_past_times().await
+}
+
+/// Returns `true` if the run shows as done only because it was [detached](crate::recipes::Job::detach).
+#[must_use]
+pub fn lacks_result(run: &Run) -> bool {
+    // The completions of early releases have no duration either, but they also have no token.
+    run.outcome == Outcome::Done && run.took.is_none() && run.token != 0
+}
+
+/// Returns the last scheduled time before this time.
+#[cfg(feature = "schedule")]
+#[must_use]
+pub fn time_before(schedule: &crate::recipes::Schedule, time: SystemTime) -> Option<SystemTime> {
+    let earlier = time.checked_sub(std::time::Duration::from_millis(1))?;
+    schedule.containing(earlier.into()).ok()?.start().filter(|start| *start < time)
 }

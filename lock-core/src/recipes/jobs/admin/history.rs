@@ -1,4 +1,4 @@
-use std::time::SystemTime;
+use std::{ops::Range, time::SystemTime};
 
 use crate::{
     Error, Lock, Result,
@@ -96,6 +96,11 @@ impl Lock {
     ///
     /// Dropping the future has no effect.
     pub async fn history(&self) -> Result<History> {
+        Ok(self.history_and_past_times().await?.0)
+    }
+
+    /// See [`crate::__private::history_and_past_times`].
+    pub(crate) async fn history_and_past_times(&self) -> Result<(History, Option<Range<SystemTime>>)> {
         let in_context = |error: Error| error.during("reading the history of", self.name());
         // In this order, a run that ends in between shows as done.
         let record = self.read_record_of(Journal::KEY).await?;
@@ -111,6 +116,7 @@ impl Lock {
         let now = now(&self.engine.requests);
         // Most locks are no jobs, and need no third request.
         let pause = if journal == Journal::default() { None } else { self.read_pause().await? };
+        let past_times = past_times(&journal, pause.as_ref().map(|record| &record.pause));
         let pause = pause.and_then(|record| record.at(now));
         let (next, retry_at) = next(&journal, now.system_time());
         // Without retries, each replica has had its turn.
@@ -124,7 +130,7 @@ impl Lock {
             if let Some(Next::At(at)) = next { at } else { retry_at.unwrap_or_else(|| now.system_time()) };
         let is_stopped = pause.as_ref().is_some_and(|pause| pause.until.is_none_or(|until| next_at < until));
         let schedule = journal.present_rule().map(String::from);
-        Ok(History {
+        let history = History {
             ignores_pauses: !journal.runs.is_empty() && !journal.obeys_pauses,
             time_zone: journal.time_zone.or(progress.time_zone).filter(|_| schedule.is_some()),
             schedule,
@@ -135,8 +141,16 @@ impl Lock {
             retry_at: retry_at.filter(|_| !is_stopped),
             attempt_of_new_replica: attempt_of_new_replica.filter(|_| pause.is_none()),
             pause,
-        })
+        };
+        Ok((history, past_times))
     }
+}
+
+/// `last_pause` may be over.
+fn past_times(journal: &Journal, last_pause: Option<&Pause>) -> Option<Range<SystemTime>> {
+    let scheduled = journal.introduced.as_ref().map(|(since, _)| *since).or(journal.since)?.system_time();
+    let resumed = last_pause.map_or(Some(scheduled), |pause| pause.until)?;
+    Some(scheduled.max(resumed)..journal.next_slot?.system_time())
 }
 
 /// Also returns the time of a retry.
