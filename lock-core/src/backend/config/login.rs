@@ -87,7 +87,7 @@ impl Login {
             self.connect_timeout = timeout;
             self.default_connect_timeout = None;
         }
-        self.url_file.clone_from(&url.file);
+        self.url_file = url.file.clone().or(self.url_file);
         Ok(self)
     }
 
