@@ -55,6 +55,7 @@ impl Connector {
     /// Dropping the future has no effect.
     pub async fn trusting(mode: TlsMode, authorities: Option<Vec<CertificateDer<'static>>>) -> Result<Self> {
         // The provider is explicit, so the default that the application may have installed does not matter.
+        #[allow(deprecated, reason = "rustls prefers aws-lc-rs, but polylock uses ring")]
         let provider = Arc::new(ring::default_provider());
         #[cfg(feature = "p521")]
         let algorithms = crate::p521::algorithms();

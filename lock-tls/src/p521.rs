@@ -21,6 +21,7 @@ pub(crate) fn algorithms() -> WebPkiSupportedAlgorithms {
 }
 
 fn of_ring() -> WebPkiSupportedAlgorithms {
+    #[allow(deprecated, reason = "rustls prefers aws-lc-rs, but polylock uses ring")]
     ring::default_provider().signature_verification_algorithms
 }
 

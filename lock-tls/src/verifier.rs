@@ -226,6 +226,7 @@ mod tests {
         let stranger = Certificates::with_authority_p256().unwrap();
         let load = |file: String| CertificateDer::from_pem_file(file).unwrap();
         let own = |name: &str| load(files.file(&format!("{name}.pem")));
+        #[allow(deprecated, reason = "rustls prefers aws-lc-rs, but polylock uses ring")]
         let algorithms = crypto::ring::default_provider().signature_verification_algorithms;
         let verify = |verifier: Verifier, server: &str, host: &str, days: u64| {
             let now = Duration::from_secs(UnixTime::now().as_secs() + days * 86_400);

@@ -20,5 +20,6 @@ pub(crate) async fn describe(target: &Target, durability: &str) -> Result<result
 #[cfg(any(feature = "kubernetes", feature = "s3"))]
 pub(super) fn choose_cryptography() {
     // An error means that the program has chosen one.
+    #[allow(deprecated, reason = "rustls prefers aws-lc-rs, but polylock uses ring")]
     let _ = rustls::crypto::ring::default_provider().install_default();
 }
