@@ -10,6 +10,7 @@ pub use crate::backend::{
         last_valid::LastValid,
         logins::Logins,
         lookup::{is_lookup_slow, resolve},
+        members::{Member, Members, Search},
     },
 };
 pub use crate::recipes::jobs::stored::job_index::{JobList, job_list};

@@ -19,3 +19,4 @@ pub(crate) mod dial;
 pub(crate) mod last_valid;
 pub(crate) mod logins;
 pub(crate) mod lookup;
+pub(crate) mod members;
