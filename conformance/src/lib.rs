@@ -33,6 +33,8 @@ pub mod servers;
 mod soak;
 mod suite;
 pub mod support;
+#[doc(hidden)]
+pub mod switch;
 mod test;
 
 use std::process::ExitCode;
