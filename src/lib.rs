@@ -118,8 +118,6 @@ mod deprecated;
 
 #[doc(hidden)]
 pub use deprecated::*;
-#[doc(hidden)]
-pub use lock_core::__private;
 use lock_core::memory::Memory;
 pub use lock_core::{
     Ended, Error, ErrorKind, FencingToken, Guard, Lock, Locks, Loss, Name, Options, Result, events,
