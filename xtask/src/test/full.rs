@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use super::{
     features, install,
     job::{self, Tests},
-    platforms, releases, runner,
+    platforms, releases, runner, versions,
 };
 use crate::{
     package, programs,
@@ -36,6 +36,10 @@ pub(crate) enum Part {
     Packages,
     /// installing from git, from the packages and from a .deb
     Install,
+    /// the oldest Rust
+    Oldest,
+    /// the newest dependencies
+    Newest,
     /// macOS, Windows and ARM
     Platforms,
     /// the alert rules
@@ -96,6 +100,8 @@ impl Part {
             Self::Features => features::check(),
             Self::Packages => package::package(),
             Self::Install => install::check(),
+            Self::Oldest => versions::oldest_compiler(),
+            Self::Newest => versions::newest_dependencies(backends),
             Self::Platforms => platforms::check(count),
             Self::Alerts => {
                 servers::install_program("promtool", "prometheus")?;

@@ -141,7 +141,7 @@ impl Install {
 }
 
 /// Makes a repository of the files as they are now, committed or not, and returns its URL.
-fn commit_tree(folder: &Path) -> Result<String> {
+pub(super) fn commit_tree(folder: &Path) -> Result<String> {
     workspace::copy_tree(folder)?;
     for arguments in ["init --initial-branch main", "add --all", "commit --message files"] {
         let mut git = Command::new("git");

@@ -11,6 +11,7 @@ mod python;
 mod python_features;
 mod releases;
 mod runner;
+mod versions;
 
 use std::thread;
 
