@@ -169,6 +169,7 @@ class Locks:
         wait: Duration | None = None,
         ttl: Duration | None = None,
         max_hold: Duration | None = None,
+        listed: bool = True,
     ) -> Once:
         """Returns a job that only one of your workers runs. Use it as a decorator or a context manager.
 
@@ -185,9 +186,12 @@ class Locks:
             wait: How long to wait for another worker's run before raising `Busy`. Default: no limit.
             ttl: Overrides the `ttl` of `connect`.
             max_hold: Overrides the `max_hold` of `connect`.
+            listed: Pass `False` if every order or user has its own job name. The call then never reads or
+                waits for the shared list of jobs. `polylock jobs` and `polylock copy` find such a job only
+                if you name it.
         """
         options: dict[str, Any] = {"per": per, "schedule": schedule, "key": key, "time_zone": time_zone}
-        options |= {"attempts": attempts, "retry_after": retry_after}
+        options |= {"attempts": attempts, "retry_after": retry_after, "listed": listed}
         return Once(
             self._server, lambda name: _native.Lock(self._native, name, ttl, wait, max_hold), name, options
         )

@@ -51,6 +51,10 @@ pub(crate) fn duration(argument: &str, value: Argument<'_, '_>) -> PyResult<Dura
     duration.ok_or_else(|| invalid(argument)("expected a duration between 0 and 100 years"))
 }
 
+pub(crate) fn flag(argument: &str, value: Argument<'_, '_>) -> PyResult<bool> {
+    value.extract().map_err(|_| wrong_type(argument, "a bool", value))
+}
+
 /// Reads a number between 1 and `most`.
 pub(crate) fn count(argument: &str, value: Argument<'_, '_>, most: u32) -> PyResult<u32> {
     if !is_int(value) {

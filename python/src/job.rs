@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use crate::{
-    arguments::{Argument, count, duration, invalid, option, text},
+    arguments::{Argument, count, duration, flag, invalid, option, text},
     call::Call,
     errors::{Failure, Result},
     guard::Guard,
@@ -26,6 +26,7 @@ use crate::{
 #[pyclass(frozen)]
 pub(crate) struct Job {
     pub(crate) rule: Rule,
+    pub(crate) is_listed: bool,
     is_stopped: AtomicBool,
     stopped: PerProcess<CancellationToken>,
 }
@@ -70,7 +71,8 @@ impl Job {
             (Rule::Times(times), Some(delay)) => Rule::Times(times.with_retry_after(delay)),
             (Rule::Key(slot), Some(delay)) => Rule::Key(slot.with_retry_after(delay)),
         };
-        Ok(Self { rule, is_stopped: AtomicBool::new(false), stopped: PerProcess::new() })
+        let is_listed = flag("listed", &options.get_item("listed")?)?;
+        Ok(Self { rule, is_listed, is_stopped: AtomicBool::new(false), stopped: PerProcess::new() })
     }
 
     /// The call returns a [`Guard`] if this process must do the job, and otherwise `None`.
@@ -113,10 +115,11 @@ impl Job {
 
 impl Job {
     fn slot(&self) -> Result<Slot> {
-        Ok(match &self.rule {
+        let slot = match &self.rule {
             Rule::Times(schedule) => schedule.slot()?,
             Rule::Key(slot) => slot.clone(),
-        })
+        };
+        Ok(if self.is_listed { slot } else { slot.unlisted() })
     }
 
     /// Returns the token that `stop` cancels.

@@ -48,6 +48,9 @@ impl Ticker {
                 "a job with a `key` cannot be repeated; it needs `per` or `schedule`",
             ));
         };
+        if !job.get().is_listed {
+            return Err(PyTypeError::new_err("a job with `listed=False` cannot be repeated"));
+        }
         Ok(Self { schedule: schedule.clone(), job, lock, state: PerProcess::new() })
     }
 

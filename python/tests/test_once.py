@@ -135,3 +135,23 @@ def test_repeat_async_ends_with_its_task(locks: polylock.Locks, server: Server, 
 
     asyncio.run(main())
     assert server.outcomes(name) == ["interrupted"] and server.holders(name) == []
+
+
+@pytest.mark.parametrize("rule", [{"key": "v1"}, {"schedule": far_from_now()}], ids=["key", "schedule"])
+def test_an_unlisted_job_runs_once_for_each_name(locks: polylock.Locks, name: str, rule: dict) -> None:
+    @locks.once(name + "/{user}", listed=False, **rule)
+    def welcome(user: int) -> int:
+        return user
+
+    assert [welcome(1), welcome(2), welcome(1)] == [1, 2, None]
+    with locks.once(name, **rule):
+        pass
+    assert [job for job in locks.jobs() if job.startswith(name)] == [name]
+
+
+def test_mistakes_with_listed_are_refused() -> None:
+    locks = polylock.connect("memory:")
+    with pytest.raises(TypeError, match="`listed` must be a bool"):
+        locks.once("report", per="1h", listed="no")
+    with pytest.raises(TypeError, match="cannot be repeated"):
+        locks.once("report", per="1h", listed=False).repeat(lambda: None)
