@@ -2,11 +2,11 @@
 //!
 //! The arguments are the SQL files that create the function `polylock.fence`.
 
-use std::{env, error::Error, fs, process::ExitCode};
+use std::{env, error::Error, fs};
 
 use lock_conformance::{
     Server,
-    servers::{self, Postgres, Redis},
+    servers::{Postgres, Redis},
 };
 use polylock::Guard;
 use tokio_postgres::{Client, NoTls, error::SqlState};
@@ -17,13 +17,10 @@ async fn fence(guard: &Guard, tx: &tokio_postgres::Transaction<'_>) -> Result<()
     Ok(())
 }
 
-fn main() -> Result<ExitCode, Box<dyn Error>> {
-    if let Some(code) = servers::reexecuted() {
-        return Ok(code);
-    }
+fn main() -> Result<(), Box<dyn Error>> {
     check(&Redis::start(&[])?, &Postgres::start(&[])?)?;
     println!("took a lock on Redis, and fenced with tokio-postgres");
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 #[tokio::main]

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Packages that depend on each other are taken from this workspace, as if they were published already.
-const PACKAGE: &str = "package --workspace --exclude xtask --exclude polylock-python --exclude polylock-simulation --all-features --allow-dirty";
+const PACKAGE: &str = "package --workspace --exclude xtask --exclude polylock-manual --exclude polylock-python --exclude polylock-simulation --all-features --allow-dirty";
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 

@@ -1,0 +1,42 @@
+//! Compiles the Rust examples of the manual with only the dependencies that its readers have.
+
+#[cfg(test)]
+mod transactions;
+
+#[cfg(doctest)]
+mod pages {
+    #[doc = include_str!("../../README.md")]
+    mod readme {}
+    #[doc = include_str!("../../docs/choosing.md")]
+    mod choosing {}
+    #[doc = include_str!("../../docs/conformance.md")]
+    mod conformance {}
+    #[doc = include_str!("../../docs/fencing.md")]
+    mod fencing {}
+    #[doc = include_str!("../../docs/jobs.md")]
+    mod jobs {}
+    #[doc = include_str!("../../docs/library.md")]
+    mod library {}
+    #[doc = include_str!("../../docs/testing.md")]
+    mod testing {}
+    #[doc = include_str!("../../docs/transactions.md")]
+    mod transactions {}
+    #[doc = include_str!("../../lock-etcd/README.md")]
+    mod etcd {}
+    #[doc = include_str!("../../lock-file/README.md")]
+    mod file {}
+    #[doc = include_str!("../../lock-kubernetes/README.md")]
+    mod kubernetes {}
+    #[doc = include_str!("../../lock-memcached/README.md")]
+    mod memcached {}
+    #[doc = include_str!("../../lock-mysql/README.md")]
+    mod mysql {}
+    #[doc = include_str!("../../lock-postgres/README.md")]
+    mod postgres {}
+    #[doc = include_str!("../../lock-redis/README.md")]
+    mod redis {}
+    #[doc = include_str!("../../lock-s3/README.md")]
+    mod s3 {}
+    #[doc = include_str!("../../lock-zookeeper/README.md")]
+    mod zookeeper {}
+}
