@@ -51,6 +51,11 @@ async fn copy_all(what: &args::Copy, from: &Locks, to: &Locks) -> Result<u8, Fai
     let mut names = what.names.iter().map(Name::new).collect::<Result<BTreeSet<_>, _>>()?;
     if from.guarantees().records {
         names.extend(from.jobs().await?);
+        // Unlisted jobs leave no shared trace on the server, so we cannot tell whether there are any.
+        exit::complain(
+            "if your programs run unlisted jobs (`Slot::unlisted` or `listed=False`), pass their names too; a job that \
+             is neither listed nor named is not copied, and would run again on the new server",
+        );
     }
     if names.is_empty() {
         exit::complain("the source has no jobs; to copy the tokens of other locks, name them");

@@ -1,5 +1,7 @@
 //! `polylock copy` between Redis servers, databases and prefixes.
 
+use polylock::{blocking::Once, recipes::Slot};
+
 use crate::support::{Redis, code, polylock, text};
 
 /// Starts a job, and returns `true` if its command ran.
@@ -71,4 +73,20 @@ async fn a_repeated_copy_updates_a_record_unless_the_target_has_changed_it() {
     assert_eq!(copy(&from, &to), 69);
     assert_eq!(target.read_record().await.unwrap().unwrap().value, b"line 9500");
     assert!(!runs(&to, "report"));
+}
+
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn an_unlisted_job_is_warned_about_and_is_copied_if_it_is_named() {
+    let servers = [Redis::start(), Redis::start()];
+    let [from, to] = servers.each_ref().map(|server| format!("{}?request_timeout=30s", server.url()));
+    let locks = polylock::blocking::connect(&from).unwrap();
+    for name in ["orders/1", "orders/2"] {
+        let once = locks.lock(name).unwrap().once(&Slot::key("v1").unwrap().unlisted()).unwrap();
+        let Once::Due(job) = once else { panic!("{once:?}") };
+        job.complete().unwrap();
+    }
+    let output = polylock().args(["copy", "--from", &from, "--to", &to, "orders/1"]).output().unwrap();
+    assert!(output.status.success() && text(&output.stderr).contains("would run again"), "{output:?}");
+    assert_eq!([runs(&to, "orders/1"), runs(&to, "orders/2")], [false, true]);
 }
