@@ -122,8 +122,7 @@ fn unknown(scheme: &str) -> Error {
     if scheme == "withheld" {
         return Error::invalid_input(
             "`polylock run` or `polylock cron` has withheld POLYLOCK_URL from this program, because the URL may contain \
-             a password. Pass the URL to the program in another variable or in a file, or replace its password with the \
-             option `password_file`",
+             a password. Pass the URL to the program in another variable or in a file",
         );
     }
     let compiled: Vec<_> = available()
