@@ -71,7 +71,10 @@ fn sets_and_scopes_are_free_when_their_last_guard_is_dropped() {
     let locks = open();
     let guards = locks.lock_all(["b", "a"]).unwrap().acquire().unwrap();
     assert_eq!(held(&locks), ["a", "b"]);
+    let set = locks.lock_all(["b", "c"]).unwrap().with_ttl(HOUR).unwrap();
+    assert!(set.try_acquire().unwrap().is_none());
     drop(guards);
+    assert!(set.try_acquire().unwrap().unwrap().guards()[1].ttl() > HOUR / 2);
     assert!(held(&locks).is_empty());
 
     let scope = locks.scope();
