@@ -47,7 +47,12 @@ impl UrlFile {
 }
 
 fn without_credentials(url: &Url) -> (&str, &str, Vec<(&str, &str)>) {
-    let location = url.rest.strip_prefix("//").map_or(&*url.rest, |rest| split_login(rest).1);
+    let location = match url.rest.strip_prefix("//") {
+        // A secret key such as `1/abc` would look like a port and a path.
+        Some(rest) if url.scheme == "s3" => rest.rsplit_once('@').map_or(rest, |(_, location)| location),
+        Some(rest) => split_login(rest).1,
+        None => &url.rest,
+    };
     let mut options: Vec<_> =
         url.options().filter(|(key, _)| !is_secret(key) && *key != "password_file").collect();
     options.sort_unstable();
