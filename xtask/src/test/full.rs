@@ -104,10 +104,12 @@ impl Part {
             Self::Newest => versions::newest_dependencies(backends),
             Self::Platforms => platforms::check(count),
             Self::Alerts => {
-                servers::install_program("promtool", "prometheus")?;
+                servers::install_program("prometheus", "prometheus")?;
+                servers::install_program("faketime", "faketime")?;
                 let mut promtool = Command::new("promtool");
                 promtool.current_dir(workspace::root());
-                run("alert rules", promtool.args(["test", "rules", "deploy/alerts.test.yaml"]))
+                run("alert rules", promtool.args(["test", "rules", "deploy/alerts.test.yaml"]))?;
+                runner::run(job::list(&programs::build()?, Tests::Alerts, &[])?, &Vec::new(), count)
             }
             Self::Deny => {
                 run("the sources of all dependencies", &mut cargo("fetch --locked"))?;

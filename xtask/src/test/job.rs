@@ -44,6 +44,7 @@ const DEMANDING: &[(&str, usize)] = &[
     // Each check races three clients as fast as the server answers.
     ("cli check::", PLACES / 4),
     ("check_passes_every_time", PLACES / 2),
+    ("cron::alerts::full::", 2),
     ("cron::load::full::", PLACES),
     ("conformance::full::", PLACES / 2),
     ("storm::", ONE_AT_A_TIME),
@@ -79,6 +80,8 @@ pub(super) enum Tests {
     Upgrades,
     /// The tests in `backups::full` of the command.
     Backups,
+    /// The tests in `cron::alerts::full` of the command. They need Prometheus.
+    Alerts,
 }
 
 pub(super) struct Job {
@@ -151,7 +154,7 @@ fn suites(program: &Program, tests: Tests) -> Result<Vec<Job>> {
             Tests::Usual => !server.only_in_full,
             Tests::Slow => server.only_in_full,
             Tests::FullTier => number == 0,
-            Tests::Upgrades | Tests::Backups => false,
+            Tests::Upgrades | Tests::Backups | Tests::Alerts => false,
         };
         if !is_wanted {
             continue;
@@ -197,6 +200,7 @@ fn kind(program: &Program, test: &str) -> Tests {
         (false, _) => Tests::Usual,
         (true, "upgrade") => Tests::Upgrades,
         (true, "cli") if is_in_module(test, "backups") => Tests::Backups,
+        (true, "cli") if is_in_module(test, "alerts") => Tests::Alerts,
         (true, _) => Tests::Slow,
     }
 }
