@@ -17,14 +17,14 @@ use lock_core::{
     backend::{Attempt, Claim, Grant, Moment, Release, Renewal},
 };
 use lock_sql::{Retries, Retry as _, RowRequests as _, is_shared, lease};
-use sqlx::{Row, mysql::MySqlQueryResult};
+use sqlx::{AssertSqlSafe, Either, Row, mysql::MySqlQueryResult};
 use tokio::time::timeout;
 use tracing::debug;
 
 use crate::{
     connection::{
         error::{Failure, read_only},
-        pool::{PooledConnection, prepare},
+        pool::{PooledConnection, or_put_back, prepare},
     },
     requests::{
         Requests, busy,
@@ -32,6 +32,7 @@ use crate::{
         pending_acquires::PendingAcquire,
         transaction::{Committed, Transaction, put_back_after},
     },
+    sql_text::{hex, with_literals},
     statements::Dialect,
 };
 
@@ -79,8 +80,8 @@ impl Requests {
             connection = prepare(connection, self.statements.acquire_text(claim)).await?;
             let (statements, ours) = (self.statements.clone(), claim.clone());
             let request = |mut connection: PooledConnection| async move {
-                let acquired = statements.acquire(&ours).execute(&mut *connection).await?;
-                Ok((connection, acquired))
+                let acquired = statements.acquire(&ours).execute(&mut *connection).await;
+                or_put_back(connection, acquired).await
             };
             let late =
                 |(connection, _): (PooledConnection, MySqlQueryResult)| async { connection.put_back() };
@@ -267,15 +268,23 @@ impl Requests {
             return Box::pin(self.release_shares(connection, claim)).await;
         }
         if !self.contended.contains(&claim.name) {
-            let query = sqlx::query(self.statements.release())
-                .bind(claim.name.as_str().as_bytes())
-                .bind(claim.owner.as_bytes().as_slice());
+            let text = self.statements.release();
+            let (name, owner) = (claim.name.as_str().as_bytes(), claim.owner.as_bytes().as_slice());
+            // Preparing first would keep the lock taken for another round trip, which is long while answers are late.
+            let query = if connection.inner().has_prepared(text) {
+                Either::Left(sqlx::query(AssertSqlSafe(text.clone())).bind(name).bind(owner))
+            } else {
+                Either::Right(sqlx::raw_sql(with_literals(text, &[&hex(name), &hex(owner)])))
+            };
             let request = |mut connection: PooledConnection| async move {
-                let released = query.execute(&mut *connection).await?;
-                Ok((connection, released))
+                let released = match query {
+                    Either::Left(prepared) => prepared.execute(&mut *connection).await,
+                    Either::Right(text) => text.execute(&mut *connection).await,
+                };
+                or_put_back(connection, released).await
             };
             let (contended, name) = (self.contended.clone(), claim.name.clone());
-            let late = |answer: sqlx::Result<(PooledConnection, MySqlQueryResult)>| async move {
+            let late = |answer: Result<(PooledConnection, MySqlQueryResult), Failure>| async move {
                 let Ok((connection, released)) = answer else { return };
                 if released.rows_affected() == 0 {
                     // The retry may also time out after one request, so it must start with the transaction.
@@ -286,7 +295,8 @@ impl Requests {
             let released;
             (connection, released) = connection.send(claim.lease, request, late).await?;
             if released.rows_affected() > 0 {
-                connection.put_back();
+                // This only makes the next release faster, so its error does not matter.
+                let _ = prepare(connection, text).await.map(PooledConnection::put_back);
                 return Ok(Release::Removed);
             }
         }

@@ -25,7 +25,7 @@ pub(crate) struct Connection {
     /// The session has this lock while it lives, so that another connection can end it and wait for its end.
     /// `None` if the server refuses such locks.
     pub(crate) lock: Option<SessionLock>,
-    /// The statements for acquiring a lock that the driver has prepared on this connection.
+    /// The statements for acquiring and releasing a lock that the driver has prepared on this connection.
     prepared: Mutex<Vec<Arc<str>>>,
 }
 

@@ -1,5 +1,6 @@
 use std::{sync::Arc, time::Duration};
 
+use lock_sql::{Class, round_trip_done};
 use sqlx::{AssertSqlSafe, Executor, SqlSafeStr, mysql::MySqlRow};
 
 use crate::connection::{connector::Connector, error::Failure};
@@ -15,35 +16,54 @@ pub(crate) type PooledConnection = lock_sql::PooledConnection<Connector>;
 ///
 /// The driver would prepare and execute it in one future, which goes on after its caller has given up. On a slow link,
 /// that would take the lock so late that the session is killed, and no connection would be left for the release.
-pub(crate) async fn prepare(connection: PooledConnection, text: &Arc<str>) -> sqlx::Result<PooledConnection> {
+pub(crate) async fn prepare(
+    connection: PooledConnection,
+    text: &Arc<str>,
+) -> Result<PooledConnection, Failure> {
     if connection.inner().has_prepared(text) {
         return Ok(connection);
     }
     let text = text.clone();
     let request = |mut connection: PooledConnection| async move {
-        (&mut *connection).prepare(AssertSqlSafe(text.clone()).into_sql_str()).await?;
+        let prepared = (&mut *connection).prepare(AssertSqlSafe(text.clone()).into_sql_str()).await;
+        let (connection, _) = or_put_back(connection, prepared).await?;
         connection.inner().set_prepared(text);
         Ok(connection)
     };
-    let late =
-        |prepared: sqlx::Result<PooledConnection>| async { drop(prepared.map(PooledConnection::put_back)) };
+    let late = |prepared: Result<PooledConnection, Failure>| async {
+        drop(prepared.map(PooledConnection::put_back))
+    };
     // Boxed, so that the future of an uncontended acquire stays small.
     Box::pin(connection.send(Duration::MAX, request, late)).await
 }
 
-/// Runs a read, and returns its rows with the connection. If a table is locked, the connection goes back to its pool,
-/// because the server may be too full for another one.
+/// Runs a read, and returns its rows with the connection.
 pub(crate) async fn read(
     mut connection: PooledConnection,
     text: AssertSqlSafe<String>,
 ) -> Result<(PooledConnection, Vec<MySqlRow>), Failure> {
-    match sqlx::raw_sql(text).fetch_all(&mut *connection).await.map_err(Failure::from) {
-        Ok(rows) => Ok((connection, rows)),
-        Err(failure) => {
-            if failure.is_contention() {
-                connection.put_back();
-            }
-            Err(failure)
+    let rows = sqlx::raw_sql(text).fetch_all(&mut *connection).await;
+    or_put_back(connection, rows).await
+}
+
+/// Returns an answer together with its connection.
+///
+/// If the request has failed because of another transaction or a missing table, the connection goes back to its pool,
+/// because the server may be too full for another one. After other errors, a new connection may find a new primary.
+pub(crate) async fn or_put_back<T: Send>(
+    mut connection: PooledConnection,
+    answer: Result<T, impl Into<Failure> + Send>,
+) -> Result<(PooledConnection, T), Failure> {
+    let failure: Failure = match answer {
+        Ok(answer) => return Ok((connection, answer)),
+        Err(error) => error.into(),
+    };
+    if failure.is_contention() || failure.class() == Class::MissingObject {
+        round_trip_done();
+        // An error ends only its statement, so the transaction may still have locked rows.
+        if connection.execute("ROLLBACK").await.is_ok() {
+            connection.put_back();
         }
     }
+    Err(failure)
 }

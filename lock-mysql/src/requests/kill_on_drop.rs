@@ -40,8 +40,10 @@ impl Requests {
         let kill = KillOnDrop::new(session, pending, self.background());
         let answered = kill.answered();
         let late = |answer: Result<T, Failure>| async move {
-            if let Ok(answer) = answer {
+            if !answer.as_ref().is_err_and(Failure::is_disconnect) {
                 answered.cancel();
+            }
+            if let Ok(answer) = answer {
                 late(answer).await;
             }
         };

@@ -12,7 +12,7 @@ use super::Requests;
 use crate::{
     connection::{
         error::{Failure, read_only},
-        pool::read,
+        pool::{or_put_back, read},
     },
     schema::damage::Damage,
     statements::layout::RECORDS,
@@ -45,8 +45,8 @@ impl RecordRequests for Requests {
 
     async fn write_record(&self, claim: &Claim, write: &RecordWrite) -> Result<Written, Failure> {
         let mut connection = self.checkout_for(&claim.name).await?;
-        let row =
-            sqlx::raw_sql(self.statements.write_record(claim, write)).fetch_one(&mut *connection).await?;
+        let row = sqlx::raw_sql(self.statements.write_record(claim, write)).fetch_one(&mut *connection).await;
+        let (connection, row) = or_put_back(connection, row).await?;
         connection.put_back();
         let (holds, written): (i64, i64) = (row.try_get_unchecked(0)?, row.try_get_unchecked(2)?);
         if holds == 0 {
@@ -71,8 +71,8 @@ impl RecordRequests for Requests {
 
     async fn raise_token(&self, name: &Name, floor: FencingToken) -> Result<(), Failure> {
         let mut connection = self.checkout_for(name).await?;
-        sqlx::raw_sql(self.statements.raise_token(name, floor)).execute(&mut *connection).await?;
-        connection.put_back();
+        let raised = sqlx::raw_sql(self.statements.raise_token(name, floor)).execute(&mut *connection).await;
+        or_put_back(connection, raised).await?.0.put_back();
         Ok(())
     }
 }

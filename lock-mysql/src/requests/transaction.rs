@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use crate::{
     connection::{
         error::{Failure, unexpected_answer},
-        pool::PooledConnection,
+        pool::{PooledConnection, or_put_back},
         session_lock::SessionLock,
     },
     sql_text::{hex, with_literals},
@@ -86,7 +86,10 @@ impl Transaction {
             First::Right((ended, row)) => (row.await, Box::pin(ready(ended)) as Notified),
         };
         // The sender is never dropped before it has sent something.
-        Ok(Committed { row: row.map_err(|_| unexpected_answer())??, notified })
+        match row.map_err(|_| unexpected_answer())? {
+            Ok(row) => Ok(Committed { row, notified }),
+            Err(failure) => Ok(or_put_back(notified.await.0, Err::<_, Failure>(failure)).await?.1),
+        }
     }
 
     fn send<'a>(&'a self, connection: &'a mut MySqlConnection) -> Answers<'a> {

@@ -166,8 +166,8 @@ impl Statements {
     }
 
     /// Parameters: name, owner.
-    pub(crate) fn release(&self) -> AssertSqlSafe<Arc<str>> {
-        AssertSqlSafe(self.release.clone())
+    pub(crate) fn release(&self) -> &Arc<str> {
+        &self.release
     }
 
     /// The text that acquires the lock or, if the claim [waits](Claim::queue), enters the queue.

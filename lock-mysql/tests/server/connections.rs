@@ -1,11 +1,12 @@
 //! Connections: when they are opened, kept and closed.
 
+use lock_conformance::relay::Relay;
 use lock_core::backend::{Backend, Renewal};
 use lock_mysql::MysqlBackend;
 
 use crate::{
     late_answers::LateRelay,
-    support::{Kind, Server, TIMEOUT, claim, held, subscribed, until, until_answered},
+    support::{Kind, Server, TIMEOUT, claim, connect, held, lasting, subscribed, until, until_answered},
 };
 
 on_both!(a_holder_renews_although_no_connection_is_left);
@@ -60,4 +61,19 @@ async fn a_release_follows_a_late_answer_on_its_connection(kind: Kind) {
     backend.release(&first).await.unwrap();
     let is_held = || server.sql("SELECT COUNT(owner) FROM polylock").trim() == "1";
     relay.a_release_follows_a_late_answer(&backend, &ours, is_held).await;
+}
+
+on_both!(the_first_release_on_a_connection_needs_no_answer);
+async fn the_first_release_on_a_connection_needs_no_answer(kind: Kind) {
+    let server = Server::start(kind, &[]);
+    let relay = Relay::to(format!("127.0.0.1:{}", server.port)).await;
+    let url = format!("mysql://locks:s3cr3t@{}/app?tls=off&connect_timeout=30", relay.address);
+    let (backend, ours) = (connect(&url).await.unwrap(), lasting("a"));
+    held(&backend, &ours).await;
+    relay.hold_answers(true);
+    let is_free = || server.sql("SELECT COUNT(owner) FROM polylock").trim() == "0";
+    tokio::select! {
+        answer = backend.release(&ours) => panic!("{answer:?}"),
+        () = until("the lock is free", is_free) => {}
+    }
 }

@@ -1,10 +1,11 @@
 //! What a client costs a server that it shares with an application.
 
+use lock_core::backend::Backend;
 use lock_mysql::MysqlBackend;
 
 use crate::{
     fleet::{self, Firewall},
-    support::{Kind, Server, TIMEOUT},
+    support::{Kind, Server, TIMEOUT, held, lasting, until_answered},
 };
 
 async fn connect(server: &Server, port: u16) -> MysqlBackend {
@@ -55,14 +56,32 @@ async fn without_room_for_a_listener_waiting_claims_only_read_until_their_turn(k
     let server = &Server::start(kind, &[]);
     limit_connections(server, 2);
     let queue = || server.sql("SELECT deadline FROM polylock_queue");
-    fleet::polling_claims_only_read_until_their_turn(connect(server, server.port).await, queue).await;
+    let backend = connect(server, server.port).await;
+    // From now on, the client cannot even replace a connection that it closes.
+    limit_connections(server, 1);
+    fleet::polling_claims_only_read_until_their_turn(backend, queue).await;
+}
+
+on_both!(a_missing_table_or_a_locked_row_costs_no_connection);
+async fn a_missing_table_or_a_locked_row_costs_no_connection(kind: Kind) {
+    let server = &Server::start(kind, &[]);
+    limit_connections(server, 2);
+    let (backend, ours) = (connect(server, server.port).await, lasting("a"));
+    limit_connections(server, 1);
+    held(&backend, &ours).await;
+    server.sql("DROP TABLE IF EXISTS polylock_record");
+    assert!(backend.read_record(&ours.name, "").await.unwrap().is_none());
+    let row_lock = server.lock_row("a").await;
+    backend.release(&ours).await.unwrap_err();
+    row_lock.release();
+    until_answered(|| backend.release(&ours)).await;
 }
 
 mod full {
     use std::{collections::HashSet, time::Duration};
 
     use super::*;
-    use crate::support::{claim, held, lasting, subscribed, until};
+    use crate::support::{claim, subscribed, until};
 
     on_both!(
         #[ignore = "slow: run `cargo xtask test --full`"]
