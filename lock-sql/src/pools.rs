@@ -67,6 +67,8 @@ impl<C: Connector> Pools<C> {
     /// Those of [`Pool::ready`].
     pub async fn ready(&self) -> Result<()> {
         self.here().ready().await?;
+        // Each pool may have to replace a dead connection, so each gets a timeout of its own.
+        lock_core::backend::round_trip_done();
         self.background().ready().await
     }
 

@@ -20,8 +20,12 @@ use super::{
 };
 use crate::{round_trips::round_trip_done, runtime_shut_down};
 
-/// See [`Pool::patience`].
-const MIN_PATIENCE: Duration = Duration::from_millis(500);
+/// How long a request waits for a connection that is in use after the server has refused a new one.
+const RETURN_PATIENCE: Duration = Duration::from_millis(500);
+
+/// How much longer than the last test the test of an idle connection may take before the request opens a new one. The
+/// test goes on meanwhile. This must leave time for a login within the request's timeout.
+const TEST_PATIENCE: Duration = Duration::from_millis(150);
 
 /// A connection, and the token that counts it as in use.
 type InUse<C> = (<C as Connector>::Connection, TaskTrackerToken);
@@ -102,7 +106,7 @@ impl<C: Connector> Pool<C> {
             if now.saturating_since(since) < TEST_AFTER_IDLE {
                 return Some(connection);
             }
-            match timeout(self.patience(), self.test_in_background(connection)).await {
+            match timeout(self.patience(TEST_PATIENCE), self.test_in_background(connection)).await {
                 Ok(Ok(true)) => round_trip_done(),
                 Ok(_) => {}
                 Err(_) => self.close_idle_unless_answered(now),
@@ -111,10 +115,9 @@ impl<C: Connector> Pool<C> {
         None
     }
 
-    /// How long a request waits for an open connection that may be dead: either for the result of its test, or for its
-    /// return after the server has refused a new one.
-    fn patience(&self) -> Duration {
-        (MIN_PATIENCE + self.state.lock().round_trip).min(self.connector.timeout())
+    /// How long a request waits for an open connection that may be dead.
+    fn patience(&self, least: Duration) -> Duration {
+        (least + self.state.lock().round_trip).min(self.connector.timeout())
     }
 
     /// Opens a connection. If that fails, as on a full server, waits briefly for a connection that is in use.
@@ -128,8 +131,11 @@ impl<C: Connector> Pool<C> {
             outcome => return Ok((outcome?, token)),
         };
         drop(token);
-        let returned =
-            timeout(self.patience(), self.next_returned_if_any()).await.ok().flatten().ok_or(error)?;
+        let returned = timeout(self.patience(RETURN_PATIENCE), self.next_returned_if_any())
+            .await
+            .ok()
+            .flatten()
+            .ok_or(error)?;
         self.growth.pause();
         Ok((returned, self.in_use.token()))
     }

@@ -8,7 +8,7 @@ use tokio::{task::JoinSet, time::sleep};
 
 use super::*;
 
-/// Counts the attempts to connect, and refuses those beyond its limit.
+/// Counts the attempts to connect, and refuses those beyond its limit. Its idle connections never answer.
 #[derive(Debug)]
 struct Counter {
     attempts: AtomicU32,
@@ -29,7 +29,7 @@ impl Connector for Counter {
     }
 
     async fn test(&self, _connection: &mut Box<()>) -> bool {
-        true
+        std::future::pending().await
     }
 }
 
@@ -61,4 +61,13 @@ async fn steady_load_gets_a_connection_for_each_task_up_to_the_limit() {
 #[tokio::test(start_paused = true)]
 async fn a_full_server_fails_no_request_and_is_asked_once_a_second() {
     assert_eq!(attempts(5, 500, 1).await, 1 + 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn dead_idle_connections_are_replaced_within_a_short_request_timeout() {
+    let pool = Pool::new(Arc::new(Counter { attempts: AtomicU32::new(0), limit: 1 }), 10);
+    let dead = || Idle { connection: Box::default(), since: Moment::now() - TEST_AFTER_IDLE };
+    pool.state.lock().idle.extend([dead(), dead()]);
+    timeout(Duration::from_millis(250), pool.ready()).await.unwrap().unwrap();
+    assert_eq!(pool.connector.attempts.load(SeqCst), 1);
 }
