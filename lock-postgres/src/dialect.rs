@@ -1,4 +1,4 @@
-use std::io;
+use std::{io, net::IpAddr};
 
 use async_trait::async_trait;
 use lock_core::{
@@ -33,7 +33,8 @@ impl Dialect for Postgres {
 
     fn describe(error: &dyn DatabaseError) -> (String, ErrorKind, &'static str) {
         let code = error.code().unwrap_or_default();
-        (code.to_string(), error_codes::kind(&code), error_codes::hint(&code))
+        let meaning = error_codes::standard_code(&code, error.message());
+        (code.to_string(), error_codes::kind(meaning), error_codes::hint(meaning))
     }
 
     fn configure(mut options: PgConnectOptions, settings: Settings<'_>) -> PgConnectOptions {
@@ -53,13 +54,30 @@ impl Dialect for Postgres {
         if let Some((certificate, key)) = settings.client {
             options = options.ssl_client_cert_from_pem(certificate).ssl_client_key_from_pem(key);
         }
-        let Some(mode) = settings.mode else { return options };
+        let Some(mode) = settings.mode else {
+            // Setting the mode discards the certificates that the driver has cached for the application's pool.
+            let mode = options.get_ssl_mode();
+            return options.ssl_mode(mode);
+        };
         options.ssl_mode(match mode {
             TlsMode::Off => PgSslMode::Disable,
             TlsMode::Prefer => PgSslMode::Prefer,
             TlsMode::Encrypt => PgSslMode::Require,
             _ => PgSslMode::VerifyFull,
         })
+    }
+
+    fn with_user(options: PgConnectOptions, user: &str) -> PgConnectOptions {
+        options.username(user)
+    }
+
+    /// This also replaces the address that the driver takes from `PGHOSTADDR`.
+    fn with_address(options: PgConnectOptions, address: IpAddr) -> PgConnectOptions {
+        options.hostaddr(address)
+    }
+
+    fn has_host(options: &PgConnectOptions, host: &str) -> bool {
+        options.get_host() == host
     }
 
     fn mode(options: &PgConnectOptions) -> TlsMode {

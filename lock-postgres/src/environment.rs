@@ -24,12 +24,12 @@ pub(crate) fn variable(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// `PGHOST`, or else the usual socket if it exists, or `localhost`.
+/// `PGHOSTADDR` or `PGHOST`, or else the usual socket if it exists, or `localhost`.
 pub(crate) fn hosts() -> Result<String> {
     if variable("PGSERVICE").is_some() {
         return Err(Error::invalid_input("polylock does not read `PGSERVICE`; name the server in the URL"));
     }
-    Ok(PgConnectOptions::new_without_pgpass().get_host().into())
+    Ok(variable("PGHOSTADDR").unwrap_or_else(|| PgConnectOptions::new_without_pgpass().get_host().into()))
 }
 
 /// `PGUSER`, or else the user of this process.

@@ -1,7 +1,7 @@
 use std::{borrow::Cow, time::Duration};
 
 use lock_core::{Error, ErrorKind};
-use lock_sql::Class;
+use lock_sql::{__private::unsupported_product, Class};
 use sqlx::{PgConnection, Row};
 use tokio::time::timeout;
 
@@ -29,7 +29,7 @@ pub(crate) fn is_about_the_request(error: &sqlx::Error) -> bool {
 }
 
 /// Adds the product's name to an error if the server is CockroachDB, which speaks PostgreSQL's protocol but lacks
-/// statements that polylock needs. The error keeps its kind, because a later version may work.
+/// statements that polylock needs.
 pub(crate) async fn name_product<T: Send>(
     outcome: Result<T, Error>,
     connection: &mut PgConnection,
@@ -39,10 +39,7 @@ pub(crate) async fn name_product<T: Send>(
     if !matches!(timeout(limit, is_cockroach(connection)).await, Ok(Ok(true))) {
         return Err(error);
     }
-    let text = format!(
-        "the server is CockroachDB, which polylock does not support, so keep the locks on another server: {error}"
-    );
-    Err(Error::new(error.kind(), text))
+    Err(unsupported_product("CockroachDB", &error))
 }
 
 async fn is_cockroach(connection: &mut PgConnection) -> sqlx::Result<bool> {

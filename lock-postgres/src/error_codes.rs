@@ -24,6 +24,14 @@ pub(crate) fn class(code: &str, text: &str) -> Class {
     }
 }
 
+/// Returns PostgreSQL's code for a password that PgBouncer has refused, and any other code unchanged.
+pub(crate) fn standard_code<'a>(code: &'a str, text: &str) -> &'a str {
+    match (code, text) {
+        ("08P01", "password authentication failed" | "SASL authentication failed") => "28P01",
+        _ => code,
+    }
+}
+
 pub(crate) fn kind(code: &str) -> ErrorKind {
     match code {
         // The user, the password, the client's address or a right.
@@ -62,6 +70,12 @@ mod tests {
     use lock_core::Error;
 
     use super::*;
+
+    #[test]
+    fn a_pooler_that_refuses_the_password_is_not_taken_for_an_outage() {
+        assert_eq!(kind(standard_code("08P01", "SASL authentication failed")), ErrorKind::Denied);
+        assert_eq!(kind(standard_code("08P01", "query_wait_timeout")), ErrorKind::Unavailable);
+    }
 
     #[test]
     fn only_errors_that_a_retry_cannot_fix_are_permanent() {

@@ -1,11 +1,13 @@
 use std::{
+    collections::HashMap,
     path::PathBuf,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
 use lock_core::{
+    __private::{LastValid, Logins},
     Error, ErrorKind, Result,
-    backend::{Address, TlsMode},
+    backend::{Address, Mutex, TlsMode},
 };
 use lock_sql::{Access, Source, Target, is_local, is_socket, server_name};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -23,6 +25,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Login {
     pub(crate) access: Access<Postgres>,
+    pub(crate) logins: Logins,
     servers: Vec<Address>,
     /// The index of the server that was the primary last.
     primary: AtomicUsize,
@@ -35,6 +38,20 @@ pub(crate) struct Login {
 struct Defaults {
     database: String,
     passfile: Option<PathBuf>,
+    /// The last password that was found for each server and user.
+    passwords: Mutex<HashMap<(Address, String), LastValid<String>>>,
+}
+
+impl Defaults {
+    /// Returns the password from the environment, or the last one while `.pgpass` is being replaced.
+    async fn password(&self, server: &Address, user: String) -> Result<Option<String>> {
+        let found = environment::password(self.passfile.as_deref(), server, &self.database, &user).await?;
+        let found = found
+            .ok_or_else(|| Error::invalid_input("the `.pgpass` file no longer has this client's password"));
+        let mut passwords = self.passwords.lock();
+        passwords.retain(|(_, other), _| *other == user);
+        Ok(passwords.entry((server.clone(), user)).or_default().update(found).ok())
+    }
 }
 
 impl Login {
@@ -54,11 +71,23 @@ impl Login {
             }
             None => {
                 let (database, passfile) = (options.sql.database.clone(), options.passfile.clone());
-                (Source::Own(own_options(options)?), Some(Defaults { database, passfile }))
+                (
+                    Source::Own(own_options(options)?),
+                    Some(Defaults { database, passfile, passwords: Mutex::default() }),
+                )
             }
         };
-        let access = Access::new(login, source);
-        Ok(Self { access, servers: options.servers.clone(), primary: AtomicUsize::new(0), defaults })
+        let mut access = Access::new(login, source);
+        if options.is_default_database {
+            access.pin_user();
+        }
+        Ok(Self {
+            access,
+            logins: Logins::default(),
+            servers: options.servers.clone(),
+            primary: AtomicUsize::new(0),
+            defaults,
+        })
     }
 
     /// The server that was the primary last.
@@ -82,9 +111,11 @@ impl Login {
                     self.primary.store(index, Relaxed);
                     return Ok(connected);
                 }
-                Err(error) if error.is_transient() => errors.push(error),
-                Err(error) => return Err(error),
+                Err(error) => errors.push(error),
             }
+        }
+        if let Some(refusal) = errors.iter().find(|error| !error.is_transient()) {
+            return Err(refusal.clone());
         }
         let texts: Vec<_> = errors.iter().map(Error::to_string).collect();
         let error =
@@ -115,10 +146,7 @@ impl Login {
         .await
     }
 
-    /// Calls `open` with the way to log in to this server.
-    ///
-    /// A password of the environment has the protection of any other. But it may be meant for another server, so if
-    /// that protection is refused, the server may still let the user in without a password.
+    /// Calls `open` with the way to log in to this server, unless the server has just refused a login.
     pub(crate) async fn open<T: Send, F>(
         &self,
         server: &Address,
@@ -127,8 +155,21 @@ impl Login {
     where
         F: Future<Output = Result<T>> + Send,
     {
+        self.logins.attempt(&server.to_string(), Box::pin(self.open_with_defaults(server, open))).await
+    }
+
+    /// A password of the environment has the protection of any other. But it may be meant for another server, so if
+    /// that protection is refused, the server may still let the user in without a password.
+    async fn open_with_defaults<T: Send, F>(
+        &self,
+        server: &Address,
+        open: impl Fn(Target) -> F + Send,
+    ) -> Result<T>
+    where
+        F: Future<Output = Result<T>> + Send,
+    {
         let mut target = self.access.target(server).await?;
-        let Some(Defaults { database, passfile }) = &self.defaults else { return open(target).await };
+        let Some(defaults) = &self.defaults else { return open(target).await };
         let login = self.access.login();
         let is_chosen = login.tls.mode.is_some() || is_socket(server);
         if is_socket(server) {
@@ -145,8 +186,7 @@ impl Login {
             target.mode =
                 environment::mode(&login.tls)?.filter(|mode| *mode > TlsMode::Prefer).or(target.mode);
         }
-        let user = login.user.as_deref().unwrap_or_default();
-        let password = environment::password(passfile.as_deref(), server, database, user);
+        let password = defaults.password(server, self.access.user().unwrap_or_default());
         let password = self.access.in_time(server, password).await??;
         if password.is_none() || is_chosen {
             return open(Target { password, ..target }).await;

@@ -30,6 +30,8 @@ pub struct PostgresOptions {
     /// At least one. The first that is not read-only is used.
     pub(crate) servers: Vec<Address>,
     pub(crate) sql: SqlOptions,
+    /// Whether the database has the name of the user because nothing else names one.
+    pub(crate) is_default_database: bool,
     /// The name under which the server lists connections in `pg_stat_activity`.
     pub(crate) application: String,
     /// Arguments for the server's session, such as `-c role=locks`.
@@ -77,6 +79,7 @@ impl PostgresOptions {
     pub fn new(host: impl Into<String>, database: impl Into<String>, user: impl Into<String>) -> Self {
         Self {
             servers: vec![Address::new(host, PORT)],
+            is_default_database: false,
             application: "polylock".into(),
             server_options: None,
             passfile: None,
@@ -91,7 +94,8 @@ impl PostgresOptions {
     /// the pool at a time, and never more than 10 connections.
     ///
     /// Renewals, and notifications of tasks that wait, have connections of their own with the same options. So a lock
-    /// is renewed even if the application has taken all connections of its pool.
+    /// is renewed even if the application has taken all connections of its pool. In that case, polylock also opens one
+    /// connection for its other requests.
     ///
     /// Those connections take the role, `synchronous_commit` and `statement_timeout` that the pool's have at the start.
     /// A connection of the pool that has other values, or is inside a transaction, is not used.
@@ -129,6 +133,7 @@ impl PostgresOptions {
         let user = sql.login.user.take().or_else(environment::user);
         let user = user.ok_or_else(|| url.invalid("a user is required: postgres://user@host/database"))?;
         let user = sql.login.user.insert(user);
+        let is_default_database = sql.database.is_empty() && environment::variable("PGDATABASE").is_none();
         if sql.database.is_empty() {
             sql.database = environment::variable("PGDATABASE").unwrap_or_else(|| user.clone());
         }
@@ -147,7 +152,7 @@ impl PostgresOptions {
         }
         environment::add_client(tls);
 
-        let mut options = Self { servers, sql, ..Self::new("", "", "") };
+        let mut options = Self { servers, sql, is_default_database, ..Self::new("", "", "") };
         if let Some(name) =
             ["application_name", "ApplicationName"].iter().find_map(|key| url.take_option(key))
         {

@@ -1,27 +1,38 @@
 use std::{
-    fmt,
-    path::Path,
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    collections::{BTreeMap, HashMap},
+    fmt, io,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 use lock_core::{
+    __private::resolve,
     Error, ErrorKind, Result,
-    backend::{Address, Login, Tls, TlsMode},
+    backend::{Address, Login, Mutex, TlsMode},
 };
-use lock_tls::{Problem, files, pem};
+use lock_tls::Problem;
 use sqlx::{ConnectOptions, Connection};
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
 use crate::{
-    Class, Dialect, Failure, Settings, Target, is_local, is_socket, on_blocking_thread, relay::Relay,
-    server_name,
+    Class, Dialect, Failure, Settings, Target, account::Account, addresses::Addresses,
+    certificates::Certificates, is_local, is_socket, on_blocking_thread, relay::Relay, server_name,
 };
 
 /// Logs in to servers.
 pub struct Access<D: Dialect> {
     login: Login,
     source: Source<D::Options>,
+    account: Account,
+    addresses: Addresses,
+    certificates: Mutex<BTreeMap<Option<TlsMode>, Arc<Certificates>>>,
+    /// The strongest mode in which each server has accepted a login. The default mode depends on the password, and
+    /// must not become weaker when that disappears.
+    accepted_modes: Mutex<HashMap<Address, Option<TlsMode>>>,
     /// Whether the last login has needed a [`Relay`].
     needs_relay: AtomicBool,
     relays: TaskTracker,
@@ -38,7 +49,28 @@ pub enum Source<O> {
 impl<D: Dialect> Access<D> {
     /// Stores the login settings. Password and certificate files are read later, for each connection.
     pub fn new(login: Login, source: Source<D::Options>) -> Self {
-        Self { login, source, needs_relay: AtomicBool::new(false), relays: TaskTracker::new() }
+        Self {
+            account: Account::new(login.clone()),
+            login,
+            source,
+            addresses: Addresses::default(),
+            certificates: Mutex::default(),
+            accepted_modes: Mutex::default(),
+            needs_relay: AtomicBool::new(false),
+            relays: TaskTracker::new(),
+        }
+    }
+
+    /// Keeps a URL file from changing the user, because the database is named after the user.
+    #[doc(hidden)]
+    pub fn pin_user(&mut self) {
+        self.account.names_database = true;
+    }
+
+    /// Returns the user as of the last call of [`target`](Self::target).
+    #[doc(hidden)]
+    pub fn user(&self) -> Option<String> {
+        self.account.user()
     }
 
     /// Waits until the TLS relays have forwarded their last messages. Call this after closing all connections.
@@ -59,10 +91,7 @@ impl<D: Dialect> Access<D> {
     ///
     /// `InvalidInput` if the password cannot be read from its file.
     pub async fn target(&self, server: &Address) -> Result<Target> {
-        let password = match &self.login.password {
-            Some(password) => Some(self.in_time(server, password.load()).await??),
-            None => None,
-        };
+        let password = self.in_time(server, self.account.reload()).await??;
         let default = match password {
             Some(_) if !is_local(server) => TlsMode::Verify,
             Some(_) if !is_socket(server) => TlsMode::Prefer,
@@ -83,6 +112,8 @@ impl<D: Dialect> Access<D> {
         target: &Target,
         adjust: impl Fn(D::Options) -> D::Options + Send + Sync,
     ) -> Result<<D::Options as ConnectOptions>::Connection> {
+        // A listener calls `open` directly, so it stays with the address that the requests use.
+        self.addresses.expire(&target.server);
         self.open(target, |options| connect::<D>(adjust(options))).await
     }
 
@@ -100,24 +131,16 @@ impl<D: Dialect> Access<D> {
     where
         F: Future<Output = Result<T, Failure<D>>> + Send,
     {
-        let is_relayed = self.is_relayed(target);
-        let mut outcome = self.attempt(target, is_relayed, &open).await;
-        if !is_relayed && outcome.as_ref().is_err_and(|failure| self.relay_may_help(&target.server, failure))
-        {
-            outcome = self.attempt(target, true, &open).await;
-            self.needs_relay.store(outcome.is_ok(), Relaxed);
-        } else if outcome.as_ref().is_err_and(|failure| self.socket_may_need_tls(target, failure)) {
-            let encrypted = Target { mode: Some(TlsMode::Encrypt), ..target.clone() };
-            outcome = self.attempt(&encrypted, false, &open).await.or(outcome);
-        } else if outcome.is_err() {
-            self.needs_relay.store(false, Relaxed);
+        let mut target = Target { mode: self.mode(target), ..target.clone() };
+        let mut outcome = self.negotiate(&target, &open).await;
+        if outcome.as_ref().is_err_and(|failure| self.may_need_tls_now(&target, failure)) {
+            target.mode = Some(TlsMode::Prefer);
+            outcome = self.negotiate(&target, &open).await;
         }
-        let refuses_tls = outcome.as_ref().is_err_and(|failure| failure.class() == Class::RefusesTls);
-        if refuses_tls && target.mode == Some(TlsMode::Prefer) {
-            outcome =
-                self.attempt(&Target { mode: Some(TlsMode::Off), ..target.clone() }, false, &open).await;
-        }
-        outcome.map_err(|failure| failure.into_login_error(target, &self.login))
+        let opened = outcome.map_err(|failure| failure.into_login_error(&target, &self.login))?;
+        let Target { server, mode, .. } = target;
+        self.accepted_modes.lock().entry(server).and_modify(|last| *last = mode.max(*last)).or_insert(mode);
+        Ok(opened)
     }
 
     /// Returns driver options that are valid for a single connection. Call [`connect`](Self::connect) first, which
@@ -134,17 +157,19 @@ impl<D: Dialect> Access<D> {
     ///
     /// The server cannot tell: behind a pooler, it knows only the pooler's connection.
     pub async fn protection(&self, target: &Target) -> Option<TlsMode> {
-        let mode = target.mode.unwrap_or_else(|| D::mode(&self.base()));
+        let mode = self.mode(target).unwrap_or_else(|| D::mode(&self.base()));
         if mode != TlsMode::Prefer {
             return (mode != TlsMode::Off || !is_socket(&target.server)).then_some(mode);
         }
         let encrypted = Target { mode: Some(TlsMode::Encrypt), ..target.clone() };
-        match self.connect(&encrypted, |options| options).await {
+        match self.negotiate(&encrypted, &connect::<D>).await {
             Ok(connection) => {
                 let _ = connection.close().await;
                 Some(TlsMode::Encrypt)
             }
-            Err(error) => (!error.is_transient()).then_some(TlsMode::Off),
+            Err(failure) => {
+                (!failure.into_login_error(&encrypted, &self.login).is_transient()).then_some(TlsMode::Off)
+            }
         }
     }
 
@@ -204,6 +229,48 @@ impl<D: Dialect> Access<D> {
         is_default && is_socket(&target.server) && failure.class() == Class::MayNeedTls
     }
 
+    /// Returns `true` if a server has begun to require TLS, which the client has left off only by default.
+    fn may_need_tls_now(&self, target: &Target, failure: &Failure<D>) -> bool {
+        let is_default = self.login.tls.mode.is_none() && target.mode == Some(TlsMode::Off);
+        is_default
+            && !is_socket(&target.server)
+            && matches!(failure.class(), Class::NeedsTls | Class::MayNeedTls)
+            && !self.accepted_modes.lock().is_empty()
+    }
+
+    fn mode(&self, target: &Target) -> Option<TlsMode> {
+        target.mode.max(self.accepted_modes.lock().get(&target.server).copied().flatten())
+    }
+
+    /// Logs in, in any of the ways that the target's mode allows.
+    async fn negotiate<T: Send, F>(
+        &self,
+        target: &Target,
+        open: &(impl Fn(D::Options) -> F + Sync),
+    ) -> Result<T, Failure<D>>
+    where
+        F: Future<Output = Result<T, Failure<D>>> + Send,
+    {
+        let is_relayed = self.is_relayed(target);
+        let mut outcome = self.attempt(target, is_relayed, open).await;
+        if !is_relayed && outcome.as_ref().is_err_and(|failure| self.relay_may_help(&target.server, failure))
+        {
+            outcome = self.attempt(target, true, open).await;
+            self.needs_relay.store(outcome.is_ok(), Relaxed);
+        } else if outcome.as_ref().is_err_and(|failure| self.socket_may_need_tls(target, failure)) {
+            let encrypted = Target { mode: Some(TlsMode::Encrypt), ..target.clone() };
+            outcome = self.attempt(&encrypted, false, open).await.or(outcome);
+        } else if outcome.is_err() {
+            self.needs_relay.store(false, Relaxed);
+        }
+        let refuses_tls = outcome.as_ref().is_err_and(|failure| failure.class() == Class::RefusesTls);
+        if refuses_tls && target.mode == Some(TlsMode::Prefer) {
+            outcome = self.attempt(&Target { mode: Some(TlsMode::Off), ..target.clone() }, false, open).await;
+        }
+        outcome
+    }
+
+    /// Looks up the server, and logs in at the first address that answers.
     async fn attempt<T: Send, F>(
         &self,
         target: &Target,
@@ -213,16 +280,51 @@ impl<D: Dialect> Access<D> {
     where
         F: Future<Output = Result<T, Failure<D>>> + Send,
     {
-        let attempt = async {
-            let (mut tls, password) = (self.login.tls.clone(), target.password.as_deref());
-            tls.mode = target.mode;
-            if !is_relayed {
-                let server = Some(&target.server);
-                let settings = Settings { server, password, ..read_certificates(tls).await? };
-                return open(D::configure(self.base(), settings)).await;
+        let server = &target.server;
+        // The options of a pool may contain a socket, an address or a name for TLS, which only the driver can read.
+        let is_of_pool = !self.is_own() && D::has_host(&self.base(), &server.host);
+        if is_socket(server) || is_of_pool && !is_relayed {
+            return self.attempt_at(target, None, false, open).await;
+        }
+        let log_in = |address| async move {
+            match self.attempt_at(target, Some(address), is_relayed, open).await {
+                Err(failure) if !failure.is_answer() => Err(failure),
+                // As in libpq, the server's own refusal counts for all addresses.
+                outcome => Ok(outcome),
             }
-            let (server, limit) = (target.server.clone(), self.login.connect_timeout);
-            let relay = Relay::start::<D>(server, target.password.clone(), &tls, limit, &self.relays).await?;
+        };
+        let addresses = resolve(server, &self.login).await?;
+        self.addresses.first_answer(server, addresses, log_in).await.map_err(|failures| {
+            let no_address = || sqlx::Error::Io(io::ErrorKind::AddrNotAvailable.into()).into();
+            failures.into_iter().max_by_key(Failure::relevance).unwrap_or_else(no_address)
+        })?
+    }
+
+    async fn attempt_at<T: Send, F>(
+        &self,
+        target: &Target,
+        address: Option<SocketAddr>,
+        is_relayed: bool,
+        open: &(impl Fn(D::Options) -> F + Sync),
+    ) -> Result<T, Failure<D>>
+    where
+        F: Future<Output = Result<T, Failure<D>>> + Send,
+    {
+        let new = || Arc::new(Certificates::new(self.login.tls.clone(), target.mode));
+        let certificates = self.certificates.lock().entry(target.mode).or_insert_with(new).clone();
+        let attempt = async {
+            let password = target.password.as_deref();
+            let Some(address) = address.filter(|_| is_relayed) else {
+                let settings =
+                    Settings { server: Some(&target.server), password, ..certificates.for_driver().await? };
+                let mut options = D::configure(self.base(), settings);
+                if let Some(address) = address.filter(|address| !has_zone(*address)) {
+                    options = D::with_address(options, address.ip());
+                }
+                return open(options).await;
+            };
+            let (connector, limit) = (certificates.for_relay().await?, self.login.connect_timeout);
+            let relay = Relay::start::<D>(target.clone(), address, connector, limit, &self.relays).await?;
             let (server, mode) = (Some(&relay.address), Some(TlsMode::Off));
             match open(D::configure(self.base(), Settings { server, password, mode, ..Settings::default() }))
                 .await
@@ -242,7 +344,10 @@ impl<D: Dialect> Access<D> {
 
     fn base(&self) -> D::Options {
         let options = match &self.source {
-            Source::Own(options) => options.clone(),
+            Source::Own(options) => match self.user() {
+                Some(user) => D::with_user(options.clone(), &user),
+                None => options.clone(),
+            },
             Source::Pool(options) => options(),
         };
         options.disable_statement_logging()
@@ -257,27 +362,9 @@ async fn connect<D: Dialect>(
     Ok(if verifies { on_blocking_thread(connecting).await? } else { connecting.await }?)
 }
 
-/// The files are read for each connection, so that they can be renewed while the program runs.
-async fn read_certificates(mut tls: Tls) -> Result<Settings<'static>> {
-    let mut settings = Settings { mode: tls.mode, ..Settings::default() };
-    if tls.mode >= Some(TlsMode::VerifyCa) {
-        files::check_system_file().await?;
-        if let Some(file) = &tls.ca {
-            settings.ca = Some(read_pem(file).await?);
-        }
-    }
-    if let Some(client) = tls.client.clone().filter(|_| tls.mode > Some(TlsMode::Off)) {
-        // Its errors name the file and what is wrong with it.
-        tls.mode = Some(TlsMode::Encrypt);
-        lock_tls::Connector::new(&tls, &[]).await?;
-        let key = pem::private_key(&files::private_key(&client.key).await?);
-        settings.client = Some((read_pem(&client.certificate).await?, key.into()));
-    }
-    Ok(settings)
-}
-
-async fn read_pem(file: &Path) -> Result<Vec<u8>> {
-    Ok(pem::certificates(&files::certificates(file).await?).into())
+/// Returns `true` for an address such as `fe80::1%eth0`, which the driver can only get from its own lookup.
+fn has_zone(address: SocketAddr) -> bool {
+    matches!(address, SocketAddr::V6(address) if address.scope_id() != 0)
 }
 
 impl<D: Dialect> fmt::Debug for Access<D> {

@@ -30,6 +30,24 @@ pub trait Dialect: fmt::Debug + Send + Sync + 'static {
     /// Applies the settings that are present, and leaves the other options unchanged.
     fn configure(options: Self::Options, settings: Settings<'_>) -> Self::Options;
 
+    /// Sets the user.
+    #[doc(hidden)]
+    fn with_user(options: Self::Options, _user: &str) -> Self::Options {
+        options
+    }
+
+    /// Makes the driver connect to this address, and use the host of the options only for TLS.
+    #[doc(hidden)]
+    fn with_address(options: Self::Options, _address: IpAddr) -> Self::Options {
+        options
+    }
+
+    /// Returns `false` if a listener's `host` differs from the host in the options of the application's pool.
+    #[doc(hidden)]
+    fn has_host(_options: &Self::Options, _host: &str) -> bool {
+        true
+    }
+
     /// Returns the TLS mode of these options.
     fn mode(options: &Self::Options) -> TlsMode;
 

@@ -55,6 +55,23 @@ impl<D: Dialect> Failure<D> {
         self.quote(step, server, None)
     }
 
+    /// Returns `true` if a running server has sent this error.
+    pub(crate) fn is_answer(&self) -> bool {
+        matches!(self, Self::Sql(..)) && !self.is_disconnect()
+    }
+
+    /// Ranks the failures at the addresses of one name. An address at which nothing listens explains the least.
+    pub(crate) fn relevance(&self) -> u8 {
+        match self {
+            _ if self.tls_problem().is_some() => 3,
+            Self::Sql(sqlx::Error::Io(cause), _) => {
+                let cause = io::Error::from(cause.kind());
+                u8::from(!Error::new(ErrorKind::Unavailable, "").with_source(cause).is_unreachable())
+            }
+            _ => 2,
+        }
+    }
+
     /// Why TLS failed, if it did.
     pub(crate) fn tls_problem(&self) -> Option<Problem> {
         match self {
@@ -121,6 +138,16 @@ impl<D: Dialect> Failure<D> {
             }
         }
     }
+}
+
+/// Adds to an error that the server is a product which only imitates the database. The error keeps its kind, because a
+/// later version of that product may work.
+#[must_use]
+pub fn unsupported_product(product: &str, error: &Error) -> Error {
+    let text = format!(
+        "the server is {product}, which polylock does not support, so keep the locks on another server: {error}"
+    );
+    Error::new(error.kind(), text)
 }
 
 /// Distinguishes a connection that was accepted and then closed from one that could not be opened.

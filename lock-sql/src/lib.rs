@@ -1,8 +1,11 @@
 #![doc = include_str!("../README.md")]
 
 mod access;
+mod account;
+mod addresses;
 mod backend;
 mod blocking_thread;
+mod certificates;
 mod dialect;
 mod failure;
 mod findings;
@@ -59,5 +62,6 @@ pub use unused_rows::UnusedRows;
 /// What only polylock's own backends use. It is not part of the API.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::failure::unsupported_product;
     pub use crate::pool::maintenance::KEEPALIVE_INTERVAL;
 }

@@ -1,9 +1,6 @@
-use std::{io, time::Duration};
+use std::{io, net::SocketAddr, time::Duration};
 
-use lock_core::{
-    Result,
-    backend::{Address, Tls},
-};
+use lock_core::{Result, backend::Address};
 use tokio::{
     io::{AsyncWriteExt, copy, split},
     net::TcpStream,
@@ -12,7 +9,7 @@ use tokio::{
 };
 use tokio_util::task::TaskTracker;
 
-use crate::{Dialect, Handshake, failure::NO_TLS, relay_socket::RelaySocket};
+use crate::{Dialect, Handshake, Target, failure::NO_TLS, relay_socket::RelaySocket};
 
 /// Does TLS for one connection of the driver, which takes neither a verifier of certificates nor a stream.
 ///
@@ -28,20 +25,19 @@ pub(crate) struct Relay {
 impl Relay {
     /// Starts a task on the current runtime. `limit` is the time until TLS must have begun.
     pub(crate) async fn start<D: Dialect>(
-        server: Address,
-        password: Option<String>,
-        tls: &Tls,
+        Target { server, password, .. }: Target,
+        remote: SocketAddr,
+        connector: lock_tls::Connector,
         limit: Duration,
         tasks: &TaskTracker,
     ) -> Result<Self> {
-        let connector = lock_tls::Connector::new(tls, &[]).await?;
         let (socket, address) = RelaySocket::bind::<D>().await?;
         let task = tasks.spawn(async move {
             let too_late = |_| io::Error::from(io::ErrorKind::TimedOut);
             let mut driver = timeout(limit, socket.accept()).await.map_err(too_late)??;
             let starting = async {
                 let (host, password) = (&*server.host, password.as_deref().unwrap_or_default());
-                let server = TcpStream::connect((host, server.port)).await?;
+                let server = TcpStream::connect(remote).await?;
                 server.set_nodelay(true)?;
                 D::start_tls(Handshake { driver: &mut driver, server, host, connector: &connector, password })
                     .await

@@ -57,9 +57,7 @@ impl Syntax {
     ) -> Result<SqlOptions> {
         let mut options =
             SqlOptions::new(url.take_option("dbname").unwrap_or_else(|| authority.path.clone()), "");
-        let mut take = |key| url.take_option(key).filter(|value| !value.is_empty());
-        authority.user = take("user").or(authority.user);
-        authority.password = take("password").or(authority.password);
+        take_credentials(url, &mut authority);
         if let Some(text) = url.take_option("connections") {
             options
                 .set_connections(text.parse().map_err(|_| url.invalid("`connections` must be a number"))?)?;
@@ -91,7 +89,7 @@ impl Syntax {
             prisma_ca.map(|file| file.replace('%', "%25").replace('&', "%26").replace('@', "%40"));
         let (mut keys, mut effects) = self.take_switches(url)?;
         effects.extend(demand);
-        let mut login = new.clone().read(url, authority, self.spellings)?;
+        let mut login = new.read(url, authority, self.spellings)?;
 
         if !effects.is_empty() {
             let mode = strongest(login.tls.mode, &effects)
@@ -106,7 +104,7 @@ impl Syntax {
             if let Some(file) = prisma_ca {
                 same = same.without(&["sslcert"]).with(usual.ca, &file);
             }
-            login = new.read(&mut Url::parse(&same.to_string())?, authority, self.spellings)?;
+            login = login.read(&mut Url::parse(&same.to_string())?, authority, self.spellings)?;
         }
 
         let tls = &mut login.tls;
@@ -148,6 +146,13 @@ impl Syntax {
         }
         Ok(found.into_iter().unzip())
     }
+}
+
+/// Applies the options `user` and `password`, which override the login in front of the servers.
+pub(crate) fn take_credentials(url: &mut Url, authority: &mut Authority) {
+    let mut take = |key| url.take_option(key).filter(|value| !value.is_empty());
+    authority.user = take("user").or_else(|| authority.user.take());
+    authority.password = take("password").or_else(|| authority.password.take());
 }
 
 /// The mode that satisfies all, or `None` if one asks for TLS and another one for none.

@@ -2,8 +2,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::TryStreamExt;
-use lock_core::{Result, backend::Address};
-use lock_sql::Access;
+use lock_core::{__private::Logins, Result, backend::Address};
+use lock_sql::{Access, Connector as _};
 use sqlx::{Connection as _, Executor, MySqlConnection};
 
 use crate::{
@@ -24,11 +24,12 @@ const REQUIRED_STATEMENTS: u32 = 3;
 pub(crate) struct Connector {
     pub(crate) access: Access<Mysql>,
     server: Address,
+    logins: Logins,
 }
 
 impl Connector {
     pub(crate) fn new(access: Access<Mysql>, server: Address) -> Self {
-        Self { access, server }
+        Self { access, server, logins: Logins::default() }
     }
 
     pub(crate) fn server(&self) -> &Address {
@@ -41,6 +42,16 @@ impl Connector {
         step: impl Future<Output = Result<T, E>> + Send,
     ) -> Result<T, Failure> {
         self.access.step(&self.server, step).await
+    }
+
+    async fn log_in(&self) -> Result<Connection> {
+        let Self { access, server, .. } = self;
+        let mut mysql = access.connect(&access.target(server).await?, |options| options).await?;
+        let configured = access.in_time(server, configure(&mut mysql, SessionLock::random()?)).await?;
+        match configured.map_err(|error| Failure::from(error).during("the session setup", server)) {
+            Ok(lock) => Ok(Connection::new(mysql, lock)),
+            Err(error) => Err(name_product(error, &mut mysql, self.timeout()).await),
+        }
     }
 }
 
@@ -59,13 +70,7 @@ impl lock_sql::Connector for Connector {
     /// `Denied` for a wrong user, password or certificate, `InvalidInput` if there is no such database,
     /// `Unavailable` otherwise.
     async fn connect(&self) -> Result<Connection> {
-        let Self { access, server } = self;
-        let mut mysql = access.connect(&access.target(server).await?, |options| options).await?;
-        let configured = access.in_time(server, configure(&mut mysql, SessionLock::random()?)).await?;
-        match configured.map_err(|error| Failure::from(error).during("the session setup", server)) {
-            Ok(lock) => Ok(Connection::new(mysql, lock)),
-            Err(error) => Err(name_product(error, &mut mysql, self.timeout()).await),
-        }
+        self.logins.attempt(&self.server.to_string(), self.log_in()).await
     }
 
     async fn test(&self, connection: &mut Connection) -> bool {

@@ -1,4 +1,4 @@
-use std::io;
+use std::{io, net::IpAddr};
 
 use async_trait::async_trait;
 use lock_core::{
@@ -39,6 +39,8 @@ impl Dialect for Mysql {
         // `session.sql` sets all that is needed, in one request.
         let mut options =
             options.pipes_as_concat(false).no_engine_substitution(false).timezone(None).set_names(false);
+        // The requests count the rows that match, even if the application's pool counts only those that change.
+        options = options.found_rows(true);
         if let Some(server) = settings.server {
             let Address { host, port, .. } = server;
             options = if is_socket(server) { options.socket(host) } else { options.host(host).port(*port) };
@@ -52,7 +54,11 @@ impl Dialect for Mysql {
         if let Some((certificate, key)) = settings.client {
             options = options.ssl_client_cert_from_pem(certificate).ssl_client_key_from_pem(key);
         }
-        let Some(mode) = settings.mode else { return options };
+        let Some(mode) = settings.mode else {
+            // Setting the mode discards the certificates that the driver has cached for the application's pool.
+            let mode = options.get_ssl_mode();
+            return options.ssl_mode(mode);
+        };
         options.ssl_mode(match mode {
             TlsMode::Off => MySqlSslMode::Disabled,
             TlsMode::Prefer => MySqlSslMode::Preferred,
@@ -61,6 +67,15 @@ impl Dialect for Mysql {
             TlsMode::VerifyCa => MySqlSslMode::VerifyCa,
             _ => MySqlSslMode::VerifyIdentity,
         })
+    }
+
+    fn with_user(options: MySqlConnectOptions, user: &str) -> MySqlConnectOptions {
+        options.username(user)
+    }
+
+    fn with_address(options: MySqlConnectOptions, address: IpAddr) -> MySqlConnectOptions {
+        let name = options.get_host().to_owned();
+        options.tls_sni_servername(&name).host(&address.to_string())
     }
 
     fn mode(options: &MySqlConnectOptions) -> TlsMode {

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use lock_core::{Error, ErrorKind, backend::Address};
-use lock_sql::{Class, Dialect, server_name};
+use lock_sql::{__private::unsupported_product, Class, Dialect, server_name};
 use sqlx::{MySqlConnection, Row};
 use tokio::time::timeout;
 
@@ -28,7 +28,7 @@ pub(crate) fn unexpected_answer() -> Error {
 }
 
 /// Adds the product's name to the error if the server speaks MySQL's protocol, but is known to lack statements that
-/// polylock needs. The error keeps its kind, because a later version of that product may work.
+/// polylock needs.
 pub(crate) async fn name_product(error: Error, connection: &mut MySqlConnection, limit: Duration) -> Error {
     let asking = sqlx::raw_sql("SELECT VERSION()").fetch_one(connection);
     let Ok(Ok(row)) = timeout(limit, asking).await else { return error };
@@ -37,8 +37,5 @@ pub(crate) async fn name_product(error: Error, connection: &mut MySqlConnection,
     else {
         return error;
     };
-    let text = format!(
-        "the server is {product}, which polylock does not support, so keep the locks on another server: {error}"
-    );
-    Error::new(error.kind(), text)
+    unsupported_product(product, &error)
 }

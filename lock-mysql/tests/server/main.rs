@@ -10,6 +10,7 @@ mod access;
 mod application;
 mod backups;
 mod batches;
+mod changes;
 mod conflicts;
 mod connections;
 mod cost;
@@ -30,6 +31,8 @@ mod records;
 mod recovery;
 mod renewals;
 mod risks;
+#[path = "../../../lock-sql/tests/support/rotation.rs"]
+mod rotation;
 mod settings;
 #[path = "../../../lock-sql/tests/support/shared_locks.rs"]
 mod shared_locks;

@@ -222,6 +222,19 @@ async fn another_host_without_tls_gets_a_password_only_if_the_url_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn pghostaddr_applies_only_if_the_url_has_no_host() {
+    if try_url(&DRIVER).await {
+        return;
+    }
+    let server = Postgres::start(&["listen_addresses=127.0.0.1"]).unwrap();
+    let rows = [
+        ("PGHOSTADDR=127.0.0.2 postgres://{local}", "Off"),
+        ("PGHOSTADDR=127.0.0.1 PGHOST={folder} PGPORT={port} postgres://locks:secret@/locks", "Off"),
+    ];
+    check(&server, &Certificates::self_signed_p256().unwrap(), "ca.pem", &rows);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_password_that_is_a_word_hides_no_cause() {
     let server = &Postgres::start(&[]).unwrap();
     let options = options(server, "locks", "polylock").connect_timeout(crate::TIMEOUT);
