@@ -4,23 +4,25 @@ use std::{
 };
 
 use sqlx::{PgConnection, Postgres, pool::PoolConnection};
+use tokio::sync::OwnedSemaphorePermit;
 
 /// A connection of ours, or one that the application lends.
 #[derive(Debug)]
 pub(crate) enum Connection {
-    /// With the number of requests that could have been prepared statements.
-    Own(PgConnection, AtomicU64),
+    /// With the number of requests that could have been prepared statements, and the permit of a connection that
+    /// stands in for an exhausted pool.
+    Own(PgConnection, AtomicU64, Option<OwnedSemaphorePermit>),
     Lent(Lent),
 }
 
 impl Connection {
     pub(crate) fn own(connection: PgConnection) -> Self {
-        Self::Own(connection, AtomicU64::new(0))
+        Self::Own(connection, AtomicU64::new(0), None)
     }
 
     /// Counts a request on a connection of ours, and returns how many came before.
     pub(crate) fn count_request(&self) -> Option<u64> {
-        let Self::Own(_, requests) = self else { return None };
+        let Self::Own(_, requests, _) = self else { return None };
         Some(requests.fetch_add(1, Relaxed))
     }
 }
@@ -60,7 +62,7 @@ impl Deref for Connection {
 
     fn deref(&self) -> &PgConnection {
         match self {
-            Self::Own(connection, _) => connection,
+            Self::Own(connection, ..) => connection,
             Self::Lent(lent) => &lent.connection,
         }
     }
@@ -69,7 +71,7 @@ impl Deref for Connection {
 impl DerefMut for Connection {
     fn deref_mut(&mut self) -> &mut PgConnection {
         match self {
-            Self::Own(connection, _) => connection,
+            Self::Own(connection, ..) => connection,
             Self::Lent(lent) => &mut lent.connection,
         }
     }

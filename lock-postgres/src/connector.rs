@@ -7,12 +7,13 @@ use std::{
 };
 
 use async_trait::async_trait;
-use lock_core::{Result, backend::Address};
+use lock_core::{Error, ErrorKind, Result, backend::Address};
 use lock_sql::{Connector as _, Target};
 use sqlx::{
     Connection as _, PgConnection, PgPool,
     postgres::{PgConnectOptions, PgListener, PgPoolOptions},
 };
+use tokio::{sync::Semaphore, time::sleep};
 use tracing::debug;
 
 use crate::{
@@ -23,6 +24,12 @@ use crate::{
     session::{Session, keepalive},
     sql_text::on_primary,
 };
+
+/// How long a request waits for the application's pool before it checks whether that is exhausted.
+const POOL_PATIENCE: Duration = Duration::from_millis(100);
+
+/// The name under which the logins of the application's pool are recorded.
+const POOL: &str = "the application's pool";
 
 /// Opens connections.
 ///
@@ -35,6 +42,8 @@ pub(crate) struct Connector {
     pub(crate) application: String,
     /// The pool of the application, if requests use its connections.
     lender: Option<PgPool>,
+    /// Allows one connection of ours while that pool is exhausted.
+    overflow: Arc<Semaphore>,
     /// That of the application's connections.
     session: Option<Session>,
     /// Where notifications are received, if that is not the server itself.
@@ -52,12 +61,13 @@ impl Connector {
             login: Arc::new(Login::new(options)?),
             application: options.application.clone(),
             lender: options.pool.clone(),
+            overflow: Arc::new(Semaphore::new(1)),
             session: None,
             listen: options.listen.clone(),
             is_direct: Arc::default(),
         };
         if let Some(pool) = &options.pool {
-            let (lent, session, _) = connector.borrow(pool).await?;
+            let (lent, session, _) = connector.examine(connector.take_from(pool).await?, pool).await?;
             lent.put_back();
             connector.session = Some(session);
         }
@@ -131,18 +141,53 @@ impl Connector {
             .map_err(|failure| failure.during(&format!("the request for {purpose}"), self.server()))
     }
 
-    /// Returns a connection of the application, its settings, and whether it is inside a transaction.
-    async fn borrow(&self, pool: &PgPool) -> Result<(Lent, Session, bool)> {
+    /// Opens a connection as soon as the application's pool is exhausted, unless there is one already. The tasks that
+    /// have the pool's connections may all be waiting for locks.
+    async fn connect_overflow(&self, pool: &PgPool) -> Option<Connection> {
+        sleep(POOL_PATIENCE).await;
+        while !is_exhausted(pool) {
+            sleep(POOL_PATIENCE).await;
+        }
+        let permit = self.overflow.clone().acquire_owned().await.ok()?;
+        debug!("the application's pool is exhausted; opening a connection for locks");
+        Some(Connection::Own(self.connect_own().await.ok()?.0, 0.into(), Some(permit)))
+    }
+
+    async fn take_from(&self, pool: &PgPool) -> Result<Lent> {
+        let (Login { access, logins, .. }, server) = (&*self.login, self.server());
+        if pool.num_idle() == 0 {
+            logins.admit(POOL)?;
+        }
+        match access.in_time(server, pool.acquire()).await {
+            Ok(Ok(connection)) => {
+                logins.accepted(POOL);
+                Ok(Lent::new(connection))
+            }
+            Err(_) | Ok(Err(sqlx::Error::PoolTimedOut)) if is_exhausted(pool) => {
+                let text = format!(
+                    "all {} connections of {POOL} are in use; raise its `max_connections`, or acquire locks before \
+                     you begin transactions",
+                    pool.options().get_max_connections()
+                );
+                Err(Error::new(ErrorKind::Unavailable, text))
+            }
+            Ok(Err(error)) => Err(logins.failed(POOL, Failure::from(error).into_error(server))),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns this connection or its replacement, its settings, and whether it is inside a transaction.
+    async fn examine(&self, mut lent: Lent, pool: &PgPool) -> Result<(Lent, Session, bool)> {
         let (access, server, mut others) = (&self.login.access, self.server(), pool.size());
         loop {
-            let connection = access.in_time(server, pool.acquire()).await?;
-            let mut lent = Lent::new(connection.map_err(|error| Failure::from(error).into_error(server))?);
             match access.in_time(server, Session::read(lent.connection())).await? {
                 Ok((session, in_transaction)) => return Ok((lent, session, in_transaction)),
                 Err(error) if others == 0 => return Err(Failure::from(error).into_error(server)),
                 // It is broken, or its transaction has failed. Nothing is lost if it is closed.
                 Err(_) => others -= 1,
             }
+            drop(lent);
+            lent = self.take_from(pool).await?;
         }
     }
 }
@@ -157,7 +202,12 @@ impl lock_sql::Connector for Connector {
 
     async fn connect(&self) -> Result<Connection> {
         if let Some(pool) = &self.lender {
-            let (lent, session, in_transaction) = self.borrow(pool).await?;
+            let lent = tokio::select! {
+                biased;
+                lent = self.take_from(pool) => lent?,
+                Some(own) = self.connect_overflow(pool) => return Ok(own),
+            };
+            let (lent, session, in_transaction) = self.examine(lent, pool).await?;
             if !in_transaction && self.session.as_ref() == Some(&session) {
                 return Ok(Connection::Lent(lent));
             }
@@ -173,7 +223,7 @@ impl lock_sql::Connector for Connector {
     }
 
     async fn close(&self, connection: Connection) {
-        if let Connection::Own(connection, _) = connection {
+        if let Connection::Own(connection, _, _permit) = connection {
             // It is closed in any case.
             let _ = connection.close().await;
         }
@@ -194,4 +244,8 @@ impl lock_sql::Connector for Connector {
             }
         }
     }
+}
+
+fn is_exhausted(pool: &PgPool) -> bool {
+    pool.num_idle() == 0 && pool.size() >= pool.options().get_max_connections()
 }

@@ -1,5 +1,6 @@
 //! What locks share with an application: its connections, its transactions, and the pooler in front of them.
 
+use futures_util::future::{join_all, try_join_all};
 use lock_conformance::{
     servers::{PgBouncer, Postgres},
     support::{TIMEOUT, busy, held, held_eventually, until_answered},
@@ -44,6 +45,21 @@ async fn locks_leave_nothing_in_the_connections_of_an_application() {
         // The lock does not need them to stay held.
         assert!(matches!(backend.renew(&theirs).await.unwrap(), Renewal::Kept(_)));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_exhausted_pool_is_named_at_the_start_and_costs_one_connection_later() {
+    let server = &Postgres::start(&[]).unwrap();
+    let pool = PgPoolOptions::new().max_connections(6).connect(&url(server)).await.unwrap();
+    let options = PostgresOptions::from_pool(pool.clone());
+    let backend = PostgresBackend::connect(options.clone().connect_timeout(TIMEOUT)).await.unwrap();
+    let _transactions = try_join_all((0..6).map(|_| pool.begin())).await.unwrap();
+    let error = PostgresBackend::connect(options.connect_timeout(TIMEOUT / 100)).await.unwrap_err();
+    assert!(error.to_string().contains("application's pool"), "{error}");
+
+    join_all(["a", "b", "c"].map(claim).iter().map(|claim| held(&backend, claim))).await;
+    let own = server.sql("SELECT count(*) <= 2 FROM pg_stat_activity WHERE application_name = 'polylock'");
+    assert_eq!(own.unwrap(), "t\n", "one connection for renewals, and one for the requests");
 }
 
 #[tokio::test(flavor = "multi_thread")]
