@@ -90,16 +90,8 @@ impl EtcdBackend {
             Ok((requests.clone(), writes, Batches::new(Renewals::new(requests))?))
         })?;
         let [(application, ..), (background, ..)] = requests.both();
-        let mut connected = application.connections.connection().await;
-        for _ in 1..connector.members() {
-            if connected.as_ref().is_err_and(|failure| failure.error.is_transient()) {
-                connected = application.connections.connection().await;
-            }
-        }
-        match connected {
-            Ok(connection) => background.connections.connect_soon(&connection),
-            Err(failure) => return Err(connector.explain(failure).await.into()),
-        }
+        let connection = application.connections.connection().await?;
+        background.connections.connect_soon(&connection);
         Ok(Self {
             options,
             claims: Claims::default(),
@@ -123,7 +115,11 @@ impl Backend for EtcdBackend {
     }
 
     async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
-        self.acquire_claim(claim).await
+        let acquire = |is_repeated: bool| async move {
+            let repeated = is_repeated.then(|| claim.clone().fresh(false));
+            self.acquire_claim(repeated.as_ref().unwrap_or(claim)).await
+        };
+        self.requests().connections.despite_idleness(acquire).await
     }
 
     async fn renew(&self, claim: &Claim) -> Result<Renewal> {
@@ -135,7 +131,7 @@ impl Backend for EtcdBackend {
     }
 
     async fn read_record(&self, name: &Name, key: &str) -> Result<Option<Record>> {
-        Ok(self.find_record(name, key).await?)
+        self.requests().connections.despite_idleness(|_| self.find_record(name, key)).await
     }
 
     async fn watch_record(&self, name: &Name, key: &str) -> Result<Option<RecordNotification>> {
@@ -147,7 +143,7 @@ impl Backend for EtcdBackend {
     }
 
     async fn record_keys(&self, name: &Name) -> Result<Vec<String>> {
-        Ok(self.find_record_keys(name).await?)
+        self.requests().connections.despite_idleness(|_| self.find_record_keys(name)).await
     }
 
     async fn raise_token(&self, _name: &Name, _floor: FencingToken) -> Result<()> {
@@ -156,11 +152,11 @@ impl Backend for EtcdBackend {
     }
 
     async fn status(&self, name: &Name) -> Result<LockStatus> {
-        Ok(self.lock_status(name).await?)
+        self.requests().connections.despite_idleness(|_| self.lock_status(name)).await
     }
 
     async fn names(&self, prefix: &str) -> Result<Vec<Name>> {
-        Ok(self.lock_names(prefix).await?)
+        self.requests().connections.despite_idleness(|_| self.lock_names(prefix)).await
     }
 
     async fn evict(&self, name: &Name, owner: Owner) -> Result<bool> {

@@ -1,19 +1,22 @@
 //! Makes clients of the driver. The channel is ours, because the driver's TLS refuses certificates that `etcdctl` accepts.
 
 use std::{
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    io,
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use etcd_client::{Channel, Error as DriverError};
-use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
+use hyper_util::rt::TokioIo;
 use lock_core::{
+    __private::connect_tcp,
     Result,
     backend::{Address, Login, TlsMode},
 };
+use lock_tls::__private::Reloading;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::{
     body::Body,
     codegen::http::{HeaderValue, Request},
@@ -21,28 +24,23 @@ use tonic::{
 };
 use tower::{BoxError, ServiceExt, service_fn, util::BoxCloneSyncService};
 
-use crate::error::{self, Failure};
+use crate::error::{self, Failure, SocketClosed};
 
 /// How often to send a ping while requests are under way. The server closes a connection with more than one
 /// ping in five seconds.
 const PING_INTERVAL: Duration = Duration::from_secs(6);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The driver's client for one member, and the channel below it.
+/// The driver's client for one socket, and the channel below it.
 #[derive(Clone)]
 pub(crate) struct Client {
     pub(crate) driver: etcd_client::Client,
     pub(crate) channel: Channel,
+    pub(crate) address: SocketAddr,
     token: Arc<OnceLock<HeaderValue>>,
-    was_accepted: Arc<AtomicBool>,
 }
 
 impl Client {
-    /// Returns `true` if the member's host has accepted the TCP connection.
-    pub(crate) fn was_accepted(&self) -> bool {
-        self.was_accepted.load(Relaxed)
-    }
-
     /// Logs in. A client keeps its first token, and is replaced when that token expires.
     pub(crate) async fn log_in(&self, user: String, password: String) -> Result<(), DriverError> {
         let answer = self.driver.auth_client().authenticate(user, password).await?;
@@ -53,42 +51,49 @@ impl Client {
     }
 }
 
-/// Makes a client for one member. It has sent nothing yet, and is not logged in.
-pub(crate) async fn new(member: &Address, login: &Login) -> Result<Client, Failure> {
+/// Connects to the first of a member's addresses that accepts a connection. The client has sent nothing yet.
+pub(crate) async fn open(
+    member: &Address,
+    addresses: &[SocketAddr],
+    tls: Option<lock_tls::Connector>,
+    login: &Login,
+) -> Result<Client, Failure> {
     let uri = |scheme| format!("{scheme}://{member}").parse::<Uri>().map_err(|_| error::invalid_address());
     // With `https`, tonic would do a handshake of its own.
     let endpoint = Endpoint::from(uri("http")?)
         .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT)
         .keep_alive_while_idle(false);
-    let mut tcp = HttpConnector::new();
-    tcp.set_nodelay(true);
-    tcp.set_keepalive(Some(PING_INTERVAL));
-    tcp.set_connect_timeout(Some(login.connect_timeout));
-    let was_accepted = Arc::new(AtomicBool::new(false));
-    let accepted = was_accepted.clone();
-    let tcp = tcp.map_response(move |stream| {
-        accepted.store(true, Relaxed);
-        stream
-    });
-    let channel = match tls(login).await? {
-        None => endpoint.connect_with_connector_lazy(tcp),
+    let connected = connect_tcp(addresses, login.connect_timeout).await;
+    let (address, socket) = connected.map_err(|cause| error::not_connected(member, cause))?;
+    // etcd forbids pings on an idle connection, so TCP keeps firewalls from forgetting it. It also works without that.
+    let _ = SockRef::from(&socket).set_tcp_keepalive(&TcpKeepalive::new().with_time(PING_INTERVAL));
+    let host = member.host.clone();
+    let channel = match tls {
+        None => channel_on(&endpoint, async { Ok(socket) }),
         Some(tls) => {
-            let host = member.host.clone();
-            endpoint.origin(uri("https")?).connect_with_connector_lazy(service_fn(move |uri: Uri| {
-                let (connected, tls, host) = (tcp.clone().oneshot(uri), tls.clone(), host.clone());
-                async move {
-                    let stream = connected.await?.into_inner();
-                    Ok::<_, BoxError>(TokioIo::new(tls.connect(&host, stream).await?))
-                }
-            }))
+            channel_on(&endpoint.origin(uri("https")?), async move { tls.connect(&host, socket).await })
         }
     };
     let token = Arc::default();
     let channel = with_headers(channel, Arc::clone(&token));
     let driver = etcd_client::Client::from_channel(channel.clone(), None).await;
     let driver = driver.map_err(|failed| error::from_driver("the connection setup", &failed))?;
-    Ok(Client { driver, channel, token, was_accepted })
+    Ok(Client { driver, channel, address, token })
+}
+
+/// Creates a channel that fails once this stream has closed.
+///
+/// tonic would otherwise reconnect by itself, with old certificates and without checking which cluster answers.
+fn channel_on<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
+    endpoint: &Endpoint,
+    stream: impl Future<Output = io::Result<S>> + Send + 'static,
+) -> transport::Channel {
+    let mut unused = Some(stream);
+    endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {
+        let stream = unused.take();
+        async move { Ok::<_, BoxError>(TokioIo::new(stream.ok_or(SocketClosed)?.await?)) }
+    }))
 }
 
 /// Adds the login's token to each request, and asks a member without a leader to fail instead of waiting.
@@ -105,10 +110,17 @@ fn with_headers(channel: transport::Channel, token: Arc<OnceLock<HeaderValue>>) 
     Channel::Custom(BoxCloneSyncService::new(channel.map_request(add_headers).map_err(BoxError::from)))
 }
 
-/// Reads the certificates from their files, which may change at any time. Returns `None` without TLS.
-pub(crate) async fn tls(login: &Login) -> Result<Option<lock_tls::Connector>> {
-    if login.tls_mode() == TlsMode::Off {
-        return Ok(None);
+/// The source of a backend's certificates.
+pub(crate) struct Certificates(Option<Reloading>);
+
+impl Certificates {
+    pub(crate) fn new(login: &Login) -> Self {
+        Self((login.tls_mode() != TlsMode::Off).then(|| Reloading::new(login.tls.clone(), &["h2"])))
     }
-    lock_tls::Connector::new(&login.tls, &["h2"]).await.map(Some)
+
+    /// Reads the files, which may change at any time. Returns `None` without TLS.
+    pub(crate) async fn current(&self) -> Result<Option<lock_tls::Connector>> {
+        let Some(files) = &self.0 else { return Ok(None) };
+        files.current().await.map(Some)
+    }
 }

@@ -3,8 +3,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use etcd_client::{Channel, Client, ClusterClient, KvClient, LeaseClient, MaintenanceClient, WatchClient};
+use etcd_client::{Channel, ClusterClient, KvClient, LeaseClient, MaintenanceClient, WatchClient};
 use tokio::sync::watch;
+
+use crate::client::Client;
 
 /// Maximum size of an answer in bytes. It has room for a queue of about 100,000 claims.
 const MAX_ANSWER: usize = 16 << 20;
@@ -13,6 +15,10 @@ const MAX_ANSWER: usize = 16 << 20;
 pub(crate) struct Connection {
     /// Numbers the connections of a [`ConnectionManager`](crate::connection_manager::ConnectionManager).
     pub(crate) number: u64,
+    /// The member's position in the URL.
+    pub(crate) member: usize,
+    /// The user who is logged in.
+    pub(crate) user: Option<String>,
     pub(crate) channel: Channel,
     pub(crate) kv: KvClient,
     pub(crate) lease: LeaseClient,
@@ -30,9 +36,18 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) fn new(number: u64, client: &Client, channel: Channel, login: Duration) -> Self {
+    pub(crate) fn new(
+        number: u64,
+        member: usize,
+        client: &Client,
+        user: Option<String>,
+        login: Duration,
+    ) -> Self {
+        let (channel, client) = (client.channel.clone(), &client.driver);
         Self {
             number,
+            member,
+            user,
             channel,
             kv: client.kv_client().max_decoding_message_size(MAX_ANSWER),
             lease: client.lease_client(),

@@ -1,14 +1,14 @@
 use std::{
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU32, Ordering::Relaxed},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use lock_core::{
     Error,
-    backend::{Mutex, SharedAttempt, current_runtime},
+    backend::{Mutex, SharedAttempt, current_runtime, reconnect_pause},
 };
 use tokio::{
     runtime::Handle,
@@ -21,6 +21,13 @@ use crate::{connection::Connection, connector::Connector, error::Failure, pendin
 /// Delay before opening a second connection. It gives a connection that is being checked time to answer, and
 /// lets a short-lived process exit without opening the background connection.
 const CONNECT_DELAY: Duration = Duration::from_millis(100);
+
+/// A failed attempt to connect is reported to the next caller, whose earlier request may have timed out while waiting for
+/// it. After this time, the failure says nothing about the cluster any more.
+const REPORT_FAILURE_FOR: Duration = Duration::from_secs(2);
+
+/// A connection counts as idle when the server has answered nothing for this long.
+const IDLE_AFTER: Duration = Duration::from_secs(1);
 
 /// Keeps one connection to one member of the cluster at a time.
 ///
@@ -38,6 +45,7 @@ pub(crate) struct ConnectionManager {
     current: watch::Sender<u64>,
     /// How many connections have failed since the last answer.
     failures: AtomicU32,
+    last_answer: Mutex<Instant>,
     last_attempt: Mutex<Option<Attempt>>,
 }
 
@@ -46,6 +54,7 @@ pub(crate) struct ConnectionManager {
 struct Attempt {
     number: u64,
     outcome: SharedAttempt<Arc<Connection>, Failure>,
+    failed_at: Arc<OnceLock<Instant>>,
 }
 
 impl ConnectionManager {
@@ -60,12 +69,9 @@ impl ConnectionManager {
             timers,
             current,
             failures,
+            last_answer: Mutex::new(Instant::now()),
             last_attempt: Mutex::default(),
         })
-    }
-
-    pub(crate) fn members(&self) -> usize {
-        self.connector.members()
     }
 
     /// Connects after a short delay, unless the manager is dropped by then. A process that uses its locks
@@ -85,7 +91,7 @@ impl ConnectionManager {
     ///
     /// Dropping the future does not stop the attempt, because others may wait for it.
     pub(crate) async fn connection(&self) -> Result<Arc<Connection>, Failure> {
-        let Attempt { number, outcome } = self.attempt();
+        let Attempt { number, outcome, .. } = self.attempt();
         let connected = outcome.wait().await;
         if connected.is_err() {
             self.discard(number);
@@ -100,23 +106,59 @@ impl ConnectionManager {
         current.is_some_and(|attempt| attempt.outcome.look(|outcome| matches!(outcome, Some(Ok(_)))))
     }
 
+    /// Sends a request, and repeats it once if it has failed together with an idle connection, which a firewall or a
+    /// proxy may have forgotten. `request` must be safe to repeat, and is told whether this is the repetition.
+    pub(crate) async fn despite_idleness<
+        T: Send,
+        E: Into<Error> + Send,
+        F: Future<Output = Result<T, E>> + Send,
+    >(
+        &self,
+        request: impl Fn(bool) -> F + Send,
+    ) -> Result<T, Error> {
+        let is_idle = self.last_answer.lock().elapsed() >= IDLE_AFTER;
+        let idle = (is_idle && self.is_connected()).then(|| *self.current.borrow());
+        match request(false).await.map_err(Into::into) {
+            Err(error)
+                if error.is_transient() && idle.is_some_and(|number| number != *self.current.borrow()) => {}
+            answer => return answer,
+        }
+        request(true).await.map_err(Into::into)
+    }
+
+    /// Returns `true` if a new connection would log in as another user than this one has. That happens when
+    /// authentication is enabled, or when the URL file changes.
+    pub(crate) async fn has_other_user(&self, connection: &Connection) -> bool {
+        let connector = self.connector.clone();
+        let user = SharedAttempt::start(&self.runtime, async move { connector.user().await });
+        user.wait().await.is_ok_and(|user| user != connection.user)
+    }
+
     /// Returns the attempt for the current connection. Starts it if necessary.
     fn attempt(&self) -> Attempt {
         let mut last = self.last_attempt.lock();
         let number = *self.current.borrow();
-        if let Some(attempt) = last.as_ref().filter(|attempt| attempt.number == number) {
+        if let Some(attempt) = last.as_ref().filter(|attempt| attempt.number == number)
+            && attempt.failed_at.get().is_none_or(|at| at.elapsed() < REPORT_FAILURE_FOR)
+        {
             return attempt.clone();
         }
+        let previous = last.as_ref().and_then(|attempt| attempt.outcome.outcome()?.ok());
+        let first = previous.map_or(0, |connection| connection.member + 1);
+        let failed_at = Arc::<OnceLock<Instant>>::default();
+        let failed = failed_at.clone();
         let failures = self.failures.load(Relaxed);
         let (connector, pending) = (self.connector.clone(), self.pending.clone());
         let outcome = SharedAttempt::start(&self.runtime, async move {
             // Even a pause of zero would last until the next tick of the timer.
             if failures > 0 {
-                sleep(connector.pause(failures)).await;
+                sleep(reconnect_pause(failures)).await;
             }
-            connector.connect(number, failures, &pending).await
+            connector.connect(number, first, &pending).await.inspect_err(|_| {
+                failed.get_or_init(Instant::now);
+            })
         });
-        last.insert(Attempt { number, outcome }).clone()
+        last.insert(Attempt { number, outcome, failed_at }).clone()
     }
 
     /// Stops using a connection that has failed. The next request goes to the next member.
@@ -140,6 +182,7 @@ impl ConnectionManager {
     /// Records that a server has answered.
     pub(crate) fn answered(&self) {
         self.pending.answered();
+        *self.last_answer.lock() = Instant::now();
         if self.failures.load(Relaxed) > 0 {
             self.failures.store(0, Relaxed);
         }
@@ -166,7 +209,7 @@ impl ConnectionManager {
         tokio::select! {
             biased;
             answer = self.connector.probe(&connection) => match answer {
-                Ok(()) => {
+                Ok(_) => {
                     self.pending.clear();
                     connection.is_being_checked.store(false, Relaxed);
                 }
@@ -185,16 +228,15 @@ impl ConnectionManager {
     /// Connects to the first of the next members that answers.
     async fn connect_next(&self, current: &Connection) -> Arc<Connection> {
         sleep(CONNECT_DELAY.max(current.login_pause())).await;
-        let number = current.number;
         let mut failures = 0;
         loop {
             failures += 1;
             if let Ok(connection) =
-                self.connector.connect(number + u64::from(failures), failures - 1, &self.pending).await
+                self.connector.connect(current.number + 1, current.member + 1, &self.pending).await
             {
                 return connection;
             }
-            sleep(self.connector.pause(failures)).await;
+            sleep(reconnect_pause(failures)).await;
         }
     }
 
@@ -202,8 +244,8 @@ impl ConnectionManager {
         let mut last = self.last_attempt.lock();
         if *self.current.borrow() == connection.number {
             let number = next.number;
-            *last =
-                Some(Attempt { number, outcome: SharedAttempt::start(&self.runtime, async { Ok(next) }) });
+            let outcome = SharedAttempt::start(&self.runtime, async { Ok(next) });
+            *last = Some(Attempt { number, outcome, failed_at: Arc::default() });
             self.current.send_replace(number);
         }
         connection.replaced.send_replace(true);

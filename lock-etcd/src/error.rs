@@ -1,4 +1,4 @@
-use std::{error::Error as StdError, io, iter};
+use std::{error::Error as StdError, fmt, io, iter};
 
 use etcd_client::Error as DriverError;
 use lock_core::{
@@ -25,9 +25,23 @@ pub(crate) enum Outcome {
     LeaseExpired,
     /// The request certainly had no effect. It can be sent on another connection.
     NotExecuted,
+    /// The request was not sent, because the members have refused a login and it is too early for another one.
+    Postponed,
     /// The request may have had an effect. The member or the connection to it may be broken.
     Unknown,
 }
+
+/// The cause of a request that was not sent, because the socket of its channel had closed.
+#[derive(Debug)]
+pub(crate) struct SocketClosed;
+
+impl fmt::Display for SocketClosed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the connection was closed")
+    }
+}
+
+impl StdError for SocketClosed {}
 
 impl From<Failure> for Error {
     fn from(failure: Failure) -> Self {
@@ -80,11 +94,6 @@ pub(crate) fn from_driver(request: &str, error: &DriverError) -> Failure {
             Failure { outcome: Outcome::NotExecuted, ..refused(ErrorKind::Denied, &message) }
         }
         INVALID_ARGUMENT => refused(ErrorKind::Internal, &message),
-        FAILED_PRECONDITION if contains("authentication is not enabled") => failure(
-            ErrorKind::InvalidInput,
-            "authentication is disabled in etcd, but the options have a user; remove the user",
-            Outcome::Refused,
-        ),
         FAILED_PRECONDITION if contains("user name") => refused(ErrorKind::Denied, &message),
         RESOURCE_EXHAUSTED if contains("space") => {
             let text = format!("{message}; compact and defragment etcd, then disarm the alarm");
@@ -107,6 +116,16 @@ pub(crate) fn is_unavailable(error: &DriverError) -> bool {
     matches!(error, DriverError::GRpcStatus(status) if i32::from(status.code()) == UNAVAILABLE)
 }
 
+/// Returns `true` if a login has failed because the cluster needs none.
+pub(crate) fn is_login_disabled(error: &DriverError) -> bool {
+    matches!(error, DriverError::GRpcStatus(status) if status.message().contains("authentication is not enabled"))
+}
+
+/// Returns `true` if the error comes from the connection, and is not an answer.
+pub(crate) fn is_broken_connection(error: &DriverError) -> bool {
+    cause(error).is_some()
+}
+
 /// A failure that does not come from etcd itself, but from the connection or a proxy.
 fn connection_failed(request: &str, error: &DriverError, message: &str) -> Failure {
     let mut text = message.to_owned();
@@ -119,21 +138,23 @@ fn connection_failed(request: &str, error: &DriverError, message: &str) -> Failu
     if text.contains("invalid peer certificate") {
         return refused(ErrorKind::Denied, &text);
     }
-    let never_connected =
-        ["tcp connect error", "dns error", "tcp open error"].iter().any(|sign| text.contains(sign));
-    if !never_connected {
-        let text = format!(
-            "{}; if this keeps happening, run `etcdctl endpoint health`, and check that any proxy passes gRPC",
-            failed(request, &text)
-        );
-        return failure(ErrorKind::Unavailable, text, Outcome::Unknown);
-    }
-    let mut shown = Error::new(ErrorKind::Unavailable, format!("could not connect to etcd: {text}"));
+    let text = format!(
+        "{}; if this keeps happening, run `etcdctl endpoint health`, and check that any proxy passes gRPC",
+        failed(request, &text)
+    );
+    let is_unsent = causes().any(|cause| cause.is::<SocketClosed>());
+    failure(ErrorKind::Unavailable, text, if is_unsent { Outcome::NotExecuted } else { Outcome::Unknown })
+}
+
+/// None of a member's addresses has accepted a TCP connection.
+pub(crate) fn not_connected(member: &Address, cause: io::Error) -> Failure {
+    let hint = if cause.kind() == io::ErrorKind::TimedOut { " (the option `connect_timeout`)" } else { "" };
+    let text = format!("could not connect to etcd at {member}: {cause}{hint}");
     // `Error::is_unreachable` looks for this source.
-    if let Some(cause) = causes().find_map(|cause| cause.downcast_ref::<io::Error>()) {
-        shown = shown.with_source(io::Error::new(cause.kind(), cause.to_string()));
+    Failure {
+        error: Error::new(ErrorKind::Unavailable, text).with_source(cause),
+        outcome: Outcome::NotExecuted,
     }
-    Failure { error: shown, outcome: Outcome::NotExecuted }
 }
 
 fn cause(error: &DriverError) -> Option<&(dyn StdError + 'static)> {
@@ -161,14 +182,15 @@ pub(crate) fn while_connecting(
     let failure = from_driver(request, error);
     match cause(error).and_then(Problem::of) {
         Some(problem) if failure.outcome == Outcome::Refused => tls(problem, member, login),
+        _ if failure.error.kind() == ErrorKind::Denied => Failure { outcome: Outcome::Refused, ..failure },
         _ => failure,
     }
 }
 
-/// TLS has failed for a reason that only the user can mend.
+/// TLS has failed for a reason that only the user can fix. Another member may have a better certificate.
 pub(crate) fn tls(problem: Problem, member: &Address, login: &Login) -> Failure {
     let text = format!("cannot connect to etcd at {member}: {}", problem.explain(login));
-    failure(ErrorKind::Denied, text, Outcome::Refused)
+    failure(ErrorKind::Denied, text, Outcome::NotExecuted)
 }
 
 /// The host of a member cannot be part of a URI.

@@ -1,6 +1,7 @@
 use std::{path::Path, time::Duration};
 
 use lock_core::{
+    __private::{Credentials, resolve},
     Error, Result,
     backend::{Address, ClientCertificate, Login, Password, TlsMode, Url},
 };
@@ -163,7 +164,8 @@ impl EtcdOptions {
 
     /// Sets the timeout for each step of opening a connection. The default is 1 s.
     ///
-    /// A login may take at least 10 s if there is no other member to try, because etcd checks passwords slowly.
+    /// A login may take at least 10 s if there is no other member to try, because etcd checks passwords slowly. The
+    /// default does not limit the DNS lookup.
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.login.connect_timeout = timeout;
@@ -181,25 +183,20 @@ impl EtcdOptions {
     /// Dropping the future closes the connection.
     #[doc(hidden)]
     pub async fn driver_client(&self) -> Result<etcd_client::Client> {
-        let mut client = client::new(&self.members[0], &self.login).await?;
-        if let Some(credentials) = self.credentials().await? {
-            client
-                .driver
-                .update_user(Some(credentials))
-                .await
-                .map_err(|failed| error::from_driver("the login", &failed))?;
+        let (member, tls) = (&self.members[0], client::Certificates::new(&self.login).current().await?);
+        let mut client = client::open(member, &resolve(member, &self.login).await?, tls, &self.login).await?;
+        if let (Some(user), password) = self.credentials().current().await? {
+            match client.driver.update_user(Some((user, password.unwrap_or_default()))).await {
+                Err(failed) if error::is_login_disabled(&failed) => {}
+                answer => answer.map_err(|failed| error::from_driver("the login", &failed))?,
+            }
         }
         Ok(client.driver)
     }
 
-    /// Returns the user and the password, if they are set.
-    pub(crate) async fn credentials(&self) -> Result<Option<(String, String)>> {
-        let Some(user) = self.login.user.clone() else { return Ok(None) };
-        let password = match &self.login.password {
-            Some(password) => password.load().await?,
-            None => String::new(),
-        };
-        Ok(Some((user, password)))
+    /// Returns a new source of the user and the password.
+    pub(crate) fn credentials(&self) -> Credentials {
+        Credentials::new(self.login.clone(), |url| Ok(Self::from_url(url)?.login))
     }
 }
 
@@ -229,7 +226,7 @@ mod tests {
             [Address::new("one", 1), Address::new("::1", 2), Address::new("three", 2379)]
         );
         assert_eq!(options.login.tls_mode(), TlsMode::Verify);
-        assert_eq!(options.credentials().await.unwrap(), Some(("me".into(), "a@b:c".into())));
+        assert_eq!(options.credentials().current().await.unwrap(), (Some("me".into()), Some("a@b:c".into())));
         assert_eq!(options.prefix, Prefix::new("app/locks").unwrap());
         assert_eq!(options.login.tls.ca.as_deref(), Some(Path::new("/ca.pem")));
         assert_eq!(

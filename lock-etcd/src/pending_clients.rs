@@ -1,15 +1,12 @@
 use std::{
     collections::HashMap,
+    net::SocketAddr,
     time::{Duration, Instant},
 };
 
-use lock_core::backend::{Address, Login, Moment, Mutex};
+use lock_core::backend::{Moment, Mutex};
 
-use crate::{
-    client::{self, Client},
-    error::Failure,
-    lease::Lease,
-};
+use crate::{client::Client, error::Failure, lease::Lease};
 
 /// How long attempts to connect may share a socket that has not answered.
 const REUSE_FOR: Duration = Duration::from_secs(10);
@@ -17,40 +14,47 @@ const REUSE_FOR: Duration = Duration::from_secs(10);
 /// A holder whose renewal is unanswered gets at least this much of its lease to try new sockets.
 const TIME_FOR_FAILOVER: Duration = Duration::from_secs(15);
 
-/// The clients that still wait for their first answer, at most one for each member.
+/// The clients that still wait for their first answer, at most one for each address.
 ///
 /// While etcd is paused or overloaded, its kernel still accepts connections, and etcd has to handle them all later. So
 /// after an attempt to connect has timed out, the next attempt for that member continues on the same socket.
 #[derive(Default)]
 pub(crate) struct PendingClients {
-    by_member: Mutex<HashMap<String, (Client, Instant)>>,
+    by_address: Mutex<HashMap<SocketAddr, (Client, Instant)>>,
     /// When a held lock will be in danger, unless the server answers first.
     urgent_at: Mutex<Option<Moment>>,
 }
 
 impl PendingClients {
-    /// Returns the client that waits for this member, or a new one.
-    pub(crate) async fn get(&self, member: &Address, login: &Login) -> Result<Client, Failure> {
-        if let Some((client, opened)) = self.by_member.lock().get(&member.to_string())
-            && client.was_accepted()
-            && opened.elapsed() < REUSE_FOR
-            && self.urgent_at.lock().is_none_or(|at| Moment::now() < at)
-        {
-            return Ok(client.clone());
+    /// Returns a client that waits for one of these addresses, or else a new one.
+    pub(crate) async fn get_or_open(
+        &self,
+        addresses: &[SocketAddr],
+        open: impl Future<Output = Result<Client, Failure>> + Send,
+    ) -> Result<Client, Failure> {
+        if let Some(client) = self.get(addresses) {
+            return Ok(client);
         }
-        let client = client::new(member, login).await?;
-        self.by_member.lock().insert(member.to_string(), (client.clone(), Instant::now()));
+        let client = open.await?;
+        self.by_address.lock().insert(client.address, (client.clone(), Instant::now()));
         Ok(client)
     }
 
-    /// Forgets the client of a member after an error.
-    pub(crate) fn remove(&self, member: &Address) {
-        self.by_member.lock().remove(&member.to_string());
+    fn get(&self, addresses: &[SocketAddr]) -> Option<Client> {
+        let is_urgent = self.urgent_at.lock().is_some_and(|at| Moment::now() >= at);
+        let mut clients = self.by_address.lock();
+        clients.retain(|_, (_, opened)| !is_urgent && opened.elapsed() < REUSE_FOR);
+        addresses.iter().find_map(|address| Some(clients.get(address)?.0.clone()))
+    }
+
+    /// Forgets a client after an answer or an error.
+    pub(crate) fn remove(&self, client: &Client) {
+        self.by_address.lock().remove(&client.address);
     }
 
     /// Forgets all clients, because a connection works.
     pub(crate) fn clear(&self) {
-        self.by_member.lock().clear();
+        self.by_address.lock().clear();
     }
 
     /// Notes that a holder is renewing this lease. Once little of it is left, every attempt opens a new socket, because

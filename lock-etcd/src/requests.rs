@@ -4,7 +4,10 @@ use etcd_client::{
     DeleteOptions, DeleteResponse, Error as DriverError, GetOptions, GetResponse, LeaseGrantOptions,
     LeaseTimeToLiveOptions, LeaseTimeToLiveResponse, MemberListResponse, StatusResponse, Txn, TxnResponse,
 };
-use lock_core::backend::{Moment, round_trip_done};
+use lock_core::{
+    ErrorKind,
+    backend::{Moment, round_trip_done},
+};
 
 use crate::{
     connection::Connection,
@@ -17,6 +20,9 @@ use crate::{
 
 /// How long a request may stay unanswered before its connection is checked.
 const CHECK_AFTER: Duration = Duration::from_millis(500);
+
+/// How many connections a request may use. The first may have closed, and the login of the second may expire at once.
+const ATTEMPTS: usize = 3;
 
 /// Sends requests to the cluster.
 #[derive(Clone)]
@@ -114,7 +120,7 @@ impl Requests {
 
     /// Sends a request on the current connection. Repeats it on another one only if it certainly had no
     /// effect. `name` describes the request in errors.
-    async fn send<T, F>(
+    async fn send<T: Send, F>(
         &self,
         name: &str,
         request: impl Fn(Arc<Connection>) -> F + Send,
@@ -122,25 +128,34 @@ impl Requests {
     where
         F: Future<Output = Result<T, DriverError>> + Send,
     {
-        // One more than there are members, because the login of the current connection may have expired.
-        let mut attempts_left = self.connections.members() + 1;
+        let mut attempts_left = ATTEMPTS;
         loop {
-            attempts_left -= 1;
-            let answer = match self.connections.connection().await {
-                Ok(connection) => {
-                    let pending = PendingRequest::new(&self.connections, &connection);
-                    let answer = self.answer(name, &pending, request(connection.clone())).await;
-                    match answer.as_ref().map_err(|failure| failure.outcome) {
-                        Ok(_) | Err(Outcome::Refused | Outcome::LeaseExpired) => {
-                            pending.answered();
-                            round_trip_done();
-                        }
-                        Err(Outcome::NotExecuted | Outcome::Unknown) => pending.failed(),
-                    }
-                    answer
+            let connection = match self.connections.connection().await {
+                // The manager pauses between its attempts.
+                Err(failure) if failure.outcome == Outcome::Postponed => continue,
+                // The attempt to connect may have begun long before this request.
+                Err(failure) if failure.error.is_transient() && attempts_left == ATTEMPTS => {
+                    attempts_left -= 1;
+                    continue;
                 }
-                Err(failure) => Err(failure),
+                connected => connected?,
             };
+            attempts_left -= 1;
+            let pending = PendingRequest::new(&self.connections, &connection);
+            let mut answer = self.answer(name, &pending, request(connection.clone())).await;
+            if let Err(failure) = &mut answer
+                && (failure.outcome, failure.error.kind()) == (Outcome::Refused, ErrorKind::Denied)
+                && self.connections.has_other_user(&connection).await
+            {
+                failure.outcome = Outcome::NotExecuted;
+            }
+            match answer.as_ref().map_err(|failure| failure.outcome) {
+                Ok(_) | Err(Outcome::Refused | Outcome::LeaseExpired) => {
+                    pending.answered();
+                    round_trip_done();
+                }
+                Err(Outcome::NotExecuted | Outcome::Postponed | Outcome::Unknown) => pending.failed(),
+            }
             match answer {
                 Err(failure) if failure.outcome == Outcome::NotExecuted && attempts_left > 0 => {}
                 answer => return answer,

@@ -152,7 +152,7 @@ impl WatchStream {
                     let response =
                         response.inspect_err(|error| debug!(%error, "the stream for watches has ended"));
                     if response.as_ref().is_err_and(error::is_unavailable) {
-                        // Otherwise the driver would silently connect to the same member again.
+                        // The member may have lost its leader, so the next request should go to another one.
                         connections.discard(connection.number);
                     }
                     let Ok(Some(response)) = response else { return StreamEnd::Broken };

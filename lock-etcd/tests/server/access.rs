@@ -25,7 +25,7 @@ use crate::support::{
 };
 
 /// Enables authentication, with a user that has only the permissions in the README.
-fn enable_authentication(server: &Server) {
+pub(crate) fn enable_authentication(server: &Server) {
     let readme = include_str!("../../README.md");
     for line in [
         "user add root:r00t",
@@ -133,9 +133,6 @@ async fn a_wrong_login_and_a_missing_permission_are_permanent_errors() {
     let error =
         connect(&format!("http://locks:password@{address}?connect_timeout=30s")).await.map(drop).unwrap_err();
     assert!(error.to_string().contains("invalid user ID or password"), "{error}");
-    let open = Server::start(&[]);
-    let error = connect(&format!("etcd://me:s3cr3t@{}", open.address())).await.map(drop).unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::InvalidInput, "{error}");
 }
 
 /// First the file changes, then the user. Locks stay held, and no request fails.

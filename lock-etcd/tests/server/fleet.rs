@@ -18,7 +18,7 @@ use lock_core::{
 use lock_etcd::{EtcdBackend, EtcdOptions};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    time::{sleep, timeout},
+    time::sleep,
 };
 
 use crate::support::{Relay, Server, busy, claim_for, held, held_eventually, soon, until_answered};
@@ -232,13 +232,19 @@ async fn a_holder_in_danger_does_not_wait_for_a_silent_connection() {
     let (backend, ours) = (balancer.backend().await, claim_for("a", Duration::from_secs(15)));
     held_eventually(&backend, &ours).await;
     balancer.first_working.store(balancer.opened() + 2, Relaxed);
-    // Each attempt takes a second, so this allows for less than half of the lease.
-    for _ in 0..7 {
-        let attempt = timeout(Duration::from_secs(1), backend.renew(&ours));
-        if let (Ok(Ok(renewal)), ()) = tokio::join!(attempt, sleep(Duration::from_secs(1))) {
-            return assert!(matches!(renewal, Renewal::Kept(_)), "{renewal:?}");
-        }
-    }
-    // A slow machine may not have its answer yet, but it must have left the first silent connection.
-    assert!(balancer.opened() >= balancer.first_working.load(Relaxed), "{} connections", balancer.opened());
+    // A client that waited ten seconds for each silent connection would find its lease expired.
+    let renewal = until_answered(|| backend.renew(&ours)).await;
+    assert!(matches!(renewal, Renewal::Kept(_)), "{renewal:?}");
+}
+
+#[tokio::test]
+async fn an_idle_connection_that_was_forgotten_costs_no_request() {
+    let server = Server::start(&[]);
+    let balancer = Balancer::to(&server).await;
+    let (backend, first) = (balancer.backend().await, claim_for("a", LEASE));
+    held_eventually(&backend, &first).await;
+    backend.release(&first).await.unwrap();
+    sleep(Duration::from_millis(1500)).await;
+    balancer.first_working.store(balancer.opened(), Relaxed);
+    held(&backend, &claim_for("b", LEASE).queued(false).fresh(true)).await;
 }

@@ -1,0 +1,167 @@
+//! The first requests on a socket: the login, and a read that shows which cluster answers.
+
+use std::{
+    sync::atomic::Ordering::Relaxed,
+    time::{Duration, Instant},
+};
+
+use etcd_client::Error as DriverError;
+use lock_core::backend::{Address, Login};
+use tokio::time::timeout;
+use tracing::{debug, warn};
+
+use super::Connector;
+use crate::{
+    client::Client,
+    connection::Connection,
+    endpoints::Schemes,
+    error::{self, Failure},
+    pending_clients::PendingClients,
+    version,
+};
+
+/// A request that etcd answers on a port without TLS.
+const GREETING: &[u8] = b"GET /version HTTP/1.0\r\n\r\n";
+
+/// How long a login may take if no other member is left to try. etcd checks a password with bcrypt, so many logins at
+/// the same time take seconds.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A socket that has not answered yet.
+pub(super) struct Handshake<'a> {
+    pub(super) connector: &'a Connector,
+    pub(super) pending: &'a PendingClients,
+    pub(super) client: Client,
+    /// The member's position in the URL.
+    pub(super) member: usize,
+    pub(super) tls: Option<&'a lock_tls::Connector>,
+}
+
+/// A member that answers the requests of this user.
+pub(super) struct Reached {
+    pub(super) connection: Connection,
+    pub(super) cluster: u64,
+    /// Whether its cluster has most of the members in the URL. Only a client's first connection asks for this.
+    pub(super) knows_most: bool,
+}
+
+impl Handshake<'_> {
+    /// `is_last` means that no other address is left to try.
+    pub(super) async fn run(
+        self,
+        number: u64,
+        credentials: Option<(String, String)>,
+        is_last: bool,
+    ) -> Result<Reached, Failure> {
+        // The first request includes the handshakes. That of TLS is a step of its own.
+        let mut limit = self.login().connect_timeout.saturating_mul(1 + u32::from(self.tls.is_some()));
+        let (began, mut logged_in) = (Instant::now(), None);
+        if let Some((user, password)) = credentials {
+            let patient = limit.max(LOGIN_TIMEOUT);
+            logged_in = self
+                .step("the login", if is_last { patient } else { limit }, self.log_in(user, password))
+                .await?;
+            // The member answers, but may be busy with the logins of others.
+            limit = patient;
+        }
+        let connection = Connection::new(number, self.member, &self.client, logged_in, began.elapsed());
+        // These requests are sent together, so they take one round trip.
+        let (cluster, knows_most, ()) = tokio::join!(
+            self.step("the first read", limit, self.connector.probe(&connection)),
+            self.knows_most(),
+            self.check_version()
+        );
+        let cluster = cluster?;
+        self.pending.remove(&self.client);
+        Ok(Reached { connection, cluster, knows_most })
+    }
+
+    fn name(&self) -> &Address {
+        &self.connector.options.members[self.member]
+    }
+
+    fn login(&self) -> &Login {
+        &self.connector.options.login
+    }
+
+    /// Returns the user, or `None` if the cluster needs no login. etcd's own client also goes on without one, so that
+    /// clients can get their passwords before authentication is enabled.
+    async fn log_in(&self, user: String, password: String) -> Result<Option<String>, DriverError> {
+        match self.client.log_in(user.clone(), password).await {
+            Err(failed) if error::is_login_disabled(&failed) => {
+                if !self.connector.warned_of_login.swap(true, Relaxed) {
+                    warn!(
+                        "authentication is disabled in etcd; continuing without a login until it is enabled"
+                    );
+                }
+                Ok(None)
+            }
+            answer => answer.map(|()| Some(user)),
+        }
+    }
+
+    /// Waits for the answer to one request, and explains a failure.
+    async fn step<T: Send>(
+        &self,
+        step: &str,
+        limit: Duration,
+        request: impl Future<Output = Result<T, DriverError>> + Send,
+    ) -> Result<T, Failure> {
+        let (name, login) = (self.name(), self.login());
+        let failed = match timeout(limit, request).await.map_err(|_| error::connect_timeout(name, step))? {
+            Ok(answer) => return Ok(answer),
+            Err(failed) => failed,
+        };
+        self.pending.remove(&self.client);
+        let failure = error::while_connecting(step, &failed, name, login, &self.connector.options.prefix);
+        // The driver hides most problems with TLS. A client that has worked without TLS does not look for them.
+        let may_be_tls = self.tls.is_some() || self.connector.members.identity().is_none();
+        if !(may_be_tls && failure.error.is_transient() && error::is_broken_connection(&failed)) {
+            return Err(failure);
+        }
+        let problem =
+            timeout(login.connect_timeout.saturating_mul(2), lock_tls::diagnose(name, self.tls, GREETING));
+        Err(problem.await.ok().flatten().map_or(failure, |problem| error::tls(problem, name, login)))
+    }
+
+    async fn knows_most(&self) -> bool {
+        let (members, mut cluster) = (&self.connector.members, self.client.driver.cluster_client());
+        if members.identity().is_some() || members.listed().len() == 1 {
+            return false;
+        }
+        let Ok(Ok(list)) = timeout(self.login().connect_timeout, cluster.member_list()).await else {
+            return false;
+        };
+        let urls = list.members().iter().flat_map(|member| member.client_urls());
+        let known: Vec<_> = urls.filter_map(|url| Address::parse(Schemes::default().strip(url), 0)).collect();
+        members.most(|index, member| index == self.member || known.contains(member))
+    }
+
+    /// Warns once if a member has a version that can expire a lease too early.
+    ///
+    /// A user without permission to read the version can use the locks all the same. So can one who gets no
+    /// answer within a quarter of the connect timeout.
+    async fn check_version(&self) {
+        let (address, warned) = (self.name(), &self.connector.warned_of_version);
+        if warned.load(Relaxed) {
+            return;
+        }
+        let mut maintenance = self.client.driver.maintenance_client();
+        match timeout(self.login().connect_timeout / 4, maintenance.status()).await {
+            Ok(Ok(status)) => {
+                let version = status.version();
+                debug!(%address, version, "read the version of etcd");
+                if let Some(fixed) = version::fixed_in(version)
+                    && !warned.swap(true, Relaxed)
+                {
+                    warn!(
+                        %address,
+                        version, fixed, "this version of etcd can expire a lease too early; upgrade it"
+                    );
+                }
+            }
+            Ok(Err(error)) => debug!(%address, %error, "could not read the version of etcd"),
+            Err(_) => debug!(%address, "could not read the version of etcd in time"),
+        }
+    }
+}
