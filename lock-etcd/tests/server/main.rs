@@ -12,6 +12,7 @@ mod fleet;
 mod interop;
 mod leases;
 mod operated;
+mod recovery;
 mod renewals;
 mod server_info;
 mod support;
