@@ -3,6 +3,7 @@ use std::{
     ops::Deref,
     pin::pin,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    time::Duration,
 };
 
 use spawns_core::{Spawn, Task};
@@ -85,6 +86,14 @@ impl Connection {
     pub(crate) async fn replaced(&self) {
         self.replaced.cancelled().await;
     }
+}
+
+/// Limits the time of one step of connecting.
+pub(crate) async fn within<T>(
+    limit: Duration,
+    step: impl Future<Output = Result<T, Error>> + Send,
+) -> Result<T, Error> {
+    tokio::time::timeout(limit, step).await.unwrap_or(Err(Error::Timeout))
 }
 
 /// Spawns the task in which the driver reads and writes its connection. Must be used on the background thread.

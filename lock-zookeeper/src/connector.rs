@@ -1,13 +1,17 @@
+mod round;
+
 use std::{
+    collections::HashMap,
     hash::{BuildHasher, RandomState},
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
 
 use lock_core::{
+    __private::{Credentials, LastValid, Logins, Members, resolve},
     Error, Result,
     backend::{Address, BackgroundThread, Mutex, reconnect_pause},
 };
@@ -18,7 +22,15 @@ use tokio::{
 };
 use zookeeper_client::{Client, Error as DriverError, SessionInfo};
 
-use crate::{ZookeeperOptions, connection::Connection, four_letters, tls::TlsSettings};
+use self::round::Round;
+use crate::{
+    ZookeeperOptions,
+    connection::{Connection, within},
+    ensemble::Identity,
+    error, four_letters,
+    options::read_digest,
+    tls::TlsSettings,
+};
 
 /// A connection on which the server sends nothing for this part of the session timeout is replaced by one to
 /// another server. This is early enough for two more attempts within the lease.
@@ -29,13 +41,22 @@ const MIN_SILENCE: Duration = Duration::from_secs(1);
 /// Opens connections, for new sessions and for existing ones.
 pub(crate) struct Connector {
     pub(crate) options: ZookeeperOptions,
-    servers: Vec<String>,
+    members: Members<Identity>,
+    logins: Logins,
+    has_worked: AtomicBool,
+    /// Whether the URL lists several servers, or a name has had several addresses.
+    has_several_servers: AtomicBool,
+    /// How long the slowest recent DNS lookup took, and when it ended.
+    slowest_lookup: Mutex<Option<(Duration, Instant)>>,
+    /// When the TLS of each server was last examined, by index.
+    diagnosed: Mutex<HashMap<usize, Instant>>,
     /// The index of the server that answered last. A new session tries it first.
     last_server: AtomicUsize,
+    source: Arc<Credentials>,
     /// `user:password` with every password that was used so far, the latest one last.
     credentials: Mutex<Vec<String>>,
     /// The certificates that were read last.
-    tls: Mutex<Option<TlsSettings>>,
+    tls: LastValid<Option<TlsSettings>>,
     /// After all servers have failed: the index of one that did so before the connect timeout.
     pub(crate) failed_early: watch::Sender<Option<usize>>,
     /// Keeps the thread running until all sessions are closed.
@@ -45,11 +66,24 @@ pub(crate) struct Connector {
 impl Connector {
     pub(crate) fn new(options: ZookeeperOptions) -> Result<Self> {
         let thread = BackgroundThread::shared()?;
-        let servers = options.each_server();
+        let servers = options.addresses()?;
         // Clients spread over the servers.
         let last_server = AtomicUsize::new(RandomState::new().hash_one(0) as usize % servers.len());
-        let (credentials, tls, failed_early) = Default::default();
-        Ok(Self { options, servers, last_server, credentials, tls, failed_early, thread })
+        Ok(Self {
+            has_several_servers: AtomicBool::new(servers.len() > 1),
+            members: Members::new(servers, options.login.clone()),
+            logins: Logins::default(),
+            has_worked: AtomicBool::new(false),
+            slowest_lookup: Mutex::default(),
+            diagnosed: Mutex::default(),
+            last_server,
+            source: Arc::new(options.credentials()),
+            credentials: Mutex::default(),
+            tls: LastValid::default(),
+            failed_early: watch::Sender::default(),
+            thread,
+            options,
+        })
     }
 
     /// The runtime of the background thread, which opens the connections and keeps them alive.
@@ -67,93 +101,98 @@ impl Connector {
     }
 
     pub(crate) fn server_count(&self) -> usize {
-        self.servers.len()
+        self.members.listed().len()
     }
 
     /// Returns `true` if there is another server to try when one fails.
     pub(crate) fn has_several_servers(&self) -> bool {
-        self.server_count() > 1
+        self.has_several_servers.load(Relaxed)
     }
 
     /// Connects to the first server that answers: for a new session, or for one that has lost its connection to the
-    /// server with this index.
+    /// server with this index. Returns `None` if that session has ended. Must be called on the background thread.
     ///
     /// Tries each server in turn, and all of them again until the connect timeout is over. The driver would choose at
     /// random, and so could wait for the same silent server every time.
     pub(crate) async fn connect(
-        &self,
+        self: &Arc<Self>,
         session_timeout: Duration,
-        credentials: &[String],
         lost: Option<(&SessionInfo, usize)>,
-    ) -> Result<Connection, DriverError> {
+    ) -> Result<Option<Connection>> {
         let silence = (session_timeout / SILENCE).max(MIN_SILENCE).min(session_timeout * 2 / 5);
-        let mut connector = Client::connector()
+        let mut driver = Client::connector()
             .with_session_timeout(session_timeout)
             .with_connection_timeout(silence)
             .with_fail_eagerly();
-        if let Some((session, _)) = lost {
-            connector = connector.with_session(session.clone());
+        let credentials = &self.credentials().await?;
+        if let Some(tls) = self.read_tls().await? {
+            driver = tls.apply(driver);
         }
-        if let Some(tls) = &*self.tls.lock() {
-            connector = tls.apply(connector);
-        }
+        let round = Round {
+            connector: self,
+            driver: &driver,
+            credentials,
+            session: lost.map(|(session, _)| session),
+        };
         let first = lost.map_or_else(|| self.last_server.load(Relaxed), |(_, server)| server + 1);
-        let (began, count) = (Instant::now(), self.servers.len());
+        let began = Instant::now();
         loop {
-            let mut failed_early = None;
-            for index in first..first + count {
-                let index = index % count;
-                let server = &self.servers[index];
-                let opening = Connection::open(connector.clone(), (index, server), credentials);
-                match timeout(self.limit(), opening).await {
-                    Ok(Err(DriverError::NoHosts)) => failed_early = Some(index),
-                    Ok(Err(DriverError::Timeout)) | Err(_) => {}
-                    Ok(answer) => return answer.inspect(|_| self.last_server.store(index, Relaxed)),
+            match round.run(first).await {
+                Ok(Some(connection)) => {
+                    self.last_server.store(connection.server, Relaxed);
+                    self.has_worked.store(true, Relaxed);
+                    return Ok(Some(connection));
                 }
-            }
-            if failed_early.is_some() {
-                self.failed_early.send_replace(failed_early);
-            }
-            if began.elapsed() >= self.options.login.connect_timeout {
-                return Err(DriverError::Timeout);
+                Err(error)
+                    if error.is_transient() && began.elapsed() < self.options.login.connect_timeout => {}
+                outcome => return outcome,
             }
             // The longest pause, because a server that is down refuses at once.
             sleep(reconnect_pause(u32::MAX)).await;
         }
     }
 
-    /// Reads the certificates for the next connections. If they were read before, those stay in use when the files
-    /// cannot be read, or not in time. Must be called on the background thread.
-    pub(crate) async fn read_tls(&self) -> Result<()> {
-        let is_first = self.tls.lock().is_none();
-        let limit = if is_first { Duration::MAX } else { self.options.login.connect_timeout };
-        match timeout(limit, self.options.read_tls()).await {
-            Ok(Ok(tls)) => *self.tls.lock() = tls,
-            Ok(Err(error)) if is_first => return Err(error),
-            _ => {}
+    /// Reads the ensemble's identity again if a session has just created the node that provides it.
+    pub(crate) async fn update_identity(&self, connection: &Connection) -> Result<(), DriverError> {
+        if self.members.identity() == Some(Identity::Missing) {
+            self.members
+                .set_identity(within(self.limit(), Identity::read(connection, &self.options.root)).await?);
         }
         Ok(())
     }
 
+    /// Translates an error that the driver returns while it opens a session.
+    pub(crate) fn explain(&self, failure: &DriverError) -> Error {
+        error::no_session(failure, &self.options.servers, self.options.login.connect_timeout)
+    }
+
+    /// Reads the certificates. Earlier ones stay in use when the files cannot be read, or not in time.
+    async fn read_tls(&self) -> Result<Option<TlsSettings>> {
+        let limit = if self.tls().is_none() { Duration::MAX } else { self.options.login.connect_timeout };
+        let read = timeout(limit, self.options.read_tls()).await;
+        read.map_or_else(|_| Ok(self.tls()), |read| self.tls.update(read))
+    }
+
     /// The certificates that were read last.
     pub(crate) fn tls(&self) -> Option<TlsSettings> {
-        self.tls.lock().clone()
+        self.tls.get().flatten()
     }
 
     /// Sends a four-letter command to the server with this index. The answer is empty if there is none in time.
     pub(crate) async fn ask(&self, index: usize, command: &'static str) -> String {
         let Some(server) = self.address(index) else { return String::new() };
-        let (tls, limit) = (self.tls(), self.limit());
+        let (tls, limit, login) = (self.tls(), self.limit(), self.options.login.clone());
         // The caller may have no Tokio runtime.
         let answer = self.background().spawn(async move {
-            timeout(limit, four_letters::ask(&server, tls.as_ref(), command)).await.ok()?.ok()
+            let addresses = resolve(&server, &login).await.ok()?;
+            timeout(limit, four_letters::ask(&server, &addresses, tls.as_ref(), command)).await.ok()?.ok()
         });
         answer.await.ok().flatten().unwrap_or_default()
     }
 
     /// The address of the server with this index.
     pub(crate) fn address(&self, index: usize) -> Option<Address> {
-        self.options.addresses()?.get(index).cloned()
+        self.members.listed().get(index).cloned()
     }
 
     /// How long one server may take. The handshake of TLS is a step of its own.
@@ -166,11 +205,14 @@ impl Connector {
     /// The earlier ones are still needed: nodes that were created with them are open to nobody else. If there are any,
     /// they are returned when the password file cannot be read, or not in time.
     pub(crate) async fn credentials(&self) -> Result<Vec<String>> {
-        let options = self.options.clone();
-        let limit =
-            if self.credentials.lock().is_empty() { Duration::MAX } else { options.login.connect_timeout };
+        let source = self.source.clone();
+        let limit = if self.credentials.lock().is_empty() {
+            Duration::MAX
+        } else {
+            self.options.login.connect_timeout
+        };
         // The caller may have no Tokio runtime.
-        let read = self.background().spawn(async move { timeout(limit, options.read_credentials()).await });
+        let read = self.background().spawn(async move { timeout(limit, read_digest(&source)).await });
         let read = read.await;
         let mut all = self.credentials.lock();
         match read {

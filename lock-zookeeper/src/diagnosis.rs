@@ -3,6 +3,7 @@
 use std::pin::pin;
 
 use lock_core::{
+    __private::resolve,
     Error, ErrorKind, Result,
     backend::{Address, Login, SharedAttempt, TlsMode},
 };
@@ -51,11 +52,12 @@ async fn examine(connector: &Connector, index: usize) -> Option<Error> {
     let no_session = format!("could not open a ZooKeeper session on {}", connector.options.servers);
     // The caller may have no Tokio runtime.
     let cause = SharedAttempt::start(connector.background(), async move {
+        let addresses = resolve(&server, &login).await?;
         if let Ok(Some(cause)) = timeout(limit, tls::diagnose(&server, tls.as_ref(), &login)).await {
             return Ok(Some(cause));
         }
         // A port with TLS needs five bytes to see that the client has none.
-        let answer = timeout(limit, four_letters::ask(&server, tls.as_ref(), "srvr\n")).await;
+        let answer = timeout(limit, four_letters::ask(&server, &addresses, tls.as_ref(), "srvr\n")).await;
         Ok::<_, Error>(answer.ok().map(|answer| match answer {
             Err(cause) => Error::new(ErrorKind::Unavailable, no_session).with_source(cause),
             Ok(text) if !text.starts_with(char::is_alphabetic) => closes_connections(&server, &login),

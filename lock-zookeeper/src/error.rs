@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use lock_core::{Error, ErrorKind};
 use zookeeper_client::Error as DriverError;
 
@@ -43,6 +45,17 @@ pub(crate) fn from_driver(error: &DriverError) -> Error {
         other => return Error::new(kind, format!("ZooKeeper request failed: {other}")),
     };
     Error::new(kind, text)
+}
+
+/// Translates an error of the driver while it opens a session on these servers.
+pub(crate) fn no_session(error: &DriverError, servers: &str, connect_timeout: Duration) -> Error {
+    if !matches!(error, DriverError::Timeout | DriverError::NoHosts) {
+        return from_driver(error);
+    }
+    let text = format!(
+        "could not open a ZooKeeper session on {servers} within {connect_timeout:?} (the option `connect_timeout`)"
+    );
+    Error::new(ErrorKind::Unavailable, text)
 }
 
 /// Explains [`AcquireError::NotEphemeral`].

@@ -1,12 +1,9 @@
 //! The commands of four letters, with which a server describes itself.
 
-use std::io;
+use std::{io, net::SocketAddr, time::Duration};
 
-use lock_core::backend::Address;
-use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    net::TcpStream,
-};
+use lock_core::{__private::connect_tcp, backend::Address};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::tls::TlsSettings;
 
@@ -14,8 +11,14 @@ use crate::tls::TlsSettings;
 const MAX_ANSWER: u64 = 64 * 1024;
 
 /// Sends a command on a connection of its own. Returns what the server has sent until the connection ended.
-pub(crate) async fn ask(server: &Address, tls: Option<&TlsSettings>, command: &str) -> io::Result<String> {
-    let stream = TcpStream::connect((&*server.host, server.port)).await?;
+/// The caller sets a time limit.
+pub(crate) async fn ask(
+    server: &Address,
+    addresses: &[SocketAddr],
+    tls: Option<&TlsSettings>,
+    command: &str,
+) -> io::Result<String> {
+    let (_, stream) = connect_tcp(addresses, Duration::MAX).await?;
     match tls {
         Some(tls) => Ok(exchange(tls.handshake(&server.host, stream).await?, command).await),
         None => Ok(exchange(stream, command).await),

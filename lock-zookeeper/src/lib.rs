@@ -9,6 +9,7 @@ mod scratch;
 mod connection;
 mod connector;
 mod diagnosis;
+mod ensemble;
 mod error;
 mod four_letters;
 mod guarantees;

@@ -1,6 +1,7 @@
-use std::{path::Path, time::Duration};
+use std::{net::Ipv6Addr, path::Path, time::Duration};
 
 use lock_core::{
+    __private::Credentials,
     Error, Result,
     backend::{Address, ClientCertificate, Login, Password, TlsMode, Url},
 };
@@ -155,7 +156,7 @@ impl ZookeeperOptions {
 
     /// Sets the timeout for each server that is tried, and for each further step of opening a session.
     ///
-    /// The default is 1 s.
+    /// The default is 1 s, and does not limit the DNS lookup.
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.login.connect_timeout = timeout;
@@ -175,7 +176,7 @@ impl ZookeeperOptions {
     #[doc(hidden)]
     pub async fn driver_connector(&self) -> Result<(zookeeper_client::Connector, String)> {
         let mut connector = zookeeper_client::Client::connector();
-        if let Some(credentials) = self.read_credentials().await? {
+        if let Some(credentials) = read_digest(&self.credentials()).await? {
             connector = connector.with_auth(SCHEME, credentials.as_bytes());
         }
         if let Some(tls) = self.read_tls().await? {
@@ -186,9 +187,7 @@ impl ZookeeperOptions {
 
     /// Returns the address of each server, in the format of the driver. There is at least one.
     pub(crate) fn each_server(&self) -> Vec<String> {
-        // The driver takes a path after the last server for the root node of all of them.
-        let last = self.servers.rsplit(',').next().unwrap_or_default().trim_start_matches("tcp://");
-        let path = last.find('/').map_or("", |slash| &last[slash..]);
+        let path = self.chroot();
         let servers = self.servers.strip_suffix(path).unwrap_or(&self.servers);
         let scheme = if self.has_tls() { "tcp+tls://" } else { "" };
         servers
@@ -197,10 +196,20 @@ impl ZookeeperOptions {
             .collect()
     }
 
-    /// Returns the host and the port of each server, or `None` if one is not valid.
-    pub(crate) fn addresses(&self) -> Option<Vec<Address>> {
-        let servers = self.servers.replace("tcp://", "");
-        Address::parse_list(servers.split('/').next()?, PORT)
+    /// Returns the path after the last server, which the driver takes for the root node of all of them.
+    pub(crate) fn chroot(&self) -> &str {
+        let last = self.servers.rsplit(',').next().unwrap_or_default().trim_start_matches("tcp://");
+        last.find('/').map_or("", |slash| &last[slash..])
+    }
+
+    /// Returns the host and the port of each server.
+    pub(crate) fn addresses(&self) -> Result<Vec<Address>> {
+        let servers = self.servers.strip_suffix(self.chroot()).unwrap_or(&self.servers);
+        servers.split(',').map(parse_server).collect::<Option<_>>().ok_or_else(|| {
+            Error::invalid_input(
+                "invalid ZooKeeper servers: expected `host`, `host:port` or `[IPv6]:port` for each",
+            )
+        })
     }
 
     pub(crate) fn has_tls(&self) -> bool {
@@ -212,33 +221,40 @@ impl ZookeeperOptions {
         if !self.has_tls() {
             return Ok(None);
         }
-        let addresses = self.addresses().filter(|addresses| addresses.len() == self.each_server().len());
-        let addresses = addresses.ok_or_else(|| {
-            Error::invalid_input(
-                "invalid ZooKeeper servers: expected `host`, `host:port` or `[IPv6]:port` for each",
-            )
-        })?;
-        TlsSettings::load(&self.login, &addresses).await.map(Some)
+        TlsSettings::load(&self.login, &self.addresses()?).await.map(Some)
     }
 
-    /// Returns `user:password`, if they are set.
-    pub(crate) async fn read_credentials(&self) -> Result<Option<String>> {
-        let password = match &self.login.password {
-            Some(password) => Some(password.load().await?),
-            None => None,
-        };
-        match (&self.login.user, password) {
-            (Some(user), Some(password)) if !user.contains(':') => Ok(Some([user, ":", &password].concat())),
-            (None, None) => Ok(None),
-            (Some(user), _) if user.contains(':') => {
-                Err(Error::invalid_input("a ZooKeeper user must not contain a colon"))
-            }
-            _ => Err(Error::invalid_input("a ZooKeeper user needs a password, and a password needs a user")),
-        }
+    /// Returns a new source of the user and the password.
+    pub(crate) fn credentials(&self) -> Credentials {
+        Credentials::new(self.login.clone(), |url| Ok(Self::from_url(url)?.login))
     }
 }
 
-/// Adds the default port. An invalid address is not changed, because the driver returns an error for it.
+/// Returns `user:password`, if they are set.
+pub(crate) async fn read_digest(credentials: &Credentials) -> Result<Option<String>> {
+    match credentials.current().await? {
+        (Some(user), _) if user.contains(':') => {
+            Err(Error::invalid_input("a ZooKeeper user must not contain a colon"))
+        }
+        (Some(user), Some(password)) => Ok(Some(format!("{user}:{password}"))),
+        (None, None) => Ok(None),
+        _ => Err(Error::invalid_input("a ZooKeeper user needs a password, and a password needs a user")),
+    }
+}
+
+/// Parses a server as the driver does, which also allows an empty port, and an IPv6 address without brackets.
+fn parse_server(server: &str) -> Option<Address> {
+    let server = server.trim().trim_start_matches("tcp://");
+    match server.rsplit_once(':') {
+        Some((host, "")) => Address::parse(host, PORT),
+        Some((host, port)) if host.parse::<Ipv6Addr>().is_ok() => {
+            Some(Address::new(host, port.parse().ok()?))
+        }
+        _ => Address::parse(server, PORT),
+    }
+}
+
+/// Adds the default port. An invalid address is not changed, because connecting returns an error for it.
 fn with_port(server: &str) -> String {
     Address::parse(server, PORT).map_or_else(|| server.to_owned(), |address| address.to_string())
 }
@@ -259,7 +275,7 @@ mod tests {
         let options = parse(url).unwrap();
         assert_eq!(options.servers, "zk1:2181,zk2:7000,[::1]:1");
         assert_eq!(options.root.path(), Some("/locks/a b"));
-        assert_eq!(options.read_credentials().await.unwrap().as_deref(), Some("me:a@b:c"));
+        assert_eq!(read_digest(&options.credentials()).await.unwrap().as_deref(), Some("me:a@b:c"));
         assert_eq!((options.tick.as_millis(), options.login.connect_timeout.as_secs()), (50, 2));
     }
 
@@ -323,6 +339,8 @@ mod tests {
     fn a_path_after_the_last_server_applies_to_each() {
         assert_eq!(ZookeeperOptions::new(["a", "b:1"]).each_server(), ["a:2181", "b:1"]);
         assert_eq!(ZookeeperOptions::new(["a:1,b:2/app"]).each_server(), ["a:1/app", "b:2/app"]);
+        let addresses = ZookeeperOptions::new(["tcp://a:,::1:2/app"]).addresses().unwrap();
+        assert_eq!(addresses, [Address::new("a", 2181), Address::new("::1", 2)]);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 use zookeeper_client::{SessionInfo, SessionState, StateWatcher};
 
-use crate::{connector::Connector, error, four_letters, session::Session};
+use crate::{connector::Connector, four_letters, session::Session};
 
 /// How long the driver may try to reconnect by itself. Its pauses grow to half a second in this time.
 const MAX_DRIVER_RECONNECT: Duration = Duration::from_secs(1);
@@ -31,8 +31,12 @@ pub(crate) struct SessionMonitor {
 impl SessionMonitor {
     pub(crate) fn new(session: &Arc<Session>, connector: Arc<Connector>, requested: Duration) -> Self {
         let connection = session.connection();
-        // The driver knows only one server.
-        let longest = if connector.has_several_servers() { Duration::ZERO } else { MAX_DRIVER_RECONNECT };
+        // The driver knows only one address, and does not read the certificates again.
+        let longest = if connector.has_several_servers() || connector.options.has_tls() {
+            Duration::ZERO
+        } else {
+            MAX_DRIVER_RECONNECT
+        };
         Self {
             session: Arc::downgrade(session),
             info: connection.session().clone(),
@@ -50,7 +54,7 @@ impl SessionMonitor {
     pub(crate) async fn run(mut self) {
         loop {
             let mut state = self.states.changed().await;
-            if state == SessionState::Disconnected {
+            if state == SessionState::Disconnected && !self.driver_reconnect.is_zero() {
                 state = timeout(self.driver_reconnect, self.states.changed()).await.unwrap_or(state);
             }
             let is_alive = match state {
@@ -102,14 +106,10 @@ impl SessionMonitor {
         drop(session);
         let mut failures = 0;
         loop {
-            // These fail only before the first session.
-            let _ = self.connector.read_tls().await;
-            let credentials = self.connector.credentials().await.unwrap_or_default();
-            let connected =
-                self.connector.connect(self.requested, &credentials, Some((&self.info, server))).await;
+            let connected = self.connector.connect(self.requested, Some((&self.info, server))).await;
             let Some(session) = self.session.upgrade() else { return false };
             match connected {
-                Ok(connection) if connection.session_timeout() < self.granted => {
+                Ok(Some(connection)) if connection.session_timeout() < self.granted => {
                     warn!(
                         session = %self.info.id(),
                         "ZooKeeper has shortened the timeout of the session; opening another session"
@@ -117,16 +117,19 @@ impl SessionMonitor {
                     session.end();
                     return false;
                 }
-                Ok(connection) => {
+                Ok(Some(connection)) => {
                     info!(session = %self.info.id(), "reconnected to ZooKeeper");
                     self.states = connection.state_watcher();
                     session.replace_connection(connection);
                     return true;
                 }
-                Err(failure) if error::is_session_end(&failure) => {
+                Ok(None) => {
                     warn!(session = %self.info.id(), "the ZooKeeper session has expired");
                     session.end();
                     return false;
+                }
+                Err(error) if failures == 0 => {
+                    warn!(session = %self.info.id(), %error, "could not reconnect to ZooKeeper; retrying");
                 }
                 Err(error) => {
                     debug!(session = %self.info.id(), %error, "could not reconnect to ZooKeeper; retrying");

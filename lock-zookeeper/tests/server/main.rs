@@ -9,6 +9,7 @@ mod cost;
 mod interop;
 mod nodes;
 mod operated;
+mod recovery;
 mod secrets;
 mod server_info;
 mod sessions;

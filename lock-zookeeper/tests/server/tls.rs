@@ -53,7 +53,11 @@ async fn client_and_server_verify_each_other() {
 }
 
 mod full {
-    use lock_conformance::{Server, ServerAction, support::until_answered};
+    use lock_conformance::{
+        Server, ServerAction,
+        support::{passed_alone, until, until_answered},
+        switch::Switch,
+    };
     use lock_core::backend::Renewal;
 
     use super::*;
@@ -74,5 +78,34 @@ mod full {
         server.act(ServerAction::Kill).unwrap();
         server.act(ServerAction::Start).unwrap();
         assert!(matches!(until_answered(|| backend.renew(&ours)).await, Renewal::Kept(_)));
+    }
+
+    #[tokio::test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    async fn a_refused_certificate_is_skipped_or_logged_and_new_files_are_read() {
+        if passed_alone() {
+            return;
+        }
+        let (log, _logging) = crate::support::log();
+        let [files, renewed] = [(); 2].map(|()| Certificates::with_authority_p256().unwrap());
+        let servers = [&files, &renewed].map(|files| ZooKeeper::start_with_tls(files).unwrap());
+        let [old, new] = servers.each_ref().map(|(_, secure)| secure.to_string());
+        let connect = async |servers: &[&str]| {
+            let options = options(servers.iter().map(ToString::to_string))
+                .connect_timeout(TIMEOUT)
+                .root_certificates(files.file("ca.pem"))
+                .client_certificate(files.file("client.pem"), files.file("client.key"));
+            ZookeeperBackend::connect(options).await.unwrap()
+        };
+        let server = Switch::to(&old).await;
+        let backend = connect(&[&server.address]).await;
+        server.move_to(&new).await;
+        until("a warning", || log.text().contains("not signed by a trusted authority")).await;
+        held(&connect(&[&new, &new, &old]).await, &long_claim("a")).await;
+        for name in ["ca.pem", "client.pem", "client.key"] {
+            std::fs::copy(renewed.file(name), files.file(name)).unwrap();
+        }
+        let lock = lock_core::Locks::new(backend).unwrap().lock("a").unwrap();
+        assert!(lock.acquire().await.unwrap().is_held());
     }
 }

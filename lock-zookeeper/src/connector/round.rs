@@ -1,0 +1,152 @@
+//! Tries every address of every server once.
+//!
+//! The attempts never overlap, because the last server that receives a session takes it away from the others.
+
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::{Duration, Instant},
+};
+
+use lock_core::{__private::Member, Result};
+use tokio::time::timeout;
+use zookeeper_client::{Error as DriverError, SessionInfo};
+
+use super::Connector;
+use crate::{
+    connection::{Connection, within},
+    ensemble::{self, Identity},
+    error, tls,
+};
+
+/// How long a slow DNS lookup is expected to be slow for the driver too.
+const SLOW_LOOKUP_LASTS: Duration = Duration::from_secs(60);
+
+/// The minimum time between two extra connections that find out why a server's TLS fails.
+const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(super) struct Round<'a> {
+    pub(super) connector: &'a Arc<Connector>,
+    pub(super) driver: &'a zookeeper_client::Connector,
+    pub(super) credentials: &'a [String],
+    /// The session to resume, or `None` to open a new one.
+    pub(super) session: Option<&'a SessionInfo>,
+}
+
+/// A server's answer. The connection is `None` if the server does not know the session that was to be resumed.
+enum Answer {
+    /// The server is the only one, or it has accepted the session's password.
+    Certain(Option<Connection>),
+    /// The answer counts only if the server belongs to the client's ensemble.
+    From { identity: Identity, knows_most: bool, connection: Option<Connection> },
+}
+
+impl Round<'_> {
+    /// Begins with the server that has this index. Returns `None` if the session has ended.
+    pub(super) async fn run(&self, first: usize) -> Result<Option<Connection>> {
+        let Connector { members, logins, .. } = &**self.connector;
+        let (mut search, mut failed_early) = (members.search(first), None);
+        loop {
+            let began = Instant::now();
+            let Some(mut member) = search.next_member().await else { break };
+            let (endpoints, limit) = self.endpoints(&mut member, began.elapsed());
+            for endpoint in endpoints {
+                if let Err(recent) = logins.admit(&endpoint) {
+                    search.failed(recent);
+                    continue;
+                }
+                match self.ask(&member, &endpoint, limit).await.inspect(|_| logins.accepted(&endpoint)) {
+                    Ok(Answer::Certain(connection)) => return Ok(connection),
+                    Ok(Answer::From { identity, knows_most, connection }) => {
+                        if let Some(ours) = search.reached(&member, identity, knows_most, connection) {
+                            return Ok(ours);
+                        }
+                    }
+                    Err(failure) => {
+                        if failure == DriverError::NoHosts {
+                            failed_early = Some(member.index);
+                            self.start_diagnosis(member.index, &endpoint);
+                        }
+                        search.failed(logins.failed(&endpoint, self.connector.explain(&failure)));
+                    }
+                }
+            }
+        }
+        search.finish().inspect_err(|_| {
+            if failed_early.is_some() {
+                self.connector.failed_early.send_replace(failed_early);
+            }
+        })
+    }
+
+    /// Returns what to give the driver for this server, and how long each attempt may take.
+    ///
+    /// With TLS, the driver needs the name to verify the certificate. It then looks the name up again, and chooses one
+    /// address itself.
+    fn endpoints(&self, member: &mut Member, lookup_time: Duration) -> (Vec<String>, Duration) {
+        let (options, limit) = (&self.connector.options, self.connector.limit());
+        if member.addresses.len() > 1 {
+            self.connector.has_several_servers.store(true, Relaxed);
+        }
+        if !options.has_tls() {
+            return (
+                member.addresses.iter().map(|address| format!("{address}{}", options.chroot())).collect(),
+                limit,
+            );
+        }
+        member.addresses.truncate(1);
+        let mut slowest = self.connector.slowest_lookup.lock();
+        let recent = slowest.filter(|(time, at)| *time > lookup_time && at.elapsed() < SLOW_LOOKUP_LASTS);
+        let (time, _) = *slowest.insert(recent.unwrap_or_else(|| (lookup_time, Instant::now())));
+        (vec![options.each_server().swap_remove(member.index)], limit.saturating_add(time))
+    }
+
+    async fn ask(&self, member: &Member, endpoint: &str, limit: Duration) -> Result<Answer, DriverError> {
+        let Connector { members, options, .. } = &**self.connector;
+        let is_only = members.listed().len() == 1 && member.addresses.len() == 1;
+        let open =
+            |driver| within(limit, Connection::open(driver, (member.index, endpoint), self.credentials));
+        if let Some(session) = self.session {
+            match open(self.driver.clone().with_session(session.clone())).await {
+                Err(end) if error::is_session_end(&end) && is_only => return Ok(Answer::Certain(None)),
+                // A server of another ensemble gives the same answer. Only a new session can ask for its identity.
+                Err(end) if error::is_session_end(&end) => {}
+                resumed => return Ok(Answer::Certain(Some(resumed?))),
+            }
+        }
+        let connection = open(self.driver.clone()).await?;
+        if is_only {
+            return Ok(Answer::Certain(Some(connection)));
+        }
+        let (identity, configuration) = tokio::join!(
+            within(limit, Identity::read(&connection, &options.root)),
+            within(limit, connection.get_config())
+        );
+        let knows_most = configuration.is_ok_and(|(text, _)| {
+            members.most(|index, server| index == member.index || ensemble::has_host(&text, &server.host))
+        });
+        Ok(Answer::From {
+            identity: identity?,
+            knows_most,
+            connection: self.session.is_none().then_some(connection),
+        })
+    }
+
+    /// Finds out in the background whether TLS has failed, which the driver does not tell. If so, the cause is logged
+    /// and this server is tried less often. [`diagnosis`](crate::diagnosis) does this for the first session.
+    fn start_diagnosis(&self, index: usize, endpoint: &str) {
+        let (connector, endpoint) = (self.connector.clone(), endpoint.to_owned());
+        let Some(tls) = connector.tls().filter(|_| connector.has_worked.load(Relaxed)) else { return };
+        let mut diagnosed = self.connector.diagnosed.lock();
+        if diagnosed.get(&index).is_some_and(|at| at.elapsed() < DIAGNOSIS_INTERVAL) {
+            return;
+        }
+        diagnosed.insert(index, Instant::now());
+        tokio::spawn(async move {
+            let diagnosis =
+                tls::diagnose(&connector.members.listed()[index], Some(&tls), &connector.options.login);
+            if let Ok(Some(cause)) = timeout(connector.limit(), diagnosis).await {
+                let _ = connector.logins.failed(&endpoint, cause);
+            }
+        });
+    }
+}

@@ -1,0 +1,56 @@
+//! Servers that are replaced while a client runs.
+
+use lock_conformance::{
+    support::{free_port, until_answered},
+    switch::Switch,
+};
+use lock_core::{
+    __private::is_worth_retrying,
+    ErrorKind,
+    backend::{Backend, Renewal},
+};
+use lock_zookeeper::ZookeeperBackend;
+use zookeeper_client::Acls;
+
+use crate::support::{Ensemble, TIMEOUT, busy, claim, held, held_eventually, long_claim, options};
+
+#[tokio::test]
+async fn a_server_of_another_ensemble_grants_nothing_until_most_servers_have_moved() {
+    let ensembles = [Ensemble::start(1), Ensemble::start(1)];
+    let [ours, other] = ensembles.each_ref().map(|ensemble| ensemble.servers().remove(0));
+    // The other ensemble has the same path.
+    ZookeeperBackend::connect(ensembles[1].options().connect_timeout(TIMEOUT)).await.unwrap();
+    let servers = [Switch::to(&ours).await, Switch::to(&ours).await, Switch::to(&ours).await];
+    let options = options(servers.iter().map(|server| server.address.clone())).connect_timeout(TIMEOUT);
+    let connect = async || ZookeeperBackend::connect(options.clone()).await.unwrap();
+    let move_to = async |targets: [&str; 3]| {
+        for (server, target) in servers.iter().zip(targets) {
+            server.move_to(target).await;
+        }
+    };
+    let (holder, kept) = (connect().await, long_claim("a"));
+    held(&holder, &kept).await;
+
+    // A client moves to the next server after each break, and a new client begins with a random one.
+    for _ in 0..6 {
+        move_to([&other, &ours, &ours]).await;
+        assert!(matches!(until_answered(|| holder.renew(&kept)).await, Renewal::Kept(_)));
+        busy(&connect().await, &long_claim("a")).await;
+    }
+
+    move_to([&other, &other, &format!("127.0.0.1:{}", free_port())]).await;
+    assert_eq!(until_answered(|| holder.renew(&kept)).await, Renewal::Lost);
+    held_eventually(&holder, &long_claim("a")).await;
+}
+
+#[tokio::test]
+async fn a_denied_session_is_final_only_at_startup() {
+    let server = Ensemble::start(1);
+    let (backend, admin) = (server.backend().await, server.admin().await);
+    admin.set_acl("/locks", &Acls::anyone_read(), None).await.unwrap();
+    // This lease needs another session.
+    let running = backend.acquire(&claim("a")).await.unwrap_err();
+    let new = ZookeeperBackend::connect(server.options()).await.unwrap_err();
+    let seen = [running, new].map(|error| (error.kind(), is_worth_retrying(&error)));
+    assert_eq!(seen, [(ErrorKind::Denied, true), (ErrorKind::Denied, false)]);
+}
