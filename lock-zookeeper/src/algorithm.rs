@@ -151,15 +151,25 @@ impl Session {
     async fn create_node(&self, entry: &Arc<QueueEntry>, claim: &Claim) -> Result<Found, Error> {
         let data = StoredClaim::new(&claim.label).to_string();
         // A process that takes one lock usually finds that the servers have deleted its empty directory.
-        let mut has_parent = self.shared.has_claimed.swap(true, Relaxed);
+        let is_first = !self.shared.has_claimed.swap(true, Relaxed);
+        let mut has_parent =
+            !is_first && !self.shared.new_names.lock().is_probably_missing(entry.directory());
         let mut _turn = None;
-        if has_parent && claim.fresh && claim.shares == Shares::ALL {
-            match self.join(claim, || Write::Create { entry: entry.clone(), data: data.clone() }).await? {
+        if !is_first && claim.fresh && claim.shares == Shares::ALL {
+            let write = || {
+                let (entry, data) = (entry.clone(), data.clone());
+                if has_parent {
+                    Write::Create { entry, data }
+                } else {
+                    Write::CreateWithDirectory { entry, data }
+                }
+            };
+            let joined = self.join(claim, write).await?;
+            match joined {
                 Batched::Alone(turn) => _turn = Some(turn),
                 Batched::Answered(outcome) => match outcome? {
                     Outcome::Created { node, since, children } => {
-                        let node = Arc::new(node);
-                        self.claims.found(entry, node.clone(), since);
+                        let node = self.created(entry, node, since);
                         return self.resolve_duplicates(entry, node, empty_if_missing(children)?).await;
                     }
                     Outcome::NoDirectory | Outcome::Deleted => {
@@ -208,8 +218,7 @@ impl Session {
                 }
             };
             let path = [&*entry.path, &number.to_string()].concat();
-            let node = Arc::new(Node { path, token: token(stat.czxid), has_new_directory });
-            self.claims.found(entry, node.clone(), since);
+            let node = self.created(entry, Node { path, token: token(stat.czxid), has_new_directory }, since);
             let children = empty_if_missing(children.await)?;
             return self.resolve_duplicates(entry, node, children).await;
         }
@@ -217,6 +226,14 @@ impl Session {
             "the node {} was deleted {MAX_ATTEMPTS} times while a claim was created in it",
             entry.directory()
         )))
+    }
+
+    /// Records that the claim's node was created by a request that was sent after `since`.
+    fn created(&self, entry: &Arc<QueueEntry>, node: Node, since: Moment) -> Arc<Node> {
+        self.shared.new_names.lock().record(entry.directory(), node.has_new_directory);
+        let node = Arc::new(node);
+        self.claims.found(entry, node.clone(), since);
+        node
     }
 
     /// Keeps a held claim for a further lease.

@@ -28,19 +28,27 @@ pub(crate) struct Multis {
 
 /// What a claim asks for.
 pub(crate) enum Write {
-    Create { entry: Arc<QueueEntry>, data: String },
+    Create {
+        entry: Arc<QueueEntry>,
+        data: String,
+    },
+    /// Also creates the directory. These writes have batches of their own, so that a wrong guess delays no other lock.
+    CreateWithDirectory {
+        entry: Arc<QueueEntry>,
+        data: String,
+    },
     Delete(Arc<Node>),
 }
 
 /// What became of a [`Write`].
 pub(crate) enum Outcome {
-    /// The node was created by a request that was sent after `since`. Its directory was listed afterwards.
+    /// The node was created by a request that was sent after `since`. `children` is its queue after that.
     Created {
         node: Node,
         since: Moment,
         children: Result<Vec<String>, Error>,
     },
-    /// The node was not created, because its directory does not exist.
+    /// The node was not created, and its directory probably does not exist.
     NoDirectory,
     Deleted,
 }
@@ -91,10 +99,18 @@ impl Multis {
     /// are done, or would make the next attempt fail.
     async fn attempt(&self, client: &Client, left: &mut Vec<(&Write, &mut Answer)>) -> Result<(), Error> {
         let (since, mut multi) = (Moment::now(), client.new_multi_writer());
+        let with_directories = matches!(left.first(), Some((Write::CreateWithDirectory { .. }, _)));
         for (write, _) in left.iter() {
             match write {
-                Write::Create { entry, data } => {
+                Write::Create { entry, data } | Write::CreateWithDirectory { entry, data } => {
                     self.claims.requesting(entry, since);
+                    if with_directories {
+                        multi.add_create(
+                            entry.directory(),
+                            b"",
+                            &CreateMode::Container.with_acls(self.acls),
+                        )?;
+                    }
                     multi.add_create(
                         &entry.path,
                         data.as_bytes(),
@@ -111,7 +127,10 @@ impl Multis {
         }
         let written = multi.commit();
         // Not one `multiRead`, because ZooKeeper 3.5 closes the connection if it gets one.
-        let listings: Vec<_> = directories().map(|directory| client.list_children(directory)).collect();
+        let listings: Vec<_> = directories()
+            .filter(|_| !with_directories)
+            .map(|directory| client.list_children(directory))
+            .collect();
         let written = written.await;
         let mut lists = Vec::with_capacity(listings.len());
         for listing in listings {
@@ -120,6 +139,13 @@ impl Multis {
         match written {
             Ok(results) => answer_all(left, results, lists, since),
             Err(MultiWriteError::RequestFailed { source }) => return Err(source),
+            Err(MultiWriteError::OperationFailed { index, .. }) if with_directories => {
+                if index == 2 * left.len() {
+                    self.heartbeat.send(client);
+                }
+                // Alone, a claim succeeds whether or not its directory exists.
+                left.drain(..).for_each(|(_, answer)| *answer = Some(Ok(Outcome::NoDirectory)));
+            }
             Err(MultiWriteError::OperationFailed { index, .. }) => {
                 if index == left.len() {
                     // This creates the node of the session again.
@@ -137,7 +163,7 @@ impl Write {
     /// The directory in which a node is to be created.
     fn directory(&self) -> Option<&str> {
         match self {
-            Self::Create { entry, .. } => Some(entry.directory()),
+            Self::Create { entry, .. } | Self::CreateWithDirectory { entry, .. } => Some(entry.directory()),
             Self::Delete(_) => None,
         }
     }
@@ -155,10 +181,16 @@ fn answer_all(
         _ => None,
     };
     let (mut results, mut lists) = (results.into_iter(), lists.into_iter());
-    for (_, answer) in left.drain(..) {
-        *answer = Some(match (results.next(), token, lists.next()) {
+    for (write, answer) in left.drain(..) {
+        let has_new_directory = matches!(write, Write::CreateWithDirectory { .. });
+        *answer = Some(match (results.nth(has_new_directory.into()), token, lists.next()) {
+            // The same transaction has created the directory, so no node can be ahead of this one.
+            (Some(MultiWriteResult::Create { path, .. }), Some(token), None) if has_new_directory => {
+                let node = Node { path, token, has_new_directory };
+                Ok(Outcome::Created { children: Ok(vec![node.name().to_owned()]), node, since })
+            }
             (Some(MultiWriteResult::Create { path, .. }), Some(token), Some(children)) => {
-                Ok(Outcome::Created { node: Node { path, token, has_new_directory: false }, since, children })
+                Ok(Outcome::Created { node: Node { path, token, has_new_directory }, since, children })
             }
             (Some(MultiWriteResult::Delete), None, None) => Ok(Outcome::Deleted),
             _ => Err(Error::UnexpectedError("the answer to a `multi` does not match its request".into())),

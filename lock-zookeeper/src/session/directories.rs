@@ -6,6 +6,9 @@ use std::{
 /// How many directories are left to the servers. A program with fewer locks never deletes one.
 const KEPT: usize = 100;
 
+/// How many directories are deleted in one transaction.
+const DELETED_TOGETHER: usize = 10;
+
 /// How many directories are recognized when they are created again.
 const REMEMBERED: usize = 100_000;
 
@@ -22,8 +25,8 @@ pub(super) struct EmptyDirectories {
 }
 
 impl EmptyDirectories {
-    /// Adds a directory. Returns an older one that should be deleted now.
-    pub(super) fn add(&mut self, directory: &str) -> Option<String> {
+    /// Adds a directory. Returns older ones that should be deleted now.
+    pub(super) fn add(&mut self, directory: &str) -> Option<Vec<String>> {
         if self.seen.len() >= REMEMBERED {
             self.seen.clear();
         }
@@ -31,6 +34,6 @@ impl EmptyDirectories {
         if self.seen.insert(hash) {
             self.kept.push_back(directory.to_owned());
         }
-        if self.kept.len() > KEPT { self.kept.pop_front() } else { None }
+        (self.kept.len() >= KEPT + DELETED_TOGETHER).then(|| self.kept.drain(..DELETED_TOGETHER).collect())
     }
 }

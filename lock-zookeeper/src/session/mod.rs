@@ -5,7 +5,7 @@
 //! knows about its claims. `heartbeat` proves that the session is alive, and `cleanup` deletes the claims
 //! that nobody renews. `inspection` reads the queues of locks, and `records` what their holders have written.
 //! `parents` creates the nodes above locks and records, and `directories` chooses the empty ones to delete.
-//! `batch` creates or deletes the nodes of many claims at once.
+//! `batch` creates or deletes the nodes of many claims at once, and `new_names` guesses which need a directory.
 
 pub(crate) mod answers;
 pub(crate) mod batch;
@@ -14,6 +14,7 @@ mod cleanup;
 mod directories;
 mod heartbeat;
 mod inspection;
+mod new_names;
 pub(crate) mod nodes;
 mod notifications;
 mod parents;
@@ -37,9 +38,14 @@ use self::{
     claims::Claims,
     directories::EmptyDirectories,
     heartbeat::Heartbeat,
+    new_names::NewNames,
     session_ids::{OpenSession, SessionIds},
 };
-use crate::{ZookeeperOptions, connection::Connection, keys::Root};
+use crate::{
+    ZookeeperOptions,
+    connection::{Connection, within},
+    keys::Root,
+};
 
 /// A session on the servers, and the claims that it keeps alive.
 ///
@@ -72,6 +78,7 @@ pub(crate) struct Shared {
     pub(crate) renew_notifier: RenewNotifier,
     session_ids: Arc<SessionIds>,
     empty_directories: Mutex<EmptyDirectories>,
+    pub(crate) new_names: Mutex<NewNames>,
     /// Whether the node of any claim was requested yet.
     pub(crate) has_claimed: AtomicBool,
 }
@@ -81,8 +88,8 @@ impl Shared {
         // With a password, only its user can access the nodes.
         let acls = if options.login.user.is_some() { Acls::creator_all() } else { Acls::anyone_all() };
         let (root, renew_notifier) = (options.root.clone(), RenewNotifier::new());
-        let (session_ids, empty_directories, has_claimed) = Default::default();
-        Self { root, acls, renew_notifier, session_ids, empty_directories, has_claimed }
+        let (session_ids, empty_directories, new_names, has_claimed) = Default::default();
+        Self { root, acls, renew_notifier, session_ids, empty_directories, new_names, has_claimed }
     }
 }
 
@@ -98,10 +105,10 @@ impl Session {
         let lease = timeout * 2 / 3;
         let _open = shared.session_ids.add(id, timeout);
         let heartbeat = Arc::new(Heartbeat::new(shared.root.session_node(id), shared.acls, timeout));
-        match step(limit, heartbeat.create_node(&connection)).await {
+        match within(limit, heartbeat.create_node(&connection)).await {
             Err(Error::NoNode) => {
-                step(limit, shared.create_root(&connection)).await?;
-                step(limit, heartbeat.create_node(&connection)).await?;
+                within(limit, shared.create_root(&connection)).await?;
+                within(limit, heartbeat.create_node(&connection)).await?;
             }
             created => created?,
         }
@@ -168,7 +175,6 @@ impl Session {
                 SessionState::SyncConnected | SessionState::ConnectedReadOnly if !connection.is_stopped() => {
                     return Ok(());
                 }
-                SessionState::AuthFailed => return Err(Error::AuthFailed),
                 _ => tokio::select! {
                     _ = states.changed() => {}
                     () = connection.replaced() => {}
@@ -184,8 +190,4 @@ impl Drop for Session {
     fn drop(&mut self) {
         self.connection().mark_replaced();
     }
-}
-
-async fn step(limit: Duration, request: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
-    tokio::time::timeout(limit, request).await.unwrap_or(Err(Error::Timeout))
 }

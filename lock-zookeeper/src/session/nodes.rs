@@ -150,7 +150,7 @@ impl Session {
         empty_if_missing(children.await).inspect(|_| round_trip_done())
     }
 
-    /// Deletes the node of a claim, and perhaps the directory of an earlier one. Returns `true` if the node existed.
+    /// Deletes the node of a claim, and perhaps the directories of earlier ones. Returns `true` if the node existed.
     pub(crate) async fn delete_own(
         &self,
         entry: &QueueEntry,
@@ -162,10 +162,16 @@ impl Session {
             Batched::Alone(_turn) => self.delete(&node.path).await?,
         };
         if node.has_new_directory
-            && let Some(directory) = self.shared.empty_directories.lock().add(entry.directory())
+            && let Some(directories) = self.shared.empty_directories.lock().add(entry.directory())
         {
-            // The request is sent without waiting. The server refuses it if the directory has claims.
-            drop(self.connection().delete(&directory, None));
+            let connection = self.connection();
+            self.runtime.spawn(async move {
+                tokio::select! {
+                    biased;
+                    () = delete_empty(&connection, &directories) => {}
+                    () = connection.replaced() => {}
+                }
+            });
         }
         Ok(existed)
     }
@@ -183,6 +189,16 @@ impl Session {
     /// Deletes a node. Returns `true` if it existed.
     pub(crate) async fn delete(&self, path: &str) -> Result<bool, Error> {
         Ok(none_if_missing(self.connection().delete(path, None).await)?.is_some())
+    }
+}
+
+/// Deletes those of the directories that still exist and have no claims.
+async fn delete_empty(client: &Client, directories: &[String]) {
+    let mut multi = client.new_multi_writer();
+    let added = directories.iter().try_for_each(|directory| multi.add_delete(directory, None));
+    if added.is_err() || multi.commit().await.is_err() {
+        // A `multi` fails as a whole. These requests are sent without waiting.
+        directories.iter().for_each(|directory| drop(client.delete(directory, None)));
     }
 }
 

@@ -10,7 +10,7 @@ use lock_core::{
 use lock_zookeeper::ZookeeperBackend;
 use zookeeper_client::{Acls, Client, CreateMode};
 
-use crate::support::{Ensemble, Tap, held, long_claim, options};
+use crate::support::{Ensemble, Tap, held, long_claim, options, until_children};
 
 const CLAIMS: usize = 40;
 
@@ -72,6 +72,36 @@ async fn many_locks_share_transactions() {
     assert!(requests.contains_key(&MULTI) && requests.values().sum::<usize>() < CLAIMS, "{requests:?}");
     for claim in &claims {
         assert_eq!(queue(&admin, claim).await, [0; 0]);
+    }
+}
+
+#[tokio::test]
+async fn new_names_share_transactions_with_their_directories() {
+    let server = Ensemble::start(1);
+    let (tap, admin) = (Tap::on(server.servers().remove(0)).await, server.admin().await);
+    let backend = ZookeeperBackend::connect(options([tap.relay.address.clone()])).await.unwrap();
+    let new = |prefix| -> Vec<_> {
+        (0..CLAIMS).map(|number| long_claim(&format!("{prefix}{number}")).queued(false).fresh(true)).collect()
+    };
+    held(&backend, &long_claim("first")).await;
+    tap.reset();
+    let claims = new("a");
+    for (claim, token) in claims.iter().zip(acquire(&backend, &claims).await) {
+        assert_eq!(queue(&admin, claim).await, [token.unwrap().unwrap()]);
+    }
+    // Four claims go alone with three requests each, and the rest share one. A slow machine splits that batch.
+    let requests = tap.counted().1;
+    assert!(requests.values().sum::<usize>() < 2 * CLAIMS, "{requests:?}");
+    println!("{requests:?}");
+    release(&backend, &claims).await;
+    // The server deletes the empty containers, which leaves the first lock and the node of the session.
+    until_children(&admin, "/locks", 2).await;
+
+    // A name that is new to this client can be taken.
+    let other = server.backend().await;
+    held(&other, &long_claim("b20")).await;
+    for (index, token) in acquire(&backend, &new("b")).await.into_iter().enumerate() {
+        assert_eq!(token.unwrap().is_none(), index == 20);
     }
 }
 

@@ -14,6 +14,8 @@ use crate::support::{Ensemble, TIMEOUT, Tap, busy, claim, held, long_claim, name
 const CREATE: i32 = 15;
 const DELETE: i32 = 2;
 const LIST: i32 = 8;
+const MULTI: i32 = 14;
+const CREATE_CONTAINER: i32 = 19;
 
 async fn backend(tap: &Tap) -> ZookeeperBackend {
     let options = ZookeeperOptions::new([&tap.relay.address]).root("/locks").unwrap();
@@ -65,6 +67,33 @@ async fn the_first_claim_creates_its_directory_without_a_failed_attempt() {
     held(&backend, &Claim::new(name("a"), Owner::random().unwrap(), Duration::from_secs(33))).await;
     let requests = tap.counted().1;
     assert_eq!((requests[&CREATE], requests[&LIST]), (1, 1), "{requests:?}");
+}
+
+#[tokio::test]
+async fn new_names_need_no_failed_attempt_and_cost_used_names_nothing() {
+    let server = ZooKeeper::start_with(1, "", &["-Dznode.container.checkIntervalMs=3600000"]).unwrap();
+    let tap = Tap::on(server.address().to_string()).await;
+    let backend = backend(&tap).await;
+    let pair = async |name: &str| {
+        let claim = long_claim(name).fresh(true);
+        held(&backend, &claim).await;
+        backend.release(&claim).await.unwrap();
+    };
+    pair("used").await;
+    tap.reset();
+    for number in 0..5 {
+        pair(&number.to_string()).await;
+        pair("used").await;
+    }
+    assert_eq!(tap.counted().1, [(CREATE_CONTAINER, 5), (CREATE, 10), (LIST, 10), (DELETE, 10)].into());
+
+    // The client keeps 100 empty directories, and deletes the others ten at a time.
+    tap.reset();
+    for number in 5..125 {
+        pair(&number.to_string()).await;
+    }
+    let expected = [(CREATE_CONTAINER, 120), (CREATE, 120), (LIST, 120), (DELETE, 120), (MULTI, 2)];
+    assert_eq!(tap.counted().1, expected.into());
 }
 
 /// This server looks for empty containers only once an hour.
