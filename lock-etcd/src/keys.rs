@@ -102,6 +102,11 @@ impl Prefix {
         }
     }
 
+    /// The beginnings of the keys that a claim of this owner can have, whatever its shares.
+    pub(crate) fn possible_keys(&self, name: &Name, owner: Owner) -> [String; 2] {
+        [UNCONTENDED, &owner.to_hex()].map(|end| self.queue(name) + end)
+    }
+
     /// The key of a record.
     pub(crate) fn record(&self, name: &Name, key: &str) -> String {
         [&self.0, "/", RECORDS, "/", &escape(name.as_str()), "/", &escape(key)].concat()

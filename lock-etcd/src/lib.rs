@@ -3,6 +3,7 @@
 
 mod algorithm;
 mod backend;
+mod fence;
 mod options;
 mod scratch;
 
@@ -37,6 +38,7 @@ mod watched_queues;
 use lock_core::backend::{Driver, connecting};
 
 pub use backend::EtcdBackend;
+pub use fence::Fence;
 pub use options::EtcdOptions;
 pub use scratch::scratch;
 

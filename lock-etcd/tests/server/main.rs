@@ -8,6 +8,7 @@ mod batches;
 mod compatibility;
 mod cost;
 mod faults;
+mod fence;
 mod fleet;
 mod interop;
 mod leases;

@@ -1,0 +1,62 @@
+use async_trait::async_trait;
+use etcd_client::{Client, Compare, CompareOp, GetOptions, KeyValue, Txn, TxnOp, TxnOpResponse};
+use lock_core::{Error, ErrorKind, Guard, Result};
+
+use crate::{EtcdOptions, error, queue, stored_claim::StoredClaim};
+
+/// Makes your own etcd transactions conditional on holding a lock, like `Mutex.IsOwner` in etcd's Go client.
+///
+/// The lock and your data must be in the same cluster. See [Fenced transactions](crate#fenced-transactions) for an
+/// example.
+#[async_trait]
+pub trait Fence {
+    /// Returns conditions for [`Txn::when`] that are true for as long as this guard has its lock on the server.
+    ///
+    /// This reads the lock's key once with `client`, under the prefix in `options`. You can use the conditions in any
+    /// number of transactions, and add your own.
+    ///
+    /// An evicted holder passes until its key is released or expires, because nobody can take its place before that.
+    /// Every holder of a shared lock or a semaphore passes, so the conditions do not keep those holders apart.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`ErrorKind::Lost`] if the guard has no key in this cluster under this prefix, [`ErrorKind::Denied`] if
+    /// the client may not read the lock's keys, and [`ErrorKind::Unavailable`] if the request fails. Only the client's
+    /// own timeout applies.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method only reads, so dropping the future has no effect.
+    async fn fence(&self, client: &Client, options: &EtcdOptions) -> Result<Vec<Compare>>;
+}
+
+#[async_trait]
+impl Fence for Guard {
+    async fn fence(&self, client: &Client, options: &EtcdOptions) -> Result<Vec<Compare>> {
+        let keys = options.prefix.possible_keys(self.name(), self.owner());
+        let reads = keys.map(|key| TxnOp::get(key, Some(GetOptions::new().with_prefix())));
+        let answer = client.kv_client().txn(Txn::new().and_then(reads)).await;
+        let answer = answer.map_err(|failed| error::from_driver("a read", &failed))?;
+        let is_own = |key: &KeyValue| {
+            queue::token(key) == self.fencing_token().value()
+                && StoredClaim::parse(key.value()).is_some_and(|claim| claim.owner == self.owner())
+        };
+        let own = answer.op_responses().into_iter().find_map(|read| match read {
+            TxnOpResponse::Get(mut read) => read.take_kvs().into_iter().find(is_own),
+            _ => None,
+        });
+        let own = own.ok_or_else(|| {
+            let name = self.name().as_str();
+            let text =
+                format!("the lock {name:?} was lost, or is not in this etcd cluster under this prefix");
+            Error::new(ErrorKind::Lost, text)
+        })?;
+        // Revisions repeat after a restore, so the owner must match too. An eviction changes the rest of the value.
+        let [lower, upper] = StoredClaim::bounds(self.owner());
+        Ok(vec![
+            Compare::create_revision(own.key(), CompareOp::Equal, own.create_revision()),
+            Compare::value(own.key(), CompareOp::Greater, lower),
+            Compare::value(own.key(), CompareOp::Less, upper),
+        ])
+    }
+}
