@@ -78,7 +78,11 @@ impl Environment {
     }
 
     pub(crate) fn at(folder: PathBuf) -> Result<Self> {
-        run("virtual environment", Command::new("python3").args(["-m", "venv", "--clear"]).arg(&folder))?;
+        Self::of_interpreter(Path::new("python3"), folder)
+    }
+
+    pub(crate) fn of_interpreter(python: &Path, folder: PathBuf) -> Result<Self> {
+        run("virtual environment", Command::new(python).args(["-m", "venv", "--clear"]).arg(&folder))?;
         Ok(Self(folder))
     }
 

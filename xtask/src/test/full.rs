@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use super::{
     features, install,
     job::{self, Tests},
-    platforms, releases, runner, versions,
+    platforms, python, releases, runner, versions,
 };
 use crate::{
     package, programs,
@@ -42,6 +42,8 @@ pub(crate) enum Part {
     Newest,
     /// macOS, Windows and ARM
     Platforms,
+    /// the oldest and the newest Python
+    Pythons,
     /// the alert rules
     Alerts,
     /// cargo deny
@@ -103,6 +105,7 @@ impl Part {
             Self::Oldest => versions::oldest_compiler(),
             Self::Newest => versions::newest_dependencies(backends),
             Self::Platforms => platforms::check(count),
+            Self::Pythons => python::test_versions(count),
             Self::Alerts => {
                 servers::install_program("prometheus", "prometheus")?;
                 servers::install_program("faketime", "faketime")?;

@@ -12,21 +12,24 @@ use crate::{
     workspace,
 };
 
-/// The tests of a release that today's package need not pass, as the release, the test and the reason.
+/// The tests of a release that today's package need not pass.
 ///
 /// List a test here only if it pins a private detail or a wrong result. Any other failure means that a user's program
 /// would break, so fix the package instead.
-const EXCLUDED: &[(&str, &str, &str)] = &[(
+const EXCLUDED: &[Exclusion] = &[(
     "0.1.2",
     "tests/test_errors.py::test_exceptions_have_one_base_and_can_be_pickled",
     "it pins the number of exception classes, and 0.1.3 added `Deadlock`. The later suites check the same for all of them",
 )];
 
+/// A release, one of its tests, and the reason why that test does not run.
+pub(super) type Exclusion = (&'static str, &'static str, &'static str);
+
 /// The name of a suite, and the folder `python` that contains its tests.
 type Suite = (&'static str, PathBuf);
 
 /// Runs all suites at the same time, because they mostly wait. Each starts servers of its own.
-pub(super) fn run(environment: &Environment, total: &mut Count) -> Result {
+pub(super) fn run(environment: &Environment, also_excluded: &[Exclusion], total: &mut Count) -> Result {
     let mut suites = vec![("today", workspace::root().join("python"))];
     suites.extend(releases::python_folders()?.into_iter().rev());
     let mut failures = Vec::new();
@@ -35,7 +38,7 @@ pub(super) fn run(environment: &Environment, total: &mut Count) -> Result {
             let newer = &suites[..index];
             scope.spawn(move || {
                 let mut count = Count::default();
-                let outcome = run_suite(environment, suite, newer, &mut count);
+                let outcome = run_suite(environment, suite, newer, also_excluded, &mut count);
                 (count, outcome.err().map(|error| error.to_string()))
             })
         };
@@ -53,6 +56,7 @@ fn run_suite(
     environment: &Environment,
     (name, folder): &Suite,
     newer: &[Suite],
+    also_excluded: &[Exclusion],
     count: &mut Count,
 ) -> Result {
     // A child process would import the package from its current folder, so the tests must not run beside a release's source.
@@ -64,7 +68,7 @@ fn run_suite(
     pytest.current_dir(&output).arg(folder.join("tests")).arg("--junit-xml").arg(&results);
     pytest.env("PYTHONPATH", workspace::root().join("xtask/src/test")).args(["-p", "repeated_tests"]);
     pytest.args(newer.iter().map(|(_, folder)| format!("--newer-suite={}/tests", folder.display())));
-    for (_, test, reason) in EXCLUDED.iter().filter(|(release, ..)| release == name) {
+    for (_, test, reason) in EXCLUDED.iter().chain(also_excluded).filter(|(release, ..)| release == name) {
         eprintln!("{test} of {name} is excluded: {reason}");
         pytest.args(["--deselect", test]);
     }

@@ -3,11 +3,14 @@
 use std::{
     fs::{self, File, Permissions},
     os::unix::fs::PermissionsExt,
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
+use super::pytest::{self, Exclusion};
 use crate::{
-    report::Report,
+    report::{Count, Report},
+    servers::conda,
+    setup::{self, PYTHON},
     step::{Result, cargo, lean, run},
     wheel::{self, Environment},
     workspace,
@@ -31,20 +34,47 @@ const PACKAGES: &str = "pytest pytest-socket celery django eventlet fastapi geve
 /// Names a wheel to test instead of a debug build, such as that of `cargo xtask wheel`.
 const OTHER_WHEEL: &str = "POLYLOCK_WHEEL";
 
+/// The oldest and the newest supported Python. `constraints.txt` gives the oldest one an old `anyio` as well.
+const VERSIONS: [(&str, &[Exclusion]); 2] = [("3.10", &[]), ("3.15", &[NOISY_EVENTLET])];
+
+const NOISY_EVENTLET: Exclusion = (
+    "0.1.3",
+    "tests/test_waking.py::test_greenlets_that_are_patched_late_share_their_descriptors[eventlet]",
+    "since Python 3.14, eventlet logs an error even in an empty program. The later suites silence it in the same test",
+);
+
 pub(super) fn test(report: &mut Report) -> Option<()> {
     report.step("features of the wheel", |_| super::python_features::check());
-    let wheel = report.step("wheel", |_| match std::env::var_os(OTHER_WHEEL) {
+    let wheel = report.step("wheel", |_| wheel_to_test())?;
+    let environment = report.step("installing the wheel", |_| install(&wheel, Environment::new("tests")?))?;
+    report.step("the README's example", |_| wheel::try_installed(&environment));
+    report.step("Python tests", |count| pytest::run(&environment, &[], count))
+}
+
+/// `--full=pythons`: runs the same tests with each of [`VERSIONS`], which come from conda-forge.
+pub(super) fn test_versions(count: &mut Count) -> Result {
+    setup::install(&[PYTHON.into()])?;
+    let wheel = wheel_to_test()?;
+    for (version, excluded) in VERSIONS {
+        let folder = wheel::folder()?.join(version);
+        let python = conda::install_package(&format!("python={version}"), "python", &folder.join("conda"))?;
+        let environment = install(&wheel, Environment::of_interpreter(&python, folder.join("tests"))?)?;
+        pytest::run(&environment, excluded, count)?;
+    }
+    Ok(())
+}
+
+fn wheel_to_test() -> Result<PathBuf> {
+    match std::env::var_os(OTHER_WHEEL) {
         Some(wheel) => Ok(fs::canonicalize(wheel)?),
         None => build(),
-    })?;
-    let environment = report.step("installing the wheel", |_| {
-        let environment = Environment::new("tests")?;
-        let wheel = wheel.to_string_lossy();
-        environment.install(&PACKAGES.split(' ').chain([&*wheel]).collect::<Vec<_>>())?;
-        Ok(environment)
-    })?;
-    report.step("the README's example", |_| wheel::try_installed(&environment));
-    report.step("Python tests", |count| super::pytest::run(&environment, count))
+    }
+}
+
+fn install(wheel: &Path, environment: Environment) -> Result<Environment> {
+    let wheel = wheel.to_string_lossy();
+    environment.install(&PACKAGES.split(' ').chain([&*wheel]).collect::<Vec<_>>())?;
+    Ok(environment)
 }
 
 fn build() -> Result<PathBuf> {
