@@ -55,6 +55,8 @@ class Acquired:
             yield lambda hold: self._add(hold, task)
         except BaseException:
             self._has_refused = True
+            for hold in self._holds.copy():
+                hold.has_refused_rival = True
             raise
         attempt.is_refused = False
         # The caller may have started this task in order to try again.
@@ -132,10 +134,17 @@ class Acquired:
         may_be_rival = self._has_refused and not holds[left[-1]] and not left[-1].owner.is_of_this_request
         if not may_be_rival and len({(hold.name, hold.guard.token) for hold in holds if hold.guard}) <= 1:
             return self._take(left[-1])
-        may_choose = not self._has_refused and all(hold.is_guard_dropped for hold in left)
+        may_choose = all(it.is_guard_dropped and not self._may_be_refused(task, it, holds[it]) for it in left)
         if may_choose and (taken := take_interchangeable(self._holds, {it: it for it in holds}, left)):
             return taken
         raise self._unclear()
+
+    def _may_be_refused(self, task: Requester | None, hold: Hold, its_task: Requester | None) -> bool:
+        """Whether the caller may be the hook of a refused request, which must not free another's permit."""
+        if not its_task:
+            return self._has_refused
+        # Within one event loop, a task awaits the task that acquires for it, and so learns of a refusal.
+        return hold.has_refused_rival and not (task and task.loop() is its_task.loop())
 
     def _add(self, hold: Hold, task: Requester | None) -> None:
         self._holds[hold] = task
@@ -155,11 +164,10 @@ class Acquired:
         return last is not None and last.is_refused and last.acquired() is self and last.task is task
 
     def _own(self, task: Requester | None) -> list[Hold]:
-        holds = [hold for hold, its_task in self._holds.copy().items() if its_task is task]
-        # A guard that another owner has entered with `with` belongs to that owner.
+        holds = self._holds.copy().items()
         if task:
-            return [hold for hold in holds if hold.requester or hold.owner.task == task.task]
-        return [hold for hold in holds if hold.owner.is_current]
+            return [hold for hold, its_task in holds if _belongs_to(task, hold, its_task)]
+        return [hold for hold, its_task in holds if not its_task and hold.owner.is_current]
 
     def _take(self, hold: Hold) -> Hold:
         self._holds.pop(hold, None)
@@ -172,9 +180,25 @@ class Acquired:
         )
 
 
+def _belongs_to(task: Requester, hold: Hold, its_task: Requester | None) -> bool:
+    # A guard that another owner has entered with `with` belongs to that owner.
+    if not hold.requester:
+        return its_task is task and hold.owner.task == task.task
+    # Under a task factory, a helper can have code of its own, so the hold is the helper's until that ends.
+    return hold.owner.task == task.task if hold.owner.running_task else its_task is task
+
+
 def _is_left_to_caller(hold: Hold, task: Requester | None) -> bool:
     if hold.is_in_block or hold.owner.running_task:
         return False
+    has_entered_guard = hold.returned_guard is None
+    if has_entered_guard and hold.owner.is_elsewhere:
+        return False
+    if hold.owner.is_in_anyio and not hold.owner.task:
+        if hold.owner.is_context_in_use:
+            return hold.owner.is_on_this_thread
+        if hold.owner.is_of_unknown_request and (has_entered_guard or not task):
+            return False
     if hold.owner.running_request:
         return hold.owner.is_of_this_request
     if task and (running := task.task()) and not running.done():
@@ -188,7 +212,7 @@ class Requester:
     has_ended = False
 
     def __init__(self, task: asyncio.Task[Any]) -> None:
-        self.task = weakref.ref(task)
+        self.task, self.loop = weakref.ref(task), weakref.ref(task.get_loop())
         self.refused: weakref.WeakSet[Acquired] = weakref.WeakSet()
         """Where the last attempt of a helper has failed. The task cannot see that in its own context."""
         self.used: weakref.WeakSet[Acquired] = weakref.WeakSet()

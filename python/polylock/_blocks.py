@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import Hashable
+from types import FrameType
 from typing import Generic, TypeVar
 
-from . import _native
+from . import _frames, _native
 from ._errors import Error
 from ._guard import Guard
 from ._hold import Hold, take_interchangeable
@@ -24,11 +25,12 @@ class Blocks(Exits, Generic[G]):
         self._blocks: dict[Statement, Hold] = {}
 
     def __enter__(self) -> G:
-        return self._enter(Statement.take(), self._request(self._lock).run())
+        statement = Statement.take()
+        return self._enter(statement, self._request_for(statement, _frames.caller(), is_async=False).run())
 
     async def __aenter__(self) -> G:
         statement = Statement.take()
-        hold = await self._request(self._lock).run_async()
+        hold = await self._request_for(statement, _frames.caller(), is_async=True).run_async()
         hold.cancel_task_on_loss()
         return self._enter(statement, hold)
 
@@ -38,13 +40,21 @@ class Blocks(Exits, Generic[G]):
     def _wrap(self, hold: Hold) -> G:
         raise NotImplementedError
 
+    def _request_for(self, statement: Statement, caller: FrameType | None, is_async: bool) -> Request:
+        request = self._request(self._lock)
+        if statement.is_manual:
+            statement.wrappers = _frames.wrappers(caller)
+        elif not statement.stays_with_owner:
+            request.hold.movable_block = _frames.MovableBlock.entered_by(caller, is_async)
+        return request
+
     def _enter(self, statement: Statement, hold: Hold) -> G:
         guard = self._wrap(hold)
-        statement.guard = weakref.ref(guard) if guard else None
+        hold.block_guard = weakref.ref(guard) if guard else None
         self._blocks[statement], hold.is_in_block = hold, statement.stays_with_owner
         return guard
 
-    def _hold_of(self, statement: Statement) -> Hold:
+    def _hold_of(self, statement: Statement, caller: FrameType | None) -> Hold:
         if statement in self._blocks:
             return self._blocks.pop(statement)
         # The program calls `__enter__` and `__exit__` itself.
@@ -52,10 +62,14 @@ class Blocks(Exits, Generic[G]):
         if not blocks:
             raise RuntimeError("`__exit__` was called without a matching `__enter__`")
         candidates = [it for it, hold in blocks.items() if hold.owner.is_current][-1:] or list(blocks)
+        for wrapper in _frames.wrappers(caller) if len(candidates) > 1 else ():
+            if same := [it for it in candidates if any(known is wrapper for known in it.wrappers)]:
+                # The blocks of one generator are nested, whereas several owners can share a wrapper.
+                candidates = same[-1:] if isinstance(wrapper, FrameType) else same
         if len(candidates) == 1:
             return self._blocks.pop(candidates[0])
         manual = [it for it in blocks if it.is_manual]
-        may_choose = not any(it.guard and it.guard() for it in manual)
+        may_choose = not any(blocks[it].is_block_guard_kept for it in manual)
         if may_choose and (taken := take_interchangeable(self._blocks, blocks, manual)):
             return taken
         raise Error(

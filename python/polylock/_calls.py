@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import atexit
-import contextlib
 import threading
 from collections.abc import Callable
 from typing import TypeVar
@@ -52,14 +51,18 @@ async def run_async(call: _native.Call[T], when_slow: Callable[[], None] | None 
 def ask(make: Callable[[], _native.Call[T]], when_slow: Callable[[], None] | None = None) -> T:
     """Runs a call, and makes it again if it is stale."""
     while True:
-        with contextlib.suppress(Stale):
+        try:
             return run(make(), when_slow)
+        except Stale:
+            continue
 
 
 async def ask_async(make: Callable[[], _native.Call[T]], when_slow: Callable[[], None] | None = None) -> T:
     while True:
-        with contextlib.suppress(Stale):
+        try:
             return await run_async(make(), when_slow)
+        except Stale:
+            continue
 
 
 def result(call: _native.Call[T]) -> T:

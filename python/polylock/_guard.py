@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from types import FrameType
 from typing import TypeVar
 
 from ._calls import run, run_async
@@ -99,7 +100,7 @@ class Guard(Exits):
         others = [it for it in self._hold.peers(self.name) if current_task() or not it.encloses_caller]
         return any(it.guard and it.guard.token == self.token for it in others)
 
-    def _hold_of(self, statement: Statement) -> Hold:
+    def _hold_of(self, statement: Statement, caller: FrameType | None) -> Hold:
         return self._hold
 
     def __repr__(self) -> str:

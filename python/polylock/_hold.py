@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 from . import _native
 from ._calls import run, run_async
 from ._errors import Error, LockLost
+from ._frames import MovableBlock
 from ._logs import logger
 from ._loss_watch import LossWatch
 from ._owner import Owner
@@ -31,6 +32,11 @@ class Hold:
     is_pending = True
     is_in_block = False
     """Whether a `with` statement ends it, which no other thread or task can take over."""
+    movable_block: MovableBlock | None = None
+    block_guard: weakref.ref[object] | None = None
+    """What `__enter__` has returned."""
+    has_refused_rival = False
+    """Whether an `acquire` on the same `Lock` object has failed while this was held."""
     is_paused = False
     """Whether its block has called `Lock.release`. The block then ends what it has acquired since."""
     is_borrowed = False
@@ -70,6 +76,10 @@ class Hold:
         return self.returned_guard is not None and self.returned_guard() is None
 
     @property
+    def is_block_guard_kept(self) -> bool:
+        return self.block_guard is not None and self.block_guard() is not None
+
+    @property
     def expects_release(self) -> bool:
         return self.releaser is not None and self.releaser() is not None
 
@@ -97,7 +107,7 @@ class Hold:
             self._pass_on()
 
     def move_to_caller(self) -> None:
-        self.requester = self.returned_guard = None
+        self.requester = self.returned_guard = self.movable_block = None
         if not self.owner.is_current:
             self.owner = Owner()
             self._register()
@@ -106,6 +116,8 @@ class Hold:
     def peers(self, name: str | None) -> list[Hold]:
         """Returns the other holds of this lock that belong to the owner's task, or to its thread."""
         owner = self.owner
+        if name == self.name and not owner.task and len(self._peers) == 1 and self._peers[0]() is self:
+            return []
         groups = [_peers.get((owner.thread, task, self.server, name), ()) for task in {owner.task, None}]
         return [it for group in groups for it in _open(group) if it is not self and it._peers is group]
 
@@ -113,12 +125,15 @@ class Hold:
         # Only the owner's thread changes this entry, so no mutex is needed that `fork` could inherit.
         key = self.owner.thread, self.owner.task, self.server, self.name
         self._peers: _Peers = _peers.setdefault(key, _Peers())
-        self._peers[:] = map(weakref.ref, dict.fromkeys([*_open(self._peers), self]))
+        if self._peers:
+            self._peers[:] = [weakref.ref(it) for it in _open(self._peers) if it is not self]
+        self._peers.append(weakref.ref(self))
 
     def _pass_on(self) -> None:
         holds = [*inherited(), self]
-        jobs = [hold for hold in holds[:-_MAX_INHERITED] if hold.is_job]
-        _inherited.set(tuple(map(weakref.ref, jobs + holds[-_MAX_INHERITED:])))
+        if len(holds) > _MAX_INHERITED:
+            holds[:-_MAX_INHERITED] = [hold for hold in holds[:-_MAX_INHERITED] if hold.is_job]
+        _inherited.set(tuple(map(weakref.ref, holds)))
 
     def cancel_task_on_loss(self) -> None:
         if self.guard and (task := asyncio.current_task()):

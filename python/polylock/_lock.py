@@ -1,8 +1,10 @@
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import functools
 from collections.abc import Hashable, Iterator
-from types import MethodType
+from types import FrameType, MethodType
 from typing import TYPE_CHECKING, Any
 
 from . import _native
@@ -32,6 +34,8 @@ class Lock(Blocks[Guard]):
 
     _looked_up_by: Requester | None = None
     _held_at_lookup: frozenset[Hold] = frozenset()
+    _called_through: Lock | None = None
+    """Set if the task that has looked a method up has also called it. See `_NotingCaller`."""
 
     def __init__(self, server: Hashable, lock: _native.Lock, reentrant: bool = False) -> None:
         super().__init__(server, lock)
@@ -102,15 +106,25 @@ class Lock(Blocks[Guard]):
     def _for_current_task(self, method: MethodType) -> MethodType:
         if not (task := Requester.current()):
             return method
-        view = object.__new__(type(self))
-        vars(view).update(vars(self), _looked_up_by=task)
+        view, function = self._view(_looked_up_by=task, _called_through=None), method.__func__
         if method.__name__.startswith("release"):
             view._held_at_lookup = self._acquired.expect_release(task, view)
-        return MethodType(method.__func__, view)
+        if method.__name__.endswith("_async") and asyncio.get_running_loop().get_task_factory():
+            function = functools.update_wrapper(_NotingCaller(function), function)
+        return MethodType(function, view)
+
+    def _view(self, **changes: object) -> Lock:
+        view = object.__new__(type(self))
+        vars(view).update(vars(self), **changes)
+        return view
+
+    def _is_passed_to_task(self) -> bool:
+        """Whether the current task was given this call to run, as under `gather` or `shield`."""
+        return self._called_through is not None or _is_whole_task()
 
     def _requester(self) -> Requester | None:
         """Returns the task that this call is for. A task that has code of its own is no mere helper."""
-        if self._looked_up_by and (not current_task() or _is_whole_task()):
+        if self._looked_up_by and (not current_task() or self._is_passed_to_task()):
             return self._looked_up_by
         return Requester.current()
 
@@ -140,7 +154,10 @@ class Lock(Blocks[Guard]):
 
     def _take(self) -> Hold:
         task = self._requester()
-        if own := self._acquired.take_own(task, self._held_at_lookup if _is_whole_task() else frozenset()):
+        if self._called_through and (own := self._acquired.take_own(Requester.current())):
+            return own
+        expected = self._held_at_lookup if self._is_passed_to_task() else frozenset()
+        if own := self._acquired.take_own(task, expected):
             return own
         for hold in reversed(self._blocks.copy().values()):
             if hold.is_open and hold.owner.is_current:
@@ -148,11 +165,23 @@ class Lock(Blocks[Guard]):
                 return hold
         return self._acquired.take_left_over(task)
 
-    def _hold_of(self, statement: Statement) -> Hold:
-        hold = super()._hold_of(statement)
+    def _hold_of(self, statement: Statement, caller: FrameType | None) -> Hold:
+        hold = super()._hold_of(statement, caller)
         if hold.is_paused and (again := self._acquired.take_own(Requester.current())):
             hold.guard, again.guard = again.guard, None
         return hold
+
+
+class _NotingCaller(functools.partial[Any]):
+    """Notes who creates a method's coroutine, because a task factory can hide it from `_is_whole_task`.
+
+    Unlike a plain wrapper, a `partial` still counts as a coroutine function.
+    """
+
+    def __call__(self, lock: Lock, /, *args: Any, **kwargs: Any) -> Any:
+        if lock._looked_up_by is Requester.current():
+            lock = lock._view(_called_through=lock)
+        return self.func(lock, *args, **kwargs)
 
 
 _HELPER_CODE = Lock.acquire_async.__code__, Lock.release_async.__code__

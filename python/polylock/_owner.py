@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import _thread
 import asyncio
-import sys
+import contextlib
+import gc
 import threading
 import weakref
-from contextvars import ContextVar
+from contextvars import Context, ContextVar
 from typing import Any
+
+from . import _anyio
 
 _probe: ContextVar[None] = ContextVar("polylock.probe")
 _local = threading.local()
@@ -27,7 +30,8 @@ class Owner:
         self.task = weakref.ref(task) if task else None
         self.home = weakref.ref(_home())
         """An object that lives for as long as the thread does."""
-        request = _current_request()
+        self.is_in_anyio: bool = _local.home.is_in_anyio
+        request = _anyio.current_request() if self.is_in_anyio else None
         self._request = weakref.ref(request) if request else None
         self._token = None if task else _probe.set(None)
 
@@ -64,7 +68,22 @@ class Owner:
     def is_of_this_request(self) -> bool:
         """Whether AnyIO runs both the owner and the calling code in its pool for the same task."""
         request = self.running_request
-        return request is not None and request is _current_request()
+        return request is not None and request is _anyio.current_request()
+
+    @property
+    def is_of_unknown_request(self) -> bool:
+        return self.is_in_anyio and self._request is None
+
+    @property
+    def is_context_in_use(self) -> bool:
+        """Whether the function that was started in the owner's context may still be running."""
+        # Python has no function that returns the current context itself, but a token refers to it.
+        for context in gc.get_referents(self._token):
+            if isinstance(context, Context):
+                with contextlib.suppress(RuntimeError):  # a context cannot be entered twice
+                    context.run(int)
+                    return False
+        return True
 
     @property
     def running_request(self) -> asyncio.Task[Any] | None:
@@ -75,8 +94,15 @@ class Owner:
         return _if_running(self.task)
 
 
+def running_loop() -> asyncio.AbstractEventLoop | None:
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        return None
+
+
 def current_task() -> asyncio.Task[Any] | None:
-    loop = asyncio._get_running_loop()
+    loop = running_loop()
     return asyncio.current_task(loop) if loop else None
 
 
@@ -85,19 +111,13 @@ def _if_running(known: weakref.ref[asyncio.Task[Any]] | None) -> asyncio.Task[An
     return task if task and not task.done() else None
 
 
-def _current_request() -> asyncio.Task[Any] | None:
-    """Returns the task for which AnyIO runs this thread. AnyIO has no public API for that."""
-    state = getattr(sys.modules.get("anyio._core._eventloop"), "threadlocals", None)
-    return getattr(getattr(state, "current_cancel_scope", None), "_host_task", None)
-
-
 class _ThreadHome:
     """Only the local storage of one thread refers to this."""
 
     def __init__(self) -> None:
-        thread = threading.current_thread()
-        is_of_anyio = type(thread).__module__.startswith("anyio.")
-        self.loop: object = getattr(thread, "loop", None) if is_of_anyio else None
+        worker = _anyio.current_worker()
+        self.is_in_anyio = worker is not None
+        self.loop: object = getattr(worker, "loop", None)
 
 
 def _home() -> object:

@@ -14,6 +14,7 @@ from ._calls import ask, ask_async
 from ._errors import Busy, Deadlock, Error, Unavailable
 from ._hold import Hold, all_holds, inherited, latest, within_jobs
 from ._logs import logger
+from ._owner import running_loop
 
 Begin = Callable[[_native.Lock], "_native.Call[_native.Guard | None]"]
 
@@ -63,8 +64,10 @@ class Request:
 
     def _reenter(self) -> _native.Guard | None:
         """Shares a claim if all code that uses it is the caller itself, or is blocked in the call to it."""
+        if not self.is_reentrant:
+            return None
         hold = self.hold
-        peers = [(it, it.guard) for it in hold.peers(hold.name) if it.guard] if self.is_reentrant else []
+        peers = [(it, it.guard) for it in hold.peers(hold.name) if it.guard]
         foreign = {guard.token for it, guard in peers if not self._is_inside(it)}
         for outer, guard in peers:
             if guard.token not in foreign and not outer.is_job and outer.part >= hold.part:
@@ -74,7 +77,7 @@ class Request:
 
     def _is_inside(self, outer: Hold) -> bool:
         if outer.owner.is_current:
-            return outer.requester is self.hold.requester
+            return outer.owner.task is not None or outer.requester is self.hold.requester
         return outer.encloses_caller and not self.hold.owner.task
 
     def _prepare(self, is_blocking: bool) -> Callable[[], _native.Call[_native.Guard | None]]:
@@ -118,7 +121,9 @@ class Request:
         stalled = self._stalled_holds() if is_blocking else []
         is_certain = True
         for name in self._lock.names:
-            near = [it for it in self.hold.peers(name) if it.is_held and it.owner.is_on_this_thread]
+            if not (peers := self.hold.peers(name)) and not stalled:
+                return None
+            near = [it for it in peers if it.is_held and it.owner.is_on_this_thread]
             near += [it for it in stalled if it.name == name]
             if self._fits_beside(near):
                 return None
@@ -134,10 +139,11 @@ class Request:
 
     def _stalled_holds(self) -> list[Hold]:
         """Returns the holds of the other tasks of this event loop, which stand still while it blocks."""
-        loop = asyncio._get_running_loop()
+        if not (loop := running_loop()):
+            return []
         return [
             it
-            for it in (all_holds() if loop else ())
+            for it in all_holds()
             if (task := it.owner.running_task) and task.get_loop() is loop and not it.owner.is_current
             if it.server == self.hold.server and (it.is_pending or it.is_held)
         ]
@@ -147,7 +153,7 @@ class Request:
         return sum(claims.values()) + self.hold.part <= 1
 
     def _why_stuck(self, other: Hold, is_blocking: bool) -> str | None:
-        if not other.needs_its_owner:
+        if not (other.needs_its_owner or self._keeps_block_open(other, is_blocking)):
             return None
         if other.owner.is_current:
             return _OWN
@@ -156,6 +162,15 @@ class Request:
         # Any other code in the event loop could give the wait up, and so let the outer block end.
         stops_thread = is_blocking or (self.is_whole_task and len(asyncio.all_tasks()) == 1)
         return _OUTER if stops_thread and other.encloses_caller else None
+
+    def _keeps_block_open(self, other: Hold, is_blocking: bool) -> bool:
+        """Whether a block in a generator or on an `ExitStack` cannot end while its owner is waiting."""
+        block = other.movable_block
+        if not block or other.is_block_guard_kept:
+            return False
+        if block.is_nested_in_with or (block.is_async and is_blocking):
+            return True
+        return block.shares_stack_with(self.hold.movable_block)
 
     def _when_slow(self) -> None:
         """Warns if the holder may be another part of the same request, or may have been forgotten."""

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import inspect
-import sys
 import threading
-import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
-from types import TracebackType
+from types import FrameType, TracebackType
 from typing import TYPE_CHECKING
 
+from . import _frames
 from ._hold import Hold
 
 _next = threading.local()
@@ -19,8 +17,8 @@ _next = threading.local()
 class Statement:
     """One execution of `with`, or one entry of an `ExitStack`."""
 
-    guard: weakref.ref[object] | None = None
-    """What `__enter__` has returned."""
+    wrappers: Sequence[object] = ()
+    """What has called `__enter__`, if the statement `is_manual`."""
 
     def __init__(self, stays_with_owner: bool, is_manual: bool = False) -> None:
         self.is_manual = is_manual
@@ -37,8 +35,8 @@ class Statement:
 class _Exit:
     """Gives each block an `__exit__` of its own, which passes a `Statement` to `leave`.
 
-    Python does not tell `__exit__` which block ends. But just before they call `__enter__`, `with` looks
-    `__exit__` up on the instance, and `ExitStack` on the class.
+    Python does not tell `__exit__` which block ends. But just before they call `__enter__`, both `with` and
+    `ExitStack` look `__exit__` up.
     """
 
     def __init__(self, leave: Callable[..., object]) -> None:
@@ -46,9 +44,9 @@ class _Exit:
         self.__wrapped__ = leave
 
     def __get__(self, instance: object, kind: object = None) -> Callable[..., object]:
-        # A suspended generator and a nested block look the same, apart from this flag of the compiler.
-        is_generator = sys._getframe(1).f_code.co_flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR)
-        _next.statement = statement = Statement(instance is not None and not is_generator)
+        _next.statement = statement = Statement(
+            instance is not None and _frames.is_plain_with(_frames.caller())
+        )
         leave = partial(self.__wrapped__, statement=statement)
         return leave if instance is None else partial(leave, instance)
 
@@ -56,20 +54,20 @@ class _Exit:
 class Exits:
     """Implements `__exit__` and `__aexit__`, which end the hold of their own statement."""
 
-    def _hold_of(self, statement: Statement) -> Hold:
+    def _hold_of(self, statement: Statement, caller: FrameType | None) -> Hold:
         raise NotImplementedError
 
     def _exit(
         self, kind: object, error: BaseException | None, traceback: object, statement: Statement
     ) -> None:
         vars(_next).clear()  # a direct call of `__exit__` is followed by no `__enter__`
-        self._hold_of(statement).leave(error)
+        self._hold_of(statement, _frames.caller()).leave(error)
 
     async def _aexit(
         self, kind: object, error: BaseException | None, traceback: object, statement: Statement
     ) -> None:
         vars(_next).clear()
-        await self._hold_of(statement).leave_async(error)
+        await self._hold_of(statement, _frames.caller()).leave_async(error)
 
     if TYPE_CHECKING:
 

@@ -1,5 +1,6 @@
 """Starts processes, and looks at the server through the command of the wheel."""
 
+import asyncio
 import contextlib
 import json
 import os
@@ -29,6 +30,20 @@ def until(condition: Callable[[], T]) -> T:
         assert time.monotonic() < deadline, "the condition never came true"
         time.sleep(0.05)
     return result
+
+
+def wrap_tasks() -> None:
+    """Makes the running loop wrap the coroutine of each task, as Sentry does."""
+
+    async def traced(coroutine: Any) -> Any:
+        return await coroutine
+
+    def create(loop: asyncio.AbstractEventLoop, coroutine: Any, **options: Any) -> asyncio.Task[Any]:
+        task = asyncio.Task(traced(coroutine), loop=loop, **options)
+        task.add_done_callback(lambda _: coroutine.close())  # a cancelled task may never have started it
+        return task
+
+    asyncio.get_running_loop().set_task_factory(create)
 
 
 def free_port() -> int:

@@ -9,12 +9,13 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any, Literal
 
+import pytest
 from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis import strategies as st
 
 import polylock
 from polylock.testing import Memory
-from support import PATIENCE
+from support import PATIENCE, wrap_tasks
 
 TICK = 0.002
 """Pauses only vary the order of events. No assertion depends on their length."""
@@ -65,7 +66,9 @@ class Program:
         self.faults: list[str] = []
         self.threads: list[object] = []
 
-    async def run(self, actors: list[Actor]) -> None:
+    async def run(self, actors: list[Actor], wraps_tasks: bool) -> None:
+        if wraps_tasks:
+            wrap_tasks()
         loop = asyncio.get_running_loop()
         loop.set_default_executor(self.pool)
         for actor in actors:
@@ -111,7 +114,8 @@ class Program:
         if step.form == "with":
             async with lock as guard, lock if self.kind == "reentrant" else contextlib.nullcontext():
                 return await self.work_async(step, guard)
-        if step.form == "failed gather":
+        # Under a task factory, a program has to release the lock of a failed `gather` itself.
+        if step.form == "failed gather" and not asyncio.get_running_loop().get_task_factory():
             return await asyncio.create_task(self.abandon(step))
         guard = await self.acquire(step.acquires_through)
         if not self.hand_over(step, guard):
@@ -215,6 +219,7 @@ def through(helper: Helper, blocking: Callable[[], Any], asynchronous: Any) -> A
             return asyncio.get_running_loop().run_in_executor(None, blocking)
 
 
+@pytest.mark.parametrize("wraps_tasks", [False, True])
 @seed(1)
 @settings(
     max_examples=80,
@@ -225,6 +230,6 @@ def through(helper: Helper, blocking: Callable[[], Any], asynchronous: Any) -> A
 )
 @given(kind=st.from_type(Kind), actors=st.lists(ACTORS, min_size=2, max_size=4))
 def test_correct_programs_have_one_holder_finish_and_leave_nothing(
-    polylock_memory: Memory, kind: Kind, actors: list[Actor]
+    polylock_memory: Memory, wraps_tasks: bool, kind: Kind, actors: list[Actor]
 ) -> None:
-    asyncio.run(Program(polylock_memory, kind).run(actors))
+    asyncio.run(Program(polylock_memory, kind).run(actors, wraps_tasks))
