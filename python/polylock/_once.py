@@ -89,7 +89,7 @@ class Once(Blocks[Job | None]):
         with self._never_silent():
             while ask(ticker.next):
                 if job := self._due(ask(ticker.begin)):
-                    with self._surviving() as is_signalled, job, self._exit_is_success(is_signalled):
+                    with self._surviving() as signals, job, self._exit_is_success(signals):
                         job.check()
                         _work.finished(work, work())
 
@@ -101,9 +101,9 @@ class Once(Blocks[Job | None]):
             while await ask_async(ticker.next):
                 if not (job := self._due(await ask_async(ticker.begin))):
                     continue
-                with self._surviving() as is_signalled:
+                with self._surviving() as signals:
                     async with job:
-                        with self._exit_is_success(is_signalled), _releasing_if_cancelled(job):
+                        with self._exit_is_success(signals), _releasing_if_cancelled(job):
                             job.check()
                             # A plain function has done its work by now, and must not count as failed.
                             if inspect.isawaitable(result := work()):
@@ -154,25 +154,32 @@ class Once(Blocks[Job | None]):
         logger.info("the job %r is not repeated any more, because it was stopped", self._name)
 
     @contextlib.contextmanager
-    def _surviving(self) -> Iterator[Callable[[], bool]]:
-        """Logs a failure of the work. Yields a function that tells whether a signal has arrived."""
-        with _signals.watching() as is_signalled:
+    def _surviving(self) -> Iterator[_signals.Watch]:
+        """Logs a failure of the work."""
+        with _signals.watching() as signals:
             try:
-                yield is_signalled
+                yield signals
             except BaseException as error:
-                if not _is_of_the_work(error, is_signalled):
+                if not _is_of_the_work(error, signals):
                     text = "%r interrupted the job %r, so the job is not repeated in this process any more"
                     logger.warning(text, error, self._name)
                     raise
                 logger.exception("the job %r has failed", self._name)
 
     @contextlib.contextmanager
-    def _exit_is_success(self, is_signalled: Callable[[], bool]) -> Iterator[None]:
+    def _exit_is_success(self, signals: _signals.Watch) -> Iterator[None]:
         """Every command of click ends with `sys.exit(0)`. As a failure, it would run on each worker."""
         try:
             yield
         except SystemExit as error:
-            if error.code not in (0, None) or not _is_of_the_work(error, is_signalled):
+            if signals.is_unsure:
+                logger.warning(
+                    "cannot tell whether a signal made the job %r call `sys.exit`, because the job's event "
+                    "loop handles signals itself; assuming that %s; end the job with `return` instead",
+                    self._name,
+                    "a signal did" if signals.has_caused(error) else "no signal did",
+                )
+            if error.code not in (0, None) or not _is_of_the_work(error, signals):
                 raise
             logger.info("the job %r has called `sys.exit(0)`, and counts as done", self._name)
 
@@ -188,12 +195,12 @@ def _releasing_if_cancelled(job: Job) -> Iterator[None]:
         raise
 
 
-def _is_of_the_work(error: BaseException, is_signalled: Callable[[], bool]) -> bool:
+def _is_of_the_work(error: BaseException, signals: _signals.Watch) -> bool:
     """Whether the work has raised this, and nobody wants the thread or task to end."""
     if isinstance(error, asyncio.CancelledError):
         return not _is_cancelled()
     if isinstance(error, SystemExit):
-        return not is_signalled() and not is_exiting()
+        return not signals.has_caused(error) and not is_exiting()
     return isinstance(error, Exception)
 
 

@@ -2,34 +2,101 @@
 
 Python writes the number of each signal that it handles to its wakeup descriptor. So the program's handlers
 stay untouched, and a handler that the work installs for a moment is noticed as well.
+
+An event loop that handles signals takes that descriptor for itself. Only the exception can then show whether
+a handler has raised it.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
+import inspect
+import itertools
 import os
 import posix
 import signal
-from collections.abc import Callable, Iterator
+import traceback
+from collections.abc import Iterator
+from types import CodeType, FrameType
+
+from ._owner import running_loop
 
 _HARMLESS = {signal.SIGCHLD, signal.SIGCONT, signal.SIGURG, signal.SIGWINCH}
 """These report an event, and never ask a process to end."""
 
 
 @contextlib.contextmanager
-def watching() -> Iterator[Callable[[], bool]]:
-    """Yields a function that tells whether a signal handler may have run on this thread inside the block."""
-    listener, loop = _listener, asyncio._get_running_loop()
+def watching() -> Iterator[Watch]:
+    listener, loop = _listener, running_loop()
     if not listener.start(loop):
-        yield lambda: False
+        yield Watch(None)
         return
     try:
-        before = listener.count()
-        yield lambda: listener is not _listener or listener.count() != before or not listener.is_installed()
+        yield Watch(listener)
     finally:
         if listener is _listener:
             listener.stop(loop)
+
+
+class Watch:
+    """The signals of one run. It has no listener outside the main thread, where no handler runs."""
+
+    def __init__(self, listener: _Listener | None) -> None:
+        self._listener = listener
+        if listener:
+            self._count, self._gaps, self._handlers = listener.count(), listener.gaps, _handlers()
+
+    @property
+    def has_seen_signal(self) -> bool:
+        """A child of `fork` counts as signalled, so that its exit ends it."""
+        listener = self._listener
+        return listener is not None and (listener is not _listener or listener.count() != self._count)
+
+    @property
+    def is_unsure(self) -> bool:
+        """Whether no signal was seen, but other code has taken the wakeup descriptor."""
+        if not self._listener or self.has_seen_signal:
+            return False
+        return self._listener.gaps != self._gaps or not self._listener.is_installed()
+
+    def has_caused(self, error: SystemExit) -> bool:
+        """Whether a signal may have caused this exit."""
+        frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
+        # uvloop borrows the descriptor and restores it, which leaves no gap that the listener could notice.
+        if self.has_seen_signal or (self._listener and _has_call_of_handler(frames)):
+            return True
+        return self.is_unsure and (
+            isinstance(error.__context__, asyncio.CancelledError | KeyboardInterrupt)
+            or not (self._handlers | _handlers()).isdisjoint(frame.f_code for frame in frames)
+            or any(_has_aborted_loop(error, frame) for frame in frames)
+        )
+
+
+def _handlers() -> set[CodeType | None]:
+    handlers = map(signal.getsignal, signal.valid_signals())
+    return {
+        getattr(it.func if isinstance(it, functools.partial) else it, "__code__", None) for it in handlers
+    }
+
+
+def _has_call_of_handler(frames: list[FrameType]) -> bool:
+    """Python passes the interrupted frame to a signal handler as its last argument."""
+    for caller, frame in itertools.pairwise(frames):
+        names, rest, _, values = inspect.getargvalues(frame)
+        more = values.get(rest or "")
+        if any(it is caller for it in (*map(values.get, names), *(more if type(more) is tuple else ()))):
+            return True
+    return False
+
+
+def _has_aborted_loop(error: SystemExit, frame: FrameType) -> bool:
+    """Whether this frame runs an event loop, and the exit has not come from that loop's main task."""
+    return frame.f_globals.get("__name__") in ("asyncio.base_events", "asyncio.runners") and any(
+        asyncio.isfuture(main) and (not main.done() or main.cancelled() or main.exception() is not error)
+        for main in frame.f_locals.values()
+    )
 
 
 class _Listener:
@@ -40,6 +107,8 @@ class _Listener:
         """Has an entry for each running job."""
         self._reader = self._writer = self._previous = -1
         self._count = 0
+        self.gaps = 0
+        """How often the descriptor was taken over from other code."""
 
     def start(self, loop: asyncio.AbstractEventLoop | None) -> bool:
         """Returns `False` outside the main thread, where no handler runs."""
@@ -56,7 +125,7 @@ class _Listener:
             return False
         if previous != self._writer:
             # Jobs that are running already may have missed a signal.
-            self._previous, self._count = previous, self._count + 1
+            self._previous, self.gaps = previous, self.gaps + 1
         self.loops.append(loop)
         if loop:
             loop.add_reader(self._reader, self.count)

@@ -1,0 +1,83 @@
+"""Jobs that call `sys.exit`, and whose event loop handles signals itself."""
+
+import asyncio
+import signal
+import sys
+from collections.abc import Iterator
+
+import pytest
+
+import polylock
+
+LOCKS = polylock.connect("memory:?request_timeout=1h")
+
+
+@pytest.fixture(autouse=True)
+def exiting_handler() -> Iterator[None]:
+    def tidy(number: int, frame: object) -> None:
+        del number, frame
+        sys.exit(0)
+
+    before = signal.signal(signal.SIGUSR2, tidy)
+    yield
+    signal.signal(signal.SIGUSR2, before)
+
+
+def outcomes() -> list[str]:
+    return [run.outcome for run in LOCKS.history("job").runs]
+
+
+@pytest.mark.parametrize("exits", ["after the loop", "in the loop"])
+def test_an_exit_without_a_signal_is_done(exits: str, caplog: pytest.LogCaptureFixture) -> None:
+    job = LOCKS.once("job", per=1)
+
+    async def main() -> None:
+        asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, sys.exit)
+        job.stop()
+        if exits == "in the loop":
+            sys.exit(0)
+
+    job.repeat(lambda: sys.exit(asyncio.run(main())))
+    assert outcomes() == ["done"]
+    assert caplog.text.count("assuming that no signal did") == 1
+
+
+@pytest.mark.parametrize("handler", ["exits", "cancels", "starts a task", "of the program", "temporary"])
+def test_an_exit_after_a_signal_is_not_done(handler: str, caplog: pytest.LogCaptureFixture) -> None:
+    job = LOCKS.once("job", per=1)
+
+    async def shut_down() -> None:
+        sys.exit(0)
+
+    async def main() -> None:
+        loop = asyncio.get_running_loop()
+        actions = {
+            "cancels": asyncio.current_task().cancel,
+            "starts a task": lambda: loop.create_task(shut_down()),
+        }
+        loop.add_signal_handler(signal.SIGUSR1, actions.get(handler, sys.exit))
+        if handler == "temporary":
+            signal.signal(signal.SIGUSR1, lambda *_: sys.exit(0))
+        signal.raise_signal(signal.SIGUSR2 if handler == "of the program" else signal.SIGUSR1)
+        await asyncio.Event().wait()
+
+    def work() -> None:
+        job.stop()
+        try:
+            asyncio.run(main())
+        except asyncio.CancelledError:
+            sys.exit(0)
+
+    with pytest.raises(SystemExit):
+        job.repeat(work)
+    assert outcomes() == ["interrupted"]
+    assert "assuming that a signal did" in caplog.text
+
+
+def test_an_exit_without_a_traceback_is_logged_as_a_guess(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr("traceback.walk_tb", lambda _: ())
+    job = LOCKS.once("job", per=1)
+    job.repeat(lambda: (job.stop(), signal.set_wakeup_fd(-1), signal.raise_signal(signal.SIGUSR2)))
+    assert "cannot tell whether a signal" in caplog.text
