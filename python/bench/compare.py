@@ -34,7 +34,7 @@ PAGES = [ROOT / "docs/benchmarks.md", ROOT / "bench/src/suite/page/manual.md.in"
 
 SECTION = """## Python
 
-This section compares the Python package with the `Lock` of redis-py {redis_py}, on Python {python} with
+This section compares polylock {version} with the `Lock` of redis-py {redis_py}, on Python {python} with
 Redis on the same machine. To measure the installed wheel, run `python python/bench/compare.py --write`.
 
 The first table shows how long `with lock: pass` takes on a free lock. The two libraries take turns in
@@ -156,6 +156,7 @@ def measure(port: int, rounds: int, seconds: float) -> tuple[str, bool]:
         changes, holds = hand_overs(contender, port, 4, seconds)
         hand_over_rows.append(f"| {contender} | {changes:,.0f} | {holds:,.0f} |")
     section = SECTION.format(
+        version=polylock.__version__,
         python=platform.python_version(),
         redis_py=redis.__version__,
         rounds=rounds,
