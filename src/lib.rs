@@ -173,8 +173,8 @@ pub use lock_core::{
 #[doc(inline)]
 pub use lock_macros::locked;
 
-// The code in these documents is compiled with the documentation's tests.
-#[cfg(doctest)]
+// A plain `cargo test` compiles the code in these documents. In a build of the whole workspace, `tests/manual` does.
+#[cfg(all(doctest, not(feature = "all")))]
 #[doc = include_str!("../README.md")]
 #[doc = include_str!("../docs/library.md")]
 #[cfg_attr(feature = "schedule", doc = include_str!("../docs/jobs.md"))]
