@@ -251,7 +251,11 @@ impl Requests {
             return Ok(Release::Absent);
         }
         let _pending = self.releases.begin(&claim.name);
-        self.retry(Retries::NOT_AFTER_DISCONNECT.about(claim), || self.try_release(claim, sent)).await
+        let is_gone = self.acquires.begin_release(claim.owner);
+        let retries = Retries::NOT_AFTER_DISCONNECT.about(claim);
+        let released = self.retry(retries, || self.try_release(claim, sent, is_gone.clone())).await?;
+        self.acquires.end_release(claim.owner);
+        Ok(released)
     }
 
     /// Frees the lock with `release.sql`, and falls back to the transaction if that matches no row. The row stays,
@@ -261,8 +265,18 @@ impl Requests {
     /// UPDATE polylock SET owner = NULL, deadline = '1970-01-01'
     /// WHERE name = :name AND owner = :me AND deadline > :now AND waiting = 0
     /// ```
-    async fn try_release(&self, claim: &Claim, sent: &AtomicBool) -> Result<Release, Failure> {
+    async fn try_release(
+        &self,
+        claim: &Claim,
+        sent: &AtomicBool,
+        is_gone: Arc<AtomicBool>,
+    ) -> Result<Release, Failure> {
         let mut connection = self.checkout_for(&claim.name).await?;
+        // Asking again would take up to three more late answers, for which the next release of this lock would wait.
+        if is_gone.load(Relaxed) {
+            connection.put_back();
+            return Ok(Release::Absent);
+        }
         sent.store(true, Relaxed);
         if is_shared(claim) {
             return Box::pin(self.release_shares(connection, claim)).await;
@@ -281,6 +295,7 @@ impl Requests {
                     Either::Left(prepared) => prepared.execute(&mut *connection).await,
                     Either::Right(text) => text.execute(&mut *connection).await,
                 };
+                is_gone.fetch_or(released.as_ref().is_ok_and(|done| done.rows_affected() > 0), Relaxed);
                 or_put_back(connection, released).await
             };
             let (contended, name) = (self.contended.clone(), claim.name.clone());

@@ -11,8 +11,8 @@ use std::{
 use lock_core::backend::{Claim, Mutex, Owner};
 use tokio::sync::Notify;
 
-/// How many owners are remembered whose acquires were never sent.
-const MAX_UNSENT: usize = 10_000;
+/// How many owners are remembered whose acquires were never sent, or whose releases have not ended.
+const MAX_OWNERS: usize = 10_000;
 
 /// The acquires that have not ended yet.
 ///
@@ -30,6 +30,8 @@ struct State {
     /// Owners that the server certainly does not know, because there was no connection in time. Their release
     /// costs no request.
     unsent: HashSet<Owner>,
+    /// See [`PendingAcquires::begin_release`].
+    releases: HashMap<Owner, Arc<AtomicBool>>,
 }
 
 /// One acquire, or a batch of them. It has ended when this is dropped.
@@ -47,6 +49,7 @@ impl PendingAcquires {
     pub(crate) fn begin(self: &Arc<Self>, claims: &[Claim], sent: Arc<AtomicBool>) -> PendingAcquire {
         let mut state = self.state.lock();
         let begin = |claim: &Claim| {
+            state.releases.remove(&claim.owner);
             let unknown = state.unsent.remove(&claim.owner) || claim.fresh;
             let count = state.counts.entry(claim.owner).or_default();
             *count += 1;
@@ -74,6 +77,20 @@ impl PendingAcquires {
         }
         !self.state.lock().unsent.remove(&owner)
     }
+
+    /// Returns the flag by which a late answer tells the retry of a release that the claim is gone. A new acquire of
+    /// the owner discards the flag.
+    pub(crate) fn begin_release(&self, owner: Owner) -> Arc<AtomicBool> {
+        let releases = &mut self.state.lock().releases;
+        if releases.len() >= MAX_OWNERS {
+            releases.clear();
+        }
+        releases.entry(owner).or_default().clone()
+    }
+
+    pub(crate) fn end_release(&self, owner: Owner) {
+        self.state.lock().releases.remove(&owner);
+    }
 }
 
 impl PendingAcquire {
@@ -98,7 +115,7 @@ impl Drop for PendingAcquire {
             }
             state.counts.remove(owner);
             if *first && !self.sent.load(Relaxed) {
-                if state.unsent.len() >= MAX_UNSENT {
+                if state.unsent.len() >= MAX_OWNERS {
                     state.unsent.clear();
                 }
                 state.unsent.insert(*owner);

@@ -63,17 +63,22 @@ async fn a_release_follows_a_late_answer_on_its_connection(kind: Kind) {
     relay.a_release_follows_a_late_answer(&backend, &ours, is_held).await;
 }
 
-on_both!(the_first_release_on_a_connection_needs_no_answer);
-async fn the_first_release_on_a_connection_needs_no_answer(kind: Kind) {
+on_both!(a_release_with_a_late_answer_is_one_request);
+async fn a_release_with_a_late_answer_is_one_request(kind: Kind) {
     let server = Server::start(kind, &[]);
+    server.sql("ALTER USER 'locks'@'127.0.0.1' WITH MAX_USER_CONNECTIONS 2");
     let relay = Relay::to(format!("127.0.0.1:{}", server.port)).await;
     let url = format!("mysql://locks:s3cr3t@{}/app?tls=off&connect_timeout=30", relay.address);
     let (backend, ours) = (connect(&url).await.unwrap(), lasting("a"));
     held(&backend, &ours).await;
+    let before = server.status("Com_update");
     relay.hold_answers(true);
     let is_free = || server.sql("SELECT COUNT(owner) FROM polylock").trim() == "0";
     tokio::select! {
         answer = backend.release(&ours) => panic!("{answer:?}"),
         () = until("the lock is free", is_free) => {}
     }
+    relay.hold_answers(false);
+    until_answered(|| backend.release(&ours)).await;
+    assert_eq!(server.status("Com_update"), before + 1);
 }
