@@ -229,9 +229,11 @@ impl<R: LockRequests> Statements<R> {
     }
 }
 
-/// Turns an error of the server into an empty answer, because one claim alone may have caused it. Returns `None` for a
-/// missing right.
-fn unless_refused<T: Default, D: Dialect>(answer: Result<T, Failure<D>>) -> Result<Option<T>, Failure<D>> {
+/// Turns an error of the server into an empty answer, for a request that only saves work. Each claim then sends its own
+/// request, which reports the error if it concerns that claim. Returns `None` for a missing right.
+pub(crate) fn unless_refused<T: Default, D: Dialect>(
+    answer: Result<T, Failure<D>>,
+) -> Result<Option<T>, Failure<D>> {
     match answer {
         Err(failure @ Failure::Sql(..)) if !failure.is_disconnect() => {
             Ok((failure.class() != Class::MissingRight).then(T::default))

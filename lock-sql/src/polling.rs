@@ -5,7 +5,10 @@ use lock_core::{
     backend::{Attempt, Busy, Claim, Hints, Moment, Owner},
 };
 
-use crate::{Failure, LockRequests, Retries, round_trip_done, runtime_shut_down, start, with_round_trips};
+use crate::{
+    LockRequests, Retries, lock_batches::unless_refused, round_trip_done, runtime_shut_down, start,
+    with_round_trips,
+};
 
 /// How many waiting claims are remembered.
 const MAX_CLAIMS: usize = 10_000;
@@ -59,14 +62,8 @@ async fn must_wait<R: LockRequests>(requests: &Arc<R>, claim: &Claim) -> Result<
     let (pool, lease) = (requests.pools().here(), claim.lease);
     let (requests, claim) = (requests.clone(), claim.clone());
     let request = |_sent| async move {
-        let read = || async {
-            match requests.must_wait(&claim).await {
-                // The acquire either reports this error, or has permissions through a procedure that the user lacks.
-                Err(failure @ Failure::Sql(..)) if !failure.is_disconnect() => Ok(false),
-                answer => answer,
-            }
-        };
-        requests.retry(Retries::IDEMPOTENT, read).await
+        let read = || async { unless_refused(requests.must_wait(&claim).await) };
+        Ok(requests.retry(Retries::IDEMPOTENT, read).await? == Some(true))
     };
     let answer = with_round_trips(|| start(pool, lease, request)).await.map_err(runtime_shut_down)?;
     round_trip_done();
