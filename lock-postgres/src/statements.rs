@@ -22,7 +22,10 @@ const BATCH_SETTINGS: &str =
 
 /// Comes before a read. While a table is locked, abandoned reads would otherwise pile up on the server, because a
 /// blocked session does not notice that its client has gone.
-const READ_SETTINGS: &str = "SET LOCAL lock_timeout = '1s'; ";
+///
+/// The client repeats the read until its caller gives up. Each wait is shorter than the half second that an abandoned
+/// request has to finish, so that a client on a full server keeps its only connection.
+const READ_SETTINGS: &str = "SET LOCAL lock_timeout = '100ms'; ";
 
 /// Makes a read fail on a standby, whose data may be stale. A standby cannot assign a transaction ID.
 const FAIL_ON_STANDBY: &str = "; SELECT pg_current_xact_id()::text WHERE pg_is_in_recovery()";

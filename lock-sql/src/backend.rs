@@ -1,4 +1,4 @@
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use lock_core::{
@@ -11,9 +11,12 @@ use lock_core::{
 };
 
 use crate::{
-    Failure, LockBatches, LockRequests, Renew, RenewalBatches, Retries, Retry, polling::Polling,
+    Class, Failure, LockBatches, LockRequests, Renew, RenewalBatches, Retries, Retry, polling::Polling,
     runtime_shut_down, with_round_trips,
 };
+
+/// The pause between two reads of a locked table, during which other requests can use the connection.
+const LOCKED_TABLE_PAUSE: Duration = Duration::from_millis(300);
 
 /// What one try of a request returns.
 type Tried<R, T> = Result<T, Failure<<R as Retry>::Dialect>>;
@@ -84,6 +87,38 @@ impl<R: LockRequests + Renew> SqlBackend<R> {
         }
     }
 
+    /// Sends a read, and repeats it while its table is locked if the backend [asks for that](Retry::READS_WAIT_FOR_TABLES).
+    ///
+    /// Unlike [`Retry::recover`], this loop runs in the caller's future and does not restart the caller's timeout. So no
+    /// further attempt begins after the caller has given up.
+    async fn read<A, T, F>(&self, retries: Retries, arguments: A, request: fn(Arc<R>, A) -> F) -> Result<T>
+    where
+        A: Clone + Send + Sync + 'static,
+        T: Send + 'static,
+        F: Future<Output = Tried<R, T>> + Send + 'static,
+    {
+        loop {
+            let (retries, arguments) = (retries.clone(), arguments.clone());
+            let attempt = self.ask(|sql| async move {
+                let unless_locked = || async {
+                    match request(sql.clone(), arguments.clone()).await {
+                        Err(failure) if R::READS_WAIT_FOR_TABLES && failure.class() == Class::LockedRow => {
+                            Ok(None)
+                        }
+                        answer => answer.map(Some),
+                    }
+                };
+                sql.retry(retries, unless_locked).await
+            });
+            if let Some(answer) = attempt.await? {
+                return Ok(answer);
+            }
+            // The caller's own executor may have no timers.
+            let pause = async { tokio::time::sleep(LOCKED_TABLE_PAUSE).await };
+            self.requests.pools().background().runtime().spawn(pause).await.map_err(runtime_shut_down)?;
+        }
+    }
+
     /// Starts a request that can be dropped at any time, because it leaves nothing to clean up.
     async fn ask<T, F>(&self, request: impl FnOnce(Arc<R>) -> F) -> Result<T>
     where
@@ -125,9 +160,11 @@ impl<R: LockRequests + Renew + RecordRequests + OperatorRequests> Backend for Sq
     }
 
     async fn read_record(&self, name: &Name, key: &str) -> Result<Option<Record>> {
-        let (name, key) = (name.clone(), key.to_owned());
-        self.ask(|sql| async move { sql.retry(Retries::OF_RECORDS, || sql.read_record(&name, &key)).await })
-            .await
+        let arguments = (name.clone(), key.to_owned());
+        self.read(Retries::OF_RECORDS, arguments, |sql, (name, key)| async move {
+            sql.read_record(&name, &key).await
+        })
+        .await
     }
 
     async fn write_record(&self, claim: &Claim, write: &RecordWrite) -> Result<Written> {
@@ -139,8 +176,8 @@ impl<R: LockRequests + Renew + RecordRequests + OperatorRequests> Backend for Sq
     }
 
     async fn record_keys(&self, name: &Name) -> Result<Vec<String>> {
-        let name = name.clone();
-        self.ask(|sql| async move { sql.retry(Retries::OF_RECORDS, || sql.record_keys(&name)).await }).await
+        self.read(Retries::OF_RECORDS, name.clone(), |sql, name| async move { sql.record_keys(&name).await })
+            .await
     }
 
     async fn raise_token(&self, name: &Name, floor: FencingToken) -> Result<()> {
@@ -151,13 +188,16 @@ impl<R: LockRequests + Renew + RecordRequests + OperatorRequests> Backend for Sq
     }
 
     async fn status(&self, name: &Name) -> Result<LockStatus> {
-        let name = name.clone();
-        self.ask(|sql| async move { sql.retry(Retries::IDEMPOTENT, || sql.status(&name)).await }).await
+        self.read(Retries::IDEMPOTENT, name.clone(), |sql, name| async move { sql.status(&name).await }).await
     }
 
     async fn names(&self, prefix: &str) -> Result<Vec<Name>> {
-        let prefix = prefix.to_owned();
-        self.ask(|sql| async move { sql.retry(Retries::IDEMPOTENT, || sql.names(&prefix)).await }).await
+        self.read(
+            Retries::IDEMPOTENT,
+            prefix.to_owned(),
+            |sql, prefix| async move { sql.names(&prefix).await },
+        )
+        .await
     }
 
     async fn evict(&self, name: &Name, owner: Owner) -> Result<bool> {

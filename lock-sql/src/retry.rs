@@ -15,6 +15,10 @@ pub trait Retry: Sync {
     /// The type that opens connections.
     type Connector: Connector;
 
+    /// Whether a read of a locked table is repeated until its caller gives up. Otherwise it fails with the server's error.
+    #[doc(hidden)]
+    const READS_WAIT_FOR_TABLES: bool = false;
+
     /// Returns the connection pools that the requests use.
     fn pools(&self) -> &Pools<Self::Connector>;
 
@@ -86,7 +90,7 @@ pub trait Retry: Sync {
 }
 
 /// The retries that a request has left.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Retries {
     after_disconnect: u32,
     after_rollback: u32,

@@ -96,6 +96,8 @@ impl Retry for Requests {
     type Dialect = Postgres;
     type Connector = Connector;
 
+    const READS_WAIT_FOR_TABLES: bool = true;
+
     fn pools(&self) -> &Pools {
         &self.pools
     }

@@ -5,6 +5,7 @@
 mod application;
 mod batches;
 mod cancelled_waits;
+mod changes;
 mod connections;
 mod crash;
 mod errors;
@@ -18,10 +19,13 @@ mod late_answers;
 mod lock_batches;
 #[path = "../../../lock-sql/tests/support/locked_rows.rs"]
 mod locked_rows;
+mod locked_tables;
 mod ownership;
 mod pgpool;
 mod prepared;
 mod restore;
+#[path = "../../../lock-sql/tests/support/rotation.rs"]
+mod rotation;
 mod server_info;
 #[path = "../../../lock-sql/tests/support/shared_locks.rs"]
 mod shared_locks;

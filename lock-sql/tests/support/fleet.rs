@@ -127,9 +127,10 @@ pub(crate) async fn a_candidate_needs_one_connection_beside_its_listener<B: Back
     };
     timeout(TIMEOUT, renewed).await.unwrap();
     guard.write_record("elected").await.unwrap();
-    // A read that fails must not cost the only connection.
+    // A read that fails, as on MySQL, or that is given up, as on PostgreSQL, must not cost the only connection.
     let table_lock = lock_records().await;
-    other.read_record().await.unwrap_err();
+    let read = timeout(Duration::from_millis(2900), other.read_record()).await;
+    assert!(!matches!(read, Ok(Ok(_))));
     drop(table_lock);
     assert_eq!(guard.release().await.unwrap(), Ended::Released);
 }
