@@ -7,6 +7,7 @@ use std::{
 };
 
 use lock_core::{
+    __private::is_lookup_slow,
     Error,
     backend::{Mutex, SharedAttempt, current_runtime, reconnect_pause},
 };
@@ -25,6 +26,9 @@ const CONNECT_DELAY: Duration = Duration::from_millis(100);
 /// A failed attempt to connect is reported to the next caller, whose earlier request may have timed out while waiting for
 /// it. After this time, the failure says nothing about the cluster any more.
 const REPORT_FAILURE_FOR: Duration = Duration::from_secs(2);
+
+/// How long after the other connection has broken to check whether its DNS lookup is slow.
+const LOOKUP_CHECK_DELAY: Duration = Duration::from_secs(1);
 
 /// A connection counts as idle when the server has answered nothing for this long.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
@@ -83,6 +87,26 @@ impl ConnectionManager {
             if let Some(manager) = manager.upgrade() {
                 // Whoever needs the connection tries again, and gets the error.
                 let _ = manager.connection().await;
+            }
+        });
+    }
+
+    /// Tests the connection whenever `other` has lost its own and waits for a slow DNS lookup.
+    ///
+    /// Both usually break together. If this one were replaced only by the next request, such as a holder's release, that
+    /// request would need a lookup of its own and time out.
+    pub(crate) fn share_slow_lookups(self: &Arc<Self>, other: &Self) {
+        let (manager, mut changes) = (Arc::downgrade(self), other.changes());
+        other.runtime.spawn(async move {
+            while changes.changed().await.is_ok() {
+                sleep(LOOKUP_CHECK_DELAY).await;
+                if let Some(manager) = manager.upgrade().filter(|_| is_lookup_slow())
+                    && let Ok(connection) = manager.connection().await
+                    && manager.connector.probe(&connection).await.is_err()
+                {
+                    manager.discard(connection.number);
+                    manager.attempt();
+                }
             }
         });
     }
