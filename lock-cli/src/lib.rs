@@ -25,7 +25,7 @@ use std::{process::ExitCode, time::Duration};
 use args::{Action, Args};
 use output::{
     exit::{Exit, Failure},
-    stderr,
+    log, stderr,
 };
 use subcommands::{
     bench, check, conformance, copy, cron, forget, guarantees, jobs, pause, reset, run, show, status,
@@ -62,7 +62,7 @@ fn run() -> Exit {
 
 fn act(args: Args) -> Result<Exit, Failure> {
     // Warnings about a server, such as a version with a known bug, limit what it guarantees.
-    start_logging(args.verbose, matches!(args.action, Action::Guarantees(_)));
+    log::start(args.log_format, args.verbose, matches!(args.action, Action::Guarantees(_)));
     let code = match args.action {
         Action::Run(what) => return run::run(&what),
         Action::Cron(what) => return cron::cron(&what),
@@ -84,27 +84,4 @@ fn act(args: Args) -> Result<Exit, Failure> {
         Action::Manual { directory } => show::manual(&directory),
     };
     code.map(Exit::Code)
-}
-
-/// Sends the events of the library and of this command to stderr, as far as `-v` asks for them.
-///
-/// A warning about the URL is always shown, because it can mean that clients do not exclude each other. So is one
-/// about a job that is left out, or missing from the list of jobs, and one about new tables that can stop replication.
-fn start_logging(verbose: u8, always_warn: bool) {
-    use tracing::level_filters::LevelFilter;
-    use tracing_subscriber::{filter::Targets, fmt, prelude::*};
-    let level = match verbose {
-        0 if always_warn => LevelFilter::WARN,
-        0 => LevelFilter::OFF,
-        1 => LevelFilter::INFO,
-        2 => LevelFilter::DEBUG,
-        _ => LevelFilter::TRACE,
-    };
-    let always =
-        ["polylock::url", "polylock::jobs", "polylock::schema"].map(|target| (target, LevelFilter::WARN));
-    let shown = Targets::new().with_default(level).with_targets(always);
-    tracing_subscriber::registry()
-        .with(fmt::layer().with_writer(|| stderr::Events).with_ansi(false))
-        .with(shown)
-        .init();
 }

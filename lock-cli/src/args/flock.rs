@@ -66,9 +66,15 @@ pub(super) fn has_dashed_name(words: &[OsString]) -> bool {
     dashes == "--" && name.len() > 2 && name.to_string_lossy().starts_with('-')
 }
 
+/// The position of the subcommand.
+pub(super) fn action_at(words: &[OsString]) -> Option<usize> {
+    (1..words.len())
+        .find(|&at| !words[at].to_string_lossy().starts_with('-') && words[at - 1] != "--log-format")
+}
+
 /// The position of the word after `run`.
 fn after_run(words: &[OsString]) -> Option<usize> {
-    let action = 1 + words.iter().skip(1).position(|word| !word.to_string_lossy().starts_with('-'))?;
+    let action = action_at(words)?;
     (words[action] == "run").then_some(action + 1)
 }
 
@@ -76,7 +82,8 @@ fn after_run(words: &[OsString]) -> Option<usize> {
 fn lacks_value(option: &str) -> bool {
     let command = Args::command();
     let options = command.find_subcommand("run").into_iter().flat_map(clap::Command::get_arguments);
-    let with_value: Vec<&Arg> = options.filter(|arg| arg.get_action().takes_values()).collect();
+    let with_value: Vec<&Arg> =
+        options.chain(command.get_arguments()).filter(|arg| arg.get_action().takes_values()).collect();
     if let Some(long) = option.strip_prefix("--") {
         return with_value.iter().any(|arg| arg.get_long() == Some(long));
     }

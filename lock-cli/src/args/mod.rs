@@ -12,6 +12,7 @@ mod flock;
 mod jobs;
 mod run;
 mod server;
+mod tips;
 
 use std::{
     ffi::OsString,
@@ -34,15 +35,27 @@ pub(crate) use self::{
     run::Run,
     server::UrlArgument,
 };
-use crate::output::{exit, screen};
+use crate::output::{exit, log, screen};
+
+const EXAMPLES: &str = "\
+Examples:
+  export POLYLOCK_URL=redis://127.0.0.1          # share locks between machines
+  polylock check                                 # test that server
+  polylock run import -- ./import.sh             # run one import at a time
+  polylock run report --once-per 1h -- ./report  # run once an hour in total
+  polylock cron app.crontab                      # run a crontab on replicas
+  polylock jobs                                  # see how the jobs went";
 
 /// Distributed locks for commands.
 #[derive(Debug, Parser)]
-#[command(name = "polylock", version, max_term_width = screen::COLUMNS)]
+#[command(name = "polylock", version, max_term_width = screen::COLUMNS, after_help = EXAMPLES)]
 pub(crate) struct Args {
     /// Log progress to standard error; -vv and -vvv add more detail
     #[arg(short, long, global = true, action = ArgAction::Count)]
     pub(crate) verbose: u8,
+    /// Format of polylock's own messages on standard error
+    #[arg(long, global = true, value_name = "FORMAT", default_value = "text")]
+    pub(crate) log_format: log::Format,
     #[command(subcommand)]
     pub(crate) action: Action,
 }
@@ -183,14 +196,16 @@ pub(crate) struct Key {
 impl Args {
     /// Parses the command line. Returns an exit code if that printed the help, the version or an error.
     pub(crate) fn read() -> Result<Self, u8> {
-        Self::of(&std::env::args_os().collect::<Vec<_>>()).map_err(|error| {
+        let words: Vec<_> = std::env::args_os().collect();
+        Self::of(&words).map_err(|mut error| {
+            let action = flock::action_at(&words).map(|at| &*words[at]);
+            tips::correct(&mut error, action);
             print(&error);
-            if error.use_stderr() && flock::has_dashed_name(&std::env::args_os().collect::<Vec<_>>()) {
+            if error.use_stderr() && flock::has_dashed_name(&words) {
                 exit::complain(
                     "for a name that begins with a dash, write: polylock run [OPTIONS] -- -NAME COMMAND",
                 );
             }
-            let action = std::env::args_os().skip(1).find(|word| !word.to_string_lossy().starts_with('-'));
             match (error.use_stderr(), action) {
                 (false, _) => 0,
                 (true, Some(action)) if action == "bench" => exit::BENCH_USAGE,
@@ -316,6 +331,8 @@ mod tests {
             ("run -xw 10 --ttl 1H n ls -- -l", "n", ten, true, "ls -- -l"),
             ("run -sw10 n --local ls", "n", ten, false, "ls"),
             ("run -n -E 3 n ls", "n", Wait::TryOnce, true, "ls"),
+            ("--log-format json run n ls", "n", Wait::Unlimited, true, "ls"),
+            ("run --log-format json n ls", "n", Wait::Unlimited, true, "ls"),
             ("run --wait n ls", "n", Wait::Unlimited, true, "ls"),
             ("run -s -- -n -- ls", "-n", Wait::Unlimited, false, "ls"),
             ("run -- --n ls -l", "--n", Wait::Unlimited, true, "ls -l"),

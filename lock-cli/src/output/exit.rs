@@ -7,9 +7,11 @@ use std::{
     io,
 };
 
-use polylock::{ErrorKind, backend::Driver};
+use lock_core::__private::is_worth_retrying;
+use polylock::{ErrorKind, backend::Driver, recipes::Outcome};
+use tracing::Level;
 
-use crate::output::{advice::Advice, screen, stderr};
+use crate::output::{advice::Advice, log, screen, stderr};
 
 pub(crate) const USAGE: u8 = 64;
 pub(crate) const UNAVAILABLE: u8 = 69;
@@ -77,6 +79,16 @@ pub(crate) fn signalled(signal: i32) -> u8 {
     u8::try_from(signal).map_or(SIGNALLED, |signal| SIGNALLED.saturating_add(signal))
 }
 
+/// The code of a COMMAND that has ended by itself, as a shell shows it.
+pub(crate) fn of_outcome(outcome: Outcome) -> Option<u8> {
+    match outcome {
+        Outcome::Done => Some(0),
+        Outcome::Failed(code) => code,
+        Outcome::Killed(signal) => Some(signalled(signal)),
+        _ => None,
+    }
+}
+
 /// The table for `--help`.
 pub(crate) fn help() -> String {
     let mut text = String::from("Exit codes of `polylock run`, besides those of COMMAND:\n");
@@ -95,14 +107,14 @@ pub(crate) struct Failure {
     text: String,
     /// What to look at, in a line of its own.
     advice: Option<Advice>,
-    is_transient: bool,
+    is_worth_retrying: bool,
     /// The lock that the text names, if any.
     lock_name: Option<String>,
 }
 
 impl Failure {
     pub(crate) fn new(code: u8, text: impl Into<String>) -> Self {
-        Self { code, text: text.into(), advice: None, is_transient: false, lock_name: None }
+        Self { code, text: text.into(), advice: None, is_worth_retrying: false, lock_name: None }
     }
 
     pub(crate) fn usage(text: impl Into<String>) -> Self {
@@ -140,9 +152,14 @@ impl Failure {
         self.advice == Some(Advice::Unreachable)
     }
 
+    /// Whether the server refused the login or the request.
+    pub(crate) fn is_denied(&self) -> bool {
+        self.advice == Some(Advice::Denied)
+    }
+
     /// Whether a later attempt may succeed.
     pub(crate) fn is_unavailable(&self) -> bool {
-        self.is_transient
+        self.is_worth_retrying
     }
 
     /// The same with another code.
@@ -153,9 +170,9 @@ impl Failure {
 
     /// Prints the message and returns the code.
     pub(crate) fn report(self) -> u8 {
-        complain(&self.text);
+        print(Level::ERROR, self.lock_name.as_deref(), &self.text);
         if let Some(advice) = self.advice {
-            complain(&format!("{} To find out more, run `polylock check`", advice.text()));
+            inform(&format!("{} To find out more, run `polylock check`", advice.text()));
         }
         self.code
     }
@@ -181,18 +198,33 @@ impl From<polylock::Error> for Failure {
         };
         Self {
             advice: Advice::of(&error),
-            is_transient: error.is_transient(),
+            is_worth_retrying: is_worth_retrying(&error),
             lock_name: error.lock_name().map(str::to_owned),
             ..Self::new(code, chain(&error))
         }
     }
 }
 
-/// Prints a message in one line on stderr, because stdout belongs to COMMAND.
+/// Prints a warning.
+pub(crate) fn complain(text: &str) {
+    print(Level::WARN, None, text);
+}
+
+/// Prints a message that reports no problem.
+pub(crate) fn inform(text: &str) {
+    print(Level::INFO, None, text);
+}
+
+/// Prints a message in one line on stderr, because stdout belongs to COMMAND. Only JSON shows the level and the name.
 ///
 /// Parts of it come from servers or are names of files, so control characters are escaped.
-pub(crate) fn complain(text: &str) {
-    stderr::write(format!("polylock: {}\n", stderr::escape(text)));
+fn print(level: Level, name: Option<&str>, text: &str) {
+    match level {
+        _ if !log::is_json() => stderr::write(format!("polylock: {}\n", stderr::escape(text))),
+        Level::ERROR => tracing::error!(target: log::MESSAGES, name, "{text}"),
+        Level::WARN => tracing::warn!(target: log::MESSAGES, name, "{text}"),
+        _ => tracing::info!(target: log::MESSAGES, name, "{text}"),
+    }
 }
 
 /// An error and its causes, except those that it quotes itself.

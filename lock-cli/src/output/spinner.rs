@@ -12,7 +12,7 @@ use polylock::{Lock, state::ClaimStatus};
 use rustix::termios::tcgetwinsize;
 use tokio::time::{Instant, interval};
 
-use crate::output::stderr;
+use crate::output::{log, stderr};
 
 /// Long enough for a free lock to be taken without a flicker.
 pub(crate) const DELAY: Duration = Duration::from_millis(300);
@@ -75,7 +75,10 @@ pub(crate) async fn during<T: Send>(
 
 /// `line` gets the whole seconds that the user has waited.
 async fn spin(line: impl Fn(Duration) -> String + Send) -> Infallible {
-    if !io::stderr().is_terminal() || env::var_os("TERM").is_none_or(|terminal| terminal == "dumb") {
+    if log::is_json()
+        || !io::stderr().is_terminal()
+        || env::var_os("TERM").is_none_or(|terminal| terminal == "dumb")
+    {
         return std::future::pending().await;
     }
     let _cleared = Cleared;

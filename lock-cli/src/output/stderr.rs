@@ -11,6 +11,7 @@ use std::{
 };
 
 use nix::sys::signal::{SigSet, Signal};
+use tokio::sync::Mutex;
 
 /// How many messages wait for a slow reader. What comes then is dropped.
 const QUEUE: usize = 1024;
@@ -28,7 +29,7 @@ fn start() -> Option<SyncSender<Message>> {
         for message in messages {
             match message {
                 // A closed or full standard error leaves nobody to tell.
-                Message::Text(text) => drop(io::stderr().write_all(text.as_bytes())),
+                Message::Text(text) => drop(write_in_turn(text.as_bytes())),
                 Message::Flush(reached) => drop(reached.send(())),
             }
         }
@@ -54,6 +55,20 @@ pub(crate) fn escape(text: &str) -> String {
     escaped
 }
 
+/// Escapes the control characters that JSON allows in a string, but on which a terminal would act.
+fn escape_in_json(json: &str) -> String {
+    let escape = |c: char| if c.is_control() { format!("\\u{:04x}", u32::from(c)) } else { c.into() };
+    json.chars().map(escape).collect()
+}
+
+/// Writes a line that no other thread interrupts. This blocks, so it must not be called inside a runtime.
+pub(crate) fn write_in_turn(line: &[u8]) -> io::Result<()> {
+    // Unlike the lock inside `Stderr`, this one is fair, so a job that prints all the time cannot hold back the others.
+    static TURN: Mutex<()> = Mutex::const_new(());
+    let _turn = TURN.blocking_lock();
+    io::stderr().write_all(line)
+}
+
 /// Writes text as it is.
 pub(crate) fn write(text: String) {
     match WRITER.get_or_init(start) {
@@ -74,12 +89,19 @@ pub(crate) fn flush(limit: Duration) {
 
 /// Where tracing writes its events, one at a time.
 #[derive(Debug)]
-pub(crate) struct Events;
+pub(crate) enum Events {
+    Text,
+    Json,
+}
 
 impl Write for Events {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
         let length = event.len();
         let event = String::from_utf8_lossy(event);
+        let escape = match self {
+            Self::Text => escape,
+            Self::Json => escape_in_json,
+        };
         write(escape(event.trim_end_matches('\n')) + "\n");
         Ok(length)
     }

@@ -7,7 +7,12 @@
 
 use std::{
     collections::VecDeque,
+    fs::File,
     io::{self, PipeWriter, Write},
+    os::{
+        fd::{AsFd, BorrowedFd},
+        unix::fs::MetadataExt,
+    },
     pin::pin,
     sync::{Arc, LazyLock, OnceLock, mpsc},
     thread,
@@ -26,7 +31,7 @@ use tokio_util::{
     task::{TaskTracker, task_tracker::TaskTrackerToken},
 };
 
-use crate::output::exit;
+use crate::output::{exit, stderr};
 
 /// A longer line is split, and each part gets the prefix.
 const MAX_LINE: u64 = 64 * 1024;
@@ -47,8 +52,8 @@ const AFTER_THE_END: Duration = Duration::from_secs(5);
 /// All pipes that are being read, and all lines that have not been written yet.
 static PENDING: LazyLock<TaskTracker> = LazyLock::new(TaskTracker::new);
 
-static STDOUT: Stream = Stream::new(|line| io::stdout().write_all(line));
-static STDERR: Stream = Stream::new(|line| io::stderr().write_all(line));
+static STDOUT: Stream = Stream::new(write_to_stdout);
+static STDERR: Stream = Stream::new(stderr::write_in_turn);
 
 /// The output of one run.
 #[derive(Clone, Default)]
@@ -183,4 +188,17 @@ impl Stream {
         })?;
         Ok(self.queue.get_or_init(|| queue).clone())
     }
+}
+
+/// After `2>&1`, the two streams must take turns, because a pipe mixes long writes that happen at the same time.
+fn write_to_stdout(line: &[u8]) -> io::Result<()> {
+    static IS_STDERR: LazyLock<bool> = LazyLock::new(|| {
+        identity(io::stdout().as_fd()).is_some_and(|stdout| Some(stdout) == identity(io::stderr().as_fd()))
+    });
+    if *IS_STDERR { stderr::write_in_turn(line) } else { io::stdout().write_all(line) }
+}
+
+fn identity(stream: BorrowedFd<'_>) -> Option<(u64, u64)> {
+    let file = File::from(stream.try_clone_to_owned().ok()?).metadata().ok()?;
+    Some((file.dev(), file.ino()))
 }

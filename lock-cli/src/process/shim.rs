@@ -1,6 +1,7 @@
 //! The step between us and COMMAND: asks the kernel to kill it when we die, and becomes it.
 
 use std::{
+    env,
     ffi::{OsStr, OsString},
     io,
     os::unix::process::CommandExt,
@@ -10,11 +11,13 @@ use std::{
 use rustix::process::{Pid, getppid};
 
 use super::{file_limit, other_user, system, terminal};
-use crate::output::exit;
+use crate::output::{exit, log};
 
 pub(super) const ARGUMENT: &str = "__shim";
 /// The argument that has COMMAND's group take the terminal.
 pub(super) const FOREGROUND: &str = "foreground";
+/// This variable is set if the shim is to report its errors as JSON.
+pub(super) const LOGS_JSON: &str = "POLYLOCK_SHIM_LOGS_JSON";
 
 /// The command that starts COMMAND as a child of `parent`, which is killed when `parent` is.
 pub(super) fn command(parent: Pid, foreground: &OsStr, command: &[OsString]) -> Command {
@@ -28,6 +31,10 @@ pub(super) fn become_command(mut args: impl Iterator<Item = OsString>) -> u8 {
     let (parent, foreground) = (args.next(), args.next());
     let Some(program) = args.next() else { return exit::USAGE };
     let mut command = Command::new(&program);
+    if env::var_os(LOGS_JSON).is_some() {
+        command.env_remove(LOGS_JSON);
+        log::start(log::Format::Json, 0, false);
+    }
     file_limit::restore(&mut command);
     // In this order, because a change of the user clears the death signal.
     if let Err(error) = other_user::enter(&mut command).and_then(|()| die_with(parent.as_deref())) {

@@ -107,3 +107,17 @@ fn jobs_and_status_fit_a_terminal_and_keep_their_lines_in_a_pipe() {
     until("the job runs", || place.path("started").exists());
     fits(&["status"], JOB);
 }
+
+#[test]
+fn an_unknown_flag_gets_a_tip_only_if_that_tip_works() {
+    for (line, has_tip) in [
+        ("run -n n -c ls", true),
+        ("run n --command ls", true),
+        ("run n --typo ls", false),
+        ("jobs -c", false),
+    ] {
+        let (code, said) = crate::jobs::ask("", &line.split(' ').collect::<Vec<_>>());
+        assert_eq!((code, said.matches("tip:").count()), (64, has_tip.into()), "{said}");
+        assert_eq!(said.contains("-- sh -c"), has_tip, "{said}");
+    }
+}

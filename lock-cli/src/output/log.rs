@@ -1,0 +1,52 @@
+//! Chooses which events are logged, and in which format.
+
+use std::sync::OnceLock;
+
+use tracing::level_filters::LevelFilter;
+use tracing_subscriber::{filter::Targets, fmt, prelude::*};
+
+use super::stderr::Events;
+
+/// The target of the messages that the text format prints after `polylock: `.
+pub(crate) const MESSAGES: &str = "polylock::command";
+
+/// The target of the events for the start and the end of a run.
+pub(crate) const RUNS: &str = "polylock::runs";
+
+/// These warnings are shown without `-v`. They can mean that clients do not exclude each other, that a job is left out
+/// or is missing from the list of jobs, or that new tables stop replication.
+const IMPORTANT: [&str; 3] = ["polylock::url", "polylock::jobs", "polylock::schema"];
+
+static FORMAT: OnceLock<Format> = OnceLock::new();
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Format {
+    Text,
+    Json,
+}
+
+/// Sends the events of the library and of this command to stderr, as far as `-v` asks for them.
+pub(crate) fn start(format: Format, verbose: u8, always_warn: bool) {
+    FORMAT.get_or_init(|| format);
+    let level = match verbose {
+        0 if always_warn || is_json() => LevelFilter::WARN,
+        0 => LevelFilter::OFF,
+        1 => LevelFilter::INFO,
+        2 => LevelFilter::DEBUG,
+        _ => LevelFilter::TRACE,
+    };
+    let shown =
+        Targets::new().with_default(level).with_targets(IMPORTANT.map(|target| (target, LevelFilter::WARN)));
+    let (registry, layer) = (tracing_subscriber::registry(), fmt::layer().with_ansi(false));
+    match format {
+        Format::Text => registry.with(layer.with_writer(|| Events::Text)).with(shown).init(),
+        Format::Json => registry
+            .with(layer.json().flatten_event(true).with_span_list(false).with_writer(|| Events::Json))
+            .with(shown.with_targets([MESSAGES, RUNS].map(|target| (target, LevelFilter::INFO))))
+            .init(),
+    }
+}
+
+pub(crate) fn is_json() -> bool {
+    FORMAT.get() == Some(&Format::Json)
+}
