@@ -1,7 +1,6 @@
 //! How COMMAND is started: its arguments, its environment, its input and its output.
 
 use std::{
-    collections::BTreeMap,
     ffi::OsString,
     fs::File,
     io,
@@ -13,7 +12,8 @@ use std::{
 
 use tokio::{io::AsyncWriteExt, net::unix::pipe};
 
-use super::{account::Account, file_limit, other_user, relay::Relay};
+use super::{account::Account, environment::Environment, file_limit, other_user, relay::Relay, shim};
+use crate::output::log;
 
 /// COMMAND, and the conditions under which it runs.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ pub(crate) struct Process {
     /// The program and its arguments.
     pub(crate) command: Vec<OsString>,
     /// Added to the environment of polylock.
-    pub(crate) variables: BTreeMap<String, String>,
+    pub(crate) variables: Environment,
     /// The working directory, if it is not that of polylock.
     pub(crate) directory: Option<PathBuf>,
     /// The user, if it is not that of polylock. Another user inherits only a few variables.
@@ -61,7 +61,7 @@ impl Process {
         of_run: &[(&str, String)],
         relay: &Relay,
     ) -> io::Result<()> {
-        command.envs(&self.variables).envs(of_run.iter().cloned());
+        command.envs(self.variables.iter()).envs(of_run.iter().cloned());
         if let Some(account) = &self.user {
             other_user::request(
                 command,
@@ -77,6 +77,9 @@ impl Process {
             command.current_dir(directory);
         }
         file_limit::pass_on(command);
+        if log::is_json() && !matches!(self.streams, Streams::Piped { is_raw: false, .. }) {
+            command.env(shim::LOGS_JSON, "1");
+        }
         if let Streams::Piped { name, is_raw, .. } = &self.streams {
             let (stdout, stderr) = relay.open(name, *is_raw)?;
             command.stdout(stdout).stderr(stderr);

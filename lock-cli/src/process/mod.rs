@@ -14,6 +14,7 @@
 //! Outside Linux, nobody adopts processes and there is no death signal, see [`system`].
 
 mod account;
+mod environment;
 mod file_limit;
 mod launch;
 mod link;
@@ -33,6 +34,7 @@ use std::{
 };
 
 pub(crate) use account::{Account, Accounts};
+pub(crate) use environment::{Assignments, Environment};
 pub(crate) use file_limit::raise_file_limit;
 pub(crate) use launch::{Process, Streams};
 pub(crate) use link::{Deadline, Event, Link, Order};

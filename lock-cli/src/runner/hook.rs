@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::{environment::Variables, plan::Plan, supervise::Run};
 use crate::{
     output::exit::{self, Failure},
-    process::{Process, Relay, Signals, Streams},
+    process::{Environment, Process, Relay, Signals, Streams},
 };
 
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -57,11 +57,7 @@ async fn run(command: &str, attempt: Attempt, plan: &Plan, signals: &Signals) ->
         .try_acquire()
         .map_err(|_| Failure::new(exit::INTERNAL, "too many failure hooks are already queued"))?;
     let Attempt { number, outcome, mut variables, output } = attempt;
-    let code = match outcome {
-        Outcome::Failed(Some(code)) => code.to_string(),
-        Outcome::Killed(signal) => exit::signalled(signal).to_string(),
-        _ => String::new(),
-    };
+    let code = exit::of_outcome(outcome).map(|code| code.to_string()).unwrap_or_default();
     variables.extend([
         ("POLYLOCK_RESULT", outcome.as_str().to_owned()),
         ("POLYLOCK_EXIT_CODE", code),
@@ -74,7 +70,7 @@ async fn run(command: &str, attempt: Attempt, plan: &Plan, signals: &Signals) ->
     let input = Some(output.tail().await);
     let process = Process {
         command: ["/bin/sh", "-c", command].map(Into::into).into(),
-        variables: [].into(),
+        variables: Environment::default(),
         directory: None,
         user: None,
         streams: Streams::Piped { input, name: name.clone(), is_raw },

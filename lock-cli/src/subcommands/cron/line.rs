@@ -1,13 +1,13 @@
 //! A job of a crontab, and the plan that it stands for.
 
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 use polylock::recipes::Schedule;
 
 use crate::{
     args::{Cron, LineOptions},
     output::exit::Failure,
-    process::{Account, Process, Streams},
+    process::{Account, Environment, Process, Streams},
     runner::plan::{Plan, Repetition, Retries, Target, Trigger},
 };
 
@@ -28,7 +28,7 @@ pub(super) struct Line {
     pub(super) command: String,
     /// What follows the first `%`.
     pub(super) input: Option<String>,
-    pub(super) variables: BTreeMap<String, String>,
+    pub(super) variables: Environment,
     /// The options of its comments, and the flags of `polylock cron` where those say nothing.
     pub(super) options: LineOptions,
 }
@@ -39,9 +39,12 @@ impl Line {
         // Accounts of services often have no home.
         self.directory
             .get_or_insert_with(|| if account.home.is_dir() { account.home.clone() } else { "/".into() });
-        self.variables.entry("HOME".into()).or_insert_with(|| account.home.display().to_string());
-        self.variables.insert("SHELL".into(), self.shell().into());
-        self.variables.extend(["USER", "LOGNAME"].map(|name| (name.to_owned(), account.name.clone())));
+        if self.variables.get("HOME").is_none() {
+            self.variables.set("HOME", account.home.display().to_string());
+        }
+        self.variables.set("SHELL", self.shell().into());
+        self.variables.set("USER", account.name.clone());
+        self.variables.set("LOGNAME", account.name.clone());
         self.account = Some(account).filter(|account| !account.is_ours());
     }
 
@@ -81,6 +84,6 @@ impl Line {
 }
 
 /// Returns the shell that a crontab's variables select.
-pub(super) fn shell_of(variables: &BTreeMap<String, String>) -> &str {
+pub(super) fn shell_of(variables: &Environment) -> &str {
     variables.get("SHELL").map_or("/bin/sh", String::as_str)
 }

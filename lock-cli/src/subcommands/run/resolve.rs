@@ -1,7 +1,6 @@
 //! What the flags of `polylock run` mean.
 
 use std::{
-    collections::BTreeMap,
     io::{self, IsTerminal},
     time::Duration,
 };
@@ -12,14 +11,14 @@ use crate::{
     args::Run,
     connect::{location::Location, server::ConnectOptions},
     output::exit::Failure,
-    process::{Process, Streams},
+    process::{Environment, Process, Streams},
     runner::plan::{Plan, Retries, Target, Trigger},
 };
 
 pub(super) fn plan(args: &Run) -> Result<Plan, Failure> {
     let process = Process {
         command: args.command.clone(),
-        variables: BTreeMap::new(),
+        variables: Environment::default(),
         directory: None,
         user: None,
         streams: Streams::Inherited,

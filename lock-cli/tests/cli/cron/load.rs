@@ -27,6 +27,17 @@ fn the_soft_limit_on_files_applies_to_the_commands_but_not_to_the_replica() {
     run_together(12, 32, 256);
 }
 
+#[test]
+fn jobs_share_the_memory_for_their_variables() {
+    let place = Place::new();
+    let variables: String = (0..20_000).map(|number| format!("V{number}=1\n")).collect();
+    let jobs: String = (0..1000).map(|job| format!("JOB={job}\n0 3 * * * echo {job}\n")).collect();
+    fs::write(place.path("crontab"), variables + &jobs).unwrap();
+    let output =
+        cron_under(&["prlimit", "--core=0", "--data=200000000"], "", &place).arg("--check").output().unwrap();
+    assert!(output.status.success(), "{}", text(&output.stderr));
+}
+
 mod full {
     use std::collections::BTreeSet;
 

@@ -1,12 +1,15 @@
 //! The first pass over a crontab: finds the lines with jobs, and the variables and comments that apply to each.
 
-use std::{collections::BTreeMap, env};
+use std::{env, sync::Arc};
 
 use clap::Parser;
 use polylock::recipes::Schedule;
 
 use super::{Remark, fields};
-use crate::args::{Dialect, LineOptions};
+use crate::{
+    args::{Dialect, LineOptions},
+    process::{Assignments, Environment},
+};
 
 const MAX_JOBS: usize = 1000;
 
@@ -16,7 +19,7 @@ pub(super) struct Entry {
     pub(super) fields: Vec<String>,
     /// What follows the fields: the command, and in a system crontab the user before it.
     pub(super) rest: String,
-    pub(super) variables: BTreeMap<String, String>,
+    pub(super) variables: Environment,
     pub(super) name: Option<String>,
     pub(super) options: LineOptions,
 }
@@ -40,10 +43,13 @@ pub(super) fn read(text: &str, dialect: Option<Dialect>) -> Result<(Vec<Entry>, 
         return Err((line, "no job follows this comment".into()));
     }
     let Reader { mut entries, variables, mut warnings, .. } = reader;
-    if dialect == Some(Dialect::Supercronic) {
-        entries.iter_mut().for_each(|entry| entry.variables.clone_from(&variables));
-    } else if let Some(last) = entries.last().filter(|last| dialect.is_none() && last.variables != variables)
-    {
+    let variables = Arc::new(variables);
+    for entry in &mut entries {
+        let line = if dialect == Some(Dialect::Supercronic) { usize::MAX } else { entry.number };
+        entry.variables = Environment::at_line(&variables, line);
+    }
+    let at_the_end = Environment::at_line(&variables, usize::MAX);
+    if let Some(last) = entries.last().filter(|last| dialect.is_none() && last.variables != at_the_end) {
         let warning =
             "the variables below this line apply to no job; move them up, or add --dialect supercronic";
         warnings.push((last.number, warning.into()));
@@ -56,7 +62,7 @@ struct Reader {
     dialect: Option<Dialect>,
     /// The number of the present line.
     number: usize,
-    variables: BTreeMap<String, String>,
+    variables: Assignments,
     comments: Option<Comments>,
     entries: Vec<Entry>,
     warnings: Vec<Remark>,
@@ -115,7 +121,7 @@ impl Reader {
             }
             _ => {}
         }
-        self.variables.insert(name.into(), value.into());
+        self.variables.entry(name.into()).or_default().push((self.number, value.into()));
         Ok(())
     }
 
@@ -166,8 +172,9 @@ impl Reader {
                 comments.line
             ));
         }
+        // The variables are filled in once the whole file has been read.
         let (number, variables, Comments { name, options, .. }) =
-            (self.number, self.variables.clone(), comments);
+            (self.number, Environment::default(), comments);
         self.entries.push(Entry { number, fields, rest: rest.into(), variables, name, options });
         Ok(())
     }

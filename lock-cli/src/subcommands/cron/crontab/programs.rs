@@ -1,8 +1,9 @@
 //! Whether the programs that a line needs exist on this machine.
 
-use std::{collections::BTreeMap, env, os::unix::fs::PermissionsExt, path::Path};
+use std::{env, os::unix::fs::PermissionsExt, path::Path};
 
 use super::shell::Script;
+use crate::process::Environment;
 
 /// After these, we cannot tell which programs will run, or where the shell will look for them.
 const CONTROL: &str =
@@ -12,12 +13,12 @@ const BUILTINS: &str = ": builtin cd declare echo exec exit export false kill le
 
 /// Looks for programs as the shell of a job would.
 pub(super) struct Programs<'a> {
-    variables: &'a BTreeMap<String, String>,
+    variables: &'a Environment,
     directory: &'a Path,
 }
 
 impl<'a> Programs<'a> {
-    pub(super) fn new(variables: &'a BTreeMap<String, String>, directory: Option<&'a Path>) -> Self {
+    pub(super) fn new(variables: &'a Environment, directory: Option<&'a Path>) -> Self {
         Self { variables, directory: directory.unwrap_or_else(|| Path::new(".")) }
     }
 

@@ -56,7 +56,10 @@ fn the_forms_of_crontab_5_are_read() {
     ];
     assert_eq!(seen, expected);
     let mail = &jobs[0];
-    assert_eq!((&*mail.variables["A"], &*mail.variables["X Y"]), (" b = c ", "z # no comment"));
+    assert_eq!(
+        (mail.variables.get("A").unwrap().as_str(), mail.variables.get("X Y").unwrap().as_str()),
+        (" b = c ", "z # no comment")
+    );
     assert_eq!((&*mail.name, mail.time_zone.as_deref()), ("mail", Some("Asia/Tokyo")));
     assert_eq!((mail.options.attempts, mail.options.timeout), (Some(3), Some(Duration::from_mins(1))));
     assert_eq!((&jobs[1].options, &jobs[1].time_zone), (&LineOptions::default(), &None));
@@ -105,7 +108,10 @@ fn each_dialect_has_its_own_commands_and_variables() {
         ("supercronic", r"echo a\%b%c #d", None, "2"),
     ] {
         let job = first_job(&format!("--dialect {dialect}"), text);
-        assert_eq!((&*job.command, job.input.as_deref(), &*job.variables["A"]), (command, input, variable));
+        assert_eq!(
+            (&*job.command, job.input.as_deref(), job.variables.get("A").unwrap().as_str()),
+            (command, input, variable)
+        );
     }
 }
 

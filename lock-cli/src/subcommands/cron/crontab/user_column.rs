@@ -68,7 +68,7 @@ impl FirstWord {
 fn has_plain_shell(entry: &Entry) -> bool {
     match shell_of(&entry.variables).trim_start_matches("/usr").trim_start_matches("/bin/") {
         "sh" | "ash" | "dash" => true,
-        "bash" => !entry.variables.contains_key("BASH_ENV") && env::var_os("BASH_ENV").is_none(),
+        "bash" => entry.variables.get("BASH_ENV").is_none() && env::var_os("BASH_ENV").is_none(),
         _ => false,
     }
 }
