@@ -45,3 +45,40 @@ tests:
           - exp_labels: { job: shop, lock: orders, severity: warning }
             exp_annotations: { summary: shop has lost locks of orders. Its log has the reason. }
       - { alertname: PolylockLocksLost, eval_time: 30m }
+
+  # A daily job that has missed a run stays in the alert, whereas a job that has recovered leaves it.
+  - interval: 1m
+    input_series:
+      - { series: 'polylock_job_last_missed_timestamp_seconds{name="daily"}', values: 60+0x60 }
+      - { series: 'polylock_job_last_success_timestamp_seconds{name="daily"}', values: 0+0x60 }
+      - { series: 'polylock_job_last_missed_timestamp_seconds{name="recovered"}', values: 60+0x60 }
+      - { series: 'polylock_job_last_success_timestamp_seconds{name="recovered"}', values: 120+0x60 }
+      - { series: polylock_job_list_full, values: 0+0x60 }
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="PolylockJobMissed"})
+        eval_time: 20m
+        exp_samples: [{ labels: '{name="daily"}', value: 1 }, { labels: '{name="recovered"}', value: 1 }]
+      - expr: count by (name) (ALERTS{alertname="PolylockJobMissed"})
+        eval_time: 50m
+        exp_samples: [{ labels: '{name="daily"}', value: 1 }]
+
+  # The replicas of one application vanish, and those of another never work. Unrelated targets raise no alert.
+  - interval: 1m
+    input_series:
+      - { series: 'polylock_job_list_full{job="shop"}', values: 0+0x5 stale }
+      - { series: 'polylock_job_list_full{job="mail"}', values: 0+0x30 }
+      - { series: 'polylock_job_paused{job="mail", name="n"}', values: 0+0x30 }
+      - { series: 'up{job="polylock-new"}', values: 0+0x30 }
+      - { series: 'up{job="unrelated"}', values: 0+0x30 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PolylockMetricsMissing", job="shop"}', value: 1 }
+          - { labels: '{alertname="PolylockScrapeFailed", job="polylock-new"}', value: 1 }
+
+  # Prometheus has never been told to scrape polylock.
+  - promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{ labels: '{alertname="PolylockMetricsMissing"}', value: 1 }]

@@ -48,6 +48,11 @@ impl Signals {
         }
     }
 
+    /// Returns `true` if this process catches the signal.
+    pub(crate) fn catches(&self, signal: Signal) -> bool {
+        matches!(self, Self::Caught(streams) if streams.iter().any(|(caught, _)| *caught == signal))
+    }
+
     /// Catches the others too, from now on.
     pub(crate) fn add_others(&mut self) -> io::Result<()> {
         OTHERS.into_iter().try_for_each(|signal| self.add(signal))

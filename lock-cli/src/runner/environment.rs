@@ -26,16 +26,20 @@ pub(super) fn of_holder(plan: &Plan, server: &Server, guard: &Guard, slot: Optio
 
 /// The variables of a command that belongs to the run with this guard, even if the lock is no longer held.
 pub(super) fn of_run(plan: &Plan, guard: &Guard, slot: Option<&Slot>) -> Variables {
-    let slot = match &plan.trigger {
-        Trigger::OnceForKey { key, .. } => Some(key.clone()),
-        _ => slot.and_then(Slot::start).map(timestamp),
-    };
     let variables = [
         (ancestors::NAME, Some(guard.name().as_str().to_owned())),
         (TOKEN, Some(guard.fencing_token().to_string())),
         (CHOICE, plan.target.chosen(&plan.name, guard.name()).cloned()),
-        (SLOT, slot),
+        (SLOT, self::slot(plan, slot)),
         (location::URL, location::withheld().map(String::from)),
     ];
     variables.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+}
+
+/// The key or the scheduled time of a run.
+pub(super) fn slot(plan: &Plan, slot: Option<&Slot>) -> Option<String> {
+    match &plan.trigger {
+        Trigger::OnceForKey { key, .. } => Some(key.clone()),
+        _ => slot.and_then(Slot::start).map(timestamp),
+    }
 }

@@ -15,6 +15,7 @@ mod finish;
 mod hook;
 pub(crate) mod plan;
 pub(crate) mod repeat;
+mod run_log;
 mod supervise;
 mod work;
 
@@ -22,6 +23,7 @@ use self::{
     acquire::{Acquired, acquire},
     finish::finish,
     plan::{Plan, Trigger},
+    run_log::RunLog,
     supervise::Run,
 };
 use crate::{
@@ -51,7 +53,9 @@ pub(crate) async fn run(plan: &Plan, server: &Server, mut signals: Signals) -> R
     };
     match acquired {
         Acquired::Work(work) => {
+            let log = RunLog::start(plan, &work, work.job());
             let end = Run::under_lock(plan, server, &work).supervise(&Relay::default(), &mut signals).await;
+            log.end(finish::outcome(&end));
             finish(plan, server, work, end, &signals).await
         }
         Acquired::Exit(code) => Ok(Exit::Code(code)),

@@ -5,13 +5,14 @@ use std::{pin::pin, time::Duration};
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use polylock::recipes::{Job, Outcome, Schedule};
 use rustix::process::Signal;
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     ancestors, environment,
     finish::{self, finish, finish_detached},
     hook::{self, Attempt},
     plan::Plan,
+    run_log::RunLog,
     supervise::Run,
     work::Work,
 };
@@ -24,7 +25,7 @@ use crate::{
     process::{Relay, Signals},
 };
 
-/// What ends the loop of a repeating plan.
+/// What controls and observes the loop of a repeating plan.
 pub(crate) struct Control {
     /// Ends the loop after the current run. COMMAND does not notice it.
     pub(crate) stop: CancellationToken,
@@ -32,6 +33,8 @@ pub(crate) struct Control {
     pub(crate) signals: Signals,
     /// How long to wait after the server has refused the job. Without this, a refusal at startup ends the loop.
     pub(crate) retry_after_refusal: Option<Duration>,
+    /// Counts the overlapping runs in progress.
+    pub(crate) overlapping: TaskTracker,
 }
 
 /// Repeats a plan until a signal arrives and the current run has ended.
@@ -45,6 +48,7 @@ pub(super) async fn until_signal(
         stop: CancellationToken::new(),
         signals: signals.resubscribe()?,
         retry_after_refusal: None,
+        overlapping: TaskTracker::new(),
     };
     let mut runs = pin!(until_stopped(plan, server, schedule, &control));
     let signal = tokio::select! {
@@ -82,7 +86,12 @@ pub(crate) async fn until_stopped(
         };
         let run = Box::pin(attempt(plan, server, job, signals));
         if plan.repetition.overlaps {
-            background.push(Box::pin(async move { hook(run.await).await }));
+            let in_progress = control.overlapping.token();
+            background.push(Box::pin(async move {
+                let attempt = run.await;
+                drop(in_progress);
+                hook(attempt).await;
+            }));
         } else {
             let attempt = beside(&mut background, run).await;
             background.push(Box::pin(hook(attempt)));
@@ -119,19 +128,22 @@ async fn attempt(plan: &Plan, server: &Server, job: Job, mut signals: Signals) -
         ));
     }
     let variables = environment::of_run(plan, &job, Some(job.slot()));
+    let log = RunLog::start(plan, &job, Some(&job));
     let (outcome, finished) = if plan.repetition.overlaps {
         let run = Run::without_lock(name, &plan.process, variables.clone(), job.grace());
         match Box::pin(job.detach()).await {
             Ok(job) => {
                 let end = run.supervise(&output, &mut signals).await;
-                (finish::outcome(&end), Box::pin(finish_detached(plan, job, end)).await)
+                (log.end(finish::outcome(&end)), Box::pin(finish_detached(plan, job, end)).await)
             }
-            Err(error) => (Outcome::Failed(None), Err(Failure::from(error).after("COMMAND was not started"))),
+            Err(error) => {
+                (log.end(Outcome::Failed(None)), Err(Failure::from(error).after("COMMAND was not started")))
+            }
         }
     } else {
         let work = Work::Once(job);
         let end = Run::under_lock(plan, server, &work).supervise(&output, &mut signals).await;
-        (finish::outcome(&end), Box::pin(finish(plan, server, work, end, &signals)).await.map(drop))
+        (log.end(finish::outcome(&end)), Box::pin(finish(plan, server, work, end, &signals)).await.map(drop))
     };
     if let Err(failure) = finished {
         failure.for_backend(server.driver).about(name).report();

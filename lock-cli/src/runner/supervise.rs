@@ -5,7 +5,7 @@ use std::{future::pending, os::fd::OwnedFd, pin::pin, process::Command, time::Du
 use polylock::{
     Ended, Guard, Loss,
     backend::{Clock, Moment, SystemClock},
-    recipes::Outcome,
+    recipes::{Job, Outcome},
 };
 use rustix::{
     io::{FdFlags, fcntl_setfd},
@@ -56,7 +56,7 @@ impl<'a> Run<'a> {
     pub(super) fn under_lock(plan: &'a Plan, server: &'a Server, work: &'a Work) -> Self {
         let guard: &Guard = work;
         tracing::info!(name = %guard.name(), token = %guard.fencing_token(), "acquired the lock");
-        let slot = if let Work::Once(job) = work { Some(job.slot()) } else { None };
+        let slot = work.job().map(Job::slot);
         let variables = environment::of_holder(plan, server, guard, slot);
         let run = Self::without_lock(&plan.name, &plan.process, variables, guard.grace());
         Self { guard: Some(guard), liveness: server.liveness.as_ref(), ..run }
@@ -255,7 +255,7 @@ impl<'a> Running<'a> {
                     // One TERM often arrives twice: for the process group, and passed on by a parent.
                     Some(_) if signal == Signal::TERM && is_draining => {}
                     Some(drain) if signal == Signal::TERM => {
-                        exit::complain(&format!("{:?} is still running; waiting for it to finish", run.name));
+                        exit::inform(&format!("{:?} is still running; waiting for it to finish", run.name));
                         is_draining = true;
                         drained.set(tokio::time::sleep(drain));
                     }

@@ -10,6 +10,12 @@ pub(super) enum Work {
     Once(Job),
 }
 
+impl Work {
+    pub(super) fn job(&self) -> Option<&Job> {
+        if let Self::Once(job) = self { Some(job) } else { None }
+    }
+}
+
 impl Deref for Work {
     type Target = Guard;
 

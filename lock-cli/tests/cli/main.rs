@@ -24,6 +24,7 @@ mod holder;
 mod home;
 mod job_life;
 mod jobs;
+mod json_log;
 mod loss;
 mod nested;
 mod once;

@@ -14,7 +14,7 @@ use crate::{
 const NEXT_TIMES: usize = 3;
 
 pub(super) fn check(what: &Cron) -> Result<u8, Failure> {
-    let jobs = crontab::read(what)?;
+    let jobs = crontab::read(what)?.jobs;
     let mut lines = jobs.iter().flat_map(|(line, plan)| describe(line, plan));
     print(|out| lines.try_for_each(|line| writeln!(out, "{line}")))
 }

@@ -3,7 +3,10 @@
 use std::{
     convert::Infallible,
     net::SocketAddr,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -15,20 +18,18 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioIo, TokioTimer};
-use polylock::Locks;
 use tokio::{
     net::{TcpListener, TcpStream},
-    sync::{Mutex, Semaphore},
+    sync::Mutex,
+    task::{JoinHandle, yield_now},
     time::{Instant, sleep, timeout},
 };
 
-use crate::{
-    output::exit::{self, Failure},
-    subcommands::jobs,
-};
+use super::replica::Replica;
+use crate::output::exit::{self, Failure};
 
 /// Clients must not use up the file descriptors that the jobs need.
-static CONNECTIONS: Semaphore = Semaphore::const_new(64);
+const MAX_CONNECTIONS: usize = 64;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECTION_TIMEOUT: Duration = Duration::from_mins(1);
@@ -38,44 +39,60 @@ const FRESH: Duration = Duration::from_secs(1);
 
 type Answer = (StatusCode, String);
 
-#[derive(Default)]
-pub(super) struct Endpoint {
-    /// Set once polylock has connected.
-    pub(super) locks: OnceLock<Locks>,
+/// Answers requests in the background until the process ends.
+pub(super) async fn listen(replica: Arc<Replica>, address: SocketAddr) -> Result<(), Failure> {
+    let refused = |error| Failure::usage(format!("cannot listen on {address}: {error}"));
+    let listener = TcpListener::bind(address).await.map_err(refused)?;
+    exit::inform(&format!("listening on {}", listener.local_addr().map_err(refused)?));
+    tokio::spawn(Arc::new(Endpoint { replica, metrics: Mutex::default() }).accept(listener));
+    Ok(())
+}
+
+struct Endpoint {
+    replica: Arc<Replica>,
     metrics: Mutex<Option<(Instant, Answer)>>,
 }
 
+struct Connection {
+    task: JoinHandle<()>,
+    /// Whether the client has not sent a request yet.
+    is_idle: Arc<AtomicBool>,
+}
+
 impl Endpoint {
-    /// Answers requests in the background until the process ends.
-    pub(super) async fn listen(self: Arc<Self>, address: SocketAddr) -> Result<(), Failure> {
-        let refused = |error| Failure::usage(format!("cannot listen on {address}: {error}"));
-        let listener = TcpListener::bind(address).await.map_err(refused)?;
-        exit::complain(&format!("listening on {}", listener.local_addr().map_err(refused)?));
-        tokio::spawn(async move {
-            loop {
-                let place = CONNECTIONS.acquire().await;
-                let Ok((stream, _)) = listener.accept().await else {
-                    // No descriptor may be left, and trying again at once would keep the processor busy.
-                    sleep(Duration::from_millis(100)).await;
-                    continue;
-                };
-                let endpoint = self.clone();
-                tokio::spawn(async move {
-                    endpoint.serve(stream).await;
-                    drop(place);
-                });
+    /// A new connection may be the health probe, so it never waits for room. It replaces the oldest idle connection, or
+    /// else the oldest one.
+    async fn accept(self: Arc<Self>, listener: TcpListener) {
+        let mut connections = Vec::<Connection>::new();
+        loop {
+            let Ok((stream, _)) = listener.accept().await else {
+                // No descriptor may be left, and trying again at once would keep the processor busy.
+                sleep(Duration::from_millis(100)).await;
+                continue;
+            };
+            connections.retain(|connection| !connection.task.is_finished());
+            if connections.len() >= MAX_CONNECTIONS {
+                let idle = connections.iter().position(|connection| connection.is_idle.load(Relaxed));
+                connections.remove(idle.unwrap_or(0)).task.abort();
             }
-        });
-        Ok(())
+            let is_idle = Arc::new(AtomicBool::new(true));
+            let task = tokio::spawn(self.clone().serve(stream, is_idle.clone()));
+            connections.push(Connection { task, is_idle });
+            // Let the task read its request before a burst of later connections can replace it.
+            yield_now().await;
+        }
     }
 
-    async fn serve(self: Arc<Self>, stream: TcpStream) {
+    async fn serve(self: Arc<Self>, stream: TcpStream, is_idle: Arc<AtomicBool>) {
         let mut http = http1::Builder::new();
         http.timer(TokioTimer::new())
             .header_read_timeout(REQUEST_TIMEOUT)
             .keep_alive(false)
             .max_buf_size(16 * 1024);
-        let service = service_fn(move |request| self.clone().respond(request));
+        let service = service_fn(move |request| {
+            is_idle.store(false, Relaxed);
+            self.clone().respond(request)
+        });
         // A client that fails or hangs concerns nobody else.
         let _ = timeout(CONNECTION_TIMEOUT, http.serve_connection(TokioIo::new(stream), service)).await;
     }
@@ -84,8 +101,13 @@ impl Endpoint {
         let is_read = [Method::GET, Method::HEAD].contains(request.method());
         let (status, body) = match request.uri().path() {
             _ if !is_read => (StatusCode::METHOD_NOT_ALLOWED, String::new()),
-            // This thread also starts the jobs. The server is not asked, because a restart would not end its outage.
-            "/healthz" => (StatusCode::OK, "ok\n".into()),
+            // This thread also starts the jobs, so an answer shows that it is not stuck.
+            "/healthz" => match *self.replica.needs_restart.lock() {
+                Some(reason) => {
+                    (StatusCode::SERVICE_UNAVAILABLE, format!("restart this replica: {reason}\n"))
+                }
+                None => (StatusCode::OK, "ok\n".into()),
+            },
             "/metrics" => self.metrics().await,
             _ => (StatusCode::NOT_FOUND, "the paths are /healthz and /metrics\n".into()),
         };
@@ -99,12 +121,12 @@ impl Endpoint {
     async fn metrics(&self) -> Answer {
         let unavailable =
             || (StatusCode::SERVICE_UNAVAILABLE, "the jobs cannot be read from the server\n".to_owned());
-        let Some(locks) = self.locks.get() else { return unavailable() };
+        let Some(locks) = self.replica.locks.get() else { return unavailable() };
         let mut cached = self.metrics.lock().await;
         if let Some((_, answer)) = cached.as_ref().filter(|(read, _)| read.elapsed() < FRESH) {
             return answer.clone();
         }
-        let metrics = jobs::metrics(locks).await;
+        let metrics = self.replica.metrics(locks).await;
         let metrics =
             metrics.inspect_err(|failure| exit::complain(&format!("cannot serve the metrics: {failure}")));
         let answer = metrics.map_or_else(|_| unavailable(), |text| (StatusCode::OK, text));

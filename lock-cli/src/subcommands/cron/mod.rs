@@ -2,8 +2,10 @@
 
 mod check;
 mod crontab;
+mod health;
 mod line;
 mod listen;
+mod replica;
 mod requests;
 mod tasks;
 
@@ -12,8 +14,8 @@ use std::{sync::Arc, time::Duration};
 use polylock::guarantees::Promise;
 
 use self::{
-    line::Line,
-    listen::Endpoint,
+    crontab::Crontab,
+    replica::Replica,
     requests::{Request, Requests},
     tasks::Tasks,
 };
@@ -24,8 +26,7 @@ use crate::{
         server::{ConnectOptions, Server},
     },
     output::exit::{self, Exit, Failure},
-    process,
-    runner::{self, plan::Plan},
+    process, runner,
 };
 
 pub(crate) fn cron(what: &Cron) -> Result<Exit, Failure> {
@@ -38,28 +39,29 @@ pub(crate) fn cron(what: &Cron) -> Result<Exit, Failure> {
 
 async fn serve(what: &Cron) -> Result<Exit, Failure> {
     let mut requests = Requests::catch(what.stop_signal)?;
-    let mut lines = crontab::read(what)?;
-    let endpoint = Arc::new(Endpoint::default());
+    let mut crontab = crontab::read(what)?;
+    let replica = Arc::new(Replica::new(what.file.clone()));
     if let Some(address) = what.listen {
-        endpoint.clone().listen(address).await?;
+        listen::listen(replica.clone(), address).await?;
+        tokio::spawn(health::watch(replica.clone(), what.server.source(), what.ttl));
     }
     let mut connecting = std::pin::pin!(connect(what));
     let server = loop {
         tokio::select! {
             server = &mut connecting => break server?,
             request = requests.next() => match request {
-                Request::Reload => lines = read_again(what).unwrap_or(lines),
+                Request::Reload => crontab = read_again(what).unwrap_or(crontab),
                 Request::Stop(_) => return Ok(requests.exit()),
             },
         }
     };
     server.locks.clone().require([Promise::Records])?;
-    endpoint.locks.get_or_init(|| server.locks.clone());
-    let mut tasks = Tasks::new(server);
-    tasks.replace(lines);
+    replica.locks.get_or_init(|| server.locks.clone());
+    let mut tasks = Tasks::new(server, replica);
+    tasks.replace(crontab);
     let signal = loop {
         match requests.next().await {
-            Request::Reload => read_again(what).into_iter().for_each(|lines| tasks.replace(lines)),
+            Request::Reload => read_again(what).into_iter().for_each(|crontab| tasks.replace(crontab)),
             Request::Stop(signal) => break signal,
         }
     };
@@ -74,9 +76,9 @@ async fn connect(what: &Cron) -> Result<Server, Failure> {
     Server::connect(location, options).await
 }
 
-fn read_again(what: &Cron) -> Option<Vec<(Line, Plan)>> {
-    let lines =
+fn read_again(what: &Cron) -> Option<Crontab> {
+    let crontab =
         crontab::read(what).map_err(|failure| failure.after("the jobs stay as they were").report()).ok()?;
-    exit::complain(&format!("read {} again; number of jobs: {}", what.file.display(), lines.len()));
-    Some(lines)
+    exit::inform(&format!("read {} again; number of jobs: {}", what.file.display(), crontab.jobs.len()));
+    Some(crontab)
 }

@@ -9,7 +9,7 @@
 use rustix::process::Signal;
 
 use crate::{
-    output::exit::{Exit, Failure},
+    output::exit::{self, Exit, Failure},
     process::Signals,
 };
 
@@ -29,6 +29,12 @@ pub(super) enum Request {
 impl Requests {
     pub(super) fn catch(stop_signal: Option<Signal>) -> Result<Self, Failure> {
         let mut signals = Signals::ending()?;
+        if !signals.catches(Signal::HUP) {
+            exit::complain(
+                "HUP cannot reload the crontab, because polylock was started with that signal ignored, as under \
+                 nohup; restart polylock after you edit the file",
+            );
+        }
         if stop_signal == Some(Signal::WINCH) {
             signals
                 .add(Signal::WINCH)
@@ -41,8 +47,18 @@ impl Requests {
     pub(super) async fn next(&mut self) -> Request {
         loop {
             let signal = match self.signals.next().await {
+                Signal::HUP if self.first.is_some() => {
+                    exit::complain("HUP is ignored, because polylock is stopping");
+                    continue;
+                }
                 Signal::HUP => return Request::Reload,
-                signal @ (Signal::USR1 | Signal::USR2) if self.stop_signal != Some(signal) => continue,
+                signal @ (Signal::USR1 | Signal::USR2) if self.stop_signal != Some(signal) => {
+                    let name = if signal == Signal::USR1 { "USR1" } else { "USR2" };
+                    exit::complain(&format!(
+                        "{name} is ignored; HUP reloads the crontab, and TERM stops polylock"
+                    ));
+                    continue;
+                }
                 signal => signal,
             };
             // The same signal often arrives twice: for the process group, and passed on by a parent.

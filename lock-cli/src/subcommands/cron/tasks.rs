@@ -7,8 +7,9 @@ use tokio::sync::broadcast;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    crontab::quote,
+    crontab::{Crontab, quote},
     line::Line,
+    replica::Replica,
     requests::{Request, Requests},
 };
 use crate::{
@@ -29,6 +30,7 @@ const LAST_OUTPUT: Duration = Duration::from_secs(1);
 
 pub(super) struct Tasks {
     server: Arc<Server>,
+    replica: Arc<Replica>,
     /// Each line, with the token that stops it after its current run.
     running: Vec<(Line, CancellationToken)>,
     /// Sends a signal to every COMMAND.
@@ -37,9 +39,10 @@ pub(super) struct Tasks {
 }
 
 impl Tasks {
-    pub(super) fn new(server: Server) -> Self {
+    pub(super) fn new(server: Server, replica: Arc<Replica>) -> Self {
         Self {
             server: Arc::new(server),
+            replica,
             running: Vec::new(),
             signals: broadcast::Sender::new(16),
             tracker: TaskTracker::new(),
@@ -47,7 +50,9 @@ impl Tasks {
     }
 
     /// Switches to these jobs. Unchanged lines are not disturbed, and the others finish their current runs.
-    pub(super) fn replace(&mut self, mut jobs: Vec<(Line, Plan)>) {
+    pub(super) fn replace(&mut self, crontab: Crontab) {
+        self.replica.load(&crontab);
+        let mut jobs = crontab.jobs;
         for (old, stop) in self.running.extract_if(.., |(old, _)| jobs.iter().all(|(new, _)| new != old)) {
             stop.cancel();
             if jobs.iter().all(|(new, _)| new.name != old.name) {
@@ -60,6 +65,7 @@ impl Tasks {
                 stop: CancellationToken::new(),
                 signals: Signals::Sent(self.signals.subscribe()),
                 retry_after_refusal: Some(RETRY_DELAY),
+                overlapping: self.replica.overlapping(&line.name),
             };
             self.running.push((line, control.stop.clone()));
             self.tracker.spawn(run_job(plan, self.server.clone(), control));

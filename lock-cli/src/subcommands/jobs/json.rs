@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::Job;
 use crate::output::time::{Zone, unix_time};
 
-pub(super) fn job(Job { name, history }: &Job) -> Value {
+pub(super) fn job(Job { name, history, .. }: &Job) -> Value {
     let zone = Zone::recorded(history.time_zone.as_deref());
     let in_zone = |run: &Run| {
         let mut json = self::run(run);

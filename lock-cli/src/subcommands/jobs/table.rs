@@ -13,7 +13,7 @@ use crate::output::{screen, stderr::escape, table::Table, time::Zone};
 
 /// A line for each job.
 pub(super) fn jobs(out: &mut dyn Write, jobs: &[Job], now: SystemTime) -> io::Result<()> {
-    let rows = jobs.iter().map(|Job { name, history }| {
+    let rows = jobs.iter().map(|Job { name, history, .. }| {
         let [result, when, took, on] = match history.runs.first() {
             Some(run) => cells(run, now),
             None => ["not run yet", "-", "-", "-"].map(Into::into),
@@ -26,7 +26,11 @@ pub(super) fn jobs(out: &mut dyn Write, jobs: &[Job], now: SystemTime) -> io::Re
 }
 
 /// A line for each run of a job, and then one for its schedule.
-pub(super) fn runs(out: &mut dyn Write, Job { history, .. }: &Job, now: SystemTime) -> io::Result<()> {
+pub(super) fn runs(
+    out: &mut dyn Write,
+    Job { history, last_missed, .. }: &Job,
+    now: SystemTime,
+) -> io::Result<()> {
     let zone = Zone::recorded(history.time_zone.as_deref());
     let rows = history.runs.iter().map(|run| {
         let [result, when, took, on] = cells(run, now);
@@ -36,7 +40,8 @@ pub(super) fn runs(out: &mut dyn Write, Job { history, .. }: &Job, now: SystemTi
     });
     let table = table(&["SLOT", "ATTEMPT", "RESULT", "WHEN", "TOOK", "ON"], rows);
     table.shorten(5, screen::width()).write(out, screen::width())?;
-    match schedule(history) {
+    let missed = last_missed.map(|time| format!("; last missed: {}", zone.for_people(time)));
+    match schedule(history) + &missed.unwrap_or_default() {
         line if line.is_empty() => Ok(()),
         line => writeln!(out, "\n{}", screen::wrap(&escape(&line), screen::width(), 2)),
     }

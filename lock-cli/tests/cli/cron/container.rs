@@ -1,14 +1,13 @@
 //! What a container needs: stop signals, probes, metrics and structured logs.
 
 use std::{
-    io::{Read, Write},
+    io::{BufRead, BufReader, Read, Write},
     net::TcpStream,
 };
 
 use lock_conformance::ServerAction;
 
 use super::*;
-use crate::support::eventually;
 
 /// Starts a replica without a terminal, whose job runs until the file `enough` appears.
 fn slow_replica(flags: &[&str]) -> (Place, Process) {
@@ -53,6 +52,35 @@ fn winch_and_usr1_do_not_stop_a_replica_by_default() {
 }
 
 #[test]
+fn a_signal_that_cannot_reload_the_file_is_explained() {
+    let (place, replica) = slow_replica(&[]);
+    wait_for(&place, "out", "began");
+    replica.signal(Signal::USR2);
+    wait_for(&place, "err", "USR2 is ignored; HUP reloads");
+    replica.signal(Signal::TERM);
+    wait_for(&place, "err", "is still running");
+    replica.signal(Signal::HUP);
+    wait_for(&place, "err", "HUP is ignored, because polylock is stopping");
+    assert!(!place.read("err").contains("nohup"));
+    let _other = start(&mut cron_under(&["nohup"], &place.url(), &place), &place);
+    wait_for(&place, "err", "HUP cannot reload the crontab");
+}
+
+#[test]
+fn raw_lines_stay_whole_if_both_streams_share_a_pipe() {
+    let (place, line) = (Place::new(), format!("{{{}}}", "x".repeat(100_000)));
+    fs::write(place.path("lines"), format!("{line}\n").repeat(20)).unwrap();
+    fs::write(place.path("crontab"), "* * * * * * cat lines & cat lines >&2; sleep 600").unwrap();
+    let (output, both) = std::io::pipe().unwrap();
+    let flags = ["--raw-output", "--dialect=cron"];
+    let _replica =
+        Process::at(cron(&place.url(), &place).args(flags).stdout(both.try_clone().unwrap()).stderr(both));
+    // Small reads keep the pipe full.
+    let lines = BufReader::with_capacity(64, output).lines().take(40);
+    assert_eq!(lines.filter(|read| *read.as_ref().unwrap() == line).count(), 40);
+}
+
+#[test]
 fn int_interrupts_the_jobs_by_default() {
     let (place, mut replica) = slow_replica(&[]);
     wait_for(&place, "out", "began");
@@ -88,9 +116,7 @@ fn the_probe_outlives_the_server_and_the_metrics_do_not() {
     let (redis, place) = (Redis::start(), Place::new());
     fs::write(place.path("crontab"), "# name: n\n@yearly true").unwrap();
     let _replica = start(cron(&redis.url(), &place).arg("--listen=127.0.0.1:0"), &place);
-    let address = eventually("it listens", || {
-        Some(place.read("err").split_once("listening on ")?.1.split_once('\n')?.0.to_owned())
-    });
+    let address = http::address(&place);
     let ask = |request: &str| {
         let (mut connection, mut answer) = (TcpStream::connect(&address).unwrap(), String::new());
         connection.write_all(format!("{request} HTTP/1.1\r\nHost: replica\r\n\r\n").as_bytes()).unwrap();

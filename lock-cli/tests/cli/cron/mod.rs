@@ -1,10 +1,15 @@
 //! `polylock cron`: a whole crontab on several replicas.
 
+#[cfg(target_os = "linux")]
+mod alerts;
 #[cfg(all(target_os = "linux", not(polylock_portable)))]
 mod container;
 mod failures;
+mod health;
+mod http;
 #[cfg(all(target_os = "linux", not(polylock_portable)))]
 mod load;
+mod metrics;
 mod timing;
 #[cfg(all(target_os = "linux", not(polylock_portable)))]
 mod users;

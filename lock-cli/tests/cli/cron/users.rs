@@ -1,6 +1,6 @@
 //! The user column of a system crontab.
 
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt, chown, symlink};
 
 use super::*;
 use crate::support::eventually;
@@ -80,4 +80,27 @@ fn a_line_still_handles_the_failure_of_a_missing_program_that_has_a_users_name()
         wait_for(&place, "out", "n: alert 127\n");
         assert!(place.read("err").contains("add --system"), "{command}");
     }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_system_crontab_that_others_can_change_gets_a_warning_with_the_fix() {
+    let place = Place::new();
+    let chmod = |name, mode| fs::set_permissions(place.path(name), fs::Permissions::from_mode(mode)).unwrap();
+    let check = || text(&cron("", &place).args(["--system", "--check"]).output().unwrap().stderr).to_owned();
+    fs::write(place.path("crontab"), "@yearly root true").unwrap();
+    for (directory, file, warnings) in
+        [(0o755, 0o644, 0), (0o1777, 0o644, 0), (0o777, 0o644, 1), (0o755, 0o664, 1)]
+    {
+        chmod("", directory);
+        chmod("crontab", file);
+        assert_eq!(check().matches("run: chmod go-w '/").count(), warnings, "{directory:o}, {file:o}");
+    }
+    chown(place.path("crontab"), Some(65534), None).unwrap();
+    let _replica = start(cron(&place.url(), &place).arg("--system"), &place);
+    wait_for(&place, "err", "run: chown root '/");
+    assert!(
+        Command::new("sh").args(["-c", check().split_once("run: ").unwrap().1]).status().unwrap().success()
+    );
+    assert_eq!(check(), "");
 }

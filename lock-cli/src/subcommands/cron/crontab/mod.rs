@@ -6,6 +6,7 @@ mod entries;
 mod fields;
 mod name;
 mod percent;
+mod permissions;
 mod programs;
 mod shell;
 #[cfg(test)]
@@ -13,7 +14,10 @@ mod tests;
 mod text;
 mod user_column;
 
-use std::{env, path::PathBuf};
+use std::{
+    env,
+    path::{Path, PathBuf},
+};
 
 use polylock::Name;
 
@@ -34,8 +38,14 @@ const OTHER_DIALECTS: [(Dialect, &str); 2] =
 /// An error or a warning, with the number of its line. It never repeats the arguments of a command, which may be secret.
 type Remark = (usize, String);
 
+pub(super) struct Crontab {
+    pub(super) jobs: Vec<(Line, Plan)>,
+    /// The text from which the jobs were read.
+    pub(super) text: String,
+}
+
 /// Reads and validates all jobs, and prints the warnings.
-pub(super) fn read(cron: &Cron) -> Result<Vec<(Line, Plan)>, Failure> {
+pub(super) fn read(cron: &Cron) -> Result<Crontab, Failure> {
     let file = cron.file.display();
     let text =
         text::read(&cron.file).map_err(|error| Failure::usage(format!("cannot read {file}: {error}")))?;
@@ -47,7 +57,15 @@ pub(super) fn read(cron: &Cron) -> Result<Vec<(Line, Plan)>, Failure> {
     for (line, warning) in reader.warnings {
         exit::complain(&format!("{file}, line {line}: {warning}"));
     }
-    Ok(reader.jobs)
+    if reader.has_users {
+        permissions::warnings(&cron.file).iter().for_each(|warning| exit::complain(warning));
+    }
+    Ok(Crontab { jobs: reader.jobs, text })
+}
+
+/// Returns `true` if the file no longer has this text. A pipe is not read a second time.
+pub(super) fn has_changed(file: &Path, loaded: &str) -> bool {
+    file.is_file() && !text::read(file).is_ok_and(|text| text == loaded)
 }
 
 /// Reads the text in the chosen dialect. If none was chosen, an error names one in which the text is valid.

@@ -1,0 +1,68 @@
+//! `/healthz` answers promptly, and fails only if a restart would help.
+
+use std::{io::Read, net::TcpStream};
+
+use lock_conformance::ServerAction;
+
+use super::*;
+
+const FLAGS: [&str; 2] = ["--listen=127.0.0.1:0", "--ttl=1s"];
+
+fn status(place: &Place, path: &str) -> u16 {
+    http::get(&http::address(place), path).unwrap().0
+}
+
+/// Starts a replica with its URL in the environment, and also in the file `url`.
+fn connected(url: &str, flags: &[&str]) -> (Place, Process) {
+    let place = Place::new();
+    fs::write(place.path("url"), url).unwrap();
+    // Each replica has a job of its own.
+    fs::write(place.path("crontab"), format!("* * * * * * echo ran in {}", place.path("").display()))
+        .unwrap();
+    let replica = start(cron(url, &place).args(FLAGS).args(flags), &place);
+    wait_for(&place, "out", "ran");
+    (place, replica)
+}
+
+#[test]
+fn the_probe_does_not_wait_until_idle_clients_time_out() {
+    let place = Place::new();
+    let _replica = serve(&place, "@yearly true", &FLAGS);
+    let address = http::address(&place);
+    let idle = [(); 100].map(|()| TcpStream::connect(&address).unwrap());
+    assert_eq!(status(&place, "/healthz"), 200);
+    let is_open = |mut connection: &TcpStream| {
+        connection.set_nonblocking(true).unwrap();
+        connection.read(&mut [0]).is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
+    };
+    assert_eq!(idle.iter().filter(|connection| is_open(connection)).count(), 63);
+}
+
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn the_probe_fails_if_the_url_file_names_a_working_server_but_not_in_an_outage() {
+    let (old, new) = (Redis::start(), Redis::start());
+    let [(waiting, _first), (moved, _second)] = [(); 2].map(|()| connected(&old.url(), &["--url-file=url"]));
+    fs::write(moved.path("url"), new.url()).unwrap();
+    old.act(ServerAction::Kill);
+    until("the probe fails", || status(&moved, "/healthz") == 503);
+    wait_for(&moved, "err", "this replica needs a restart");
+    assert_eq!([status(&waiting, "/metrics"), status(&waiting, "/healthz")], [503, 200]);
+    old.act(ServerAction::Start);
+    until("the probe recovers", || status(&moved, "/healthz") == 200);
+}
+
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn a_new_password_needs_a_restart_only_if_the_old_one_is_in_the_environment() {
+    let redis = Redis::start_with(Some("old"));
+    let url = |password| format!("redis://:{password}@{}", redis.url().rsplit(['/', '@']).next().unwrap());
+    let (with_file, _first) = connected(&url("old"), &["--url-file=url"]);
+    let (with_variable, _second) = connected(&url("old"), &[]);
+    redis.ask("CONFIG SET requirepass new\r\nCLIENT KILL USER default");
+    until("the probe fails", || status(&with_variable, "/healthz") == 503);
+    assert_eq!([status(&with_file, "/metrics"), status(&with_file, "/healthz")], [503, 200]);
+    let before = with_file.read("out");
+    fs::write(with_file.path("url"), url("new")).unwrap();
+    until("the job runs again", || with_file.read("out") != before);
+}

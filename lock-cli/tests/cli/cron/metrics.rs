@@ -1,0 +1,93 @@
+//! The metrics show the runs that failed or did not happen.
+
+use jiff::{Timestamp, ToSpan};
+
+use super::*;
+use crate::{jobs::ask, support::eventually};
+
+const MISSED: &str = "last_missed_timestamp_seconds";
+
+/// Returns a metric of the job `n`.
+fn metric(place: &Place, name: &str) -> Option<i64> {
+    let prefix = format!("polylock_job_{name}{{name=\"n\"}} ");
+    ask(&place.url(), &["jobs", "--prometheus"])
+        .1
+        .lines()
+        .find_map(|line| line.strip_prefix(&prefix)?.parse().ok())
+}
+
+#[test]
+fn an_overlapping_run_counts_as_a_success_only_when_it_has_ended() {
+    let place = Place::new();
+    let crontab = "# name: n\n* * * * * * mkdir first && exit 1; echo began; sleep 600";
+    let replica = serve(&place, crontab, &["--overlap"]);
+    wait_for(&place, "err", "COMMAND exited with 1");
+    wait_for(&place, "out", "began");
+    replica.signal(Signal::TERM);
+    wait_for(&place, "err", "is still running");
+    until("the failure shows", || metric(&place, "last_run_success") == Some(0));
+    assert!(metric(&place, "runs_without_result") >= Some(1));
+}
+
+#[test]
+fn a_run_that_catch_up_drops_shows_as_missed() {
+    let place = Place::new();
+    // The first replica must stop before the scheduled time, so a slow machine gets a later one.
+    let mut seconds = 1_i64;
+    let (due, schedule) = eventually("the job waits for its time", || {
+        let _ = fs::remove_dir_all(place.path("locks"));
+        seconds *= 2;
+        let due = Timestamp::now() + seconds.seconds();
+        let schedule = due.strftime("%S %M %H * * *").to_string();
+        let mut replica = serve(&place, &format!("CRON_TZ=UTC\n# name: n\n{schedule} true"), &[]);
+        until("the job is known", || metric(&place, "paused").is_some());
+        replica.signal(Signal::TERM);
+        replica.code();
+        (metric(&place, "next_timestamp_seconds") == Some(due.as_second())).then_some((due, schedule))
+    });
+    assert_eq!(metric(&place, MISSED), None);
+    until("the limit has passed", || Timestamp::now().as_second() > due.as_second());
+    let _replica = start(cron(&place.url(), &place).arg("--catch-up=1s"), &place);
+    wait_for(&place, "err", "it is more than 1s late");
+    assert_eq!(metric(&place, MISSED), Some(due.as_second()));
+    assert!(ask(&place.url(), &["jobs", "n"]).1.contains("; last missed: "));
+    assert_eq!(
+        ask(&place.url(), &["run", "n", "--schedule", &schedule, "--time-zone=UTC", "--again", "true"]).0,
+        0
+    );
+    assert_eq!(metric(&place, MISSED), None);
+}
+
+#[test]
+fn a_gap_between_two_runs_shows_as_missed_unless_the_job_was_paused() {
+    let (unpaused, paused) = (Place::new(), Place::new());
+    let run = |place: &Place| assert_eq!(ask(&place.url(), &["run", "n", "--once-per=1s", "true"]).0, 0);
+    run(&unpaused);
+    run(&paused);
+    assert_eq!(ask(&paused.url(), &["pause", "n"]).0, 0);
+    let next = metric(&unpaused, "next_timestamp_seconds").unwrap();
+    let resumed = Timestamp::now().as_second() + 3;
+    until("a time has passed", || Timestamp::now().as_second() >= resumed);
+    assert_eq!(ask(&paused.url(), &["resume", "n"]).0, 0);
+    run(&paused);
+    run(&unpaused);
+    assert!(metric(&unpaused, MISSED) >= Some(next));
+    assert!(metric(&paused, MISSED).is_none_or(|missed| missed > resumed));
+}
+
+#[test]
+fn a_replica_exports_its_unlisted_jobs_and_an_edit_that_it_has_not_loaded() {
+    let place = Place::new();
+    let replica = serve(&place, "# name: n\n@yearly true", &["--listen=127.0.0.1:0"]);
+    let scrape = |line: &str| {
+        eventually(line, || {
+            Some(http::get(&http::address(&place), "/metrics")?.1).filter(|text| text.contains(line))
+        })
+    };
+    until("the job is listed", || metric(&place, "paused").is_some());
+    assert_eq!(ask(&place.url(), &["forget", "n"]).0, 0);
+    fs::write(place.path("crontab"), "# name: n\n@yearly false").unwrap();
+    assert!(scrape("\npolylock_cron_file_changed 1\n").contains("polylock_job_paused{name=\"n\"} 0"));
+    replica.signal(Signal::HUP);
+    scrape("\npolylock_cron_file_changed 0\n");
+}
