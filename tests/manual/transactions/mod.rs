@@ -41,5 +41,5 @@ fn examples(language: &str) -> Vec<&'static str> {
 fn the_guide_shows_the_code_that_is_tested() {
     let [sqlx, tokio_postgres] = examples("rust")[..] else { panic!("the guide has other examples") };
     assert!(include_str!("mod.rs").contains(sqlx));
-    assert!(include_str!("../../adopter/main.rs").contains(tokio_postgres));
+    assert!(include_str!("../../adopter/program.rs").contains(tokio_postgres));
 }

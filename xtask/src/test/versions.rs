@@ -42,7 +42,7 @@ pub(super) fn oldest_compiler() -> Result {
     let outside = env::temp_dir().join(format!("polylock-adopter-{}", process::id()));
     fs::create_dir(&outside)?;
     fs::write(outside.join("Cargo.toml"), manifest)?;
-    fs::copy(source.join("main.rs"), outside.join("main.rs"))?;
+    fs::copy(source.join("program.rs"), outside.join("program.rs"))?;
     let schema = workspace::root().join("lock-postgres/src/statements/schema");
     let files = ["tables.sql", "fence.sql"].map(|file| schema.join(file));
     run("a program with the library from git", old_cargo("run --").args(files).current_dir(&outside))?;
