@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::support::{Place, Redis, code, hold_at, polylock, text};
 
-const STEPS: [&str; 9] = [
+const STEPS: [&str; 10] = [
     "connect",
     "acquire",
     "renew",
@@ -16,6 +16,7 @@ const STEPS: [&str; 9] = [
     "release",
     "server info",
     "exclusion",
+    "hand-over",
 ];
 
 /// The URL with time limits that a busy machine does not reach.
@@ -119,6 +120,16 @@ fn a_failed_connection_says_where_its_url_came_from() {
         assert!(said.contains(&format!("URL found in  {origin}\n")), "{said}");
         assert!(said.contains("redis://:***@") && !format!("{output:?}").contains("s3cr3t"), "{said}");
     }
+}
+
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn the_report_gives_each_fix_once_and_omits_tests_that_do_not_apply() {
+    let redis = Redis::start();
+    assert!(redis.ask("CONFIG SET appendonly no").starts_with("+OK"));
+    let output = polylock().args(["check", &patient(&redis.url())]).output().unwrap();
+    let said = text(&output.stdout);
+    assert!(said.matches("appendfsync always").count() == 1 && !said.contains("fresh"), "{said}");
 }
 
 #[test]

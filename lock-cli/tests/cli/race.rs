@@ -36,7 +36,7 @@ fn the_report_says_what_was_tested_and_what_remains() {
 fn a_quorum_passes_although_a_round_can_have_no_winner() {
     let quorum = servers::RedisQuorum::start(3, &["--appendonly", "yes", "--appendfsync", "always"]).unwrap();
     let (code, report) = check(&format!("{}?max_lease=2m", quorum.url(None)));
-    assert!(code == 0 && steps(&report, "ok").contains(&"exclusion"), "{report:#}");
+    assert!(code == 0 && steps(&report, "ok").ends_with(&["exclusion", "hand-over"]), "{report:#}");
 }
 
 #[test]

@@ -10,6 +10,9 @@ use crate::connect::location::Location;
 /// How long the end of a check waits for its releases, in addition to one request timeout.
 const LAST_RELEASES: Duration = Duration::from_secs(5);
 
+/// How long a test of several clients waits for a slow server, unless the URL allows a single request more time.
+const TIME_LIMIT: Duration = Duration::from_secs(8);
+
 /// Clients that share no connection and no state, like processes on different machines.
 ///
 /// They outlive the steps, so that their locks are also released when a step is cancelled.
@@ -39,6 +42,10 @@ impl Clients {
     /// The lease that each client asks for.
     pub(super) fn lease(&self) -> Duration {
         self.location.options.ttl.saturating_add(self.grace())
+    }
+
+    pub(super) fn time_limit(&self) -> Duration {
+        self.location.options.request_timeout.unwrap_or_default().max(TIME_LIMIT)
     }
 
     /// Releases all locks and disconnects. Returns the names whose release the server did not confirm.

@@ -1,6 +1,7 @@
 //! `polylock check`: will it work here?
 
 mod clients;
+mod handover;
 mod names;
 mod race;
 mod report;

@@ -36,6 +36,11 @@ pub(super) async fn acquire_own(locks: &Locks, lease: Duration) -> Result<(Lock,
     Err(Error::new(ErrorKind::Timeout, "all locks polylock-check/… stayed busy; see `polylock status`"))
 }
 
+/// Returns the name for which the clients of a check compete. Holding `own` keeps other checks away from it.
+pub(super) fn contended(own: &Lock) -> String {
+    format!("{}-race", own.name())
+}
+
 /// Where a backend's fresh names come from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fresh {
@@ -56,10 +61,10 @@ impl Fresh {
         }
     }
 
-    /// Returns names that the server does not know, or why there are none.
+    /// Returns names that the server does not know, or why there are none although they are needed.
     pub(super) async fn names(self, locks: &Locks) -> Result<Result<Vec<String>, &'static str>> {
         Ok(match self {
-            Self::NotNeeded => Err("Redis creates the key of a lock afresh at every grant"),
+            Self::NotNeeded => Ok(Vec::new()),
             Self::Random => {
                 let random = Owner::random()?.to_hex();
                 Ok((0..FRESH_PER_CHECK).map(|number| format!("{}-{random}", numbered(number))).collect())
@@ -77,9 +82,11 @@ impl Fresh {
 pub(super) fn remains(driver: &Driver) -> Option<String> {
     let data = match driver.name {
         "file" => "their state files for an hour, and their records for 100 days",
-        "redis" => "their last fencing tokens for 30 days, and any records for 100 days",
+        "redis" => "their last fencing tokens for 30 days by default, and any records for 100 days",
         "etcd" | "zookeeper" => "their records for about 100 days",
-        "mysql" | "postgres" => "their rows for at least 30 days, and their records for at least 100 days",
+        "mysql" | "postgres" => {
+            "their rows for at least 30 days by default, and their records for at least 100 days"
+        }
         "kubernetes" => "their Leases until you delete them",
         "s3" => "their objects until you delete them",
         _ => return None,

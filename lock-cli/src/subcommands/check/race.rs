@@ -21,22 +21,20 @@ const MIN_ROUNDS: u32 = 2;
 const MAX_ROUNDS: u32 = 100;
 const DURATION: Duration = Duration::from_secs(3);
 
-/// When the race is cancelled on a slow server, unless the URL allows a single request more time.
-const TIME_LIMIT: Duration = Duration::from_secs(8);
-
 /// What a race has tested.
 #[derive(Debug, Default)]
 pub(super) struct Race {
     clients: usize,
     used: Rounds,
     fresh: Vec<Rounds>,
+    needs_fresh_names: bool,
     why_no_fresh_name: Option<&'static str>,
 }
 
 impl Race {
     /// Runs the race between `first` and further clients. Returns an error if it shows a fault.
     pub(super) async fn run(&mut self, clients: &mut Clients, first: &Locks) -> Result<()> {
-        let limit = clients.location.options.request_timeout.unwrap_or_default().max(TIME_LIMIT);
+        let limit = clients.time_limit();
         let result = timeout(limit, self.play(clients, first)).await.unwrap_or_else(|_| {
             Err(Error::new(ErrorKind::Timeout, "the server was too slow for the race to finish"))
         });
@@ -49,19 +47,21 @@ impl Race {
         self.rounds().all(|rounds| rounds.decided == 0).then(|| self.obstacle())
     }
 
-    /// Describes a race that has found no fault.
-    pub(super) fn summary(&self) -> String {
-        let Rounds { decided, tokens, records, .. } = self.used;
+    /// Describes a race that has found no fault, with one statement on each line.
+    pub(super) fn summary(&self) -> Vec<String> {
         let (clients, fresh) = (self.clients, self.fresh_names());
-        let mut text = format!(
-            "{clients} clients raced for locks. Rounds with exactly one winner: {decided} for a used name, {fresh} for \
-             fresh names. Fencing tokens that grew: {tokens}. Records that the next client read: {records}."
-        );
-        if fresh == 0 {
+        let rounds = self.used.decided + fresh;
+        let mut lines = vec![format!("{clients} clients raced. Rounds with exactly one winner: {rounds}.")];
+        if fresh > 0 {
+            lines.push(format!("These rounds include {fresh} for fresh names."));
+        } else if self.needs_fresh_names {
             let why = self.why_no_fresh_name.map_or_else(|| self.obstacle(), str::to_owned);
-            text += &format!(" No fresh name was tested: {why}.");
+            lines.push(format!("No fresh name was tested: {why}."));
         }
-        text + " A short race can show a fault, but cannot prove that there is none."
+        lines.extend((self.used.tokens > 0).then(|| "Each winner got a larger fencing token.".into()));
+        lines.extend((self.used.records > 0).then(|| "Each winner saw the record of the one before.".into()));
+        lines.push("A race can show a fault, but cannot prove that there is none.".into());
+        lines
     }
 
     pub(super) fn json(&self) -> Value {
@@ -75,7 +75,8 @@ impl Race {
     }
 
     async fn play(&mut self, clients: &mut Clients, first: &Locks) -> Result<()> {
-        // Holding this lock keeps other checks away from the name that is derived from it.
+        let source = Fresh::of(clients.location.driver);
+        self.needs_fresh_names = source != Fresh::NotNeeded;
         let (own, _guard) = names::acquire_own(first, clients.lease()).await?;
         while clients.all.len() < CLIENTS {
             // A user whose connections are limited may still have room for two clients.
@@ -88,7 +89,7 @@ impl Race {
             return Ok(());
         }
 
-        let used = Subject { name: format!("{}-race", own.name()), has_record: first.guarantees().records };
+        let used = Subject { name: names::contended(&own), has_record: first.guarantees().records };
         let start = Instant::now();
         for round in 1..=MAX_ROUNDS {
             self.used.play(&clients.all, &used).await?;
@@ -100,7 +101,6 @@ impl Race {
         }
 
         // Fresh names come last. All connections are open by then, so the requests reach the server together.
-        let source = Fresh::of(clients.location.driver);
         let names = source.names(first).await?;
         self.why_no_fresh_name = names.as_ref().err().copied();
         let names = names.unwrap_or_default();
@@ -238,6 +238,6 @@ mod tests {
         for _ in 0..16 {
             assert_eq!(race("none").await.unwrap().fresh_names(), 2);
         }
-        assert!(race("none").await.unwrap().summary().contains("earlier checks have used all"));
+        assert!(race("none").await.unwrap().summary().concat().contains("earlier checks have used all"));
     }
 }

@@ -101,33 +101,51 @@ impl Report {
         }
         writeln!(out)?;
         let default = "nowhere, so these are the locks of this machine and user";
-        for (title, text) in [
-            ("server", self.server.version.as_deref()),
-            ("URL", Some(&*self.url.to_string())),
-            ("URL found in", Some(self.found_in.as_deref().unwrap_or(default))),
-            ("encryption", self.server.tls.map(|mode| describe(mode).1)),
-            ("tested", self.race.as_ref().map(Race::summary).as_deref()),
-            ("what remains", self.remains.as_deref()),
-            ("advice", self.advice.map(Advice::text)),
+        let line = |text: Option<&str>| Vec::from_iter(text.map(str::to_owned));
+        for (mut title, lines) in [
+            ("server", line(self.server.version.as_deref())),
+            ("URL", vec![self.url.to_string()]),
+            ("URL found in", line(self.found_in.as_deref().or(Some(default)))),
+            ("encryption", line(self.server.tls.map(|mode| describe(mode).1))),
+            ("tested", self.race.as_ref().map(Race::summary).unwrap_or_default()),
+            ("what remains", line(self.remains.as_deref())),
+            ("advice", line(self.advice.map(Advice::text))),
         ] {
-            if let Some(text) = text {
-                writeln!(out, "{}", wrap(&format!("{title:<14}{}", escape(text)), width, 14))?;
+            for text in lines {
+                writeln!(out, "{}", wrap(&format!("{title:<14}{}", escape(&text)), width, 14))?;
+                title = "";
             }
         }
-        let found =
-            self.server.findings.iter().map(|found| (level(found), found.problem.clone(), &*found.remedy));
-        let missing = self
-            .not_guaranteed
-            .iter()
-            .map(|(promise, remedy)| ("not guaranteed", promise.to_string(), *remedy));
-        for (level, problem, remedy) in found.chain(missing) {
-            writeln!(out, "\n{}", wrap(&format!("{level}: {}", escape(&problem)), width, 2))?;
+        for (remedy, problems) in self.problems_by_remedy() {
+            writeln!(out)?;
+            for problem in problems {
+                writeln!(out, "{}", wrap(&escape(&problem), width, 2))?;
+            }
             for line in remedy.lines() {
                 let width = if is_command(line) { usize::MAX } else { width };
                 writeln!(out, "{}", wrap(&format!("    {}", escape(line)), width, 4))?;
             }
         }
         writeln!(out, "\n{}", if self.is_ok() { "Locks work here." } else { "The check has failed." })
+    }
+
+    /// Groups the findings and the missing guarantees, so that each fix appears once.
+    fn problems_by_remedy(&self) -> Vec<(&str, Vec<String>)> {
+        let findings = &self.server.findings;
+        let found =
+            findings.iter().map(|found| (&*found.remedy, format!("{}: {}", level(found), found.problem)));
+        let missing = self.not_guaranteed.iter().map(|(promise, general)| {
+            let specific = findings.iter().find(|found| makes_setting_of(&found.remedy, general));
+            (specific.map_or(*general, |found| &*found.remedy), format!("not guaranteed: {promise}"))
+        });
+        let mut groups: Vec<(&str, Vec<String>)> = Vec::new();
+        for (remedy, problem) in found.chain(missing) {
+            match groups.iter_mut().find(|(other, _)| *other == remedy) {
+                Some((_, problems)) => problems.push(problem),
+                None => groups.push((remedy, vec![problem])),
+            }
+        }
+        groups
     }
 
     pub(super) fn json(&self) -> Value {
@@ -171,6 +189,12 @@ impl Step {
     fn milliseconds(&self) -> Option<f64> {
         self.time.map(|time| time.as_micros() as f64 / 1000.0)
     }
+}
+
+/// Returns `true` if `remedy` contains the first setting that `advice` quotes with a value, such as `appendonly yes`.
+fn makes_setting_of(remedy: &str, advice: &str) -> bool {
+    let setting = advice.split('`').nth(1).filter(|quoted| quoted.contains([' ', '=']));
+    setting.is_some_and(|setting| remedy.contains(setting))
 }
 
 /// Returns `true` for a remedy that people copy whole, such as `GRANT …` or `etcdctl …`. A line break would end it.

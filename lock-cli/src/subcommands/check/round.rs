@@ -67,9 +67,7 @@ impl Rounds {
     /// Notes an error that says nothing about exclusion, such as a timeout, and passes on all others.
     pub(super) fn tolerate<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
         match result {
-            Err(error)
-                if error.is_transient() || matches!(error.kind(), ErrorKind::Denied | ErrorKind::Lost) =>
-            {
+            Err(error) if is_obstacle(&error) => {
                 self.obstacle = Some(error);
                 Ok(None)
             }
@@ -133,6 +131,11 @@ fn value(token: FencingToken) -> Vec<u8> {
     token.to_string().into_bytes()
 }
 
-fn fault(text: String) -> Error {
+/// Returns `true` for an error that says nothing about exclusion, such as a timeout.
+pub(super) fn is_obstacle(error: &Error) -> bool {
+    error.is_transient() || matches!(error.kind(), ErrorKind::Denied | ErrorKind::Lost)
+}
+
+pub(super) fn fault(text: String) -> Error {
     Error::new(ErrorKind::NotGuaranteed, text)
 }

@@ -9,9 +9,11 @@ use polylock::{
 };
 use tokio::time::timeout;
 
-use super::{clients::Clients, names, race::Race, report::Report};
+use super::{clients::Clients, handover, names, race::Race, report::Report, round::is_obstacle};
+use crate::output::exit;
 
 const EXCLUSION: &str = "exclusion";
+const HANDOVER: &str = "hand-over";
 
 /// Runs the steps, up to the first failure that the others depend on.
 pub(super) async fn run(clients: &mut Clients, report: &mut Report) {
@@ -42,6 +44,7 @@ pub(super) async fn run(clients: &mut Clients, report: &mut Report) {
     } else {
         report.skip(EXCLUSION, "the check has already failed");
     }
+    test_handover(clients, report).await;
 }
 
 async fn test_exclusion(clients: &mut Clients, locks: &Locks, report: &mut Report) {
@@ -63,6 +66,20 @@ async fn test_exclusion(clients: &mut Clients, locks: &Locks, report: &mut Repor
         ));
     }
     report.race = report.add(EXCLUSION, start, result).map(|()| race);
+}
+
+async fn test_handover(clients: &Clients, report: &mut Report) {
+    let (Some(_), [first, second, ..]) = (&report.race, &clients.all[..]) else {
+        return report.skip(HANDOVER, "exclusion was not confirmed");
+    };
+    let start = Instant::now();
+    match handover::run(clients, first, second).await {
+        Err(error) if is_obstacle(&error) => report.skip(HANDOVER, &exit::chain(&error)),
+        result => {
+            let finding = report.add(HANDOVER, start, result).flatten();
+            report.server.findings.extend(finding);
+        }
+    }
 }
 
 /// Sends the renewal itself. The guard's own comes only after a third of the ttl.
@@ -116,7 +133,7 @@ mod tests {
     use polylock::{
         Options,
         backend::{
-            Attempt, Driver, Release, ServerInfo, TlsMode, Url, async_trait, connecting,
+            Attempt, Busy, Driver, Release, ServerInfo, TlsMode, Url, async_trait, connecting,
             memory::{DRIVER, Memory},
         },
         guarantees::{Guarantees, Promise},
@@ -137,7 +154,13 @@ mod tests {
         }
 
         async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
-            self.0.acquire(claim).await
+            Ok(match (self.0.acquire(claim).await?, self.1.option("waiter").filter(|_| claim.queue)) {
+                (Attempt::Busy(_), Some("early")) => Memory::new().acquire(claim).await?,
+                (Attempt::Busy(_), Some("deaf")) => {
+                    Attempt::Busy(Busy::new(Some(Box::pin(std::future::pending())), claim.lease))
+                }
+                (attempt, _) => attempt,
+            })
         }
 
         async fn renew(&self, claim: &Claim) -> Result<Renewal> {
@@ -158,7 +181,7 @@ mod tests {
 
     async fn check(url: &str) -> Report {
         let driver = &Driver {
-            remedies: &[(Promise::Fifo, "use a queue")],
+            remedies: &[(Promise::Fifo, "use a queue"), (Promise::Push, "run `SET a`")],
             connect: |url| connecting(async { Ok(Flawed(Memory::named(&url.to_string()), url)) }),
             ..DRIVER
         };
@@ -178,9 +201,24 @@ mod tests {
         let text = String::from_utf8(text).unwrap();
         assert!(report.is_ok() && !text.contains('\x1b'), "{text}");
         let missing = format!("not guaranteed: {}\n    use a queue\n", Promise::Fifo);
-        for part in ["risk: it forgets\n    SET a;\n    SET b;\n", "skipped", "is not verified", &missing] {
+        let risk = format!("risk: it forgets\nnot guaranteed: {}\n    SET a;\n    SET b;\n", Promise::Push);
+        assert_eq!(text.matches("SET a").count(), 1, "{text}");
+        for part in [&*risk, "skipped", "is not verified", &missing] {
             assert!(text.contains(part), "{part}: {text}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_waiter_that_gets_a_held_lock_fails() {
+        let json = check("flawed:?waiter=early").await.json();
+        let reason = json["steps"][9]["reason"].to_string();
+        assert!(json["ok"] == false && reason.contains("before its holder released it"), "{json:#}");
+    }
+
+    #[tokio::test]
+    async fn a_lost_notification_is_a_risk() {
+        let json = check("flawed:?waiter=deaf").await.json();
+        assert!(json["ok"] == true && json["findings"].to_string().contains("did not notice"), "{json:#}");
     }
 
     #[tokio::test]

@@ -1,0 +1,65 @@
+//! Tests that a client which waits for a lock gets it after the release, and not before.
+
+use std::time::Duration;
+
+use polylock::{Error, Locks, Result, backend::Finding};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{clients::Clients, names, round::fault};
+
+/// How long the waiter gets to subscribe after its first answer, in addition to two requests.
+const TIME_TO_SUBSCRIBE: Duration = Duration::from_millis(100);
+
+/// How long a hand-over may take, in addition to ten requests. With the default ttl, a waiter that has missed its
+/// notification takes ten seconds.
+const PROMPT: Duration = Duration::from_secs(3);
+
+/// Hands a lock from `first` to `second`. Returns a finding if the waiter did not notice the release in time.
+pub(super) async fn run(clients: &Clients, first: &Locks, second: &Locks) -> Result<Option<Finding>> {
+    let (own, _guard) = names::acquire_own(first, clients.lease()).await?;
+    let (name, limit, start) = (names::contended(&own), clients.time_limit(), Instant::now());
+    let holder = first.lock(&name)?.acquire_within(limit).await?.ok_or_else(Error::busy)?;
+    let (request, last_token) = (start.elapsed(), holder.fencing_token());
+
+    let (lock, answers) = (second.lock(&name)?, second.statistics().acquire.answers);
+    let mut waiter = Box::pin(lock.acquire());
+    let is_waiting = async {
+        while second.statistics().acquire.answers == answers {
+            sleep(Duration::from_millis(5)).await;
+        }
+        sleep(TIME_TO_SUBSCRIBE + 2 * request).await;
+    };
+    tokio::select! {
+        early = &mut waiter => {
+            let _early = early?;
+            holder.ensure(Duration::ZERO)?;
+            return Err(fault(format!("a waiting client got {name:?} before its holder released it")));
+        }
+        _ = timeout(limit, is_waiting) => {}
+    }
+
+    let patience = PROMPT + 10 * request;
+    let (released, woken) = tokio::join!(holder.release(), timeout(patience, waiter));
+    released?;
+    let finding = woken.is_err().then(|| late(patience));
+    let next = match woken {
+        Ok(next) => Some(next?),
+        Err(_) => lock.acquire_within(limit).await?,
+    };
+    let next = next.ok_or_else(|| fault(format!("{name:?} stayed busy after its holder released it")))?;
+    let token = next.fencing_token();
+    if token <= last_token {
+        return Err(fault(format!(
+            "the fencing token of {name:?} did not grow: {token} followed {last_token}"
+        )));
+    }
+    next.release().await?;
+    Ok(finding)
+}
+
+fn late(patience: Duration) -> Finding {
+    Finding::risk(
+        format!("a waiting client did not notice within {patience:.0?} that its lock was released"),
+        "connect to the server itself, because a proxy or a pooler can lose notifications",
+    )
+}
