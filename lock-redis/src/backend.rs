@@ -77,7 +77,7 @@ impl RedisBackend {
     /// ```
     pub async fn connect(options: RedisOptions) -> Result<Self> {
         current_runtime()?;
-        let connector = Arc::new(Connector::new(options).await?);
+        let connector = Arc::new(Connector::new(options)?);
         let primaries = Primaries::new(Arc::clone(&connector))?;
         let guarantees = primaries.guarantees().await?;
         Ok(Self { connector, primaries, guarantees, takes_locks: AtomicBool::new(false) })
@@ -121,7 +121,9 @@ impl Primaries {
         for read in join_all(read).await {
             match read {
                 Ok(next) => common = Some(common.map_or(next, |all| guarantees::common(all, next))),
-                Err(error) if error.kind() == ErrorKind::Unavailable => unavailable = Some(error),
+                Err(error) if error.kind() == ErrorKind::Unavailable || error::is_passing_refusal(&error) => {
+                    unavailable = Some(error)
+                }
                 Err(error) => return Err(error),
             }
         }

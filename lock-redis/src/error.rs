@@ -1,6 +1,6 @@
 use std::io;
 
-use lock_core::{Error, ErrorKind};
+use lock_core::{__private::is_worth_retrying, Error, ErrorKind};
 use redis::RedisError;
 
 use crate::{endpoint::Endpoint, redirection::Redirection};
@@ -17,10 +17,11 @@ const NO_PERMISSION: &[&str] = &[
 /// How servers say that a script calls a command which they forbid there, or do not have.
 const NOT_IN_SCRIPTS: &[&str] = &["command is not allowed from script", "command called from"];
 
-/// Parts of the errors with the code `ERR` that refuse a login in fixed words.
+/// How servers answer `AUTH` if they have no password.
+const NO_PASSWORD: &[&str] = &["called without any password configured", "no password is set"];
+
+/// Parts of the other errors with the code `ERR` that refuse a login in fixed words.
 const FIXED_TEXTS: &[&str] = &[
-    "called without any password configured",
-    "no password is set",
     "invalid password",
     "max number of clients",
     "DB index is out of range",
@@ -92,7 +93,8 @@ pub(crate) fn while_connecting(server: &Endpoint, error: &RedisError, password: 
     let is_fixed = matches!(
         code(error),
         "" | "BUSY" | "DENIED" | "LOADING" | "NOAUTH" | "NOPERM" | "NOPROTO" | "WRONGPASS"
-    ) || mentions(error, FIXED_TEXTS);
+    ) || mentions(error, FIXED_TEXTS)
+        || needs_no_password(error);
     if is_fixed || !password.is_some_and(|password| !password.is_empty() && mentions(error, &[password])) {
         return shown;
     }
@@ -102,6 +104,11 @@ pub(crate) fn while_connecting(server: &Endpoint, error: &RedisError, password: 
 /// An answer that none of the scripts returns.
 pub(crate) fn unexpected_answer() -> Error {
     Error::new(ErrorKind::Unavailable, "Redis returned an unexpected answer")
+}
+
+/// Returns `true` for a refusal that the engine retries. A new error with the same text would be final.
+pub(crate) fn is_passing_refusal(error: &Error) -> bool {
+    is_worth_retrying(error) && !error.is_transient()
 }
 
 /// The code of a server's error, such as `NOPERM`. Empty if the error did not come from the server.
@@ -139,6 +146,10 @@ fn kind(error: &RedisError) -> ErrorKind {
 /// Returns `true` if a script has called a command that the server forbids there, or does not have.
 pub(crate) fn is_not_in_scripts(error: &RedisError) -> bool {
     mentions(error, NOT_IN_SCRIPTS)
+}
+
+pub(crate) fn needs_no_password(error: &RedisError) -> bool {
+    mentions(error, NO_PASSWORD)
 }
 
 pub(crate) fn is_unknown_command(error: &RedisError) -> bool {

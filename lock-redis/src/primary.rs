@@ -132,7 +132,8 @@ impl Primary {
 
     /// For requests that are useful even if they arrive late.
     pub(crate) async fn route_or_unresponsive(&self) -> Result<Route> {
-        let connection = self.connections.here().connection_or_unresponsive().await?;
+        let [_, background] = self.connections.both();
+        let connection = self.connections.here().connection_or_unresponsive(background).await?;
         Ok(Route { connection, asking: self.asking })
     }
 }

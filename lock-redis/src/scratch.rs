@@ -67,7 +67,7 @@ impl MarkedKeys {
     async fn primaries(&self) -> Result<Vec<Arc<Primary>>> {
         let mut primaries = Vec::new();
         for server in &self.servers {
-            let connector = Arc::new(Connector::new(server.clone()).await?);
+            let connector = Arc::new(Connector::new(server.clone())?);
             primaries.extend(Primaries::new(connector)?.all().await?);
         }
         Ok(primaries)

@@ -4,21 +4,22 @@ use std::{collections::HashSet, future::Future, sync::Arc};
 
 use futures_util::future::join;
 use lock_core::{
-    Error,
+    Error, ErrorKind,
     backend::{self, Moment, RecordNotification, RenewNotifier},
 };
-use redis::{Arg, Cmd, Pipeline, RedisError, RedisResult, Value, aio::MultiplexedConnection};
+use redis::{Arg, Cmd, Pipeline, RedisError, RedisResult, Value, aio::MultiplexedConnection, cmd};
 use tokio::{
     runtime::Handle,
     sync::{Mutex, OnceCell},
     task::AbortHandle,
+    time::timeout,
 };
 use tokio_util::sync::CancellationToken;
 
 use self::replicas::Replicas;
 use super::{
     notifications::{Subscription, Subscriptions},
-    responsiveness::Responsiveness,
+    responsiveness::{Responsiveness, UNRESPONSIVE_AFTER},
     server_process::ServerProcess,
 };
 use crate::{endpoint::Endpoint, error};
@@ -127,6 +128,16 @@ impl Connection {
         self.is_open() && self.responsiveness.is_responsive() && confirms()
     }
 
+    /// Sends a request if the connection has been idle for long. Any prompt answer makes it responsive again.
+    pub(crate) async fn test_if_idle(&self) {
+        for connection in [Some(self), self.replicas().map(Replicas::connection)].into_iter().flatten() {
+            if connection.is_open() && connection.responsiveness.is_idle() {
+                // Unlike `PING`, this command is among the documented permissions.
+                let _ = timeout(UNRESPONSIVE_AFTER, connection.query(&cmd("TIME"), Moment::now())).await;
+            }
+        }
+    }
+
     /// Returns `true` if the server has answered at least one request.
     pub(crate) fn has_answered(&self) -> bool {
         self.responsiveness.has_answered()
@@ -186,7 +197,12 @@ impl Connection {
 
     /// Converts an error of [`query`](Self::query).
     pub(crate) fn error(&self, error: &RedisError) -> Error {
-        error::from_redis(&self.server, error)
+        let shown = error::from_redis(&self.server, error);
+        if error::code(error) == "NOAUTH" && self.has_answered() {
+            // The server has gained a password, which the next connection may know.
+            return Error::new(ErrorKind::Unavailable, shown.to_string());
+        }
+        shown
     }
 
     /// Remembers which process answers on this connection.
@@ -278,7 +294,8 @@ impl Connection {
                     || error.is_unrecoverable_error()
                     // A primary that became a replica stays one. Its address may lead to the new primary by
                     // now.
-                    || error::code(error) == "READONLY" =>
+                    || error::code(error) == "READONLY"
+|| error::code(error) == "NOAUTH" =>
             {
                 pending.failed();
                 self.start_closing();

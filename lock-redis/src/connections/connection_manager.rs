@@ -63,7 +63,17 @@ impl ConnectionManager {
     ///
     /// This is for requests that are useful even if they arrive late: a slow server that does not accept a
     /// connection in time may still handle a request on an old one.
-    pub(crate) async fn connection_or_unresponsive(&self) -> Connected {
+    ///
+    /// If the connection is closed and `spare` has one that works, returns that, because a DNS lookup can take longer
+    /// than the request may.
+    pub(crate) async fn connection_or_unresponsive(&self, spare: &Self) -> Connected {
+        if let Ok(connection) = self.current() {
+            return Ok(connection);
+        }
+        let is_closed = self.state.lock().replaced.as_ref().is_some_and(|connection| !connection.is_open());
+        if is_closed && let Some(connection) = spare.working() {
+            return Ok(connection);
+        }
         let error = match self.connection().await {
             Ok(connection) => return Ok(connection),
             Err(error) if self.connector.is_cluster() => return Err(error),
@@ -74,6 +84,12 @@ impl ConnectionManager {
         // Starts the next attempt now, and not only when this request has been given up too.
         drop(self.current());
         Ok(unresponsive)
+    }
+
+    /// Returns the connection if it is responsive, without opening one.
+    fn working(&self) -> Option<Arc<Connection>> {
+        let outcome = self.state.lock().attempt.as_ref()?.outcome()?;
+        outcome.ok().filter(|connection| connection.is_responsive())
     }
 
     /// Returns the connection to use, or the attempt to wait for.
@@ -109,6 +125,12 @@ impl ConnectionManager {
     fn connect(&self, pause: Duration, replaced: Option<Arc<Connection>>) -> Attempt {
         let connector = Arc::clone(&self.connector);
         SharedAttempt::start(&self.runtime, async move {
+            if let Some(replaced) = &replaced {
+                replaced.test_if_idle().await;
+                if replaced.is_responsive() {
+                    return Ok(Arc::clone(replaced));
+                }
+            }
             // Even a sleep of no length lasts until the timer's next millisecond.
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;

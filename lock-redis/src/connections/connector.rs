@@ -18,11 +18,11 @@ use redis::{PushInfo, PushKind, aio::MultiplexedConnection};
 use super::{
     connection::{Connection, replicas::Replicas},
     dialer::Dialer,
-    handshake::{self, Credentials, Driver},
+    handshake::{self, Driver, Secrets, UnusedPassword},
     notifications::Subscriptions,
     sentinels::{Listeners, Sentinels},
     settings,
-    socket::Socket,
+    slot_map::KnownCluster,
 };
 use crate::{
     Protocol, RedisOptions,
@@ -37,7 +37,7 @@ pub(crate) struct Connector {
     options: RedisOptions,
     location: Location,
     dialer: Arc<Dialer>,
-    /// Whether the [lone word](RedisOptions::lone_word) of the URL has turned out to be a password.
+    /// Whether the [lone word](Self::lone_word) of the URL has turned out to be a password.
     word_is_password: Arc<AtomicBool>,
     /// `false` until the first connection is open. Its server's role is read with the guarantees, in one round trip.
     checks_role: AtomicBool,
@@ -48,19 +48,23 @@ pub(crate) struct Connector {
 /// How to find the server to use.
 enum Location {
     At(Endpoint),
-    NamedBy { sentinels: Arc<Sentinels>, _listeners: Listeners },
+    /// The address of a node, which may have passed to another cluster since it was learned.
+    Node(Endpoint, Arc<KnownCluster>),
+    NamedBy {
+        sentinels: Arc<Sentinels>,
+        _listeners: Listeners,
+    },
 }
 
 impl Connector {
-    /// Reads the certificates.
-    pub(crate) async fn new(options: RedisOptions) -> Result<Self> {
+    pub(crate) fn new(options: RedisOptions) -> Result<Self> {
         options.check()?;
-        let dialer = Arc::new(Dialer::new(options.login.clone()).await?);
+        let dialer = Arc::new(Dialer::for_servers(options.login.clone()));
         let location = match options.servers.clone() {
             Servers::One(server) => Location::At(server),
             Servers::Cluster(nodes) => Location::At(nodes[0].clone().into()),
             Servers::Sentinels(sentinels) => {
-                let dialer = Dialer::for_sentinels(sentinels.login(&options.login)).await?;
+                let dialer = Dialer::for_sentinels(sentinels.login(&options.login));
                 let sentinels = Arc::new(Sentinels::new(sentinels, dialer));
                 Location::NamedBy { _listeners: sentinels.listen()?, sentinels }
             }
@@ -78,10 +82,10 @@ impl Connector {
     }
 
     /// A connector to one node of the cluster. Its connections use the same channel.
-    pub(crate) fn at(&self, node: Address) -> Self {
+    pub(crate) fn at(&self, node: Address, cluster: Arc<KnownCluster>) -> Self {
         Self {
             options: self.options.clone(),
-            location: Location::At(node.into()),
+            location: Location::Node(node.into(), cluster),
             dialer: Arc::clone(&self.dialer),
             word_is_password: Arc::clone(&self.word_is_password),
             checks_role: AtomicBool::new(false),
@@ -156,7 +160,7 @@ impl Connector {
     /// See [`Sentinels::failover_after`].
     pub(crate) async fn failover_after(&self) -> Option<(&str, std::time::Duration)> {
         match &self.location {
-            Location::At(_) => None,
+            Location::At(_) | Location::Node(..) => None,
             Location::NamedBy { sentinels, .. } => sentinels.failover_after().await,
         }
     }
@@ -164,15 +168,25 @@ impl Connector {
     /// The host of the server, unless sentinels name it.
     pub(crate) fn host(&self) -> Option<&str> {
         match &self.location {
-            Location::At(server) => Some(server.host()),
+            Location::At(server) | Location::Node(server, _) => Some(server.host()),
             Location::NamedBy { .. } => None,
         }
+    }
+
+    /// Keeps retrying refused logins from now on, because the other servers of a quorum have accepted the client.
+    pub(crate) fn retry_refusals(&self) {
+        self.dialer.logins().accepted(&self.servers().to_string());
     }
 
     /// Finds the server and connects to it, once.
     pub(crate) async fn connect(&self) -> Result<Connection> {
         match &self.location {
             Location::At(server) => self.connect_to(server).await,
+            Location::Node(server, cluster) => {
+                let node = self.connect_to(server).await?;
+                self.within_timeout(server, "the cluster's slots", cluster.verify(&node)).await??;
+                Ok(node)
+            }
             Location::NamedBy { sentinels, .. } => {
                 sentinels.connect(|server| async move { self.connect_to(&server).await }).await
             }
@@ -181,8 +195,8 @@ impl Connector {
 
     /// Connects to this server once. Opens two connections if replicas must confirm grants.
     pub(crate) async fn connect_to(&self, server: &Endpoint) -> Result<Connection> {
-        // Boxed, because the future is large.
-        let connection = Box::pin(self.dialer.attempt(server, self.log_in(server))).await?;
+        let open = || self.dialer.attempt(server, |secrets| self.log_in(server, secrets));
+        let connection = open().await?;
         if self.options.in_quorum {
             let read = try_join(settings::check_role(&connection), settings::read_process(&connection));
             let ((), process) = self.within_timeout(server, "the server's settings", read).await??;
@@ -193,7 +207,7 @@ impl Connector {
         }
         Ok(match self.options.replicas {
             0 => connection,
-            wanted => connection.with_replicas(Replicas::new(self.log_in(server).await?, wanted)),
+            wanted => connection.with_replicas(Replicas::new(open().await?, wanted)),
         })
     }
 
@@ -207,20 +221,24 @@ impl Connector {
         self.dialer.within_timeout(server, awaited, step).await
     }
 
-    /// Tries the [lone word](RedisOptions::lone_word) of a URL as a user, and then as a password.
-    async fn log_in(&self, server: &Endpoint) -> Result<Connection> {
-        let credentials = self
-            .within_timeout(server, "the password file", Credentials::load(&self.options.login))
-            .await??;
-        let Some(word) = self.options.lone_word() else { return self.handshake(server, &credentials).await };
-        let as_password = Credentials { user: None, password: Some(word.into()) };
+    /// Returns the user if it [may be a password](RedisOptions::lone_word). It can also come from a changed URL file.
+    fn lone_word(&self, secrets: &Secrets) -> Option<String> {
+        let may_be_password = self.options.lone_word().is_some() || secrets.user != self.options.login.user;
+        secrets.user.clone().filter(|_| may_be_password && secrets.password.is_none())
+    }
+
+    /// Tries the [lone word](Self::lone_word) of a URL as a user, and then as a password.
+    async fn log_in(&self, server: &Endpoint, secrets: Secrets) -> Result<Connection> {
+        let Some(word) = self.lone_word(&secrets) else { return self.handshake(server, &secrets).await };
+        let as_password = Secrets { user: None, password: Some(word), tls: secrets.tls.clone() };
         if !self.word_is_password.load(Relaxed) {
-            let refused = match self.handshake(server, &credentials).await {
-                Err(error) if error.kind() == ErrorKind::Denied && !self.dialer.has_connected() => error,
+            let is_known_user = self.dialer.has_connected() && secrets.user == self.options.login.user;
+            let refused = match self.handshake(server, &secrets).await {
+                Err(error) if error.kind() == ErrorKind::Denied && !is_known_user => error,
                 outcome => return outcome,
             };
             // If the user `default` needs no password, `HELLO` accepts any. `AUTH` without a user does not.
-            match self.handshake_in_resp2(server, &as_password).await {
+            match self.handshake_in_resp2(server, &as_password, UnusedPassword::Refuse).await {
                 Ok(_) => self.word_is_password.store(true, Relaxed),
                 Err(error) => return Err(if error.is_transient() { error } else { refused }),
             }
@@ -229,9 +247,9 @@ impl Connector {
     }
 
     /// Uses RESP3, which allows the server to push, or RESP2 if the server does not know RESP3.
-    async fn handshake(&self, server: &Endpoint, credentials: &Credentials) -> Result<Connection> {
+    async fn handshake(&self, server: &Endpoint, secrets: &Secrets) -> Result<Connection> {
         if self.options.protocol != Protocol::Resp2 {
-            match self.handshake_in_resp3(server, credentials).await {
+            match self.handshake_in_resp3(server, secrets).await {
                 Err(error)
                     if self.options.protocol == Protocol::Newest
                         && error.kind() == ErrorKind::Unsupported =>
@@ -241,46 +259,54 @@ impl Connector {
                 outcome => return outcome,
             }
         }
-        self.handshake_in_resp2(server, credentials).await
+        // An operator may have removed the server's password while this client was running.
+        let unused =
+            if self.dialer.has_connected() { UnusedPassword::Accept } else { UnusedPassword::Refuse };
+        self.handshake_in_resp2(server, secrets, unused).await
     }
 
-    async fn handshake_in_resp3(&self, server: &Endpoint, credentials: &Credentials) -> Result<Connection> {
-        let subscriptions = Subscriptions::new();
-        let subscribers = subscriptions.clone();
-        let pushed = move |push: PushInfo| {
-            if push.kind == PushKind::Message {
-                subscribers.notify(&push.data);
-            }
-            Ok::<(), Infallible>(())
+    async fn handshake_in_resp3(&self, server: &Endpoint, secrets: &Secrets) -> Result<Connection> {
+        let handshake = |socket| async move {
+            let subscriptions = Subscriptions::new();
+            let subscribers = subscriptions.clone();
+            let pushed = move |push: PushInfo| {
+                if push.kind == PushKind::Message {
+                    subscribers.notify(&push.data);
+                }
+                Ok::<(), Infallible>(())
+            };
+            let opened = handshake::resp3(socket, secrets, self.options.database, pushed).await;
+            let opened = opened
+                .map_err(|error| error::while_connecting(server, &error, secrets.password.as_deref()))?;
+            Ok(self.connected(
+                server,
+                opened,
+                subscriptions,
+                Some(self.options.prefix.channel(&self.channel_id)),
+            ))
         };
-        let opened =
-            handshake::resp3(self.open_socket(server).await?, credentials, self.options.database, pushed);
-        let opened = self.within_timeout(server, "the login", opened).await?;
-        let opened = opened
-            .map_err(|error| error::while_connecting(server, &error, credentials.password.as_deref()))?;
-        Ok(self.connected(server, opened, subscriptions, Some(self.options.prefix.channel(&self.channel_id))))
+        self.dialer.open(server, self.alias(), secrets, handshake).await
     }
 
-    async fn handshake_in_resp2(&self, server: &Endpoint, credentials: &Credentials) -> Result<Connection> {
-        // Only an answer shows that the server agrees about TLS.
-        let ping = !self.dialer.has_connected() && matches!(server, Endpoint::Tcp(_));
-        let opened =
-            handshake::resp2(self.open_socket(server).await?, credentials, self.options.database, ping);
-        let opened = self.within_timeout(server, "the login", opened).await?;
-        let opened = opened
-            .map_err(|error| error::while_connecting(server, &error, credentials.password.as_deref()))?;
-        Ok(self.connected(server, opened, Subscriptions::new(), None))
+    async fn handshake_in_resp2(
+        &self,
+        server: &Endpoint,
+        secrets: &Secrets,
+        unused_password: UnusedPassword,
+    ) -> Result<Connection> {
+        let handshake = |socket| async move {
+            let opened = handshake::resp2(socket, secrets, self.options.database, unused_password).await;
+            let opened = opened
+                .map_err(|error| error::while_connecting(server, &error, secrets.password.as_deref()))?;
+            Ok(self.connected(server, opened, Subscriptions::new(), None))
+        };
+        self.dialer.open(server, self.alias(), secrets, handshake).await
     }
 
     /// Nodes of a cluster often name each other by their IP addresses, while their certificates contain only the
     /// host name that the options have.
-    async fn open_socket(&self, server: &Endpoint) -> Result<Box<dyn Socket>> {
-        match (self.dialer.open(server, server.host()).await, self.nodes()) {
-            (Err(error), [named, ..]) if error.kind() == ErrorKind::Denied && named.host != server.host() => {
-                self.dialer.open(server, &named.host).await
-            }
-            (opened, _) => opened,
-        }
+    fn alias(&self) -> Option<&str> {
+        self.nodes().first().map(|node| &*node.host)
     }
 
     fn connected(

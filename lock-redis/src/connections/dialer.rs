@@ -1,4 +1,5 @@
 use std::{
+    fmt::Display,
     future::Future,
     io,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -7,20 +8,22 @@ use std::{
 
 use futures_util::future::try_join;
 use lock_core::{
+    __private::{Credentials, Logins, dial},
     Error, ErrorKind, Result,
-    backend::{Login, TlsMode},
+    backend::{Address, Login, TlsMode, Url},
 };
-use lock_tls::Problem;
+use lock_tls::{__private::Reloading, Problem};
 use tokio::{
     sync::Notify,
     time::{Instant, timeout},
 };
 
 use super::{
+    handshake::Secrets,
     socket::{self, Socket},
     tls_probe,
 };
-use crate::endpoint::Endpoint;
+use crate::{endpoint::Endpoint, options::servers::Servers};
 
 /// After how long a first connection is so slow that TLS may be the cause.
 const PROBE_AFTER: Duration = Duration::from_millis(500);
@@ -28,27 +31,42 @@ const PROBE_AFTER: Duration = Duration::from_millis(500);
 /// Opens sockets as a [`Login`] says, and explains why TLS fails.
 pub(crate) struct Dialer {
     login: Login,
-    tls: Option<lock_tls::Connector>,
+    credentials: Credentials,
+    tls: Option<Reloading>,
+    logins: Logins,
     is_for_sentinels: bool,
     has_connected: AtomicBool,
 }
 
 impl Dialer {
-    /// Reads the certificates.
-    pub(crate) async fn new(login: Login) -> Result<Self> {
-        let tls = match login.tls_mode() {
-            TlsMode::Off => None,
-            _ => Some(lock_tls::Connector::new(&login.tls, &[]).await?),
+    pub(crate) fn for_servers(login: Login) -> Self {
+        Self::new(login, |url| Ok(crate::servers(&url)?.swap_remove(0).login))
+    }
+
+    pub(crate) fn for_sentinels(login: Login) -> Self {
+        let parse = |url| {
+            let options = crate::RedisOptions::from_url(url)?;
+            match &options.servers {
+                Servers::Sentinels(sentinels) => Ok(sentinels.login(&options.login)),
+                _ => Err(Error::invalid_input("the URL names no sentinels")),
+            }
         };
-        Ok(Self { login, tls, is_for_sentinels: false, has_connected: AtomicBool::new(false) })
+        Self { is_for_sentinels: true, ..Self::new(login, parse) }
     }
 
-    pub(crate) async fn for_sentinels(login: Login) -> Result<Self> {
-        Ok(Self { is_for_sentinels: true, ..Self::new(login).await? })
+    fn new(login: Login, parse: fn(Url) -> Result<Login>) -> Self {
+        Self {
+            credentials: Credentials::new(login.clone(), parse),
+            tls: (login.tls_mode() != TlsMode::Off).then(|| Reloading::new(login.tls.clone(), &[])),
+            login,
+            logins: Logins::default(),
+            is_for_sentinels: false,
+            has_connected: AtomicBool::new(false),
+        }
     }
 
-    pub(crate) fn login(&self) -> &Login {
-        &self.login
+    pub(crate) fn logins(&self) -> &Logins {
+        &self.logins
     }
 
     /// Returns `true` if an [`attempt`](Self::attempt) has succeeded.
@@ -56,36 +74,116 @@ impl Dialer {
         self.has_connected.load(Relaxed)
     }
 
-    /// Connects to a server. With TLS, its certificate must contain `name`.
-    pub(crate) async fn open(&self, server: &Endpoint, name: &str) -> Result<Box<dyn Socket>> {
-        if cfg!(not(unix)) && matches!(server, Endpoint::Unix(_)) {
-            return Err(Error::new(
-                ErrorKind::Unsupported,
-                "this system has no Unix sockets; use redis://HOST:PORT",
-            ));
-        }
-        let failed = |error| self.not_connected(server, error);
-        let socket =
-            self.within_timeout(server, "the connection", socket::open(server)).await?.map_err(failed)?;
-        let Some(tls) = &self.tls else { return Ok(socket) };
-        Ok(Box::new(
-            self.within_timeout(server, "the TLS handshake", tls.connect(name, socket))
-                .await?
-                .map_err(failed)?,
-        ))
-    }
-
-    /// Runs an attempt to connect and log in. If it fails and none has succeeded before, looks whether TLS is the cause.
-    ///
-    /// Looking ends one `connect_timeout` after the attempt began, so a silent server takes no longer to fail.
-    pub(crate) async fn attempt<T>(
+    /// Runs an attempt to connect and log in with the current secrets, unless the server has just refused one.
+    pub(crate) async fn attempt<T: Send, F: Future<Output = Result<T>> + Send>(
         &self,
         server: &Endpoint,
+        log_in: impl FnOnce(Secrets) -> F + Send,
+    ) -> Result<T> {
+        let attempt = async {
+            let secrets = self.read_secrets(server).await?;
+            let (tls, attempt) = (secrets.tls.clone(), Box::pin(log_in(secrets)));
+            match (server, &tls) {
+                (Endpoint::Tcp(address), tls) if !self.has_connected() => {
+                    self.first_attempt(address, tls.as_ref(), attempt).await
+                }
+                (Endpoint::Tcp(address), Some(tls)) => self.later_attempt(address, tls, attempt).await,
+                _ => attempt.await,
+            }
+        };
+        // Boxed, because the future is large.
+        let outcome = self.logins.attempt(&server.to_string(), Box::pin(attempt)).await;
+        outcome.inspect(|_| self.has_connected.store(true, Relaxed))
+    }
+
+    /// Connects to the first address of the server at which `handshake` succeeds.
+    ///
+    /// With TLS, the server's certificate must contain its host or the `alias`.
+    pub(crate) async fn open<T: Send, F: Future<Output = Result<T>> + Send>(
+        &self,
+        server: &Endpoint,
+        alias: Option<&str>,
+        secrets: &Secrets,
+        handshake: impl Fn(Box<dyn Socket>) -> F + Send + Sync,
+    ) -> Result<T> {
+        let failed = &|error| self.not_connected(server, error);
+        let handshake = &|socket| self.within_timeout(server, "the login", handshake(socket));
+        let address = match server {
+            Endpoint::Tcp(address) => address,
+            Endpoint::Unix(_) if cfg!(not(unix)) => {
+                let text = "this system has no Unix sockets; use redis://HOST:PORT";
+                return Err(Error::new(ErrorKind::Unsupported, text));
+            }
+            Endpoint::Unix(path) => {
+                let socket = self.within_timeout(server, "the connection", socket::open_unix(path)).await?;
+                return handshake(socket.map_err(failed)?).await?;
+            }
+        };
+        let has_passed_tls = &AtomicBool::new(false);
+        let dial_as = |name| {
+            dial("Redis", address, &self.login, move |tcp| async move {
+                let mut socket = socket::configure(tcp).map_err(failed)?;
+                if let Some(tls) = &secrets.tls {
+                    let secured = self.within_timeout(server, "the TLS handshake", tls.connect(name, socket));
+                    socket = Box::new(secured.await?.map_err(failed)?);
+                }
+                has_passed_tls.store(true, Relaxed);
+                match handshake(socket).await? {
+                    // The caller may try an older protocol.
+                    Err(error) if error.kind() == ErrorKind::Unsupported => Ok(Err(error)),
+                    outcome => outcome.map(Ok),
+                }
+            })
+        };
+        match (dial_as(server.host()).await, alias.filter(|alias| *alias != server.host())) {
+            (Err(error), Some(alias))
+                if error.kind() == ErrorKind::Denied && !has_passed_tls.load(Relaxed) =>
+            {
+                dial_as(alias).await?
+            }
+            (opened, _) => opened?,
+        }
+    }
+
+    async fn read_secrets(&self, server: &Endpoint) -> Result<Secrets> {
+        let tls = match &self.tls {
+            Some(tls) => Some(tls.current().await?),
+            None => None,
+        };
+        let (user, password) =
+            self.within_timeout(server, "the password file", self.credentials.current()).await??;
+        Ok(Secrets { user, password, tls })
+    }
+
+    /// Runs an attempt. If the server hangs up, looks whether it has stopped accepting the client's certificate.
+    async fn later_attempt<T>(
+        &self,
+        server: &Address,
+        tls: &lock_tls::Connector,
         attempt: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        if self.has_connected() || matches!(server, Endpoint::Unix(_)) {
-            return attempt.await;
+        let began = Instant::now();
+        let error = match attempt.await {
+            Err(error) if error.is_transient() && !error.is_unreachable() => error,
+            outcome => return outcome,
+        };
+        if let Some(limit) = self.login.connect_timeout.checked_sub(began.elapsed())
+            && tls_probe::refuses_certificate(server, &self.login, tls, limit).await
+        {
+            return Err(self.explain(server, ErrorKind::Denied, Problem::ClientCertificate));
         }
+        Err(error)
+    }
+
+    /// Runs an attempt before any has succeeded. If it fails, looks whether TLS is the cause.
+    ///
+    /// Looking ends one `connect_timeout` after the attempt began, so a silent server takes no longer to fail.
+    async fn first_attempt<T>(
+        &self,
+        server: &Address,
+        tls: Option<&lock_tls::Connector>,
+        attempt: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
         let (began, limit, failed) = (Instant::now(), self.login.connect_timeout, Notify::new());
         // An `Err` decides, whatever the probe finds.
         let attempt = async {
@@ -99,11 +197,10 @@ impl Dialer {
         };
         let probe = async {
             let _ = timeout(PROBE_AFTER.min(limit / 2), failed.notified()).await;
-            Ok(tls_probe::find_problem(server, self.tls.as_ref(), limit.saturating_sub(began.elapsed()))
-                .await)
+            Ok(tls_probe::find_problem(server, &self.login, tls, limit.saturating_sub(began.elapsed())).await)
         };
         match try_join(attempt, probe).await {
-            Err(outcome) => outcome.inspect(|_| self.has_connected.store(true, Relaxed)),
+            Err(outcome) => outcome,
             Ok((error, None)) => Err(error),
             Ok((_, Some(problem))) => Err(self.explain(server, ErrorKind::Denied, problem)),
         }
@@ -142,7 +239,7 @@ impl Dialer {
         }
     }
 
-    fn explain(&self, server: &Endpoint, kind: ErrorKind, problem: Problem) -> Error {
+    fn explain(&self, server: &dyn Display, kind: ErrorKind, problem: Problem) -> Error {
         let hint = match problem {
             Problem::NoTls if self.is_for_sentinels => {
                 " . If the servers use TLS, set `sentinel_tls=off` instead"

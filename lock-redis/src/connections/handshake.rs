@@ -3,7 +3,6 @@
 use std::pin::pin;
 
 use futures_util::future::{BoxFuture, join};
-use lock_core::{Result, backend::Login};
 use redis::{
     AsyncConnectionConfig, ProtocolVersion, RedisConnectionInfo, RedisResult,
     aio::{AsyncPushSender, MultiplexedConnection},
@@ -11,33 +10,36 @@ use redis::{
 };
 
 use super::socket::Socket;
+use crate::error;
 
 /// Reads and writes the socket of a client.
 pub(crate) type Driver = BoxFuture<'static, ()>;
 
-/// Whom to log in as.
-pub(crate) struct Credentials {
+/// What a new connection logs in with.
+pub(crate) struct Secrets {
     pub(crate) user: Option<String>,
     pub(crate) password: Option<String>,
+    pub(crate) tls: Option<lock_tls::Connector>,
 }
 
-impl Credentials {
-    /// Reads the password file, if there is one. It is read for each connection, so that a changed password is used
-    /// without a restart.
-    pub(crate) async fn load(login: &Login) -> Result<Self> {
-        let password = match &login.password {
-            Some(password) => Some(password.load().await?),
-            // A user without a password must log in too. Otherwise the server uses the user `default`.
-            None => login.user.as_ref().map(|_| String::new()),
-        };
-        Ok(Self { user: login.user.clone(), password })
+impl Secrets {
+    /// A user without a password must log in too. Otherwise the server uses the user `default`.
+    fn password_to_send(&self) -> Option<&str> {
+        self.password.as_deref().or_else(|| self.user.as_ref().map(|_| ""))
     }
+}
+
+/// What happens in RESP2 if the client has a password and the server needs none. RESP3 always accepts that.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum UnusedPassword {
+    Accept,
+    Refuse,
 }
 
 /// Logs in with `HELLO 3`.
 pub(crate) async fn resp3(
     socket: Box<dyn Socket>,
-    credentials: &Credentials,
+    secrets: &Secrets,
     database: i64,
     pushed: impl AsyncPushSender,
 ) -> RedisResult<(MultiplexedConnection, Driver)> {
@@ -45,10 +47,10 @@ pub(crate) async fn resp3(
         .set_protocol(ProtocolVersion::RESP3)
         .set_skip_set_lib_name()
         .set_db(database);
-    if let Some(user) = &credentials.user {
+    if let Some(user) = &secrets.user {
         login = login.set_username(user);
     }
-    if let Some(password) = &credentials.password {
+    if let Some(password) = secrets.password_to_send() {
         login = login.set_password(password);
     }
     open(&login, socket, config().set_push_sender(pushed)).await
@@ -56,25 +58,31 @@ pub(crate) async fn resp3(
 
 /// Like [`resp3`], with commands of its own, because the driver does not return why the server refuses a login.
 ///
-/// With `ping`, the server must answer something even if there is neither a password nor a database.
+/// Without a password, a `PING` shows whether the server requires one, and whether it agrees about TLS.
 pub(crate) async fn resp2(
     socket: Box<dyn Socket>,
-    credentials: &Credentials,
+    secrets: &Secrets,
     database: i64,
-    ping: bool,
+    unused_password: UnusedPassword,
 ) -> RedisResult<(MultiplexedConnection, Driver)> {
     let (client, mut driver) =
         open(&RedisConnectionInfo::default().set_skip_set_lib_name(), socket, config()).await?;
     let authenticate = async {
-        match &credentials.password {
+        match secrets.password_to_send() {
             Some(password) => {
-                cmd("AUTH").arg(&credentials.user).arg(password).exec_async(&mut client.clone()).await
+                match cmd("AUTH").arg(&secrets.user).arg(password).exec_async(&mut client.clone()).await {
+                    Err(error)
+                        if unused_password == UnusedPassword::Accept && error::needs_no_password(&error) =>
+                    {
+                        Ok(())
+                    }
+                    outcome => outcome,
+                }
             }
-            None if ping => match cmd("PING").exec_async(&mut client.clone()).await {
-                Err(error) if error.code().is_none() => Err(error),
+            None => match cmd("PING").exec_async(&mut client.clone()).await {
+                Err(error) if matches!(error.code(), None | Some("NOAUTH")) => Err(error),
                 _ => Ok(()),
             },
-            None => Ok(()),
         }
     };
     let select = async {

@@ -11,5 +11,6 @@ pub(crate) mod route;
 mod sentinels;
 pub(crate) mod server_process;
 pub(crate) mod settings;
+pub(crate) mod slot_map;
 mod socket;
 mod tls_probe;

@@ -6,7 +6,11 @@ use lock_core::backend::{Moment, Mutex};
 /// A connection is unresponsive if it has not answered anything for this long, and requests on it were given
 /// up. This is longer than any round trip over which locks make sense, and short enough that a renewal still
 /// fits on a new connection.
-const UNRESPONSIVE_AFTER: Duration = Duration::from_millis(250);
+pub(super) const UNRESPONSIVE_AFTER: Duration = Duration::from_millis(250);
+
+/// After this time without an answer, a connection is tested before it is used. TCP keepalives are not enough, because a
+/// proxy acknowledges them even if it has forgotten the connection.
+pub(super) const IDLE_AFTER: Duration = Duration::from_secs(30);
 
 /// Not a number of answers.
 const NEVER: u64 = u64::MAX;
@@ -21,6 +25,9 @@ pub(crate) struct Responsiveness {
     given_up: Mutex<Option<(u64, Moment)>>,
     /// The number of answers when the connection became unresponsive. With the next answer it recovers.
     unresponsive_at: AtomicU64,
+    opened: Moment,
+    /// When the last answered request was sent, in seconds since `opened`.
+    last_used: AtomicU64,
 }
 
 /// A request that is under way. Dropping it without an answer means that the request was given up.
@@ -37,6 +44,8 @@ impl Responsiveness {
             answers: AtomicU64::new(0),
             given_up: Mutex::new(None),
             unresponsive_at: AtomicU64::new(NEVER),
+            opened: Moment::now(),
+            last_used: AtomicU64::new(0),
         }
     }
 
@@ -49,7 +58,12 @@ impl Responsiveness {
     }
 
     pub(crate) fn is_responsive(&self) -> bool {
-        self.unresponsive_at.load(Relaxed) != self.answers.load(Relaxed)
+        self.unresponsive_at.load(Relaxed) != self.answers.load(Relaxed) && !self.is_idle()
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        Moment::now().saturating_since(self.opened).as_secs()
+            > self.last_used.load(Relaxed) + IDLE_AFTER.as_secs()
     }
 
     /// One request that was given up means nothing: its caller may have lost interest.
@@ -72,7 +86,9 @@ impl Responsiveness {
 
 impl PendingRequest<'_> {
     pub(crate) fn answered(self) {
-        self.responsiveness.answers.fetch_add(1, Relaxed);
+        let Responsiveness { answers, opened, last_used, .. } = self.responsiveness;
+        answers.fetch_add(1, Relaxed);
+        last_used.store(self.sent.saturating_since(*opened).as_secs(), Relaxed);
         self.failed();
     }
 

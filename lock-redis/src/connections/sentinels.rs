@@ -9,6 +9,7 @@ use redis::{PushInfo, PushKind, Role, Value, aio::MultiplexedConnection, cmd};
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
+    time::timeout,
 };
 use tokio_util::task::AbortOnDropHandle;
 
@@ -17,7 +18,9 @@ use crate::{
     connections::{
         connection::Connection,
         dialer::Dialer,
-        handshake::{self, Credentials},
+        handshake::{self, Secrets},
+        responsiveness::IDLE_AFTER,
+        socket::Socket,
     },
     endpoint::Endpoint,
     error,
@@ -37,6 +40,8 @@ pub(crate) struct Sentinels {
     announced: watch::Sender<Option<Address>>,
     /// The primary to which this process connected last.
     found: Mutex<Option<Address>>,
+    /// The replicas that this primary had then.
+    replicas: Mutex<Vec<Address>>,
 }
 
 /// Tasks that receive the announcements of the sentinels, until this is dropped.
@@ -54,7 +59,13 @@ struct Session {
 
 impl Sentinels {
     pub(crate) fn new(options: SentinelOptions, dialer: Dialer) -> Self {
-        Self { options, dialer, announced: watch::Sender::new(None), found: Mutex::default() }
+        Self {
+            options,
+            dialer,
+            announced: watch::Sender::new(None),
+            found: Mutex::default(),
+            replicas: Mutex::default(),
+        }
     }
 
     /// Connects to the primary. The connection is closed when a sentinel announces another one.
@@ -64,22 +75,26 @@ impl Sentinels {
     ) -> Result<Connection> {
         let mut announced = self.announced.subscribe();
         let (servers, mut errors) = self.named_servers().await;
+        let is_only_one = servers.len() == 1;
         for server in servers {
             let connected = async {
                 let connection = connect_to(server.clone().into()).await?;
-                self.dialer
-                    .within_timeout(connection.server(), "the server's role", check_is_primary(&connection))
-                    .await??;
-                Ok(connection)
+                let role = replicas_of_primary(&connection);
+                let replicas =
+                    self.dialer.within_timeout(connection.server(), "the server's role", role).await??;
+                Ok::<_, Error>((connection, replicas))
             };
-            let connection = match connected.await {
-                Ok(connection) => connection,
+            let (connection, replicas) = match connected.await {
+                Ok(connected) => connected,
+                // A sentinel that is down must not make a wrong password look like an outage.
+                Err(error) if is_only_one && !error.is_transient() => return Err(self.not_found(&[error])),
                 Err(error) => {
                     errors.push(error);
                     continue;
                 }
             };
             *self.found.lock() = Some(server.clone());
+            *self.replicas.lock() = replicas;
             connection.close_when(async move {
                 while announced.changed().await.is_ok() {
                     if announced.borrow().as_ref() != Some(&server) {
@@ -118,7 +133,23 @@ impl Sentinels {
                 Err(_) => errors.push(runtime_shut_down()),
             }
         }
+        // The address of a sentinel may have passed to another group, whose primary has the same name.
+        let has_connected = self.found.lock().is_some();
+        let is_doubtful = |server: &Address, votes: &mut usize| {
+            has_connected && *votes < majority && !self.is_known(server)
+        };
+        errors.extend(votes.extract_if(is_doubtful).map(|(server, _)| {
+            let text = format!("too few sentinels name {server}, which is not a known member of the group");
+            Error::new(ErrorKind::Unavailable, text)
+        }));
         (candidates(votes, majority, announced.as_ref()), errors)
+    }
+
+    /// Returns `true` for the last primary, its replicas, and its announced successor.
+    fn is_known(&self, server: &Address) -> bool {
+        self.found.lock().as_ref() == Some(server)
+            || self.replicas.lock().contains(server)
+            || self.announced.borrow().as_ref() == Some(server)
     }
 
     async fn find_primary(&self, sentinel: &Endpoint) -> Result<Address> {
@@ -193,32 +224,36 @@ impl Sentinels {
             // An announcement may have been missed. All connections are closed, and the sentinels asked again.
             self.announced.send_replace(None);
         }
-        while let Some(push) = session.pushed.recv().await {
+        loop {
+            let Ok(push) = timeout(IDLE_AFTER, session.pushed.recv()).await else {
+                // Only an answer shows that announcements can still arrive.
+                self.ask_for_primary(sentinel, &mut session).await?;
+                continue;
+            };
+            let Some(push) = push else { return Ok(()) };
             if push.kind == PushKind::Message
-                && let Some(primary) = new_primary(&push.data, &self.options.primary)
+                && let Some([old, primary]) = parse_switch(&push.data, &self.options.primary)
             {
                 tracing::info!(%sentinel, %primary, "another Redis server has become the primary");
-                self.announced.send_replace(Some(primary));
+                // If the announcement is about unknown servers, a majority of the sentinels must confirm it.
+                let is_ours = self.is_known(&old) || self.is_known(&primary);
+                self.announced.send_replace(is_ours.then_some(primary));
             }
         }
-        Ok(())
     }
 
     async fn open(&self, sentinel: &Endpoint) -> Result<Session> {
-        self.dialer.attempt(sentinel, self.log_in(sentinel)).await
+        let log_in = |secrets| async move {
+            self.dialer
+                .open(sentinel, None, &secrets, |socket| Self::log_in(sentinel, socket, &secrets))
+                .await
+        };
+        self.dialer.attempt(sentinel, log_in).await
     }
 
-    async fn log_in(&self, sentinel: &Endpoint) -> Result<Session> {
-        let credentials = self
-            .dialer
-            .within_timeout(sentinel, "the password file", Credentials::load(self.dialer.login()))
-            .await??;
+    async fn log_in(sentinel: &Endpoint, socket: Box<dyn Socket>, secrets: &Secrets) -> Result<Session> {
         let (sender, pushed) = mpsc::unbounded_channel();
-        let socket = self.dialer.open(sentinel, sentinel.host()).await?;
-        let opened = self
-            .dialer
-            .within_timeout(sentinel, "the login", handshake::resp3(socket, &credentials, 0, sender))
-            .await?;
+        let opened = handshake::resp3(socket, secrets, 0, sender).await;
         let (client, driver) = opened.map_err(|error| match error::code(&error) {
             "NOAUTH" | "WRONGPASS" => {
                 let text = format!(
@@ -227,14 +262,20 @@ impl Sentinels {
                 );
                 Error::new(ErrorKind::Denied, text)
             }
-            _ => error::while_connecting(sentinel, &error, credentials.password.as_deref()),
+            _ => error::while_connecting(sentinel, &error, secrets.password.as_deref()),
         })?;
         Ok(Session { client, pushed, _driver: AbortOnDropHandle::new(tokio::spawn(driver)) })
     }
 
     /// The error is transient if that of at least one sentinel is.
     fn not_found(&self, errors: &[Error]) -> Error {
-        let first = errors.iter().find(|error| error.is_transient()).or_else(|| errors.first());
+        let transient = errors.iter().find(|error| error.is_transient());
+        if let (None, Some(refusal)) =
+            (transient, errors.iter().find(|error| error::is_passing_refusal(error)))
+        {
+            return refusal.clone();
+        }
+        let first = transient.or_else(|| errors.first());
         let kind = first.map_or(ErrorKind::Unavailable, Error::kind);
         let text = |error: &Error| match std::error::Error::source(error) {
             Some(cause) => format!("{error}: {cause}"),
@@ -267,22 +308,24 @@ fn candidates(votes: HashMap<Address, usize>, majority: usize, announced: Option
     servers.into_iter().map(|(server, _)| server).collect()
 }
 
-async fn check_is_primary(connection: &Connection) -> Result<()> {
+/// Returns an error if the server is not a primary.
+async fn replicas_of_primary(connection: &Connection) -> Result<Vec<Address>> {
     let answer = connection.query(&cmd("ROLE"), Moment::now()).await;
     let role = answer.map_err(|error| connection.error(&error))?;
-    if let Ok(Role::Primary { .. }) = redis::from_redis_value(role) {
-        return Ok(());
+    if let Ok(Role::Primary { replicas, .. }) = redis::from_redis_value(role) {
+        return Ok(replicas.into_iter().map(|replica| Address::new(replica.ip, replica.port)).collect());
     }
     let text = format!("Redis at {} is not the primary at the moment", connection.server());
     Err(Error::new(ErrorKind::Unavailable, text))
 }
 
 /// Parses `[channel, "name old-host old-port new-host new-port"]`.
-fn new_primary(message: &[Value], name: &str) -> Option<Address> {
+fn parse_switch(message: &[Value], name: &str) -> Option<[Address; 2]> {
     let [_, Value::BulkString(text)] = message else { return None };
     let mut words = std::str::from_utf8(text).ok()?.split(' ');
-    let (host, port) = if words.next() == Some(name) { (words.nth(2)?, words.next()?) } else { return None };
-    Some(Address::new(host, port.parse().ok()?))
+    words.next().filter(|first| *first == name)?;
+    let mut address = || Some(Address::new(words.next()?, words.next()?.parse().ok()?));
+    Some([address()?, address()?])
 }
 
 #[cfg(test)]
@@ -295,9 +338,12 @@ mod tests {
             Value::BulkString(SWITCHES.into()),
             Value::BulkString(b"mymaster 10.0.0.1 6379 ::1 6380".into()),
         ];
-        assert_eq!(new_primary(&message, "mymaster"), Some(Address::new("::1", 6380)));
-        assert_eq!(new_primary(&message, "other"), None);
-        assert_eq!(new_primary(&message[..1], "mymaster"), None);
+        assert_eq!(
+            parse_switch(&message, "mymaster"),
+            Some([Address::new("10.0.0.1", 6379), Address::new("::1", 6380)])
+        );
+        assert_eq!(parse_switch(&message, "other"), None);
+        assert_eq!(parse_switch(&message[..1], "mymaster"), None);
     }
 
     #[test]

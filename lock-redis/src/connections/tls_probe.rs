@@ -6,7 +6,10 @@
 use std::{io, time::Duration};
 
 use futures_util::future::try_join;
-use lock_core::backend::{Tls, TlsMode};
+use lock_core::{
+    __private::{connect_tcp, resolve},
+    backend::{Address, Login, Tls, TlsMode},
+};
 use lock_tls::{Connector, Problem};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -14,7 +17,6 @@ use tokio::{
 };
 
 use super::socket;
-use crate::endpoint::Endpoint;
 
 /// What became of a `PING`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,7 +28,8 @@ enum Ping {
 
 /// Sends `PING` with TLS and without it, and never a password. `own` is the client's TLS, if it uses any.
 pub(super) async fn find_problem(
-    server: &Endpoint,
+    server: &Address,
+    login: &Login,
     own: Option<&Connector>,
     limit: Duration,
 ) -> Option<Problem> {
@@ -35,13 +38,13 @@ pub(super) async fn find_problem(
     let other = if own.is_some() { None } else { Some(Connector::new(&unverified, &[]).await.ok()?) };
     // An `Err` decides, whatever becomes of the other `PING`.
     let as_configured = async {
-        match ping(server, own, limit).await {
+        match ping(server, login, own, limit).await {
             Ping::Answered => Err(None),
             Ping::Refused(Problem::ClientCertificate) => Err(Some(Problem::ClientCertificate)),
             Ping::Refused(_) | Ping::Failed => Ok(()),
         }
     };
-    match try_join(as_configured, async { Ok(ping(server, other.as_ref(), limit).await) }).await {
+    match try_join(as_configured, async { Ok(ping(server, login, other.as_ref(), limit).await) }).await {
         Err(decided) => decided,
         Ok(((), Ping::Answered)) if own.is_some() => Some(Problem::NoTls),
         Ok(((), Ping::Answered | Ping::Refused(Problem::ClientCertificate | Problem::Incompatible))) => {
@@ -51,11 +54,22 @@ pub(super) async fn find_problem(
     }
 }
 
-async fn ping(server: &Endpoint, tls: Option<&Connector>, limit: Duration) -> Ping {
+/// Returns `true` if the server refuses the client's certificate, or its lack of one.
+pub(super) async fn refuses_certificate(
+    server: &Address,
+    login: &Login,
+    tls: &Connector,
+    limit: Duration,
+) -> bool {
+    ping(server, login, Some(tls), limit).await == Ping::Refused(Problem::ClientCertificate)
+}
+
+async fn ping(server: &Address, login: &Login, tls: Option<&Connector>, limit: Duration) -> Ping {
     let answer = async {
-        let mut socket = socket::open(server).await?;
+        let addresses = resolve(server, login).await.map_err(io::Error::other)?;
+        let mut socket = socket::configure(connect_tcp(&addresses, limit).await?.1)?;
         if let Some(tls) = tls {
-            socket = Box::new(tls.connect(server.host(), socket).await?);
+            socket = Box::new(tls.connect(&server.host, socket).await?);
         }
         // If this fails, the alert that says why can still be read.
         let _ = socket.write_all(b"*1\r\n$4\r\nPING\r\n").await;

@@ -13,7 +13,9 @@ use lock_core::{
 use lock_redis::{DRIVER, RedisBackend, RedisOptions};
 use redis::{FromRedisValue, Value};
 
-use crate::support::{Server, TIMEOUT, ask, busy, claim, connect, free_port, held, until, until_answered};
+use crate::support::{
+    Server, TIMEOUT, ask, busy, claim, connect, free_port, held, until, until_accepted, until_answered,
+};
 
 /// The permissions that the README documents.
 pub(crate) const DOCUMENTED_USER: &str = "ACL SETUSER locks on >s3cr3t resetkeys ~polylock:* resetchannels &polylock:* \
@@ -226,7 +228,7 @@ async fn a_changed_password_is_checked_on_the_next_connection() {
     };
     assert_eq!(refused.kind(), ErrorKind::Denied, "{refused}");
     server.ask::<()>("ACL SETUSER locks resetpass >s3cr3t");
-    assert!(matches!(until_answered(|| backend.renew(&ours)).await, Renewal::Kept(_)));
+    assert!(matches!(until_accepted(|| backend.renew(&ours)).await, Renewal::Kept(_)));
 }
 
 #[tokio::test]

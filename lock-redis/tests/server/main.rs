@@ -13,6 +13,7 @@ mod queue;
 mod quorum;
 mod quorum_distances;
 mod requests;
+mod rotation;
 mod sentinel;
 mod server_info;
 mod state;

@@ -5,11 +5,13 @@ use std::time::Duration;
 pub(crate) use lock_conformance::support::{TIMEOUT, busy, free_port, held, until, until_answered};
 use lock_conformance::{Server as _, ServerAction, servers::Redis};
 use lock_core::{
-    Name,
+    __private::is_worth_retrying,
+    Error, Name, Result,
     backend::{Backend, Claim, Moment, Owner, Url},
 };
 use lock_redis::{RedisBackend, RedisOptions};
 use redis::{Connection, FromRedisValue};
+use tokio::time::{sleep, timeout};
 
 /// A server on a port of its own, killed when dropped.
 pub(crate) struct Server {
@@ -77,8 +79,40 @@ pub(crate) fn ask<T: FromRedisValue>(connection: &mut Connection, command: &str)
     cmd.query(connection).unwrap_or_else(|e| panic!("{command}: {e}"))
 }
 
-pub(crate) async fn connect(url: &str) -> lock_core::Result<Box<dyn Backend>> {
+pub(crate) async fn connect(url: &str) -> Result<Box<dyn Backend>> {
     (lock_redis::DRIVER.connect)(Url::parse(url)?).await
+}
+
+/// Connects, with a long timeout in case the machine is busy.
+pub(crate) async fn connect_patiently(url: &str) -> Box<dyn Backend> {
+    connect(&format!("{url}{}connect_timeout=30", if url.contains('?') { '&' } else { '?' })).await.unwrap()
+}
+
+/// Repeats a request for as long as the engine would, which includes the time in which logins are refused.
+pub(crate) async fn until_accepted<T, F: Future<Output = Result<T>>>(request: impl Fn() -> F) -> T {
+    repeat_while(is_worth_retrying, request).await.unwrap()
+}
+
+/// Repeats a request, which must never succeed, until its error contains this text.
+pub(crate) async fn failure_with<T, F: Future<Output = Result<T>>>(
+    text: &str,
+    request: impl Fn() -> F,
+) -> Error {
+    repeat_while(|error| !error.to_string().contains(text), request).await.map(drop).expect_err(text)
+}
+
+async fn repeat_while<T, F: Future<Output = Result<T>>>(
+    goes_on: impl Fn(&Error) -> bool,
+    request: impl Fn() -> F,
+) -> Result<T> {
+    let deadline = Moment::now() + TIMEOUT;
+    loop {
+        match timeout(TIMEOUT, request()).await.unwrap() {
+            Err(error) if goes_on(&error) => assert!(Moment::now() < deadline, "{error:?}"),
+            outcome => return outcome,
+        }
+        sleep(Duration::from_millis(10)).await;
+    }
 }
 
 pub(crate) fn name(name: &str) -> Name {

@@ -1,18 +1,20 @@
-use std::{collections::HashMap, ops::RangeInclusive, sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use lock_core::{
+    __private::{ATTEMPT_DELAY, first_success, is_worth_retrying},
     Error, ErrorKind, Result,
-    backend::{Address, BackgroundThread, Moment, Mutex},
+    backend::{Address, BackgroundThread, Mutex},
 };
-use redis::{Value, cmd};
 use tokio::{runtime::Handle, time::sleep};
 
 use crate::{
-    connections::{connection::Connection, connector::Connector},
+    connections::{
+        connector::Connector,
+        slot_map::{KnownCluster, SlotMap, stranger},
+    },
     endpoint::Endpoint,
     error,
     primary::Primary,
-    redirection::node,
     topologies::cluster::slot::SLOTS,
 };
 
@@ -25,6 +27,7 @@ pub(crate) struct Topology {
     /// Connections for the application's requests are opened here.
     runtime: Handle,
     thread: Arc<BackgroundThread>,
+    known: Arc<KnownCluster>,
     state: Mutex<State>,
     /// Locked while the nodes are asked in the background, and during the pause after that.
     refreshing: Arc<tokio::sync::Mutex<()>>,
@@ -46,6 +49,7 @@ impl Topology {
             connector,
             runtime: Handle::current(),
             thread: BackgroundThread::shared()?,
+            known: Arc::default(),
             state: Mutex::new(state),
             refreshing: Arc::default(),
         })
@@ -75,7 +79,8 @@ impl Topology {
             return Ok(Arc::clone(primary));
         }
         let _inside = self.runtime.enter();
-        let primary = Arc::new(Primary::new(Arc::new(self.connector.at(server.clone())))?);
+        let connector = self.connector.at(server.clone(), Arc::clone(&self.known));
+        let primary = Arc::new(Primary::new(Arc::new(connector))?);
         state.primaries.insert(server.clone(), Arc::clone(&primary));
         Ok(primary)
     }
@@ -95,27 +100,61 @@ impl Topology {
         });
     }
 
-    /// Asks the nodes for the primaries of all slots, until one answers.
+    /// Asks the nodes for the primaries of all slots, until a node of the known cluster answers.
+    ///
+    /// If none does, and most addresses in the options lead to one other cluster, the cluster has been rebuilt. A new
+    /// client also follows the majority of those addresses, or else all of them that answer.
     pub(crate) async fn load(&self) -> Result<()> {
-        let mut failed = None;
-        for server in self.nodes().into_iter().map(Endpoint::from) {
-            let asked = async {
-                let node = self.connector.connect_to(&server).await?;
-                self.connector
-                    .within_timeout(&server, "the cluster's slots", read_slots(&node, &self.connector))
-                    .await?
+        let (configured, has_worked) = (self.connector.nodes(), self.known.is_set());
+        let is_majority = |count: usize| 2 * count > configured.len();
+        // The maps of the configured nodes that have not decided the search.
+        let others = &Mutex::new(Vec::new());
+        let ask = |node: Address| async move {
+            let (is_configured, server) = (configured.contains(&node), Endpoint::from(node));
+            let map = self.read_map(&server).await?;
+            let is_ours = if has_worked {
+                self.known.matches(&map)
+            } else {
+                let listed = configured.iter().filter(|node| map.contains(node)).count();
+                is_majority(listed) || is_majority(1 + votes(&others.lock(), &map))
             };
-            match asked.await {
-                Ok(ranges) if ranges.is_empty() => {
-                    // It has been removed from the cluster.
-                    let text = format!("Redis at {server} knows no node that serves hash slots");
-                    failed = Some(Error::new(ErrorKind::Unavailable, text));
-                }
-                Ok(ranges) => return self.loaded(ranges),
-                Err(error) => failed = Some(error),
+            if is_ours {
+                return Ok(map);
             }
+            others.lock().extend(is_configured.then_some(map));
+            Err(stranger(&server))
+        };
+        let attempts = self.nodes().into_iter().map(ask).collect();
+        let errors = match first_success(attempts, ATTEMPT_DELAY).await {
+            Ok(map) => return self.loaded(map),
+            Err(errors) => errors,
+        };
+        let mut others = std::mem::take(&mut *others.lock());
+        let is_enough = |votes| is_majority(votes) || !has_worked && votes == others.len();
+        if let Some(chosen) = others.iter().position(|map| is_enough(votes(&others, map))) {
+            if has_worked {
+                tracing::warn!("the Redis Cluster has new nodes; assuming that it was rebuilt");
+                self.state.lock().primaries.clear();
+            }
+            return self.loaded(others.swap_remove(chosen));
         }
-        Err(failed.unwrap_or_else(error::unexpected_answer))
+        // At startup, a node that is down must not hide a wrong password. Later, one node must not end the client.
+        let error = errors
+            .into_iter()
+            .max_by_key(|error| (is_worth_retrying(error) == has_worked, !error.is_unreachable()));
+        Err(error.unwrap_or_else(error::unexpected_answer))
+    }
+
+    async fn read_map(&self, server: &Endpoint) -> Result<SlotMap> {
+        let node = self.connector.connect_to(server).await?;
+        match self.connector.within_timeout(server, "the cluster's slots", SlotMap::read(&node)).await? {
+            Err(error) if error.kind() == ErrorKind::Unsupported => {
+                let url = self.connector.url_of(server, "");
+                let text = format!("Redis at {server} is not a node of a Redis Cluster; connect to {url}");
+                Err(Error::new(ErrorKind::Unsupported, text))
+            }
+            map => map,
+        }
     }
 
     /// The nodes to ask: the known primaries, and those that the options name. Each time, another one comes
@@ -126,52 +165,28 @@ impl Topology {
         let mut nodes: Vec<_> = state.primaries.keys().cloned().collect();
         let first = state.loads % nodes.len().max(1);
         nodes.rotate_left(first);
-        nodes.extend_from_slice(self.connector.nodes());
+        nodes.extend(
+            self.connector.nodes().iter().filter(|node| !state.primaries.contains_key(node)).cloned(),
+        );
         nodes
     }
 
     /// Closes the connections to servers that are not primaries any more.
-    fn loaded(&self, ranges: Vec<(RangeInclusive<usize>, Address)>) -> Result<()> {
+    fn loaded(&self, map: SlotMap) -> Result<()> {
         let mut slots = vec![None; SLOTS];
-        for (range, server) in &ranges {
-            let primary = self.primary_at(server)?;
-            slots.get_mut(range.clone()).ok_or_else(error::unexpected_answer)?.fill(Some(primary));
+        for range in &map.0 {
+            let primary = self.primary_at(&range.primary)?;
+            slots.get_mut(range.slots.clone()).ok_or_else(error::unexpected_answer)?.fill(Some(primary));
         }
         let mut state = self.state.lock();
         state.slots = slots;
-        state.primaries.retain(|server, _| ranges.iter().any(|(_, named)| named == server));
+        state.primaries.retain(|server, _| map.0.iter().any(|range| range.primary == *server));
+        self.known.set(map);
         Ok(())
     }
 }
 
-async fn read_slots(
-    node: &Connection,
-    connector: &Connector,
-) -> Result<Vec<(RangeInclusive<usize>, Address)>> {
-    let answer = node.query(cmd("CLUSTER").arg("SLOTS"), Moment::now()).await;
-    let answer = answer.map_err(|error| match node.error(&error) {
-        error if error.kind() == ErrorKind::Unsupported => {
-            let server = node.server();
-            let url = connector.url_of(server, "");
-            let text = format!("Redis at {server} is not a node of a Redis Cluster; connect to {url}");
-            Error::new(ErrorKind::Unsupported, text)
-        }
-        error => error,
-    })?;
-    let Value::Array(ranges) = answer else { return Err(error::unexpected_answer()) };
-    let ranges = ranges.iter().map(|range| parse_range(node.server().host(), range));
-    ranges.collect::<Option<_>>().ok_or_else(error::unexpected_answer)
-}
-
-/// Parses `[first slot, last slot, [host, port, …], replicas…]`.
-fn parse_range(asked: &str, range: &Value) -> Option<(RangeInclusive<usize>, Address)> {
-    let Value::Array(range) = range else { return None };
-    let [Value::Int(first), Value::Int(last), Value::Array(primary), ..] = &**range else { return None };
-    let [host, Value::Int(port), ..] = &**primary else { return None };
-    let host = match host {
-        Value::BulkString(host) => std::str::from_utf8(host).ok()?,
-        _ => "",
-    };
-    let slots = usize::try_from(*first).ok()?..=usize::try_from(*last).ok()?;
-    Some((slots, node(asked, host, u16::try_from(*port).ok()?)))
+/// Counts the answers that describe the same cluster as `map`.
+fn votes(answers: &[SlotMap], map: &SlotMap) -> usize {
+    answers.iter().filter(|answer| answer.is_same_cluster(map)).count()
 }

@@ -4,11 +4,13 @@ use std::{future::Future, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use lock_core::{
+    __private::is_worth_retrying,
     Error, ErrorKind, Result,
     backend::{Claim, Moment},
 };
 
 use super::{RedisQuorum, member::Member};
+use crate::error::is_passing_refusal;
 
 /// How much time the other servers have at least after a majority has answered.
 pub(super) const TIME_FOR_OTHERS: Duration = Duration::from_millis(5);
@@ -111,9 +113,10 @@ impl RedisQuorum {
             return Ok(answered);
         }
         // Repeating the request helps if one of the errors may end by itself.
-        let worst = errors.iter().position(|error| error.is_transient()).unwrap_or(0);
+        let worst = errors.iter().position(is_worth_retrying).unwrap_or(0);
         let (of, answered) = (self.members.len(), answered.len());
         Err(match errors.get(worst) {
+            Some(error) if is_passing_refusal(error) => error.clone(),
             Some(error) => {
                 let text =
                     format!("only {answered} of the {of} servers of the Redis quorum are available: {error}");

@@ -2,6 +2,7 @@ use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use lock_core::{
+    __private::is_worth_retrying,
     Error, ErrorKind, Name, Result,
     backend::{Claim, Moment, Mutex, Owner, RecordNotification, Release},
     guarantees::Guarantees,
@@ -77,7 +78,7 @@ struct Scripts {
 
 impl Member {
     /// Must be called in a runtime. Connects when the first request needs it.
-    pub(super) async fn all(options: QuorumOptions) -> Result<Vec<Self>> {
+    pub(super) fn all(options: QuorumOptions) -> Result<Vec<Self>> {
         let scripts = Arc::new(Scripts {
             acquire: LuaScript::new(include_str!("../../scripts/acquire_on_quorum.lua")),
             renew: LuaScript::new(include_str!("../../scripts/renew_on_quorum.lua")),
@@ -89,7 +90,7 @@ impl Member {
         let mut members = Vec::new();
         for (number, server) in options.servers.into_iter().enumerate() {
             let prefix = server.prefix.clone();
-            let connector = Connector::new(server).await?;
+            let connector = Connector::new(server)?;
             let requests = Arc::new(Requests {
                 server: connector.servers().to_string(),
                 primary: Primary::new(Arc::new(connector))?,
@@ -115,11 +116,6 @@ impl Member {
     pub(super) async fn guarantees(&self) -> Result<Guarantees> {
         self.requests.note_process(&self.requests.primary.route().await?)?;
         self.requests.primary.guarantees().await
-    }
-
-    /// Returns an error if another member, with a smaller number, is the same server.
-    pub(super) fn check_is_unique(&self) -> Result<()> {
-        self.requests.check_is_unique()
     }
 
     /// Takes the lock if it is free, with this token or a larger one. If the claim has it, renews it, and raises its
@@ -148,6 +144,7 @@ impl Member {
     pub(super) async fn renew(&self, claim: &Claim) -> Result<Renewed> {
         let Requests { primary, prefix, scripts, .. } = &*self.requests;
         let route = primary.route_or_unresponsive().await?;
+        self.requests.note_process(&route)?;
         let args = [&*owner_tag(claim.owner), &milliseconds(claim.lease).to_string()];
         let token: i64 = scripts.renew.ask(&route, &[&prefix.keys(&claim.name).lock], &args).await?;
         Ok(match token {
@@ -218,22 +215,17 @@ impl Requests {
         }
     }
 
-    /// Notes which process answers, and returns an error if another member, with a smaller number, is the same.
+    /// Notes which process answers. Returns an error if another member has reached it first, so that it votes once.
     fn note_process(&self, route: &Route) -> Result<()> {
-        if let Some(ServerProcess { run_id, .. }) = route.process() {
-            let known = &mut self.run_ids.lock()[self.number];
-            if known.as_ref() != Some(run_id) {
-                *known = Some(run_id.clone());
+        let Some(ServerProcess { run_id, .. }) = route.process() else { return Ok(()) };
+        let mut run_ids = self.run_ids.lock();
+        match run_ids.iter().position(|known| known.as_ref() == Some(run_id)) {
+            Some(member) if member == self.number => return Ok(()),
+            Some(_) => run_ids[self.number] = None,
+            None => {
+                run_ids[self.number] = Some(run_id.clone());
+                return Ok(());
             }
-        }
-        self.check_is_unique()
-    }
-
-    fn check_is_unique(&self) -> Result<()> {
-        let run_ids = self.run_ids.lock();
-        let own = &run_ids[self.number];
-        if own.is_none() || !run_ids[..self.number].contains(own) {
-            return Ok(());
         }
         let text = format!("Redis at {} is in the quorum twice, under different addresses", self.server);
         Err(Error::invalid_input(text))
@@ -263,7 +255,7 @@ impl Requests {
             }
             let release = async |claim: Claim| match timeout(RETRY_AFTER, self.release(&claim, true)).await {
                 Err(_) => {}
-                Ok(Err(error)) if error.is_transient() => {}
+                Ok(Err(error)) if is_worth_retrying(&error) => {}
                 Ok(_) => drop(self.unreleased.lock().remove(&claim.owner)),
             };
             stream::iter(claims).for_each_concurrent(RELEASES_AT_ONCE, release).await;

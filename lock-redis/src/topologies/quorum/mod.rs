@@ -63,7 +63,7 @@ impl RedisQuorum {
     /// - [`ErrorKind::InvalidInput`]: the options are not valid, or two of them lead to the same server.
     /// - [`ErrorKind::NoRuntime`]: there is no Tokio runtime here.
     /// - Those of [`RedisBackend::connect`](crate::RedisBackend::connect), if fewer than a majority answer, or if one
-    ///   returns an error that a retry cannot fix.
+    ///   returns an error that a retry cannot fix. A refusal by a minority is only logged.
     ///
     /// # Cancel safety
     ///
@@ -81,7 +81,7 @@ impl RedisQuorum {
     pub async fn connect(options: QuorumOptions) -> Result<Self> {
         current_runtime()?;
         let max_lease = options.max_lease;
-        let members = Member::all(options).await?.into_iter().map(Arc::new).collect();
+        let members = Member::all(options)?.into_iter().map(Arc::new).collect();
         let thread = BackgroundThread::shared()?;
         let unfinished = Unfinished::new(thread.runtime().clone());
         let mut quorum = Self { members, unfinished, max_lease, guarantees: minimum(), thread };
@@ -92,12 +92,15 @@ impl RedisQuorum {
             broadcast.answers
         };
         // A server that is not what the options say must not be noticed only when others fail.
-        let mut errors = answers.iter().flatten().filter_map(|answer| answer.as_ref().err());
-        if let Some(error) = errors.find(|error| !error.is_transient()) {
-            return Err(error.clone());
+        let has_majority = successes(&answers).count() >= quorum.majority_size();
+        for error in answers.iter().flatten().filter_map(|answer| answer.as_ref().err()) {
+            if has_majority && error.kind() == ErrorKind::Denied {
+                tracing::warn!(%error, "a server of the Redis quorum refuses this client; using the others");
+            } else if !error.is_transient() {
+                return Err(error.clone());
+            }
         }
-        // Now all of them are known that answer.
-        quorum.members.iter().try_for_each(|member| member.check_is_unique())?;
+        quorum.members.iter().for_each(|member| member.primary().connector.retry_refusals());
         let all = quorum.require_majority(answers)?.into_iter().reduce(guarantees::common);
         if let Some(all) = all {
             let Guarantees { exclusion, fencing, wakeup, .. } = &mut quorum.guarantees;

@@ -1,0 +1,137 @@
+//! What a node says about its cluster, and whether that is the cluster which has our locks.
+
+use std::{collections::HashSet, ops::RangeInclusive};
+
+use lock_core::{
+    Error, ErrorKind, Result,
+    backend::{Address, Moment, Mutex},
+};
+use redis::{Value, cmd};
+
+use super::connection::Connection;
+use crate::{endpoint::Endpoint, error, redirection::node};
+
+/// The answer to `CLUSTER SLOTS`.
+pub(crate) struct SlotMap(pub(crate) Vec<SlotRange>);
+
+pub(crate) struct SlotRange {
+    pub(crate) slots: RangeInclusive<usize>,
+    pub(crate) primary: Address,
+    /// The addresses and IDs of the primary and its replicas.
+    nodes: Vec<(Address, String)>,
+}
+
+/// The last map of the cluster that has this client's locks.
+#[derive(Default)]
+pub(crate) struct KnownCluster(Mutex<Option<SlotMap>>);
+
+impl SlotMap {
+    pub(crate) async fn read(node: &Connection) -> Result<Self> {
+        let answer = node.query(cmd("CLUSTER").arg("SLOTS"), Moment::now()).await;
+        let Value::Array(ranges) = answer.map_err(|error| node.error(&error))? else {
+            return Err(error::unexpected_answer());
+        };
+        if ranges.is_empty() {
+            // It has been removed from the cluster.
+            let text = format!("Redis at {} knows no node that serves hash slots", node.server());
+            return Err(Error::new(ErrorKind::Unavailable, text));
+        }
+        let ranges = ranges.iter().map(|range| parse_range(node.server().host(), range));
+        ranges.collect::<Option<_>>().map(Self).ok_or_else(error::unexpected_answer)
+    }
+
+    pub(crate) fn contains(&self, node: &Address) -> bool {
+        self.0.iter().flat_map(|range| &range.nodes).any(|(address, _)| address == node)
+    }
+
+    /// A cluster has no ID of its own, so it is recognised by the random IDs of its nodes. One common node is not
+    /// enough, because a node that was removed can keep its ID when it joins another cluster.
+    pub(crate) fn is_same_cluster(&self, other: &Self) -> bool {
+        self.has_half_of_its_slots_in(other) && other.has_half_of_its_slots_in(self)
+    }
+
+    fn has_half_of_its_slots_in(&self, other: &Self) -> bool {
+        let ids: HashSet<_> = other.0.iter().flat_map(|range| &range.nodes).map(|(_, id)| id).collect();
+        let count = |range: &SlotRange| range.slots.clone().count();
+        let common = self.0.iter().filter(|range| range.nodes.iter().any(|(_, id)| ids.contains(id)));
+        2 * common.map(count).sum::<usize>() >= self.0.iter().map(count).sum()
+    }
+}
+
+impl KnownCluster {
+    /// Returns `true` if the map describes the known cluster.
+    pub(crate) fn matches(&self, map: &SlotMap) -> bool {
+        self.0.lock().as_ref().is_some_and(|known| known.is_same_cluster(map))
+    }
+
+    pub(crate) fn is_set(&self) -> bool {
+        self.0.lock().is_some()
+    }
+
+    pub(crate) fn set(&self, map: SlotMap) {
+        *self.0.lock() = Some(map);
+    }
+
+    /// Returns a transient error unless the connection leads to a node of this cluster.
+    pub(crate) async fn verify(&self, node: &Connection) -> Result<()> {
+        match SlotMap::read(node).await {
+            Ok(map) if self.matches(&map) => Ok(()),
+            Ok(_) => Err(stranger(node.server())),
+            Err(error) if error.kind() == ErrorKind::Unsupported => Err(stranger(node.server())),
+            Err(error) => Err(Error::new(ErrorKind::Unavailable, error.to_string())),
+        }
+    }
+}
+
+pub(crate) fn stranger(server: &Endpoint) -> Error {
+    let text = format!(
+        "Redis at {server} does not belong to the same cluster as the other nodes; if this lasts, correct \
+         the nodes in the URL and restart the client"
+    );
+    Error::new(ErrorKind::Unavailable, text)
+}
+
+/// Parses `[first slot, last slot, primary, replicas…]`.
+fn parse_range(asked: &str, range: &Value) -> Option<SlotRange> {
+    let Value::Array(range) = range else { return None };
+    let [Value::Int(first), Value::Int(last), nodes @ ..] = &**range else { return None };
+    Some(SlotRange {
+        slots: u16::try_from(*first).ok()?.into()..=u16::try_from(*last).ok()?.into(),
+        primary: parse_node(asked, nodes.first()?)?.0,
+        nodes: nodes.iter().filter_map(|node| parse_node(asked, node)).collect(),
+    })
+}
+
+/// Parses `[host, port, ID, …]`. If a proxy leaves out the ID, the address takes its place.
+fn parse_node(asked: &str, fields: &Value) -> Option<(Address, String)> {
+    let Value::Array(fields) = fields else { return None };
+    let [host, Value::Int(port), rest @ ..] = &**fields else { return None };
+    let text = |value: &Value| redis::from_redis_value_ref::<String>(value).ok();
+    let address = node(asked, &text(host).unwrap_or_default(), u16::try_from(*port).ok()?);
+    let id = rest.first().and_then(text).unwrap_or_else(|| address.to_string());
+    Some((address, id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each word is a primary with its replicas, and each letter is a node.
+    fn map(shards: &str) -> SlotMap {
+        let range = |(slot, ids): (usize, &str)| SlotRange {
+            slots: slot..=slot,
+            primary: Address::new("h", 1),
+            nodes: ids.chars().map(|id| (Address::new("h", 1), id.into())).collect(),
+        };
+        SlotMap(shards.split(' ').enumerate().map(range).collect())
+    }
+
+    #[test]
+    fn a_cluster_is_recognised_after_failovers_but_not_by_one_recycled_node() {
+        for (other, is_same) in
+            [("A B C", true), ("x b c y", true), ("x y z", false), ("a y z", false), ("a", false)]
+        {
+            assert_eq!(map("aA bB cC").is_same_cluster(&map(other)), is_same, "{other}");
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Passwords and certificates that change while a client runs.
+
+use std::{fs, path::Path, time::Duration};
+
+use lock_conformance::{
+    Server as _,
+    servers::{Certificates, Redis, RedisCluster, RedisQuorum, SentinelGroup},
+};
+use lock_core::{
+    __private::{follow_url_file, is_worth_retrying},
+    ErrorKind,
+    backend::{Backend, Claim, Renewal, Url},
+};
+
+use crate::support::{
+    Server, ask, claim, connect, connect_patiently, failure_with, free_port, held, until_accepted,
+};
+
+const DISCONNECT: &str = "CLIENT KILL TYPE normal SKIPME yes";
+
+async fn assert_is_kept(backend: &dyn Backend, claim: &Claim) {
+    assert!(matches!(until_accepted(|| backend.renew(claim)).await, Renewal::Kept(_)));
+}
+
+async fn assert_is_refused_for_now(backend: &dyn Backend, claim: &Claim, cause: &str) {
+    let error = failure_with(cause, || backend.renew(claim)).await;
+    assert!(is_worth_retrying(&error), "{error:?}");
+}
+
+fn set_password(servers: &[Redis], password: &str) {
+    for server in servers {
+        let rule = format!(">{password}");
+        server.command(&["ACL", "SETUSER", "locks", "on", "resetpass", &rule, "~*", "&*", "+@all"]).unwrap();
+        server.command(&["CLIENT", "KILL", "USER", "locks"]).unwrap();
+    }
+}
+
+async fn rotate_password(url: &str, servers: &[Redis]) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let url = format!("{}?password_file={}", url.replace("://", "://locks@"), file.path().display());
+    fs::write(&file, "old").unwrap();
+    set_password(servers, "old");
+    let (backend, ours) = (connect_patiently(&url).await, claim("a"));
+    held(&backend, &ours).await;
+
+    set_password(servers, "new");
+    assert_is_refused_for_now(&*backend, &ours, "WRONGPASS").await;
+    let at_startup = connect(&format!("{url}&connect_timeout=30")).await.map(drop).unwrap_err();
+    assert!(at_startup.kind() == ErrorKind::Denied && !is_worth_retrying(&at_startup), "{at_startup:?}");
+    fs::write(&file, "new").unwrap();
+    assert_is_kept(&*backend, &ours).await;
+
+    drop(file);
+    set_password(servers, "new");
+    assert_is_kept(&*backend, &ours).await;
+}
+
+#[tokio::test]
+async fn a_refusal_is_not_final_with_sentinels() {
+    let group = SentinelGroup::start(&[], 1, Duration::from_secs(60)).unwrap();
+    rotate_password(&group.url(None), group.servers()).await;
+}
+
+#[tokio::test]
+async fn a_refusal_is_not_final_in_a_cluster() {
+    let cluster = RedisCluster::start(&[]).unwrap();
+    rotate_password(&cluster.url(None), cluster.nodes()).await;
+    set_password(&cluster.nodes()[..1], "other");
+    held(&connect_patiently(&cluster.url(None).replace("://", "://locks:new@")).await, &claim("d")).await;
+}
+
+#[tokio::test]
+async fn a_refusal_is_not_final_in_a_quorum() {
+    let quorum = RedisQuorum::start(3, Redis::DURABLE).unwrap();
+    rotate_password(&quorum.url(None), quorum.servers()).await;
+    set_password(&quorum.servers()[..1], "other");
+    held(&connect_patiently(&quorum.url(None).replace("://", "://locks:new@")).await, &claim("d")).await;
+}
+
+#[tokio::test]
+async fn a_server_can_gain_and_lose_its_password() {
+    for (protocol, login) in [(3, ":s3cr3t@"), (2, ":s3cr3t@"), (3, "s3cr3t@")] {
+        let (server, file) = (Server::start(&[]), tempfile::NamedTempFile::new().unwrap());
+        let url = |login| {
+            format!("redis://{login}127.0.0.1:{}?protocol={protocol}&connect_timeout=30", server.port)
+        };
+        fs::write(&file, url("")).unwrap();
+        let read = |path: &Path| Url::parse(&fs::read_to_string(path).unwrap());
+        let followed = follow_url_file(read(file.path()).unwrap(), file.path(), read);
+        let (backend, ours) = ((lock_redis::DRIVER.connect)(followed).await.unwrap(), claim("a"));
+        held(&backend, &ours).await;
+
+        let mut admin = server.admin();
+        ask::<()>(&mut admin, "CONFIG SET requirepass s3cr3t");
+        ask::<()>(&mut admin, DISCONNECT);
+        assert_is_refused_for_now(&*backend, &ours, "requires a password").await;
+        fs::write(&file, url(login)).unwrap();
+        assert_is_kept(&*backend, &ours).await;
+
+        ask::<()>(&mut admin, "ACL SETUSER default nopass");
+        ask::<()>(&mut admin, DISCONNECT);
+        assert_is_kept(&*backend, &ours).await;
+    }
+}
+
+#[tokio::test]
+async fn renewed_certificate_files_are_used_without_a_restart() {
+    let [files, renewed] = [(); 2].map(|()| Certificates::with_authority_p256().unwrap());
+    let (server, port) = (Server::start(&[]), free_port());
+    let serve_with = |files: &Certificates| {
+        let [ca, cert, key] = ["ca.pem", "server.pem", "server.key"].map(|name| files.file(name));
+        server.ask::<()>(&format!(
+            "CONFIG SET tls-ca-cert-file {ca} tls-cert-file {cert} tls-key-file {key} tls-port {port}"
+        ));
+        server.ask::<()>(DISCONNECT);
+    };
+    let renew = |name| fs::copy(renewed.file(name), files.file(name)).unwrap();
+    serve_with(&files);
+    let [ca, cert, key] = ["ca.pem", "client.pem", "client.key"].map(|name| files.file(name));
+    let backend =
+        connect_patiently(&format!("rediss://127.0.0.1:{port}?ca={ca}&cert={cert}&key={key}")).await;
+    let ours = claim("a");
+    held(&backend, &ours).await;
+
+    serve_with(&renewed);
+    assert_is_refused_for_now(&*backend, &ours, "certificate").await;
+    renew("ca.pem");
+    assert_is_refused_for_now(&*backend, &ours, "client certificate").await;
+    renew("client.pem");
+    renew("client.key");
+    assert_is_kept(&*backend, &ours).await;
+
+    fs::write(cert, "-----BEGIN CERT").unwrap();
+    server.ask::<()>(DISCONNECT);
+    assert_is_kept(&*backend, &ours).await;
+}
