@@ -106,7 +106,9 @@ impl Primary {
             entry.map_or("", |entry| entry.channel_id),
             &entry.map(|entry| milliseconds(entry.lifetime).to_string()).unwrap_or_default(),
         ];
-        let (sent, answer) = self.scripts.acquire.run(route, &keys.all(), &args).await;
+        // Even an empty argument costs the server time.
+        let args = if entry.is_some() { &args[..] } else { &args[..3] };
+        let (sent, answer) = self.scripts.acquire.run(route, &keys.all(), args).await;
         match answer.map_err(|error| route.error(&error))? {
             Value::Int(token @ 0..) => {
                 let grant = self.grant(claim, token.unsigned_abs(), sent);
@@ -148,7 +150,7 @@ impl Primary {
 
     async fn release_alone(&self, claim: &Claim) -> Result<Release> {
         let keys = self.connector.prefix().keys(&claim.name);
-        let args = [&*owner_tag(claim.owner), &label_tag(claim), self.connector.channel_id()];
+        let args = [&*owner_tag(claim.owner), &[self.connector.channel_id(), &label_tag(claim)].concat()];
         let route = self.route_or_unresponsive().await?;
         let (_, found) = find_claim(&route, &self.scripts.release, &keys.all(), &args).await?;
         Ok(if found == 0 { Release::Absent } else { Release::Removed })

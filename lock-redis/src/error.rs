@@ -32,6 +32,8 @@ const FIXED_TEXTS: &[&str] = &[
 /// What stands before the arguments when a server repeats a command that it does not know.
 const ARGUMENTS: &str = ", with args beginning with";
 
+const MISMATCH: &str = "a reply that does not belong to the request";
+
 /// An error that the server returned, or that the connection to it failed.
 ///
 /// The text contains the server's own text. The driver's error is not kept as the cause, because it would
@@ -59,6 +61,9 @@ pub(crate) fn from_redis(server: &Endpoint, error: &RedisError) -> Error {
         _ if is_unknown_command(error) => format!(
             "Redis at {server} does not support a command that polylock needs; if this is a proxy, connect to Redis \
              directly: {text}"
+        ),
+        _ if error.detail() == Some(MISMATCH) => format!(
+            "Redis at {server} sent {MISMATCH}; bypass any proxy, and on Kvrocks add protocol=resp2 to the URL"
         ),
         _ if error.is_io_error() => format!(
             "the connection to Redis at {server} failed: {text}; if this keeps happening, read the server's log, and \
@@ -99,6 +104,11 @@ pub(crate) fn while_connecting(server: &Endpoint, error: &RedisError, password: 
         return shown;
     }
     Error::new(shown.kind(), format!("Redis at {server} refused the login with {}", code(error)))
+}
+
+/// A reply to another request. Like the error of a lost connection it has no code, because the outcome is unknown.
+pub(crate) fn mismatch() -> RedisError {
+    (redis::ErrorKind::Client, "protocol error", MISMATCH.to_owned()).into()
 }
 
 /// An answer that none of the scripts returns.

@@ -5,7 +5,7 @@ use lock_core::{
     Error, Name, Result,
     backend::{Finding, Moment, Owner, ServerInfo},
 };
-use redis::{Cmd, RedisError, cmd};
+use redis::{Cmd, RedisError, Value, cmd};
 
 use crate::{
     connections::{
@@ -80,6 +80,8 @@ pub(crate) async fn read(connection: &Connection, connector: &Connector) -> Resu
     info.findings.extend(risky_settings(connection, connector, &settings).await?);
     info.findings.extend(failover_risks::read(connection, connector, &settings).await?);
     info.findings.extend(scripts_without_clock(connection).await?);
+    // This comes last, because it can leave a surplus reply on the connection.
+    info.findings.extend(messages_as_replies(connection, connector).await?);
     Ok(info)
 }
 
@@ -184,6 +186,27 @@ async fn missing_permissions(connection: &Connection, connector: &Connector) -> 
         )
     }));
     Ok(findings)
+}
+
+/// Kvrocks sends a published message as a plain array, which the driver takes for the reply to the next request.
+async fn messages_as_replies(connection: &Connection, connector: &Connector) -> Result<Option<Finding>> {
+    let channel = connector.prefix().channel(&Owner::random()?.to_hex());
+    if !connection.uses_resp3()
+        || !connection.subscribe_to(&channel).await.map_err(|lost| connection.error(&lost))?
+    {
+        return Ok(None);
+    }
+    // The second request gets the message if the server sends that after its reply to the first.
+    let mut publish = cmd("PUBLISH");
+    publish.arg(&channel).arg("");
+    let (first, second) =
+        join(settings::query(connection, &publish), settings::query(connection, &publish)).await;
+    let problem = format!(
+        "Redis at {} sends notifications as if they were replies, so hand-overs are late and make other requests fail",
+        connection.server()
+    );
+    let is_mixed_up = [first?, second?].iter().any(|reply| matches!(reply, Some(Value::Array(_))));
+    Ok(is_mixed_up.then(|| Finding::error(problem, "add protocol=resp2 to the URL of every client")))
 }
 
 /// Some services have `TIME`, but not in scripts.
@@ -306,7 +329,7 @@ async fn risky_settings(
         (
             !connection.uses_resp3(),
             "is used with RESP2, so waiting processes poll",
-            "use Redis 6.2 or later, and no `protocol` in the URL",
+            "use Redis 6.2 or later, and no `protocol` in the URL. On Kvrocks, keep protocol=resp2",
         ),
     ];
     let risks = risks.into_iter().filter(|(applies, ..)| *applies);

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use self::replicas::Replicas;
 use super::{
     notifications::{Subscription, Subscriptions},
+    request_ids::{self, RequestIds},
     responsiveness::{Responsiveness, UNRESPONSIVE_AFTER},
     server_process::ServerProcess,
 };
@@ -39,6 +40,7 @@ pub(crate) struct Connection {
     record_channels: Mutex<RecordChannels>,
     /// The hashes of the scripts whose text was sent on this connection.
     scripts: backend::Mutex<Vec<Arc<str>>>,
+    request_ids: RequestIds,
     /// `None` if grants count without replicas.
     replicas: Option<Replicas>,
     /// `None` if the server is not in a quorum.
@@ -90,6 +92,7 @@ impl Connection {
             is_subscribed: OnceCell::new(),
             record_channels: Mutex::default(),
             scripts: backend::Mutex::default(),
+            request_ids: RequestIds::new(),
             replicas: None,
             process: None,
             responsiveness,
@@ -185,6 +188,22 @@ impl Connection {
         answers.map_err(|error| error::during(commands.cmd_iter().last().map_or("", name), error))
     }
 
+    pub(crate) fn next_request_id(&self) -> u32 {
+        self.request_ids.next()
+    }
+
+    /// Returns the answer of a script if it belongs to the request `id`. Otherwise, closes the connection.
+    pub(crate) fn answer_to(&self, id: u32, reply: Value) -> RedisResult<Value> {
+        request_ids::answer_to(id, reply).ok_or_else(|| {
+            let mismatch = error::mismatch();
+            if self.is_open() {
+                self.start_closing();
+                tracing::warn!(error = %self.error(&mismatch), "closed a Redis connection");
+            }
+            mismatch
+        })
+    }
+
     /// Returns `true` the first time that it is called with the hash of a script.
     pub(crate) fn is_first_use(&self, hash: &Arc<str>) -> bool {
         let mut scripts = self.scripts.lock();
@@ -272,7 +291,7 @@ impl Connection {
     }
 
     /// Returns `false` if the server refuses. An error means that the connection is lost.
-    async fn subscribe_to(&self, channel: &str) -> RedisResult<bool> {
+    pub(crate) async fn subscribe_to(&self, channel: &str) -> RedisResult<bool> {
         match self.track(Moment::now(), self.client.clone().subscribe(channel)).await {
             Ok(()) => Ok(true),
             Err(lost) if lost.is_io_error() => Err(lost),

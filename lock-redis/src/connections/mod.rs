@@ -6,6 +6,7 @@ pub(crate) mod connector;
 mod dialer;
 mod handshake;
 mod notifications;
+pub(crate) mod request_ids;
 mod responsiveness;
 pub(crate) mod route;
 mod sentinels;

@@ -9,7 +9,7 @@ if redis.call('EXISTS', KEYS[1], KEYS[3]) == 0 and not string.find(ARGV[3], ' ',
   local token = next_token(KEYS[2], microseconds(redis.call('TIME')))
   if token and redis.call('SET', KEYS[1], ARGV[1] .. token .. ARGV[3], 'NX', 'PX', ARGV[2]) then
     save_token(KEYS[2], token)
-    return tonumber(token)
+    return token
   end
 end
 

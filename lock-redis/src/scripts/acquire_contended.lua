@@ -26,7 +26,7 @@ if not value or is_shared(value) then
     -- The first write if nobody waits. So a server whose memory is full grants no new lock.
     value = grant_part(value, ARGV[1], token, ARGV[3], ARGV[2], now)
     if redis.call('EXISTS', KEYS[3]) == 1 then
-      leave_queue(ARGV[1], ARGV[4], ARGV[3])
+      leave_queue(ARGV[1], ARGV[4] or '', ARGV[3])
       -- There may be room for those behind this claim, too.
       if is_shared(value) then hand_over(ARGV[1], value, time) end
     end
@@ -48,7 +48,7 @@ else
   -- Before the first write, so that nobody queues for a key that is not a lock.
   if remaining < 0 or not owner or #owner ~= 32 then return foreign(KEYS[1], 'a lock') end
 end
-if ARGV[5] == '' then return {tonumber(token), remaining} end
+if not ARGV[5] then return {tonumber(token), remaining} end
 
 -- One more, because `now` is rounded down: the entry must be kept for at least as long as requested.
 local keep_for = ARGV[5] + 1

@@ -29,4 +29,4 @@ local digits = string.format('%.0f', token)
 assert(redis.call('SET', KEYS[1], ARGV[1] .. digits .. ARGV[3], value and 'XX' or 'NX', 'PX', ARGV[2]))
 -- The counter expires after 30 days, when the clocks of the clients alone make larger tokens.
 redis.call('SET', KEYS[2], digits, 'PX', 2592000000)
-return token
+return digits

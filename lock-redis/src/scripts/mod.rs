@@ -3,7 +3,11 @@ use std::sync::Arc;
 use lock_core::{Result, backend::Moment};
 use redis::{Cmd, FromRedisValue, RedisResult, Script, ToRedisArgs, Value};
 
-use crate::{connections::route::Route, error, keys::Keys};
+use crate::{
+    connections::{request_ids, route::Route},
+    error,
+    keys::Keys,
+};
 
 /// One script for each request, so that the server decides each in one step.
 ///
@@ -30,7 +34,7 @@ pub(crate) const NO_ARGUMENTS: [&str; 0] = [];
 
 /// The text of a script, and the hash under which servers remember it.
 pub(crate) struct LuaScript {
-    text: &'static str,
+    text: String,
     /// `None` if the text is sent each time.
     hash: Option<Arc<str>>,
 }
@@ -79,13 +83,14 @@ impl Scripts {
 }
 
 impl LuaScript {
-    pub(crate) fn new(text: &'static str) -> Self {
-        Self { text, hash: Some(Script::new(text).get_hash().into()) }
+    pub(crate) fn new(text: &str) -> Self {
+        let text = request_ids::wrap(text);
+        Self { hash: Some(Script::new(&text).get_hash().into()), text }
     }
 
     /// A script that never needs a second round trip, because it is always sent as text.
-    pub(crate) fn as_text(text: &'static str) -> Self {
-        Self { text, hash: None }
+    pub(crate) fn as_text(text: &str) -> Self {
+        Self { text: request_ids::wrap(text), hash: None }
     }
 
     /// Runs the script. Returns a time before the successful request was sent, and the answer.
@@ -119,15 +124,17 @@ impl LuaScript {
         keys: &[&str],
         args: &[impl ToRedisArgs + Sync],
     ) -> (Moment, RedisResult<Value>) {
+        let id = route.next_request_id();
+        let identified = |answer: RedisResult<Value>| route.answer_to(id, answer?);
         if let Some(hash) = self.hash.as_ref().filter(|hash| !route.is_first_use(hash)) {
             let sent = Moment::now();
-            let answer = route.query(&call("EVALSHA", hash, keys, args), sent).await;
+            let answer = route.query(call("EVALSHA", hash, keys, args).arg(id), sent).await;
             if !answer.as_ref().is_err_and(|error| error::code(error) == "NOSCRIPT") {
-                return (sent, answer);
+                return (sent, identified(answer));
             }
         }
         let sent = Moment::now();
-        (sent, route.query(&call("EVAL", self.text, keys, args), sent).await)
+        (sent, identified(route.query(call("EVAL", &self.text, keys, args).arg(id), sent).await))
     }
 
     /// Like [`run`](Self::run), and converts the answer.
@@ -145,7 +152,7 @@ impl LuaScript {
 
 fn call(command: &str, script: &str, keys: &[&str], args: &[impl ToRedisArgs]) -> Cmd {
     // Enough for a usual request, which would otherwise be moved in memory at almost every argument.
-    let words = 3 + keys.len() + args.len();
+    let words = 4 + keys.len() + args.len();
     let mut cmd = Cmd::with_capacity(words, 48 * words);
     cmd.arg(command).arg(script).arg(keys.len()).arg(keys).arg(args);
     cmd

@@ -1,4 +1,4 @@
-local was_queued = leave_queue(ARGV[1], ARGV[3], ARGV[2])
+local was_queued = leave_queue(ARGV[1], string.match(ARGV[2], '^(%x*)(.*)$'))
 -- The next holder overwrites the key. While its hash slot moves, a script cannot write a key that it has deleted.
 local function pass_on()
   if not hand_over(ARGV[1], nil, redis.call('TIME')) and held then redis.call('DEL', KEYS[1]) end
@@ -20,4 +20,4 @@ elseif is_shared(value) then
   -- The claim may have kept others from their shares, even if it was only waiting.
   hand_over(ARGV[1], value, redis.call('TIME'))
 end
-return (held or was_queued) and 1 or 0
+return (held or was_queued) and '1' or '0'

@@ -6,4 +6,4 @@ redis.call('DEL', KEYS[1])
 -- If this user may not publish, those who wait find out when they ask again. The message has the form of a
 -- handover, with the channel in place of the claim.
 if ARGV[2] ~= '' then redis.pcall('PUBLISH', ARGV[2], '0:0:' .. ARGV[2]) end
-return 1
+return '1'

@@ -1,7 +1,8 @@
 -- The answer of TIME in decimal digits, and as a number.
 local function microseconds(time)
-  local digits = string.format('%s%06d', time[1], time[2])
-  return digits, tonumber(digits)
+  -- Formatting is slow, and nine times out of ten there is nothing to pad.
+  local digits = #time[2] == 6 and time[1] .. time[2] or string.format('%s%06d', time[1], time[2])
+  return digits, digits + 0
 end
 
 -- Returns the next fencing token, in decimal digits: the larger of the last token plus one and the clock in

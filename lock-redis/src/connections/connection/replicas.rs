@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use super::Connection;
-use crate::{error, keys::owner_tag};
+use crate::{connections::request_ids, error, keys::owner_tag};
 
 /// How long the server waits for its replicas. This is shorter than the default timeout of a request, so that
 /// the error says what is missing.
@@ -36,6 +36,7 @@ pub(crate) struct Replicas {
 }
 
 struct Request {
+    id: u32,
     owner: Owner,
     lock: String,
     asking: bool,
@@ -64,8 +65,9 @@ impl Replicas {
     /// [`Route`](crate::connections::route::Route).
     pub(crate) async fn confirm(&self, owner: Owner, lock: &str, asking: bool) -> Result<()> {
         let (answer, answered) = oneshot::channel();
+        let id = self.connection.next_request_id();
         // If the task has ended, the answer is dropped with the request.
-        let _ = self.requests.send(Request { owner, lock: lock.into(), asking, answer });
+        let _ = self.requests.send(Request { id, owner, lock: lock.into(), asking, answer });
         answered.await.unwrap_or_else(|_| {
             Err(Error::new(
                 ErrorKind::Unavailable,
@@ -97,12 +99,12 @@ async fn confirm_all(
 
 /// Writes something for each request, and waits until enough replicas have it.
 async fn wait(connection: &Connection, wanted: u16, batch: &[Request]) -> Result<Vec<Result<()>>> {
-    let mut commands = pipe();
-    for Request { owner, lock, asking, .. } in batch {
+    let (mut commands, script) = (pipe(), request_ids::wrap(CONFIRM));
+    for Request { id, owner, lock, asking, .. } in batch {
         if *asking {
             commands.cmd("ASKING").ignore();
         }
-        commands.cmd("EVAL").arg(CONFIRM).arg(1).arg(lock).arg(owner_tag(*owner));
+        commands.cmd("EVAL").arg(&script).arg(1).arg(lock).arg(owner_tag(*owner)).arg(id);
     }
     commands.cmd("WAIT").arg(wanted).arg(WAIT_TIMEOUT.as_millis() as u64);
     commands.ignore_errors();
@@ -126,12 +128,17 @@ async fn wait(connection: &Connection, wanted: u16, batch: &[Request]) -> Result
         );
         return Err(Error::new(ErrorKind::Unavailable, text));
     }
-    Ok(answers.into_iter().map(|answer| is_held(connection, answer)).collect())
+    Ok(answers
+        .into_iter()
+        .zip(batch)
+        .map(|(answer, request)| is_held(connection, request.id, answer))
+        .collect())
 }
 
 /// The second connection may lead to another server, and the claim may have lost the lock. Then nothing was
 /// written.
-fn is_held(connection: &Connection, answer: RedisResult<Value>) -> Result<()> {
+fn is_held(connection: &Connection, id: u32, answer: RedisResult<Value>) -> Result<()> {
+    let answer = answer.and_then(|reply| connection.answer_to(id, reply));
     if answer.map_err(|error| connection.error(&error))? == Value::Int(1) {
         return Ok(());
     }
