@@ -16,6 +16,9 @@ use crate::connections::{
 /// How long a key may still exist after it has expired: the server's clock counts whole milliseconds.
 const EXPIRY_LAG: Duration = Duration::from_millis(10);
 
+/// How long token counters must stay for tokens to survive a usual step of the clock, such as a wrong time zone.
+const CLOCK_STEP: Duration = Duration::from_secs(24 * 60 * 60);
+
 /// Settings that are not known count as not set.
 pub(crate) const REMEDIES: &[(Promise, &str)] = &[
     (
@@ -31,6 +34,10 @@ pub(crate) const REMEDIES: &[(Promise, &str)] = &[
         Promise::Exclusion(Fault::Eviction),
         "set `maxmemory-policy noeviction`, and allow the user `+config|get`; a full server then refuses new data from \
          all its clients",
+    ),
+    (
+        Promise::Fencing(Fault::ServerClockStep),
+        "set `keep_unused` to a day or more in the URL of every client",
     ),
     (
         Promise::Push,
@@ -92,6 +99,10 @@ pub(crate) async fn read(connection: &Connection, connector: &Connector) -> Resu
     }
     if settings.evicts_nothing() {
         guarantees.exclusion = guarantees.exclusion.with(Fault::Eviction);
+    }
+    if connector.options().counter_lifetime() < CLOCK_STEP {
+        let others = guarantees.fencing.iter().filter(|fault| *fault != Fault::ServerClockStep);
+        guarantees.fencing = others.fold(Faults::NONE, Faults::with);
     }
     if can_notify? {
         (guarantees.wakeup, guarantees.record_wakeup) = (Wakeup::Push, Wakeup::Push);

@@ -7,7 +7,7 @@ use std::{
 
 use lock_core::{
     FencingToken, Name, Result,
-    backend::{Moment, Owner, Shares},
+    backend::{Moment, Owner, Shares, locks_examined},
     state::{ClaimStatus, LockStatus},
 };
 use redis::cmd;
@@ -48,6 +48,7 @@ pub(crate) async fn names(connection: &Connection, prefix: &Prefix, start: &str)
     loop {
         let (next, keys) = scan(connection, &pattern, &cursor).await?;
         names.extend(keys.iter().filter_map(|key| prefix.taken_lock(std::str::from_utf8(key).ok()?)));
+        locks_examined(keys.len());
         if next == "0" {
             return Ok(names);
         }

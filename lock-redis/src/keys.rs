@@ -12,7 +12,7 @@ pub(crate) struct Prefix(String);
 pub(crate) struct Keys {
     /// The lock: `owner:token:label`, with the lease as its expiry.
     pub(crate) lock: String,
-    /// The last fencing token. It expires 30 days after the last grant.
+    /// The last fencing token. It expires when the clock has passed it by the option `keep_unused`.
     pub(crate) fence: String,
     /// The waiting claims: a sorted set, described in `scripts/queue.lua`. It expires with the last of them.
     pub(crate) queue: String,
@@ -80,8 +80,14 @@ impl Prefix {
 
     /// The name of the lock that is held or waited for if this key exists.
     pub(crate) fn taken_lock(&self, key: &str) -> Option<Name> {
-        let (name, suffix) = self.split(key)?;
-        matches!(suffix, "" | ":queue").then_some(name)
+        // Most keys are counters, whose names need not be decoded.
+        key.split_once('}').filter(|(_, suffix)| matches!(*suffix, "" | ":queue"))?;
+        Some(self.split(key)?.0)
+    }
+
+    /// Returns `true` if this is the key of a token counter.
+    pub(crate) fn is_counter(&self, key: &str) -> bool {
+        self.split(key).is_some_and(|(_, suffix)| suffix == ":fence")
     }
 
     /// The inverse of [`Keys::record`]: returns the name of the lock and the key of the record.

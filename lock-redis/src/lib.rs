@@ -20,6 +20,7 @@ mod scratch;
 mod scripts;
 mod server_info;
 mod topologies;
+mod unused_names;
 
 use lock_core::backend::{Driver, Url, connecting};
 

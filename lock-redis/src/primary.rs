@@ -33,7 +33,8 @@ impl Primary {
     /// Must be called in a runtime. Connects when the first request needs it.
     pub(crate) fn new(connector: Arc<Connector>) -> Result<Self> {
         let connections = Connections::open(|| Ok(ConnectionManager::new(Arc::clone(&connector))))?;
-        let (connections, scripts) = (Arc::new(connections), Arc::new(Scripts::new()));
+        let scripts = Scripts::new(connector.options().counter_lifetime());
+        let (connections, scripts) = (Arc::new(connections), Arc::new(scripts));
         let batcher = Arc::new(Batcher::new(&connections, connector.prefix(), &scripts)?);
         Ok(Self { connector, connections, scripts, batcher, asking: false })
     }

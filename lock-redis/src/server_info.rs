@@ -13,13 +13,13 @@ use crate::{
         connector::Connector,
         settings::{self, Settings},
     },
-    error, failover_risks,
+    error, failover_risks, unused_names,
 };
 
 /// The major and the minor number of the oldest supported version.
 const OLDEST_VERSION: (u32, u32) = (6, 2);
 
-/// To read more keys than this can take longer than a request may.
+/// To read more keys than this takes seconds.
 const MANY_KEYS: u64 = 2_000_000;
 
 /// Commands that change nothing on a key that does not exist, and what fails without each. `ACL DRYRUN` would need Redis 7
@@ -79,6 +79,9 @@ pub(crate) async fn read(connection: &Connection, connector: &Connector) -> Resu
     info.findings = missing_permissions(connection, connector).await?;
     info.findings.extend(risky_settings(connection, connector, &settings).await?);
     info.findings.extend(failover_risks::read(connection, connector, &settings).await?);
+    if let Some(keys) = keys_in_database(connector, &settings) {
+        info.findings.extend(unused_names::finding(connection, connector, &settings, keys).await?);
+    }
     info.findings.extend(scripts_without_clock(connection).await?);
     // This comes last, because it can leave a surplus reply on the connection.
     info.findings.extend(messages_as_replies(connection, connector).await?);
@@ -272,7 +275,7 @@ async fn risky_settings(
     let forgets_in_quorum = connection.process().is_some_and(|process| !process.keeps_data);
     let version = settings.info("redis_version").or_else(|| settings.hello().field("version"));
     let memory = settings.number("used_memory").zip(settings.number("maxmemory").filter(|most| *most > 0));
-    let keys = settings.info(&format!("db{}", options.database)).and_then(count_of_keys);
+    let keys = keys_in_database(connector, settings);
     let risks = [
         (
             version.is_some_and(is_too_old),
@@ -286,7 +289,7 @@ async fn risky_settings(
         ),
         (
             keys.is_some_and(|keys| keys > MANY_KEYS),
-            "has millions of keys in this database, so listing locks may time out",
+            "has millions of keys in this database, so listing locks is slow",
             "give the locks a database or a server of their own: stop all clients, run `polylock copy`, and start them \
              with the new URL. Clients of different databases do not exclude each other",
         ),
@@ -341,6 +344,10 @@ async fn risky_settings(
 fn is_too_old(version: &str) -> bool {
     let mut numbers = version.split('.').map_while(|number| number.parse().ok());
     numbers.next().zip(numbers.next()).is_some_and(|version| version < OLDEST_VERSION)
+}
+
+fn keys_in_database(connector: &Connector, settings: &Settings) -> Option<u64> {
+    settings.info(&format!("db{}", connector.options().database)).and_then(count_of_keys)
 }
 
 /// Parses what `INFO` says about a database.

@@ -16,6 +16,7 @@ use self::servers::Servers;
 use crate::{endpoint::Endpoint, keys::Prefix};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const KEEP_UNUSED: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// The address of a server, of its sentinels, or of a cluster, and how to connect to it.
 ///
@@ -40,6 +41,7 @@ pub struct RedisOptions {
     /// How many replicas must have a grant.
     pub(crate) replicas: u16,
     pub(crate) batches: bool,
+    pub(crate) keep_unused: Option<Duration>,
     /// Whether this is one of the servers of a quorum.
     pub(crate) in_quorum: bool,
 }
@@ -65,6 +67,7 @@ impl RedisOptions {
         "cert",
         "connect_timeout",
         "db",
+        "keep_unused",
         "key",
         "password_file",
         "prefix",
@@ -114,6 +117,7 @@ impl RedisOptions {
             protocol: Protocol::default(),
             replicas: 0,
             batches: true,
+            keep_unused: None,
             in_quorum: false,
         }
     }
@@ -239,6 +243,21 @@ impl RedisOptions {
         self
     }
 
+    /// Sets how long the server keeps the last fencing token of a lock. URL: `keep_unused`. Default: 30 days.
+    ///
+    /// The time is at least a second. If the server's clock is set back by more, tokens can decrease for all clients of
+    /// these locks. A quorum refuses this option. See [Unused names](crate#unused-names).
+    #[must_use]
+    pub fn keep_unused(mut self, time: Duration) -> Self {
+        self.keep_unused = Some(time);
+        self
+    }
+
+    /// How long a token counter stays after the server's clock has passed it.
+    pub(crate) fn counter_lifetime(&self) -> Duration {
+        self.keep_unused.unwrap_or(KEEP_UNUSED).max(Duration::from_secs(1))
+    }
+
     /// The login, for the benchmark's own connections.
     #[doc(hidden)]
     #[must_use]
@@ -282,6 +301,7 @@ impl fmt::Debug for RedisOptions {
             .field("protocol", &self.protocol)
             .field("replicas", &self.replicas)
             .field("batches", &self.batches)
+            .field("keep_unused", &self.keep_unused)
             .finish_non_exhaustive()
     }
 }

@@ -54,6 +54,7 @@ impl RedisOptions {
             Some("off") => options = options.without_batches(),
             Some(_) => return Err(url.invalid("`batches` must be `on` or `off`")),
         }
+        options.keep_unused = url.take_duration("keep_unused")?;
         url.deny_unknown_options(Self::URL_KEYS)?;
         options.check()?;
         Ok(options)
@@ -153,6 +154,7 @@ mod tests {
             "redis://me:s3cr3t@h?connect_timeout=s3cr3t",
             "redis://me:s3cr3t@h?replicas=s3cr3t",
             "redis://me:s3cr3t@h?batches=s3cr3t",
+            "redis://me:s3cr3t@h?keep_unused=s3cr3t",
             "redis://me:s3cr3t@h?sentinel=1",
             "redis://me:s3cr3t@h?sentinel_user=s3cr3t",
             "redis-cluster://me:s3cr3t@",

@@ -13,9 +13,9 @@ for i = 1, count do
   tokens[i] = 0
   -- If the batch has several claims for one lock, NX lets only the first succeed.
   if token and redis.call('SET', lock, ARGV[2 + i] .. token .. ARGV[2], 'NX', 'PX', ARGV[1]) then
-    save_token(counter, token)
     -- Most tokens are the clock, and parsing a number is slow.
     tokens[i] = token == clock and now or tonumber(token)
+    save_token(counter, token, tokens[i] - now)
   end
 end
 return tokens

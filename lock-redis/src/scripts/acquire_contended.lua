@@ -38,7 +38,8 @@ local token, remaining
 if is_shared(value) then
   local _, free, first_deadline = without_expired(value, now)
   -- The last token, even if its holder is gone: a message about an earlier grant may still arrive, and must not count.
-  token, remaining = redis.call('GET', KEYS[2]) or 0, first_deadline - now
+  -- If the counter has expired, all earlier tokens are behind the clock.
+  token, remaining = redis.call('GET', KEYS[2]) or now * 1000 - 1, first_deadline - now
   -- Only a waiting claim is in the way. Nobody is notified if its process dies, so this claim asks again soon.
   if wanted_shares(ARGV[3]) <= free then remaining = math.min(remaining, 1000) end
 else

@@ -1,9 +1,10 @@
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use lock_core::{Result, backend::Moment};
 use redis::{Cmd, FromRedisValue, RedisResult, Script, ToRedisArgs, Value};
 
 use crate::{
+    arguments::milliseconds,
     connections::{request_ids, route::Route},
     error,
     keys::Keys,
@@ -40,16 +41,19 @@ pub(crate) struct LuaScript {
 }
 
 impl Scripts {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(keep_unused: Duration) -> Self {
+        // As a part of the text, the setting costs a request nothing.
+        let keep_unused = format!("'{}'", milliseconds(keep_unused));
+        let with_tokens = |text: &str| LuaScript::new(&text.replace("KEEP_UNUSED", &keep_unused));
         Self {
-            acquire: LuaScript::new(concat!(
+            acquire: with_tokens(concat!(
                 include_str!("token.lua"),
                 include_str!("acquire.lua"),
                 include_str!("shares.lua"),
                 include_str!("queue.lua"),
                 include_str!("acquire_contended.lua")
             )),
-            acquire_batch: LuaScript::new(concat!(
+            acquire_batch: with_tokens(concat!(
                 include_str!("token.lua"),
                 include_str!("prefetch.lua"),
                 include_str!("acquire_batch.lua")
@@ -59,7 +63,7 @@ impl Scripts {
                 include_str!("shares.lua"),
                 include_str!("renew_shared.lua")
             )),
-            release: LuaScript::new(concat!(
+            release: with_tokens(concat!(
                 include_str!("release.lua"),
                 include_str!("token.lua"),
                 include_str!("shares.lua"),
@@ -75,7 +79,7 @@ impl Scripts {
                 include_str!("record.lua"),
                 include_str!("write_record.lua")
             )),
-            raise_token: LuaScript::new(concat!(include_str!("token.lua"), include_str!("raise_token.lua"))),
+            raise_token: with_tokens(concat!(include_str!("token.lua"), include_str!("raise_token.lua"))),
             status: LuaScript::new(include_str!("status.lua")),
             evict: LuaScript::new(concat!(include_str!("shares.lua"), include_str!("evict.lua"))),
         }

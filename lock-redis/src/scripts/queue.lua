@@ -39,7 +39,7 @@ local function grant_part(value, owner, token, label, lease, now)
   else
     redis.call('SET', KEYS[1], value, 'PX', lease)
   end
-  save_token(KEYS[2], token)
+  save_token(KEYS[2], token, token - now * 1000)
   return value
 end
 

@@ -15,9 +15,10 @@ local function next_token(counter, clock, now, value)
   return string.format('%.0f', last + 1)
 end
 
--- Stores the token of a grant. The counter expires after 30 days, when the clock alone makes larger tokens. The expiry
--- is a string, because the server formats a Lua number slowly.
-local function save_token(counter, token)
-  redis.call('SET', counter, token, 'PX', '2592000000')
+-- Stores a token that is `ahead` of the clock by this many microseconds. The counter expires when the clock has passed
+-- the token by KEEP_UNUSED milliseconds. The client fills that in as a string, because the server formats numbers slowly.
+local function save_token(counter, token, ahead)
+  local expiry = ahead < 1000 and KEEP_UNUSED or string.format('%.0f', KEEP_UNUSED + math.ceil(ahead / 1000))
+  redis.call('SET', counter, token, 'PX', expiry)
 end
 

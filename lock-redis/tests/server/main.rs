@@ -20,6 +20,7 @@ mod server_info;
 mod shifting_proxy;
 mod state;
 mod support;
+mod unused_names;
 mod urls;
 
 mod full {

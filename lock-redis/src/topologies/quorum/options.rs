@@ -30,7 +30,8 @@ impl QuorumOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if their number is even or less than three.
+    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if their number is even or less than three,
+    /// or if one has the option `replicas` or `keep_unused`.
     pub fn new(servers: impl IntoIterator<Item = RedisOptions>) -> Result<Self> {
         let mut servers: Vec<_> = servers.into_iter().collect();
         for server in &mut servers {
@@ -43,6 +44,11 @@ impl QuorumOptions {
         }
         if servers.iter().any(|server| server.replicas > 0) {
             return Err(Error::invalid_input("a Redis quorum does not support `replicas`"));
+        }
+        if servers.iter().any(|server| server.keep_unused.is_some()) {
+            return Err(Error::invalid_input(
+                "a Redis quorum does not support `keep_unused`, because its tokens come from the clients' clocks",
+            ));
         }
         Ok(Self { servers, max_lease: Duration::from_secs(60) })
     }
