@@ -3,9 +3,9 @@
 //! A lock is one row with an owner, a deadline by the server's clock, and a fencing token. The row lock of the database
 //! makes each step atomic, but is never held between two requests.
 //!
-//! While nobody waits, each step is one guarded `UPDATE`. Otherwise, acquire and release are transactions that lock the
-//! row with `SELECT … FOR UPDATE` and maintain a queue. The comments below abbreviate the SQL, and name the files in
-//! `statements/` that contain it. `requests/` has the variants for batches and for shared locks.
+//! While nobody waits, each step is one guarded `UPDATE`, or one `INSERT` for a new name. Otherwise, acquire and release
+//! are transactions that lock the row with `SELECT … FOR UPDATE` and maintain a queue. The comments below abbreviate the
+//! SQL, and name the files in `statements/` that contain it. `requests/` has the variants for batches and for shared locks.
 
 use std::sync::{
     Arc,
@@ -75,6 +75,12 @@ impl Requests {
         since: Moment,
         pending: &Arc<PendingAcquire>,
     ) -> Result<Attempt, Failure> {
+        // Boxed, so that the future of an uncontended acquire stays small.
+        if self.new_names.is_likely(claim)
+            && let Some(token) = Box::pin(self.acquire_new(claim, pending)).await?
+        {
+            return held(claim, token, since);
+        }
         let mut connection = self.checkout_for(&claim.name).await?;
         if !is_shared(claim) && !self.contended.has_others_before(claim) {
             connection = prepare(connection, self.statements.acquire_text(claim)).await?;
@@ -97,6 +103,32 @@ impl Requests {
         // finds that the claim holds the lock.
         // Boxed, so that the future of an uncontended acquire stays small.
         Box::pin(self.acquire_contended(connection, claim, since, pending)).await
+    }
+
+    /// Runs `acquire_new.sql`, and returns the fencing token if the lock had no row.
+    ///
+    /// ```sql
+    /// INSERT IGNORE INTO polylock (name, owner, deadline, fence) VALUES (:name, :me, :now + :lease, :now)
+    /// ```
+    async fn acquire_new(
+        &self,
+        claim: &Claim,
+        pending: &Arc<PendingAcquire>,
+    ) -> Result<Option<u64>, Failure> {
+        let mut connection = self.checkout_for(&claim.name).await?;
+        if self.statements.dialect == Dialect::MariaDb {
+            connection = prepare(connection, &self.statements.acquire_new).await?;
+        }
+        let (statements, ours) = (self.statements.clone(), claim.clone());
+        let request = |mut connection: PooledConnection| async move {
+            let token = statements.run_acquire_new(&mut connection, &ours).await;
+            or_put_back(connection, token).await
+        };
+        let late = |(connection, _): (PooledConnection, Option<u64>)| async { connection.put_back() };
+        let (connection, token) = self.answer_or_kill(connection, pending, request, late).await?;
+        connection.put_back();
+        self.tried_insert(claim, token.is_some());
+        Ok(token)
     }
 
     /// Acquires a lock that is new, held or waited for. A claim that has to wait is notified when its turn comes.
@@ -185,7 +217,7 @@ impl Requests {
         }
         let row = self.finish(claim, committed).await?;
         if exists > 1 {
-            self.row_added();
+            self.tried_insert(claim, true);
         }
 
         let is_granted = row.try_get_unchecked::<i64, _>(0)? != 0;

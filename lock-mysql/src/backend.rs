@@ -69,7 +69,7 @@ impl MysqlBackend {
         current_runtime()?;
         let connector = Arc::new(Connector::new(options.access(), options.server.clone()));
         let pools = Pools::open(connector.clone(), &connector, options.sql.connections)?;
-        let prepared = set_up(&pools, &options.table).await;
+        let prepared = set_up(&pools, &options.table, options.sql.keep_unused).await;
         let (guarantees, statements) =
             prepared.map_err(|failure| failure.during("the table setup", &options.server))?;
         SqlBackend::new(Requests::new(pools, statements), guarantees).map(Self)

@@ -4,7 +4,7 @@ use lock_core::{
     Result,
     backend::{Address, Password, TlsMode, Url},
 };
-use lock_sql::{Access, Source, SqlOptions};
+use lock_sql::{__private::KeepUnused, Access, Source, SqlOptions};
 use sqlx::{Connection, MySqlPool, mysql::MySqlConnectOptions};
 
 use crate::{
@@ -39,6 +39,7 @@ impl MysqlOptions {
         "cert",
         "connect_timeout",
         "connections",
+        "keep_unused",
         "key",
         "password",
         "password_file",
@@ -188,6 +189,16 @@ impl MysqlOptions {
     pub fn connections(mut self, connections: u32) -> Result<Self> {
         self.sql.set_connections(connections)?;
         Ok(self)
+    }
+
+    /// Sets how long the row of an unused lock stays, rounded up to whole days from 1 to 3,650. The default is 30 days.
+    ///
+    /// Fencing tokens can get smaller if the server's clock is set back by more than this time. Each client also deletes
+    /// the rows of other clients, so the shortest setting applies to all of them.
+    #[must_use]
+    pub fn keep_unused(mut self, time: Duration) -> Self {
+        self.sql.keep_unused = KeepUnused::new(time);
+        self
     }
 
     /// Sets how long opening a connection may take. The default is 2 s.

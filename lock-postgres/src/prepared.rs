@@ -21,7 +21,7 @@ use crate::{
     statements::Statements,
 };
 
-/// Preparing costs a connection up to five round trips. A process that takes a few locks and ends never does it.
+/// Preparing costs a connection up to six round trips. A process that takes a few locks and ends never does it.
 const AFTER_REQUESTS: u64 = 32;
 
 /// How many uncontended locks are remembered.
@@ -45,6 +45,7 @@ pub(crate) struct Prepared {
 #[derive(Debug)]
 struct Texts {
     acquire: Arc<str>,
+    acquire_new: Arc<str>,
     release: Arc<str>,
     acquire_batch: Arc<str>,
     release_batch: Arc<str>,
@@ -56,6 +57,7 @@ impl Texts {
         let (names, owners) = ("$1", "(SELECT $2::uuid[])::uuid[]");
         Self {
             acquire: statements.prepared(include_str!("statements/prepared/acquire.sql")),
+            acquire_new: statements.prepared(include_str!("statements/prepared/acquire_new.sql")),
             release: statements.prepared(include_str!("statements/prepared/release.sql")),
             acquire_batch: statements.acquire_many(names, owners, "$3", "$4").into(),
             release_batch: statements.release_many(names, owners).into(),
@@ -126,13 +128,17 @@ impl Prepared {
 
     /// Returns the token, or no row if the procedure has to decide.
     pub(crate) fn acquire(&self, claim: &Claim) -> Query {
-        let query = query(&self.texts.lock().acquire).bind(claim.name.as_str()).bind(claim.owner.to_hex());
-        query.bind(&*claim.label).bind(lease(claim))
+        with_claim(&self.texts.lock().acquire, claim).bind(&*claim.label).bind(lease(claim))
+    }
+
+    /// Does what [`acquire`](Self::acquire) does, for a lock that has no row.
+    pub(crate) fn acquire_new(&self, claim: &Claim) -> Query {
+        with_claim(&self.texts.lock().acquire_new, claim).bind(&*claim.label).bind(lease(claim))
     }
 
     /// Returns a row, or none if the procedure has to decide.
     pub(crate) fn release(&self, claim: &Claim) -> Query {
-        query(&self.texts.lock().release).bind(claim.name.as_str()).bind(claim.owner.to_hex())
+        with_claim(&self.texts.lock().release, claim)
     }
 
     /// Does what [`Statements::acquire_batch`] does.
@@ -148,6 +154,10 @@ impl Prepared {
 
 fn query(text: &Arc<str>) -> Query {
     sqlx::query(AssertSqlSafe(text.clone()))
+}
+
+fn with_claim(text: &Arc<str>, claim: &Claim) -> Query {
+    query(text).bind(claim.name.as_str()).bind(claim.owner.to_hex())
 }
 
 fn with_claims(text: &Arc<str>, claims: &[Claim]) -> Query {

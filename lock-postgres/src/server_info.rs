@@ -5,7 +5,7 @@ use lock_core::{
     backend::{Finding, ServerInfo},
     guarantees::Wakeup,
 };
-use lock_sql::{CHECK_PAUSES, clock_behind_tokens, few_connections};
+use lock_sql::{__private::RECENT_ROWS, CHECK_PAUSES, clock_behind_tokens, few_connections};
 use sqlx::{Connection, PgConnection, Row};
 use tokio::time::sleep;
 
@@ -16,13 +16,18 @@ use crate::{
     publications::{Publication, unless_denied},
     schema::Schema,
     sql_text::{on_one_line, on_primary, text, with_literals},
+    statements::Statements,
 };
 
 /// Describes the server on a connection of its own.
-pub(crate) async fn read(connector: &Connector, schema: &Schema, wakeup: Wakeup) -> Result<ServerInfo> {
+pub(crate) async fn read(
+    connector: &Connector,
+    statements: &Statements,
+    wakeup: Wakeup,
+) -> Result<ServerInfo> {
     let (mut connection, target) = connector.connect_own().await?;
     let (version, findings) =
-        connector.step("checking the server", findings(&mut connection, schema)).await?;
+        connector.step("checking the server", findings(&mut connection, statements)).await?;
     let _ = connection.close().await;
     let tls = connector.login.access.protection(&target).await;
     let mut info = ServerInfo::new(Some(format!("PostgreSQL {version}")), tls);
@@ -36,7 +41,11 @@ pub(crate) async fn read(connector: &Connector, schema: &Schema, wakeup: Wakeup)
     Ok(info)
 }
 
-async fn findings(connection: &mut PgConnection, schema: &Schema) -> sqlx::Result<(String, Vec<Finding>)> {
+async fn findings(
+    connection: &mut PgConnection,
+    statements: &Statements,
+) -> sqlx::Result<(String, Vec<Finding>)> {
+    let schema = statements.schema();
     let version = sqlx::raw_sql(on_primary("SELECT split_part(current_setting('server_version'), ' ', 1)"));
     let version = version.fetch_one(&mut *connection).await?.try_get_unchecked(0)?;
     let files = [include_str!("statements/findings.sql"), include_str!("statements/risky_settings.sql")];
@@ -66,6 +75,7 @@ async fn findings(connection: &mut PgConnection, schema: &Schema) -> sqlx::Resul
     // One of them may have locked the whole table.
     if open.is_empty() {
         findings.extend(tokens_ahead(connection, schema).await?.and_then(clock_behind_tokens));
+        findings.extend(many_rows(connection, statements).await?);
     }
     findings.extend(open);
     Ok((version, findings))
@@ -87,13 +97,27 @@ fn schema_damage(catalog: &Catalog, schema: &Schema) -> Vec<Finding> {
 /// By how many microseconds the last token is ahead of the clock. `None` if the user may not read it.
 async fn tokens_ahead(connection: &mut PgConnection, schema: &Schema) -> sqlx::Result<Option<i64>> {
     let query = format!(
-        "SELECT max(token) - (extract(epoch FROM clock_timestamp()) * 1000000)::bigint FROM {}.locks",
+        "SELECT max(token) - (extract(epoch FROM clock_timestamp()) * 1000000)::bigint \
+         FROM (SELECT token FROM {}.locks ORDER BY used DESC LIMIT {RECENT_ROWS}) AS recent",
         schema.quoted()
     );
     match sqlx::raw_sql(on_primary(&query)).fetch_one(connection).await {
         Err(sqlx::Error::Database(_)) => Ok(None),
         row => row?.try_get_unchecked(0),
     }
+}
+
+/// Uses the server's statistics, because counting millions of rows would take too long.
+async fn many_rows(connection: &mut PgConnection, statements: &Statements) -> sqlx::Result<Option<Finding>> {
+    let query = format!(
+        "SELECT reltuples::bigint, pg_total_relation_size(oid) FROM pg_class WHERE oid = {}::regclass",
+        text(&format!("{}.locks", statements.schema().quoted()))
+    );
+    let row = match sqlx::raw_sql(on_primary(&query)).fetch_one(connection).await {
+        Err(sqlx::Error::Database(_)) => return Ok(None),
+        row => row?,
+    };
+    Ok(statements.keep_unused.finding(row.try_get_unchecked(0)?, row.try_get_unchecked(1)?))
 }
 
 /// Names the transactions that go on writing to the schema for longer than a request does.

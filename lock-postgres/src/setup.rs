@@ -38,14 +38,14 @@ pub(crate) async fn set_up(
     pools: &Pools,
     options: &PostgresOptions,
 ) -> Result<(Guarantees, Statements, Prepared)> {
-    let (pool, background, schema) = (pools.here(), pools.background(), &options.schema);
+    let (pool, background) = (pools.here(), pools.background());
     let connector = pool.connector();
     let mut connection = pool.checkout().await?;
     // The second login follows the first, so that a wrong password is tried only once.
     let probe =
         async { Ok(if options.listen.is_some() { None } else { Some(Probe::open(background).await) }) };
     let examined = async {
-        let examined = examine(&mut connection, connector, schema).await;
+        let examined = examine(&mut connection, connector, options).await;
         name_product(examined, &mut connection, options.sql.login.connect_timeout).await
     };
     let (probe, (mut guarantees, statements)) = tokio::try_join!(probe, examined)?;
@@ -77,8 +77,9 @@ pub(crate) async fn set_up(
 async fn examine(
     connection: &mut PgConnection,
     connector: &Connector,
-    schema: &Schema,
+    options: &PostgresOptions,
 ) -> Result<(Guarantees, Statements)> {
+    let schema = &options.schema;
     check_version(connection.server_version_num())?;
     let mut catalog = connector.step("reading the schema", Catalog::read(connection, schema)).await?;
     if catalog.format.is_none() {
@@ -86,7 +87,10 @@ async fn examine(
         catalog = connector.step("reading the schema", Catalog::read(connection, schema)).await?;
     }
     check(connector, schema, &catalog, Key::FOR_LOCKS)?;
-    Ok((guarantees::read(connection, connector).await?, Statements::new(schema, &catalog)))
+    Ok((
+        guarantees::read(connection, connector).await?,
+        Statements::new(schema, &catalog, options.sql.keep_unused),
+    ))
 }
 
 /// Creates the schema and everything in it, as far as it does not exist. The schema of an earlier release is changed

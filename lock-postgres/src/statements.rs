@@ -5,7 +5,7 @@ use lock_core::{
     backend::{Claim, Owner, RecordWrite},
     state::{Record, RecordVersion},
 };
-use lock_sql::{UnusedRows, is_shared, lease_in_microseconds};
+use lock_sql::{__private::KeepUnused, UnusedRows, is_shared, lease_in_microseconds};
 use sqlx::AssertSqlSafe;
 
 use crate::{
@@ -37,6 +37,7 @@ const FAIL_ON_STANDBY: &str = "; SELECT pg_current_xact_id()::text WHERE pg_is_i
 #[derive(Debug)]
 pub(crate) struct Statements {
     schema: Schema,
+    pub(crate) keep_unused: KeepUnused,
     /// For statements that use only the row of a lock, and not its queue.
     check_row: KeyCheck,
     check_locks: KeyCheck,
@@ -64,11 +65,12 @@ pub(crate) struct Statements {
 }
 
 impl Statements {
-    pub(crate) fn new(schema: &Schema, catalog: &Catalog) -> Self {
+    pub(crate) fn new(schema: &Schema, catalog: &Catalog, keep_unused: KeepUnused) -> Self {
         let text = |file: &str| -> Arc<str> { schema.rename_in(&on_one_line(file)).into() };
         let (limit, lifetime) = (UnusedRows::LIMIT.to_string(), interval(Record::LIFETIME));
+        let days = keep_unused.days().to_string();
         let deletions: [(_, _, &[&str]); 4] = [
-            (Key::LOCKS, include_str!("statements/delete_unused.sql"), &[&limit]),
+            (Key::LOCKS, include_str!("statements/delete_unused.sql"), &[&days, &days, &limit]),
             (Key::RECORDS, include_str!("statements/delete_old_records.sql"), &[&lifetime, &limit]),
             (Key::FENCES, include_str!("statements/delete_old_fences.sql"), &[&limit]),
             (Key::SHARES, include_str!("statements/shares/delete_expired.sql"), &[&limit]),
@@ -83,6 +85,7 @@ impl Statements {
         let fresh_read = |file: &str| read(&(file.to_owned() + FAIL_ON_STANDBY));
         Self {
             schema: schema.clone(),
+            keep_unused,
             check_row: check(&[Key::LOCKS]),
             check_locks: check(Key::FOR_LOCKS),
             check_shares: check(Key::FOR_SHARES),
@@ -335,7 +338,8 @@ mod tests {
 
     #[test]
     fn a_call_names_the_schema_and_has_room_for_the_results() {
-        let statements = Statements::new(&Schema::new("locks").unwrap(), &Catalog::default());
+        let statements =
+            Statements::new(&Schema::new("locks").unwrap(), &Catalog::default(), KeepUnused::default());
         let claim = Claim::new(Name::new("a").unwrap(), Owner::from_bytes([1; 16]), Duration::from_secs(1));
         assert_eq!(
             statements.release(&claim, true).0,

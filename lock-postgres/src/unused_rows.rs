@@ -5,11 +5,14 @@ use tracing::warn;
 use crate::{error::Failure, pool::PooledConnection, statements::Statements};
 
 /// Deletes some of the rows of locks, shared claims, records and fences that nobody has used for a long time.
+/// Returns their number, or `None` after an error.
 ///
 /// The next token of such a lock is larger all the same, because no token is smaller than the server's clock.
-pub(crate) async fn delete_unused(mut connection: PooledConnection, statements: &Statements) {
+pub(crate) async fn delete_unused(mut connection: PooledConnection, statements: &Statements) -> Option<u64> {
+    let mut rows = 0;
     let mut delete = async |text: String| {
-        sqlx::raw_sql(AssertSqlSafe(text)).execute(&mut *connection).await.map(drop).map_err(Failure::from)
+        rows += sqlx::raw_sql(AssertSqlSafe(text)).execute(&mut *connection).await?.rows_affected();
+        Ok::<_, Failure>(())
     };
     let is_denied = |failure: &Failure| failure.class() == Class::MissingRight;
     let mut deleted = delete(statements.delete_unused().join("; ")).await;
@@ -24,8 +27,9 @@ pub(crate) async fn delete_unused(mut connection: PooledConnection, statements: 
             }
         }
     }
-    match deleted {
+    match &deleted {
         Ok(()) => connection.put_back(),
         Err(failure) => warn!(error = ?failure, "could not delete the rows of unused locks and records"),
     }
+    deleted.is_ok().then_some(rows)
 }

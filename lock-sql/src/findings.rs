@@ -9,6 +9,9 @@ use lock_core::backend::Finding;
 pub const CHECK_PAUSES: [Duration; 3] =
     [Duration::from_millis(20), Duration::from_millis(100), Duration::from_millis(400)];
 
+/// How many of the most recently used rows `polylock check` reads, so that it stays fast on a table with millions.
+pub const RECENT_ROWS: u32 = 10_000;
+
 /// A process may need this many connections for one lock that it waits for.
 const CONNECTIONS_OF_A_PROCESS: i64 = 4;
 

@@ -10,10 +10,12 @@ mod dialect;
 mod failure;
 mod findings;
 mod handshake;
+mod keep_unused;
 mod lease;
 mod listener_tasks;
 mod lock_batches;
 mod locked_rows;
+mod new_names;
 mod options;
 mod polling;
 mod pool;
@@ -63,5 +65,8 @@ pub use unused_rows::UnusedRows;
 #[doc(hidden)]
 pub mod __private {
     pub use crate::failure::unsupported_product;
+    pub use crate::findings::RECENT_ROWS;
+    pub use crate::keep_unused::KeepUnused;
+    pub use crate::new_names::NewNames;
     pub use crate::pool::maintenance::KEEPALIVE_INTERVAL;
 }

@@ -5,6 +5,8 @@ use lock_core::{
     backend::{ClientCertificate, Login, TlsMode},
 };
 
+use crate::keep_unused::KeepUnused;
+
 /// The options that all SQL backends have.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -15,6 +17,9 @@ pub struct SqlOptions {
     pub login: Login,
     /// How many requests can be sent at the same time.
     pub connections: u32,
+    /// How long the row of an unused lock stays.
+    #[doc(hidden)]
+    pub keep_unused: KeepUnused,
 }
 
 impl SqlOptions {
@@ -23,7 +28,7 @@ impl SqlOptions {
     pub fn new(database: impl Into<String>, user: impl Into<String>) -> Self {
         let mut login = Login::new(Duration::from_secs(2));
         login.user = Some(user.into());
-        Self { database: database.into(), login, connections: 10 }
+        Self { database: database.into(), login, connections: 10, keep_unused: KeepUnused::default() }
     }
 
     /// The user to log in as.

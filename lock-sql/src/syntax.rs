@@ -3,7 +3,7 @@ use lock_core::{
     backend::{Authority, Login, TlsMode, TlsSpelling, Url},
 };
 
-use crate::SqlOptions;
+use crate::{SqlOptions, keep_unused::KeepUnused};
 
 /// The URL options that a database's other clients use, and how polylock treats them.
 ///
@@ -61,6 +61,9 @@ impl Syntax {
         if let Some(text) = url.take_option("connections") {
             options
                 .set_connections(text.parse().map_err(|_| url.invalid("`connections` must be a number"))?)?;
+        }
+        if let Some(time) = url.take_duration("keep_unused")? {
+            options.keep_unused = KeepUnused::new(time);
         }
         for key in IGNORED.split_whitespace().chain(self.ignored.split_whitespace()) {
             url.take_option(key);

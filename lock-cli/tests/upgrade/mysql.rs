@@ -159,7 +159,7 @@ mod full {
     use crate::{
         managed_jobs,
         side_by_side::{
-            check_histories, check_jobs, check_locks, check_readers, check_shares, follows,
+            check_cleanup, check_histories, check_jobs, check_locks, check_readers, check_shares, follows,
             waits_through_renewals,
         },
         version::{V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, Version},
@@ -202,6 +202,14 @@ mod full {
     #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_4_runs_beside_this_version() {
         check_everything(V0_1_4);
+    }
+
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn v0_1_4_gets_larger_tokens_after_an_early_cleanup() {
+        let server = Mysql::mariadb(&[]).unwrap();
+        let database = Database::new(&server, "app");
+        check_cleanup(V0_1_4, &database.url(), ["polylock", "fence"], |text| database.sql(text));
     }
 
     fn check_everything(release: Version) {

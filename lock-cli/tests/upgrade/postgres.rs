@@ -87,7 +87,9 @@ mod full {
     use crate::{
         lock::Lock,
         sample::FREE,
-        side_by_side::{check_histories, check_jobs, check_locks, check_readers, check_shares},
+        side_by_side::{
+            check_cleanup, check_histories, check_jobs, check_locks, check_readers, check_shares,
+        },
         version::{V0_1_1, V0_1_2, V0_1_3, V0_1_4, Version},
     };
 
@@ -121,6 +123,13 @@ mod full {
     #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_4_runs_beside_this_version() {
         check_everything(V0_1_4);
+    }
+
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn v0_1_4_gets_larger_tokens_after_an_early_cleanup() {
+        let server = Postgres::start(&[]).unwrap();
+        check_cleanup(V0_1_4, &url(&server), ["polylock.locks", "token"], |text| server.sql(text).unwrap());
     }
 
     fn check_everything(release: Version) {

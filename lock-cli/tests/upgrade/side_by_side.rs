@@ -35,6 +35,37 @@ pub(crate) fn check_locks(release: Version, urls: &[String; 2]) {
     });
 }
 
+/// Checks that the tokens of both versions keep growing on a SQL server where this version deletes rows after a day.
+/// `sql` runs a statement there, and `token` names the column of the `table` that stores the last token.
+pub(crate) fn check_cleanup(
+    release: Version,
+    url: &str,
+    [table, token]: [&str; 2],
+    sql: impl Fn(&str) -> String,
+) {
+    const DAY: u64 = 86_400_000_000;
+    let two_days_later = || {
+        sql(&format!(
+            "UPDATE {table} SET used = '2000-01-01', {token} = {token} - 2 * {DAY} WHERE name = 'order'"
+        ));
+        Lock::new(&format!("{url}&keep_unused=1d"), "cleaner").take(Current);
+        sql(&format!("SELECT {token} FROM {table} WHERE name = 'order'"))
+    };
+    let order = Lock::new(url, "order");
+    order.take(Current);
+    for version in [release, Current] {
+        assert_eq!(two_days_later(), "");
+        order.take(version);
+    }
+    order.check_history();
+
+    // `copy` leaves such a token if the clock of the other server was ahead.
+    sql(&format!("UPDATE {table} SET {token} = {token} + 5 * {DAY} WHERE name = 'order'"));
+    let copied: u64 = two_days_later().trim().parse().expect("the row is kept");
+    order.take(release);
+    assert!(order.check_history().pop() > Some(copied));
+}
+
 /// Checks that neither version runs a job that the other has done.
 pub(crate) fn check_jobs(release: Version, urls: &[String; 2]) {
     for url in urls {

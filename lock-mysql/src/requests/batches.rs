@@ -35,32 +35,56 @@ struct Answer {
 /// A connection that is still usable, and what the server has said on it.
 type Answered = (PooledConnection, Result<Answer, Failure>);
 
+/// The fencing token of each holder.
+type Tokens = HashMap<Owner, FencingToken>;
+
 impl Requests {
     /// Acquires those locks that are free, and returns the token of each owner.
     pub(crate) async fn acquire_together(
         &self,
         claims: &[Claim],
         pending: &Arc<PendingAcquire>,
-    ) -> Result<HashMap<Owner, FencingToken>, Failure> {
-        let mut rows = self.send_acquires(self.statements.batches.acquire(claims), pending).await?.rows;
+    ) -> Result<Tokens, Failure> {
+        if !claims.iter().all(|claim| self.new_names.is_likely(claim)) {
+            return self.update_or_insert(claims, pending).await;
+        }
+        let mut tokens = self.insert(claims, pending).await?;
+        let rest: Vec<_> =
+            claims.iter().filter(|claim| !tokens.contains_key(&claim.owner)).cloned().collect();
+        if !rest.is_empty() {
+            tokens.extend(self.update_or_insert(&rest, pending).await?);
+        }
+        Ok(tokens)
+    }
+
+    /// Acquires the free locks that have a row, and then those that have none.
+    async fn update_or_insert(
+        &self,
+        claims: &[Claim],
+        pending: &Arc<PendingAcquire>,
+    ) -> Result<Tokens, Failure> {
+        let rows = self.send_acquires(self.statements.batches.acquire(claims), pending).await?.rows;
+        let mut tokens = tokens_in(&rows)?;
         if rows.len() < claims.len() {
             let known =
                 rows.iter().map(|row| row.try_get_unchecked(2)).collect::<sqlx::Result<HashSet<&[u8]>>>()?;
             let is_new = |claim: &&Claim| !known.contains(claim.name.as_str().as_bytes());
             let new: Vec<_> = claims.iter().filter(is_new).cloned().collect();
-            if let Some(text) = self.statements.batches.acquire_new(&new) {
-                let added = match self.send_acquires(text, pending).await {
-                    // The grants so far are committed, and only the new locks have to ask alone.
-                    Err(failure) if failure.is_contention() => Vec::new(),
-                    answer => answer?.rows,
-                };
-                added.iter().for_each(|_| self.row_added());
-                rows.extend(added);
-            }
+            tokens.extend(self.insert(&new, pending).await?);
         }
-        let mut tokens = HashMap::with_capacity(rows.len());
-        for row in &rows {
-            tokens.insert(owner_in(row)?, FencingToken::new(row.try_get_unchecked(1)?));
+        Ok(tokens)
+    }
+
+    /// Acquires the locks that have no row, if the server can do that without waiting.
+    async fn insert(&self, claims: &[Claim], pending: &Arc<PendingAcquire>) -> Result<Tokens, Failure> {
+        let Some(text) = self.statements.batches.acquire_new(claims) else { return Ok(Tokens::new()) };
+        let tokens = match self.send_acquires(text, pending).await {
+            // This must not fail the whole batch, whose other grants may be committed already.
+            Err(failure) if failure.is_contention() => Tokens::new(),
+            answer => tokens_in(&answer?.rows)?,
+        };
+        for claim in claims {
+            self.tried_insert(claim, tokens.contains_key(&claim.owner));
         }
         Ok(tokens)
     }
@@ -131,6 +155,15 @@ impl Requests {
         let late = |answered: Answered| async { drop(put_back(answered)) };
         put_back(self.answer_or_kill(connection, pending, |connection| send(connection, text), late).await?)
     }
+}
+
+/// Reads the rows of `tokens.sql`.
+fn tokens_in(rows: &[MySqlRow]) -> Result<Tokens, Failure> {
+    let mut tokens = Tokens::with_capacity(rows.len());
+    for row in rows {
+        tokens.insert(owner_in(row)?, FencingToken::new(row.try_get_unchecked(1)?));
+    }
+    Ok(tokens)
 }
 
 /// Sends statements that each commit by themselves. Fails only if the connection does.

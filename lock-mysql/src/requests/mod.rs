@@ -20,7 +20,7 @@ use lock_core::{
     Error, Name, Result,
     backend::{Address, Attempt, Busy, Claim, Owner, PendingReleases},
 };
-use lock_sql::{Retries, Retry, RowRequests, UnusedRows};
+use lock_sql::{__private::NewNames, Retries, Retry, RowRequests, UnusedRows};
 use sqlx::{Row, mysql::MySqlRow};
 
 use crate::{
@@ -56,7 +56,8 @@ pub(crate) struct Requests {
     pub(crate) notifications: Notifications,
     pub(crate) contended: Arc<ContendedNames>,
     pub(crate) releases: PendingReleases,
-    unused_rows: UnusedRows,
+    pub(crate) new_names: NewNames,
+    unused_rows: Arc<UnusedRows>,
     /// Whether this client has asked for a lock. Until then it can start no job, so it may read records from a replica.
     pub(crate) takes_locks: AtomicBool,
 }
@@ -73,7 +74,8 @@ impl Requests {
             contended,
             releases: PendingReleases::default(),
             acquires: Arc::default(),
-            unused_rows: UnusedRows::default(),
+            new_names: NewNames::default(),
+            unused_rows: Arc::default(),
             takes_locks: AtomicBool::new(false),
         }
     }
@@ -88,10 +90,22 @@ impl Requests {
         self.pools.background()
     }
 
+    /// Records whether an acquire has inserted the row of its lock.
+    pub(crate) fn tried_insert(&self, claim: &Claim, was_new: bool) {
+        self.new_names.record(&claim.name, was_new);
+        if was_new {
+            self.row_added();
+        }
+    }
+
     /// Counts a new row, and deletes old ones in the background if it is time.
     pub(crate) fn row_added(&self) {
-        let statements = self.statements.clone();
-        let delete = async move |connection| delete_unused(connection, &statements).await;
+        let (statements, unused_rows) = (self.statements.clone(), self.unused_rows.clone());
+        let delete = async move |connection| {
+            if let Some(rows) = delete_unused(connection, &statements).await {
+                unused_rows.deleted(rows);
+            }
+        };
         self.unused_rows.row_added(self.pool(), delete);
     }
 

@@ -1,5 +1,5 @@
 use lock_core::{Error, ErrorKind, Result, guarantees::Guarantees};
-use lock_sql::{Class, Connector as _};
+use lock_sql::{__private::KeepUnused, Class, Connector as _};
 use sqlx::{AssertSqlSafe, Row};
 use tokio::time::timeout;
 
@@ -35,7 +35,11 @@ const RETRIES: u32 = 5;
 ///
 /// `Denied`, with the statements to run, if this user may not create or convert the tables. `Unsupported` if
 /// their engine has no transactions. `ForeignData` if polylock has not created them, or their keys are damaged.
-pub(crate) async fn set_up(pools: &Pools, table: &Table) -> Result<(Guarantees, Statements), Failure> {
+pub(crate) async fn set_up(
+    pools: &Pools,
+    table: &Table,
+    keep_unused: KeepUnused,
+) -> Result<(Guarantees, Statements), Failure> {
     // The second login follows the first, so that a wrong password is tried only once.
     let mut connection = pools.here().checkout().await?;
     let for_renewals = async {
@@ -46,7 +50,7 @@ pub(crate) async fn set_up(pools: &Pools, table: &Table) -> Result<(Guarantees, 
     let prepared = async {
         let connector = pools.here().connector();
         let mut retries_left = RETRIES;
-        let (guarantees, statements) = loop {
+        let (guarantees, dialect) = loop {
             match prepare(&mut connection, connector, table).await {
                 Err(failure) if may_retry(&failure) && retries_left > 0 => retries_left -= 1,
                 Err(failure) => {
@@ -56,6 +60,7 @@ pub(crate) async fn set_up(pools: &Pools, table: &Table) -> Result<(Guarantees, 
                 Ok(prepared) => break prepared,
             }
         };
+        let statements = Statements::new(table, dialect, keep_unused);
         // What is not deleted now is deleted another time.
         let _ = timeout(connector.timeout(), delete_unused(connection, &statements)).await;
         Ok::<_, Failure>((guarantees, statements))
@@ -73,7 +78,7 @@ async fn prepare(
     connection: &mut PooledConnection,
     connector: &Connector,
     table: &Table,
-) -> Result<(Guarantees, Statements), Failure> {
+) -> Result<(Guarantees, Dialect), Failure> {
     let names = [table.locks(), &table.queues()];
     let mut tables = connector.step(existing_tables(connection, names)).await?;
     if tables.len() < 2 {
@@ -91,8 +96,7 @@ async fn prepare(
     connector.step(check_keys(connection, table)).await?;
 
     let guarantees = guarantees::read(connection, connector).await?;
-    let statements = Statements::new(table, connector.step(dialect(connection)).await?);
-    Ok((guarantees, statements))
+    Ok((guarantees, connector.step(dialect(connection)).await?))
 }
 
 /// Creates the tables of locks, queues and fences if they are missing. `more` creates the others that a request needs.

@@ -12,75 +12,68 @@ use crate::{
 const COMMENT: &str = "polylock";
 
 /// Deletes some of the rows of locks, shared claims, records and fences that nobody has used for a long time.
+/// Returns their number, or `None` after an error.
 ///
 /// The next token of such a lock is larger all the same, because no token is smaller than the server's clock.
-pub(crate) async fn delete_unused(mut connection: PooledConnection, statements: &Statements) {
+pub(crate) async fn delete_unused(mut connection: PooledConnection, statements: &Statements) -> Option<u64> {
     let deleted = try_delete_unused(&mut connection, statements).await;
     if let Err(error) = &deleted {
         warn!(?error, "could not delete the rows of unused locks and records");
     }
-    if !deleted.is_err_and(|failure| failure.is_disconnect()) {
+    if !deleted.as_ref().is_err_and(Failure::is_disconnect) {
         connection.put_back();
     }
+    deleted.ok()
 }
 
 async fn try_delete_unused(
     connection: &mut PooledConnection,
     statements: &Statements,
-) -> Result<(), Failure> {
+) -> Result<u64, Failure> {
     if is_read_only(connection).await? {
-        return Ok(());
+        return Ok(0);
     }
-    let unused = names(connection, statements.find_unused(UnusedRows::LIMIT)).await?;
-    if !unused.is_empty() {
-        sqlx::raw_sql(statements.delete_unused(&unused)).execute(&mut **connection).await?;
-    }
+    let mut rows = delete(connection, statements.delete_unused(UnusedRows::LIMIT)).await?;
     let (records, fences) = (statements.table.records(), statements.table.fences());
     let shares = statements.table.shares();
     let tables = existing_tables(connection, [&records, &fences, &shares]).await?;
     for table in tables.iter().filter(|table| table.comment == COMMENT) {
         let deleted = if table.name == records {
-            delete_old_records(connection, statements).await
+            delete(connection, statements.delete_old_records(UnusedRows::LIMIT)).await
         } else if table.name == shares {
             delete_expired_shares(connection, statements).await
         } else {
             delete_old_fences(connection, statements).await
         };
         // This user may not use them.
-        deleted
-            .or_else(|failure| if failure.class() == Class::MissingRight { Ok(()) } else { Err(failure) })?;
+        rows += deleted
+            .or_else(|failure| if failure.class() == Class::MissingRight { Ok(0) } else { Err(failure) })?;
     }
-    Ok(())
-}
-
-async fn delete_old_records(
-    connection: &mut PooledConnection,
-    statements: &Statements,
-) -> Result<(), Failure> {
-    sqlx::raw_sql(statements.delete_old_records(UnusedRows::LIMIT)).execute(&mut **connection).await?;
-    Ok(())
+    Ok(rows)
 }
 
 async fn delete_old_fences(
     connection: &mut PooledConnection,
     statements: &Statements,
-) -> Result<(), Failure> {
+) -> Result<u64, Failure> {
     let old = names(connection, statements.find_old_fences(UnusedRows::LIMIT)).await?;
-    if !old.is_empty() {
-        sqlx::raw_sql(statements.delete_old_fences(&old)).execute(&mut **connection).await?;
-    }
-    Ok(())
+    if old.is_empty() { Ok(0) } else { delete(connection, statements.delete_old_fences(&old)).await }
 }
 
 async fn delete_expired_shares(
     connection: &mut PooledConnection,
     statements: &Statements,
-) -> Result<(), Failure> {
+) -> Result<u64, Failure> {
     let expired = names(connection, statements.shares.find_expired(UnusedRows::LIMIT)).await?;
-    if !expired.is_empty() {
-        sqlx::raw_sql(statements.shares.delete_expired(&expired)).execute(&mut **connection).await?;
+    if expired.is_empty() {
+        Ok(0)
+    } else {
+        delete(connection, statements.shares.delete_expired(&expired)).await
     }
-    Ok(())
+}
+
+async fn delete(connection: &mut PooledConnection, statement: AssertSqlSafe<String>) -> Result<u64, Failure> {
+    Ok(sqlx::raw_sql(statement).execute(&mut **connection).await?.rows_affected())
 }
 
 async fn names(

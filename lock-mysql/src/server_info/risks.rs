@@ -1,7 +1,7 @@
 //! What `polylock check` says about the present state of a server, as far as the user may see it.
 
 use lock_core::backend::Finding;
-use lock_sql::{CHECK_PAUSES, clock_behind_tokens, few_connections};
+use lock_sql::{__private::RECENT_ROWS, CHECK_PAUSES, clock_behind_tokens, few_connections};
 use sqlx::{MySqlConnection, Row, mysql::MySqlRow};
 use tokio::time::sleep;
 
@@ -24,6 +24,7 @@ pub(crate) async fn read(
         findings.extend(few_connections(setting, limit, used));
     }
     findings.extend(clock(connection, &statements.table).await?);
+    findings.extend(many_rows(connection, statements).await?);
     findings.extend(rows_that_stay_locked(connection, statements).await?);
     Ok(findings)
 }
@@ -78,11 +79,25 @@ pub(crate) async fn connection_limits(
 
 async fn clock(connection: &mut MySqlConnection, table: &Table) -> sqlx::Result<Option<Finding>> {
     let query = format!(
-        "SELECT CAST(MAX(fence) AS SIGNED) - TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) FROM `{}`",
-        table.locks()
+        "SELECT CAST(MAX(fence) AS SIGNED) - TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) FROM {}",
+        recent_rows(table)
     );
     let ahead = rows(connection, query).await?.first().map(|row| row.try_get_unchecked::<Option<i64>, _>(0));
     Ok(ahead.transpose()?.flatten().and_then(clock_behind_tokens))
+}
+
+/// Uses the server's statistics, because counting millions of rows would take too long.
+async fn many_rows(
+    connection: &mut MySqlConnection,
+    statements: &Statements,
+) -> sqlx::Result<Option<Finding>> {
+    let query = format!(
+        "SELECT table_rows, data_length + index_length FROM information_schema.tables \
+         WHERE table_schema = DATABASE() AND table_name = '{}' AND table_rows > 0",
+        statements.table.locks()
+    );
+    let Some(row) = rows(connection, query).await?.pop() else { return Ok(None) };
+    Ok(statements.keep_unused.finding(row.try_get_unchecked(0)?, row.try_get_unchecked(1)?))
 }
 
 async fn rows_that_stay_locked(
@@ -90,8 +105,8 @@ async fn rows_that_stay_locked(
     statements: &Statements,
 ) -> sqlx::Result<Option<Finding>> {
     let query = format!(
-        "SELECT name FROM `{}` ORDER BY used DESC, deadline DESC LIMIT {MAX_ROWS}",
-        statements.table.locks()
+        "SELECT name FROM {} ORDER BY used DESC, deadline DESC LIMIT {MAX_ROWS}",
+        recent_rows(&statements.table)
     );
     let used = rows(connection, query).await?;
     let names = used.iter().map(|row| row.try_get_unchecked(0)).collect::<sqlx::Result<Vec<&[u8]>>>()?;
@@ -117,6 +132,11 @@ async fn rows_that_stay_locked(
              KILL also frees the row, but rolls back all the work of that transaction",
         )
     }))
+}
+
+/// Returns a subquery for the rows with the latest dates of use.
+fn recent_rows(table: &Table) -> String {
+    format!("(SELECT * FROM `{}` ORDER BY used DESC LIMIT {RECENT_ROWS}) AS recent", table.locks())
 }
 
 /// Returns a status variable that is a number, or 0 if the server has no such variable.

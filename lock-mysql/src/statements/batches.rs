@@ -53,9 +53,11 @@ impl BatchStatements {
     /// waiting for other transactions.
     pub(crate) fn acquire_new(&self, claims: &[Claim]) -> Option<String> {
         (self.dialect == Dialect::MariaDb && !claims.is_empty()).then(|| {
-            let rows: Vec<_> =
-                claims.iter().map(|claim| format!("({}, UTC_DATE())", hex(claim.name.as_str()))).collect();
-            with_literals(&self.create, &[&rows.join(", ")]).0 + "; " + &self.acquire(claims)
+            let row =
+                |claim: &Claim| format!("({}, {})", hex(claim.name.as_str()), hex(claim.owner.as_bytes()));
+            let rows = claims.iter().map(row).collect::<Vec<_>>().join(", ");
+            let create = with_literals(&self.create, &[&rows, &hex(&*claims[0].label), &lease(claims)]).0;
+            create + "; " + &with_literals(&self.tokens, &[&names(claims)]).0
         })
     }
 

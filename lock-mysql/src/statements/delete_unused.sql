@@ -1,8 +1,21 @@
--- Deletes the locks that `find_unused.sql` has found, unless somebody has used them since. Also deletes what
--- dead processes have left in their queues.
-DELETE FROM `polylock_queue` WHERE name IN (?) AND deadline <= UTC_TIMESTAMP(6);
-DELETE FROM `polylock`
-WHERE name IN (?)
-    AND used < UTC_DATE() - INTERVAL 30 DAY
-    AND deadline <= UTC_TIMESTAMP(6)
-    AND fence < CAST(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) AS UNSIGNED)
+-- Deletes free locks that nobody has tried to acquire for some days, and the expired rows of their queues. The next
+-- token of a lock without a row is the server's clock in microseconds, so the clock must have passed its last token by
+-- as many days.
+--
+-- With SKIP LOCKED, concurrent cleanups delete different rows, so they keep up with any number of clients. The join order
+-- is fixed, because the outer query must not touch a row that the inner one has skipped.
+DELETE `polylock`, `polylock_queue` FROM (
+    SELECT name, fence FROM `polylock`
+    WHERE used < UTC_DATE() - INTERVAL ? DAY
+        AND deadline <= UTC_TIMESTAMP(6)
+        AND fence < TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6) - INTERVAL ? DAY)
+        AND 0 = (
+            SELECT COUNT(*) FROM `polylock_queue` FORCE INDEX (turn)
+            WHERE name = `polylock`.name AND deadline > UTC_TIMESTAMP(6)
+        )
+    ORDER BY used LIMIT ? FOR UPDATE SKIP LOCKED
+) AS `polylock_old`
+-- A damaged table may have another row for the same name.
+STRAIGHT_JOIN `polylock` ON `polylock`.name = `polylock_old`.name AND `polylock`.fence = `polylock_old`.fence
+LEFT JOIN `polylock_queue` FORCE INDEX (turn)
+    ON `polylock_queue`.name = `polylock_old`.name AND `polylock_queue`.deadline <= UTC_TIMESTAMP(6)

@@ -15,8 +15,8 @@ use lock_core::{
     backend::{Claim, Owner, RecordWrite},
     state::{Record, RecordVersion},
 };
-use lock_sql::{is_shared, lease_in_microseconds};
-use sqlx::{AssertSqlSafe, MySql, mysql::MySqlArguments, query::Query};
+use lock_sql::{__private::KeepUnused, is_shared, lease_in_microseconds};
+use sqlx::{AssertSqlSafe, MySql, MySqlConnection, Row, mysql::MySqlArguments, query::Query};
 
 pub(crate) use self::dialect::Dialect;
 use crate::{
@@ -45,10 +45,12 @@ const QUEUE: [&str; 2] = ["@queue = 1", "@queue = 0"];
 pub(crate) struct Statements {
     pub(crate) dialect: Dialect,
     pub(crate) table: Table,
+    pub(crate) keep_unused: KeepUnused,
     pub(crate) shares: ShareStatements,
     pub(crate) batches: BatchStatements,
     acquire: Arc<str>,
     acquire_again: Arc<str>,
+    pub(crate) acquire_new: Arc<str>,
     release: Arc<str>,
     acquire_contended: Acquire,
     try_acquire_contended: Acquire,
@@ -59,7 +61,6 @@ pub(crate) struct Statements {
     locked_rows: Arc<str>,
     notify: Arc<str>,
     wait: Arc<str>,
-    find_unused: Arc<str>,
     delete_unused: Arc<str>,
     read_record: Arc<str>,
     write_record: Arc<str>,
@@ -83,7 +84,7 @@ struct Acquire {
 }
 
 impl Statements {
-    pub(crate) fn new(table: &Table, dialect: Dialect) -> Self {
+    pub(crate) fn new(table: &Table, dialect: Dialect, keep_unused: KeepUnused) -> Self {
         let (acquire_contended, release_contended) = match dialect {
             Dialect::MariaDb => (
                 include_str!("mariadb/acquire_contended.sql"),
@@ -115,10 +116,15 @@ impl Statements {
         Self {
             dialect,
             table: table.clone(),
+            keep_unused,
             shares: ShareStatements::new(table, dialect),
             batches: BatchStatements::new(table, dialect),
             acquire: prepared(include_str!("acquire.sql")),
             acquire_again: prepared(include_str!("acquire_again.sql")),
+            acquire_new: text(match dialect {
+                Dialect::MariaDb => concat!("BEGIN NOT ATOMIC\n", include_str!("acquire_new.sql"), "; END"),
+                Dialect::MySql => include_str!("acquire_new.sql"),
+            }),
             release: prepared(include_str!("release.sql")),
             acquire_contended: acquire_text(QUEUE[0]),
             try_acquire_contended: acquire_text(QUEUE[1]),
@@ -132,7 +138,6 @@ impl Statements {
             locked_rows: text(include_str!("locked_rows.sql")),
             notify: text(include_str!("notify.sql")),
             wait: text(include_str!("wait.sql")),
-            find_unused: text(include_str!("find_unused.sql")),
             delete_unused: text(include_str!("delete_unused.sql")),
             read_record: text(include_str!("read_record.sql")),
             write_record: checked(include_str!("write_record.sql"), &[LOCKS, RECORDS]).into(),
@@ -162,6 +167,35 @@ impl Statements {
             query.bind(owner).bind(label).bind(lease).bind(name)
         } else {
             query.bind(owner).bind(owner).bind(label).bind(lease).bind(name).bind(owner)
+        }
+    }
+
+    /// Runs `acquire_new.sql`. Returns the fencing token if the lock had no row.
+    pub(crate) async fn run_acquire_new(
+        &self,
+        connection: &mut MySqlConnection,
+        claim: &Claim,
+    ) -> sqlx::Result<Option<u64>> {
+        let (name, owner) = (claim.name.as_str().as_bytes(), claim.owner.as_bytes().as_slice());
+        let (label, lease) = (&*claim.label, lease_in_microseconds(claim.lease));
+        // The row arrives before the commit, so the whole answer must be read.
+        let rows = match self.dialect {
+            Dialect::MariaDb => {
+                let query = sqlx::query(AssertSqlSafe(self.acquire_new.clone()));
+                query.bind(name).bind(owner).bind(label).bind(lease).bind(name).fetch_all(connection).await?
+            }
+            Dialect::MySql => {
+                let name = hex(name);
+                let text = with_literals(
+                    &self.acquire_new,
+                    &[&name, &hex(owner), &hex(label), &lease.to_string(), &name],
+                );
+                sqlx::raw_sql(text).fetch_all(connection).await?
+            }
+        };
+        match rows.first() {
+            Some(row) if row.try_get_unchecked::<i64, _>(0)? == 1 => row.try_get_unchecked(1),
+            _ => Ok(None),
         }
     }
 
@@ -222,14 +256,9 @@ impl Statements {
         with_literals(&self.wait, &[&lock, &nonce, &lately, &admitted, &lock, &taken.quoted()])
     }
 
-    /// Returns names.
-    pub(crate) fn find_unused(&self, limit: u32) -> AssertSqlSafe<String> {
-        with_literals(&self.find_unused, &[&limit.to_string()])
-    }
-
-    pub(crate) fn delete_unused(&self, names: &[Vec<u8>]) -> AssertSqlSafe<String> {
-        let names = hex_list(names);
-        with_literals(&self.delete_unused, &[&names, &names])
+    pub(crate) fn delete_unused(&self, limit: u32) -> AssertSqlSafe<String> {
+        let days = self.keep_unused.days().to_string();
+        with_literals(&self.delete_unused, &[&days, &days, &limit.to_string()])
     }
 
     /// Returns the format, the two parts of the version, the value, and whether the writer holds the lock.
@@ -310,7 +339,7 @@ mod tests {
     #[test]
     fn a_claim_may_wait_or_not_and_expect_the_row() {
         for dialect in [Dialect::MariaDb, Dialect::MySql] {
-            let statements = Statements::new(&Table::default(), dialect);
+            let statements = Statements::new(&Table::default(), dialect, KeepUnused::default());
             let Statements { acquire_contended, try_acquire_contended, .. } = &statements;
             assert!(acquire_contended.creates_row.contains(QUEUE[0]), "{dialect:?}");
             assert!(try_acquire_contended.creates_row.contains(QUEUE[1]), "{dialect:?}");

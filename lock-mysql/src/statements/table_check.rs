@@ -17,7 +17,7 @@ const BLOCK: &str = "BEGIN NOT ATOMIC";
 
 /// Puts the check of these tables in front of a request.
 pub(crate) fn before(request: &str, table: &Table, layouts: &[&Layout]) -> String {
-    // Holds the second in which this session last found these tables intact.
+    // Holds the second in which this session last found these tables intact. `acquire_new.sql` reads it too.
     let checked = layouts.iter().fold("@checked".to_owned(), |name, layout| name + layout.suffix);
     let (keys, catalog) = (primary_keys(table, layouts), catalog(&checked, table, layouts));
     let is_due = format!("NOT ({checked} <=> UNIX_TIMESTAMP())");

@@ -25,6 +25,7 @@ mod late_answers;
 mod lock_batches;
 #[path = "../../../lock-sql/tests/support/locked_rows.rs"]
 mod locked_rows;
+mod new_names;
 mod pool;
 mod proxies;
 mod records;
@@ -38,6 +39,8 @@ mod settings;
 mod shared_locks;
 mod shares;
 mod tables;
+#[path = "../../../lock-sql/tests/support/unused_names.rs"]
+mod unused_names;
 #[path = "../../../lock-sql/tests/support/url_table.rs"]
 mod url_table;
 mod urls;

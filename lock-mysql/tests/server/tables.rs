@@ -57,6 +57,7 @@ async fn rows_of_unused_locks_are_deleted(kind: Kind) {
     }
     server.sql("UPDATE polylock SET used = UTC_DATE() - INTERVAL 31 DAY WHERE name IN ('free', 'held')");
     server.sql("UPDATE polylock SET used = UTC_DATE() - INTERVAL 30 DAY WHERE name = 'recent'");
+    server.sql("UPDATE polylock SET fence = fence - 31 * 86400000000");
     // A client deletes old rows when it connects.
     held(&server.backend().await, &claim("new")).await;
     let names = "SELECT GROUP_CONCAT(name ORDER BY name) FROM polylock";

@@ -14,6 +14,7 @@ use crate::{
     notifications::{HandOver, Notifications, Subscription},
     pending_acquires::PendingAcquire,
     pool::{PooledConnection, send},
+    prepared::Query,
 };
 
 /// What the procedure `acquire` returns.
@@ -47,10 +48,19 @@ impl Requests {
         let held = |token| Ok(Attempt::Held(Grant::new(FencingToken::new(token), lease(claim, since))));
         let mut connection = self.checkout_for(&claim.name).await?;
         if self.prepared.is_for_claim(&mut connection, claim).await? {
-            let rows =
-                self.send_acquire(connection, self.prepared.acquire(claim), claim.lease, pending).await;
-            if let Some(row) = self.prepared.unless_refused(rows)?.unwrap_or_default().first() {
-                return held(row.try_get_unchecked::<i64, _>(0)?.cast_unsigned());
+            if let Some(token) =
+                self.ask_prepared(connection, self.prepared.acquire(claim), claim, pending).await?
+            {
+                return held(token);
+            }
+            connection = self.checkout_for(&claim.name).await?;
+        } else if self.new_names.is_likely(claim) && self.prepared.is_for(&mut connection).await? {
+            let token =
+                self.ask_prepared(connection, self.prepared.acquire_new(claim), claim, pending).await?;
+            self.tried_insert(claim, token.is_some());
+            if let Some(token) = token {
+                self.prepared.set_uncontended(claim, true);
+                return held(token);
             }
             connection = self.checkout_for(&claim.name).await?;
         }
@@ -126,6 +136,19 @@ impl Requests {
         self.notifications.as_ref()?.subscribe(claim.owner)
     }
 
+    /// Sends a prepared acquire. Returns the fencing token, or `None` if the procedure has to decide.
+    async fn ask_prepared(
+        &self,
+        connection: PooledConnection,
+        query: Query,
+        claim: &Claim,
+        pending: &PendingAcquire,
+    ) -> Result<Option<u64>, Failure> {
+        let rows = self.send_acquire(connection, query, claim.lease, pending).await;
+        let rows = self.prepared.unless_refused(rows)?.unwrap_or_default();
+        Ok(rows.first().map(|row| row.try_get_unchecked(0)).transpose()?.map(i64::cast_unsigned))
+    }
+
     async fn ask(
         &self,
         connection: PooledConnection,
@@ -137,7 +160,7 @@ impl Requests {
         let rows = self.send_acquire(connection, text, claim.lease, pending).await?;
         let answer = Answer::read(rows.first().ok_or_else(unexpected_answer)?)?;
         if answer.is_new {
-            self.row_added();
+            self.tried_insert(claim, true);
         }
         Ok(answer)
     }

@@ -12,7 +12,7 @@ use crate::{error::Failure, pool::fetch, server_info, sql_text::from_uuid};
 
 impl OperatorRequests for Requests {
     async fn server_info(&self, wakeup: Wakeup) -> Result<ServerInfo> {
-        server_info::read(self.pool().connector(), self.statements.schema(), wakeup).await
+        server_info::read(self.pool().connector(), &self.statements, wakeup).await
     }
 
     async fn status(&self, name: &Name) -> Result<LockStatus, Failure> {

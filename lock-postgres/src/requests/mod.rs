@@ -12,10 +12,10 @@ use std::sync::{Arc, atomic::AtomicBool};
 use async_trait::async_trait;
 use lock_core::{
     Name, Result,
-    backend::{Address, Owner},
+    backend::{Address, Claim, Owner},
     guarantees::{Guarantees, Wakeup},
 };
-use lock_sql::{Retries, Retry, RowRequests, UnusedRows};
+use lock_sql::{__private::NewNames, Retries, Retry, RowRequests, UnusedRows};
 use sqlx::{Row, postgres::PgRow};
 
 use crate::{
@@ -47,7 +47,8 @@ pub(crate) struct Requests {
     acquires: Arc<PendingAcquires>,
     /// `None` if they would be lost.
     notifications: Option<Notifications>,
-    unused_rows: UnusedRows,
+    new_names: NewNames,
+    unused_rows: Arc<UnusedRows>,
     /// Whether this client has asked for a lock. Until then it can start no job, so its reads may be stale.
     takes_locks: AtomicBool,
 }
@@ -68,7 +69,8 @@ impl Requests {
             replication: Replication::new(guarantees),
             notifications,
             acquires: Arc::default(),
-            unused_rows: UnusedRows::default(),
+            new_names: NewNames::default(),
+            unused_rows: Arc::default(),
             takes_locks: AtomicBool::new(false),
         }
     }
@@ -83,10 +85,22 @@ impl Requests {
         self.pools.background()
     }
 
+    /// Records whether an acquire has inserted the row of its lock.
+    fn tried_insert(&self, claim: &Claim, was_new: bool) {
+        self.new_names.record(&claim.name, was_new);
+        if was_new {
+            self.row_added();
+        }
+    }
+
     /// Counts a new row, and deletes old ones in the background if it is time.
     fn row_added(&self) {
-        let statements = self.statements.clone();
-        let delete = async move |connection| delete_unused(connection, &statements).await;
+        let (statements, unused_rows) = (self.statements.clone(), self.unused_rows.clone());
+        let delete = async move |connection| {
+            if let Some(rows) = delete_unused(connection, &statements).await {
+                unused_rows.deleted(rows);
+            }
+        };
         self.unused_rows.row_added(self.pool(), delete);
     }
 }

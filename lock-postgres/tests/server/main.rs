@@ -20,6 +20,7 @@ mod lock_batches;
 #[path = "../../../lock-sql/tests/support/locked_rows.rs"]
 mod locked_rows;
 mod locked_tables;
+mod new_names;
 mod ownership;
 mod pgpool;
 mod prepared;
@@ -30,6 +31,8 @@ mod server_info;
 #[path = "../../../lock-sql/tests/support/shared_locks.rs"]
 mod shared_locks;
 mod shares;
+#[path = "../../../lock-sql/tests/support/unused_names.rs"]
+mod unused_names;
 #[path = "../../../lock-sql/tests/support/url_table.rs"]
 mod url_table;
 mod urls;
@@ -219,6 +222,7 @@ async fn rows_that_nobody_uses_are_deleted() {
         assert_eq!(old.release(claim).await.unwrap(), Release::Removed);
     }
     let age = "UPDATE unused.locks SET used = current_date - CASE name WHEN 'recent' THEN 30 ELSE 31 END;
+        UPDATE unused.locks SET token = token - 31 * 86400000000;
         UPDATE unused.records SET written = now() - interval '1 hour' * CASE name WHEN 'recent' THEN 2399 ELSE 2400 END";
     server.sql(age).unwrap();
     // A client deletes old rows when it connects.
