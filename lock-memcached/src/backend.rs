@@ -94,7 +94,7 @@ impl MemcachedBackend {
     /// ```
     pub async fn connect(options: MemcachedOptions) -> Result<Self> {
         current_runtime()?;
-        let connector = Arc::new(Connector::new(&options).await?);
+        let connector = Arc::new(Connector::new(&options)?);
         let connections = Connections::open(|| ConnectionManager::new(Arc::clone(&connector)))?;
         connections.here().connection().await?;
         Ok(Self { connections, connector, prefix: options.prefix, items: Mutex::default() })

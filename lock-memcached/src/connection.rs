@@ -2,7 +2,7 @@ use std::{io, time::Duration};
 
 use lock_core::{
     Error, ErrorKind, FencingToken, Result,
-    backend::{Address, round_trip_done},
+    backend::{Address, Moment, Mutex, random_part, round_trip_done},
 };
 use lock_tls::TlsStream;
 use tokio::{
@@ -22,11 +22,18 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// How much longer an answer may take while its caller waits. A caller whose future is not polled never gives up.
 const WHILE_CALLER_WAITS: Duration = Duration::from_secs(4);
 
+/// After this time without an answer, a firewall may have forgotten the connection. Renewals with the default ttl come
+/// sooner.
+const IDLE: Duration = Duration::from_secs(15);
+
+/// The command that does nothing. It takes no flags, so it has no ID.
+const PING: &str = "mn\r\n";
+
 /// What the server says of its age when it starts.
 const UPTIME_AT_START: u64 = 2;
 
 /// One connection to the server. The server answers in the order of the requests, whether somebody still waits for an
-/// answer or not.
+/// answer or not. Each request also has an ID, which its answer repeats in the flag `O`.
 ///
 /// Dropping it closes the socket.
 #[derive(Debug)]
@@ -37,14 +44,18 @@ pub(crate) struct Connection {
     pub(crate) server_started: u64,
     /// For how many seconds the server process had run when the connection was opened.
     pub(crate) server_age: u64,
+    last_answer: Mutex<Moment>,
     _exchange: AbortOnDropHandle<()>,
 }
 
 #[derive(Debug)]
 struct Request {
     text: String,
-    answer: oneshot::Sender<Answer>,
+    answer: AnswerSender,
 }
+
+/// Delivers `None` if the answer that has arrived belongs to another request.
+type AnswerSender = oneshot::Sender<Option<Answer>>;
 
 /// A line such as `VA 5 c17 t30`, and the value behind it.
 #[derive(Debug)]
@@ -71,12 +82,22 @@ impl Connection {
             requests,
             server_started: time.saturating_sub(uptime),
             server_age: uptime.saturating_sub(UPTIME_AT_START),
+            last_answer: Mutex::new(Moment::now()),
             _exchange: AbortOnDropHandle::new(exchange),
         }
     }
 
     pub(crate) fn is_open(&self) -> bool {
         !self.requests.is_closed()
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        Moment::now() >= *self.last_answer.lock() + IDLE
+    }
+
+    /// Returns `true` if the server still answers on this connection.
+    pub(crate) async fn ping(&self) -> bool {
+        self.ask(PING.into()).await.is_ok()
     }
 
     /// Sends a request and waits for the answer, without a timeout.
@@ -93,6 +114,15 @@ impl Connection {
             );
             Error::new(ErrorKind::Unavailable, text)
         })?;
+        let answer = answer.ok_or_else(|| {
+            let text = format!(
+                "the answer of memcached at {} does not match the command `{command}`, so the connection was closed; \
+                 connect to the server directly instead of through a proxy",
+                self.server
+            );
+            Error::new(ErrorKind::Unavailable, text)
+        })?;
+        *self.last_answer.lock() = Moment::now();
         round_trip_done();
         match answer.code() {
             "SERVER_ERROR" => Err(self.refused(ErrorKind::Unavailable, &answer)),
@@ -140,6 +170,11 @@ impl Answer {
     pub(crate) fn flag(&self, letter: char) -> Option<u64> {
         self.line.split(' ').skip(1).find_map(|word| word.strip_prefix(letter)?.parse().ok())
     }
+
+    /// An answer that reports a success must repeat the ID. Others, such as errors, may lack it.
+    fn can_belong_to(&self, id: u64) -> bool {
+        self.flag('O').map_or_else(|| !matches!(self.code(), "HD" | "VA"), |repeated| repeated == id)
+    }
 }
 
 /// Sends requests and receives answers, until the connection is lost or nobody can send any more.
@@ -148,11 +183,17 @@ impl Answer {
 async fn exchange(mut requests: UnboundedReceiver<Request>, mut socket: Socket) -> io::Result<()> {
     let (read, mut write) = tokio::io::split(&mut socket);
     let mut read = BufReader::new(read);
-    let (waiting, mut next_waiting) = mpsc::unbounded_channel::<oneshot::Sender<Answer>>();
+    let (waiting, mut next_waiting) = mpsc::unbounded_channel::<(u64, AnswerSender)>();
     let send = async {
-        while let Some(Request { text, answer }) = requests.recv().await {
+        // The IDs start at random, because a proxy could also mix up the answers of different connections.
+        let mut id = random_part().to_bits();
+        while let Some(Request { mut text, answer }) = requests.recv().await {
+            id = id.wrapping_add(1);
+            if text != PING {
+                text = text.replacen("\r\n", &format!(" O{id}\r\n"), 1);
+            }
             // What was given up before it was sent need not be sent.
-            if !answer.is_closed() && waiting.send(answer).is_ok() {
+            if !answer.is_closed() && waiting.send((id, answer)).is_ok() {
                 write.write_all(text.as_bytes()).await?;
                 write.flush().await?;
             }
@@ -161,9 +202,9 @@ async fn exchange(mut requests: UnboundedReceiver<Request>, mut socket: Socket) 
     };
     let receive = async {
         loop {
-            let mut answer = tokio::select! {
+            let (id, mut answer) = tokio::select! {
                 biased;
-                Some(answer) = next_waiting.recv() => answer,
+                Some(next) = next_waiting.recv() => next,
                 // Nothing was requested, so the connection has ended.
                 ended = read.fill_buf() => {
                     return Err(ended.err().unwrap_or_else(|| io::ErrorKind::ConnectionAborted.into()));
@@ -178,8 +219,12 @@ async fn exchange(mut requests: UnboundedReceiver<Request>, mut socket: Socket) 
                 received = read_answer(&mut read) => received?,
                 () = overdue => return Err(io::ErrorKind::TimedOut.into()),
             };
+            let is_match = received.can_belong_to(id);
             // The caller may have given up.
-            let _ = answer.send(received);
+            let _ = answer.send(is_match.then_some(received));
+            if !is_match {
+                return Err(io::Error::other("an answer does not match its request"));
+            }
         }
     };
     tokio::select! {

@@ -1,6 +1,7 @@
 use std::{sync::Arc, time::Duration};
 
 use lock_core::{
+    __private::ATTEMPT_DELAY,
     Result,
     backend::{Mutex, SharedAttempt, current_runtime, reconnect_pause},
 };
@@ -12,7 +13,8 @@ use crate::{connection::Connection, connector::Connector};
 /// start, so two processes that grant locks must not be started in the same one.
 const MIN_AGE: u64 = 2;
 
-/// Connects to the server when a request needs it, and again when the connection was lost.
+/// Connects to the server when a request needs it, and again when the connection was lost. An idle connection is
+/// tested before it is used again.
 ///
 /// A caller waits for at most one pause and one attempt to connect. All callers share that attempt.
 #[derive(Debug)]
@@ -43,23 +45,40 @@ impl ConnectionManager {
     /// Returns the connection to use, or the attempt to wait for.
     fn current(&self) -> Result<Arc<Connection>, Attempt> {
         let mut last_attempt = self.last_attempt.lock();
-        let failures = match &*last_attempt {
-            None => 0,
+        let (failures, idle) = match &*last_attempt {
+            None => (0, None),
             Some((attempt, failures)) => match attempt.outcome() {
                 None => return Err(attempt.clone()),
-                Some(Ok(connection)) if connection.is_open() => return Ok(connection),
-                Some(Ok(_)) => 0,
-                Some(Err(_)) => failures.saturating_add(1),
+                Some(Ok(connection)) if !connection.is_open() => (0, None),
+                Some(Ok(connection)) if connection.is_idle() => (0, Some(connection)),
+                Some(Ok(connection)) => return Ok(connection),
+                Some(Err(_)) => (failures.saturating_add(1), None),
             },
         };
         let connector = Arc::clone(&self.connector);
         let attempt = SharedAttempt::start(&self.runtime, async move {
-            sleep(reconnect_pause(failures)).await;
-            let connection = connector.connect().await?;
-            sleep(Duration::from_secs(MIN_AGE.saturating_sub(connection.server_age))).await;
-            Ok(Arc::new(connection))
+            match idle {
+                Some(idle) => test_or_replace(idle, &connector).await,
+                None => connect_after(reconnect_pause(failures), &connector).await,
+            }
         });
         *last_attempt = Some((attempt.clone(), failures));
         Err(attempt)
+    }
+}
+
+async fn connect_after(pause: Duration, connector: &Connector) -> Result<Arc<Connection>> {
+    sleep(pause).await;
+    let connection = connector.connect().await?;
+    sleep(Duration::from_secs(MIN_AGE.saturating_sub(connection.server_age))).await;
+    Ok(Arc::new(connection))
+}
+
+/// Keeps an idle connection if it answers before a new one is open. Unlike a new one, it needs no name server.
+async fn test_or_replace(idle: Arc<Connection>, connector: &Connector) -> Result<Arc<Connection>> {
+    tokio::select! {
+        biased;
+        true = idle.ping() => Ok(idle),
+        new = connect_after(ATTEMPT_DELAY, connector) => new,
     }
 }

@@ -1,10 +1,11 @@
-use std::{collections::HashMap, io};
+use std::{collections::HashMap, io, net::SocketAddr};
 
 use lock_core::{
+    __private::{Logins, dial},
     Error, ErrorKind, Result,
     backend::{Address, Login, Tls, TlsMode},
 };
-use lock_tls::Problem;
+use lock_tls::{__private::Reloading, Problem};
 use tokio::{
     io::{AsyncBufRead, AsyncWriteExt, BufReader},
     net::TcpStream,
@@ -21,7 +22,8 @@ use crate::{
 pub(crate) struct Connector {
     pub(crate) server: Address,
     pub(crate) login: Login,
-    tls: Option<lock_tls::Connector>,
+    tls: Option<Reloading>,
+    logins: Logins,
 }
 
 /// What a server says about itself. Some names are in both parts: `evictions` is a setting and a counter.
@@ -34,15 +36,11 @@ pub(crate) struct Stats {
 type Values = HashMap<String, String>;
 
 impl Connector {
-    /// Reads the certificates.
-    pub(crate) async fn new(options: &MemcachedOptions) -> Result<Self> {
+    pub(crate) fn new(options: &MemcachedOptions) -> Result<Self> {
         let MemcachedOptions { server, login, .. } = options.clone();
         login.deny_unused_certificates(login.tls_mode())?;
-        let tls = match login.tls_mode() {
-            TlsMode::Off => None,
-            _ => Some(lock_tls::Connector::new(&login.tls, &[]).await?),
-        };
-        Ok(Self { server, login, tls })
+        let tls = (login.tls_mode() != TlsMode::Off).then(|| Reloading::new(login.tls.clone(), &[]));
+        Ok(Self { server, login, tls, logins: Logins::default() })
     }
 
     /// Connects to the server, on the current runtime.
@@ -58,39 +56,45 @@ impl Connector {
 
     /// Opens a socket and reads the server's stats. Each step may take as long as `connect_timeout`.
     pub(crate) async fn open(&self) -> Result<(Socket, Stats)> {
-        let limit = self.login.connect_timeout;
-        let tcp = self.step(None, timeout(limit, self.open_tcp()).await)?;
-        let mut socket = match &self.tls {
+        let open = async {
+            let tls = match &self.tls {
+                Some(tls) => Some(without_sessions(&tls.current().await?)),
+                None => None,
+            };
+            dial("memcached", &self.server, &self.login, |tcp| self.greet(tcp, tls.as_ref())).await
+        };
+        self.logins.attempt(&self.server.to_string(), Box::pin(open)).await
+    }
+
+    async fn greet(&self, tcp: TcpStream, tls: Option<&lock_tls::Connector>) -> Result<(Socket, Stats)> {
+        let (limit, address) = (self.login.connect_timeout, tcp.peer_addr());
+        // Closing the socket resets the connection, so the kernel discards what it has not sent. Otherwise, a request that
+        // was given up could arrive after its release.
+        self.step("the setup of the socket", Ok(tcp.set_zero_linger()))?;
+        let mut socket = match tls {
             Some(tls) => {
                 let handshake = timeout(limit, tls.connect(&self.server.host, tcp)).await;
-                Socket::Right(self.step(Some("the TLS handshake"), handshake)?.into())
+                Socket::Right(self.step("the TLS handshake", handshake)?.into())
             }
             None => Socket::Left(tcp),
         };
         let stats = timeout(limit, read_stats(&mut socket)).await;
         if self.tls.is_none()
             && matches!(stats, Ok(Err(_)))
-            && timeout(limit, self.uses_tls()).await == Ok(true)
+            && let Ok(address) = address
+            && timeout(limit, self.uses_tls(address)).await == Ok(true)
         {
             return Err(self.explain(Problem::NeedsTls));
         }
-        Ok((socket, self.step(Some("the command `stats`"), stats)?))
-    }
-
-    async fn open_tcp(&self) -> io::Result<TcpStream> {
-        let socket = TcpStream::connect((self.server.host.as_str(), self.server.port)).await?;
-        socket.set_nodelay(true)?;
-        // Closing the socket resets the connection, so the kernel discards what it has not sent. Otherwise, a request that
-        // was given up could arrive after its release.
-        socket.set_zero_linger()?;
-        Ok(socket)
+        Ok((socket, self.step("the command `stats`", stats)?))
     }
 
     /// Tries a handshake. A server with TLS closes other connections without a word.
-    async fn uses_tls(&self) -> bool {
+    async fn uses_tls(&self, address: SocketAddr) -> bool {
         let mut unverified = Tls::default();
         unverified.mode = Some(TlsMode::Encrypt);
-        let (Ok(tls), Ok(tcp)) = (lock_tls::Connector::new(&unverified, &[]).await, self.open_tcp().await)
+        let (Ok(tls), Ok(tcp)) =
+            (lock_tls::Connector::new(&unverified, &[]).await, TcpStream::connect(address).await)
         else {
             return false;
         };
@@ -100,14 +104,10 @@ impl Connector {
         }
     }
 
-    /// Converts the outcome of a step of connecting. `request` names the step once the connection has been accepted.
-    fn step<T>(&self, request: Option<&str>, outcome: Result<io::Result<T>, Elapsed>) -> Result<T> {
-        let text = || match request {
-            None => format!("could not connect to memcached at {}", self.server),
-            Some(request) => format!(
-                "memcached at {} accepted the connection, but did not complete {request}",
-                self.server
-            ),
+    /// Converts the outcome of a step of connecting. `request` names the step.
+    fn step<T>(&self, request: &str, outcome: Result<io::Result<T>, Elapsed>) -> Result<T> {
+        let text = || {
+            format!("memcached at {} accepted the connection, but did not complete {request}", self.server)
         };
         let outcome = outcome.map_err(|_| {
             let text =
@@ -116,12 +116,11 @@ impl Connector {
         })?;
         outcome.map_err(|error| match Problem::of(&error) {
             Some(problem) => self.explain(problem),
-            None if request.is_some() => {
+            None => {
                 let advice = "check that this is memcached itself, that it needs no password, and that it is below its \
                               connection limit";
                 Error::new(ErrorKind::Unavailable, format!("{}; {advice}", text())).with_source(error)
             }
-            None => Error::new(ErrorKind::Unavailable, text()).with_source(error),
         })
     }
 
@@ -157,6 +156,15 @@ impl Stats {
     }
 }
 
+/// Returns a connector that knows no earlier TLS session. A memcached that requires client certificates fails the
+/// handshake of a client that tries to resume one.
+#[allow(clippy::default_trait_access, reason = "this crate does not depend on rustls")]
+fn without_sessions(tls: &lock_tls::Connector) -> lock_tls::Connector {
+    let mut config = tls.config();
+    config.resumption = Default::default();
+    config.into()
+}
+
 async fn read_stats(socket: &mut Socket) -> io::Result<Stats> {
     // If this fails, so does reading, and that gets the TLS alert which says why.
     let _ = socket.write_all(b"stats settings\r\nstats\r\n").await.and(socket.flush().await);
@@ -188,7 +196,7 @@ mod tests {
 
     async fn connect(url: &str) -> Result<Connection> {
         let options = MemcachedOptions::from_url(Url::parse(url)?)?;
-        Connector::new(&options).await?.connect().await
+        Connector::new(&options)?.connect().await
     }
 
     fn url(server: &Memcached) -> String {

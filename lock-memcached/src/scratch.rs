@@ -35,7 +35,7 @@ impl Namespace for Items {
     }
 
     async fn free_connections(&self) -> Result<Option<u32>> {
-        let (_, stats) = Connector::new(&self.0).await?.open().await?;
+        let (_, stats) = Connector::new(&self.0)?.open().await?;
         let counts = stats.number("max_connections").zip(stats.number("curr_connections"));
         Ok(counts.and_then(|(limit, used)| limit.saturating_sub(used).try_into().ok()))
     }

@@ -6,10 +6,10 @@ use std::{
 };
 
 use lock_core::{
+    __private::resolve,
     Result,
     backend::{Address, Finding, ServerInfo},
 };
-use tokio::net::lookup_host;
 
 use crate::connector::{Connector, Stats};
 
@@ -29,7 +29,7 @@ pub(crate) async fn read(connector: &Connector) -> Result<ServerInfo> {
     let product = version.map(|version| format!("memcached {version}"));
     let mut info = ServerInfo::new(product, Some(connector.login.tls_mode()));
     info.findings = risks(server, &stats);
-    let addresses = lookup_host((server.host.as_str(), server.port)).await.into_iter().flatten();
+    let addresses = resolve(server, &connector.login).await.into_iter().flatten();
     info.findings.extend(several_servers(server, addresses));
     Ok(info)
 }
@@ -125,15 +125,15 @@ mod tests {
     use super::*;
     use crate::MemcachedOptions;
 
-    async fn connector(server: &Memcached) -> Connector {
+    fn connector(server: &Memcached) -> Connector {
         let options = MemcachedOptions::new("127.0.0.1").port(server.wire().unwrap().port());
-        Connector::new(&options.connect_timeout(TIMEOUT)).await.unwrap()
+        Connector::new(&options.connect_timeout(TIMEOUT)).unwrap()
     }
 
     #[tokio::test]
     #[ignore = "needs a server: run `cargo xtask test`"]
     async fn each_risk_is_named_only_where_it_applies() {
-        let info = read(&connector(&Memcached::start().unwrap()).await).await.unwrap();
+        let info = read(&connector(&Memcached::start().unwrap())).await.unwrap();
         assert!(
             info.version.as_ref().unwrap().starts_with("memcached 1.") && info.tls == Some(TlsMode::Off),
             "{info:?}"
@@ -144,7 +144,7 @@ mod tests {
         );
 
         let server = Memcached::start_with(&["--disable-flush-all"]).unwrap();
-        let connector = connector(&server).await;
+        let connector = connector(&server);
         assert_eq!(read(&connector).await.unwrap().findings, []);
         // Twice the memory of the server.
         let value = "x".repeat(400_000);
@@ -169,7 +169,7 @@ mod tests {
             files.file("client.key")
         );
         let connector =
-            Connector::new(&MemcachedOptions::from_url(Url::parse(&url).unwrap()).unwrap()).await.unwrap();
+            Connector::new(&MemcachedOptions::from_url(Url::parse(&url).unwrap()).unwrap()).unwrap();
         let (_, mut stats) = connector.open().await.unwrap();
         let all = stats.statistics["limit_maxbytes"].clone();
         // Test servers listen only on this machine.

@@ -1,14 +1,15 @@
-//! The backend behind a proxy that changes the server's answers or hangs up.
+//! The backend when its connections go wrong, for example behind a proxy that changes answers or hangs up.
 
-use std::net::SocketAddr;
+use std::{fs, net::SocketAddr};
 
 use lock_conformance::{
-    Server,
-    servers::{Memcached, free_address},
+    Server, ServerAction,
+    servers::{Certificates, Memcached, free_address},
     support::TIMEOUT,
 };
 use lock_core::{
-    ErrorKind, Name, Result,
+    __private::is_worth_retrying,
+    ErrorKind, Locks, Name, Result,
     backend::{Backend, Claim, Owner},
 };
 use tokio::{
@@ -69,4 +70,55 @@ async fn only_a_server_that_accepts_no_connection_is_unreachable() {
         let error = acquire(proxy).await.unwrap_err();
         assert!(!error.is_unreachable() && error.to_string().contains(request), "{error:?}");
     }
+}
+
+#[tokio::test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+async fn an_answer_grants_nothing_unless_it_identifies_its_request() {
+    fn without_id(line: &str) -> &str {
+        line.split(" O").next().unwrap()
+    }
+    let server = Memcached::start().unwrap();
+    let edits: [fn(String) -> Option<String>; 2] = [
+        |line| Some(without_id(&line).into()),
+        |line| Some(if line.starts_with("HD") { format!("{} O7", without_id(&line)) } else { line }),
+    ];
+    for edit in edits {
+        let error = acquire(proxy(&server, edit).await).await.unwrap_err();
+        assert!(error.is_transient() && error.to_string().contains("does not match"), "{error}");
+        server.act(ServerAction::DeleteRecord("polylock:a")).unwrap();
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+async fn a_client_outlives_the_renewal_of_all_certificates() {
+    let [of_server, of_client, renewed] = [(); 3].map(|()| Certificates::with_authority_p256().unwrap());
+    let install = |from: &Certificates, to: &Certificates| {
+        for name in ["ca.pem", "server.pem", "server.key", "client.pem", "client.key"] {
+            fs::copy(from.file(name), to.file(name)).unwrap();
+        }
+    };
+    let server = Memcached::start_with_tls(&of_server).unwrap();
+    let options = MemcachedOptions::new("127.0.0.1")
+        .port(server.wire().unwrap().port())
+        .connect_timeout(TIMEOUT)
+        .root_certificates(of_client.file("ca.pem"))
+        .client_certificate(of_client.file("client.pem"), of_client.file("client.key"));
+    assert!(!is_worth_retrying(&MemcachedBackend::connect(options.clone()).await.unwrap_err()));
+    install(&of_server, &of_client);
+    let backend = MemcachedBackend::connect(options).await.unwrap();
+
+    // `server_info` always opens a new connection.
+    fs::remove_file(of_client.file("client.key")).unwrap();
+    backend.server_info().await.unwrap();
+
+    install(&renewed, &of_server);
+    server.act(ServerAction::Kill).and_then(|()| server.act(ServerAction::Start)).unwrap();
+    let refusal = backend.server_info().await.unwrap_err();
+    assert!(refusal.kind() == ErrorKind::Denied && is_worth_retrying(&refusal), "{refusal}");
+
+    install(&renewed, &of_client);
+    let lock = Locks::new(backend).unwrap().lock("a").unwrap();
+    assert!(lock.acquire_within(TIMEOUT).await.unwrap().is_some());
 }
