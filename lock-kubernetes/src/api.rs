@@ -6,7 +6,7 @@ use hyper::{
 };
 use jiff::fmt::rfc2822::DateTimeParser;
 use kube::client::{AuthError, Body};
-use lock_core::{Error, ErrorKind, Result, backend::round_trip_done};
+use lock_core::{__private::Logins, Error, ErrorKind, Result, backend::round_trip_done};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -15,6 +15,9 @@ use crate::{
     client::{Pool, causes},
 };
 
+/// The name of the server in the log.
+const SERVER: &str = "Kubernetes";
+
 /// Sends requests to the API server, and explains those that it refuses.
 pub(crate) struct Api {
     client: kube::Client,
@@ -22,6 +25,8 @@ pub(crate) struct Api {
     pub(crate) pool: Option<Arc<Pool>>,
     pub(crate) namespace: String,
     pub(crate) access: Arc<Access>,
+    /// Each client has its own, because the connections of another one may still have a valid certificate.
+    logins: Logins,
 }
 
 /// A complete answer of the server.
@@ -41,7 +46,22 @@ impl Api {
         namespace: String,
         access: Arc<Access>,
     ) -> Self {
-        Self { client, pool, namespace, access }
+        Self { client, pool, namespace, access, logins: Logins::default() }
+    }
+
+    /// Records that the server has accepted the credentials, so that a later refusal is not final.
+    pub(crate) fn note_login(&self) {
+        self.logins.accepted(SERVER);
+    }
+
+    /// Closes the idle connections after an answer that belongs to another request, and returns the error.
+    pub(crate) fn mismatch(&self) -> Error {
+        if let Some(pool) = &self.pool {
+            pool.discard_idle();
+        }
+        let text = "the Lease that Kubernetes has returned does not match the request; check any proxy in front of \
+                    the API server, and any webhook that changes Leases";
+        Error::new(ErrorKind::Unavailable, text)
     }
 
     /// The path of the namespace's Leases.
@@ -61,6 +81,12 @@ impl Api {
         path: &str,
         body: Option<&Value>,
     ) -> Result<Response<Body>> {
+        // Every request is a login. Shortly after a refusal, its answer is repeated without asking the server.
+        if self.logins.admit(SERVER).is_err() {
+            let mut refusal = Response::new(Body::empty());
+            *refusal.status_mut() = StatusCode::UNAUTHORIZED;
+            return Ok(refusal);
+        }
         let format =
             if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
         let request = Request::builder()
@@ -71,7 +97,11 @@ impl Api {
             .header(USER_AGENT, concat!("polylock/", env!("CARGO_PKG_VERSION")))
             .body(body.map_or_else(Body::empty, |body| body.to_string().into_bytes().into()))
             .map_err(|e| Error::new(ErrorKind::Internal, "could not build a request").with_source(e))?;
-        self.client.send(request).await.map_err(unanswered)
+        let response = self.client.send(request).await.map_err(unanswered)?;
+        if response.status() != StatusCode::UNAUTHORIZED {
+            self.note_login();
+        }
+        Ok(response)
     }
 
     /// Like [`request`](Self::request), for a request that needs the right `verb` on `lease`. That is empty for a verb
@@ -131,7 +161,7 @@ impl Api {
             answer =
                 self.request(Method::GET, &format!("/api/v1/namespaces/{}", self.namespace), None).await?;
         }
-        if answer.lacks("namespaces") || answer.is_outage() {
+        if answer.lacks("namespaces") || answer.is_outage() || answer.status == StatusCode::UNAUTHORIZED {
             return Err(self.refusal(&answer, "create"));
         }
         self.access.namespace_checked();
@@ -157,20 +187,21 @@ impl Api {
         let may_pass = !answer.is_final && self.access.last_allowed(verb).is_some();
         let denied = if may_pass { ErrorKind::Unavailable } else { ErrorKind::Denied };
         let (kind, text) = match answer.status.as_u16() {
-            401 => (
-                denied,
-                "Kubernetes does not accept the credentials: the token or the certificate is wrong, or has expired"
-                    .into(),
-            ),
-            403 if answer.lacks_right() => {
-                (denied, format!("{said}; {}", self.advice_to_grant(verb)))
+            401 => {
+                let text = "Kubernetes does not accept the credentials: the token or the certificate is wrong, or has \
+                            expired";
+                let refusal = self.logins.failed(SERVER, Error::new(ErrorKind::Denied, text));
+                return if may_pass { Error::new(ErrorKind::Unavailable, text) } else { refusal };
             }
+            403 if answer.lacks_right() => (denied, format!("{said}; {}", self.advice_to_grant(verb))),
             403 => (denied, format!("Kubernetes has refused the request: {said}")),
             404 if answer.lacks("namespaces") => (
                 ErrorKind::InvalidInput,
                 format!("the namespace {namespace:?} does not exist; create it, or use kubernetes:NAMESPACE"),
             ),
-            _ if answer.is_outage() => (ErrorKind::Unavailable, format!("Kubernetes cannot serve requests now: {said}")),
+            _ if answer.is_outage() => {
+                (ErrorKind::Unavailable, format!("Kubernetes cannot serve requests now: {said}"))
+            }
             _ => (ErrorKind::Unsupported, format!("Kubernetes has refused the request: {said}")),
         };
         Error::new(kind, text)

@@ -65,7 +65,8 @@ impl KubernetesBackend {
         if let Some(api) = &first {
             greet(api, &options).await?;
         }
-        let next = || first.take().map_or_else(|| open(&background_login), Ok).map(store);
+        let next =
+            || first.take().map_or_else(|| open(&background_login).inspect(Api::note_login), Ok).map(store);
         DocumentBackend::open(next, options.store).map(Self)
     }
 }
@@ -75,7 +76,7 @@ async fn greet(api: &Api, options: &KubernetesOptions) -> Result<()> {
     if let Some(pool) = &api.pool {
         pool.ready().await?;
     }
-    let timeout = options.connect_timeout;
+    let timeout = options.timeout();
     let answer = tokio::time::timeout(timeout, server_info::version(api)).await;
     answer.map_err(|_| {
         Error::new(

@@ -95,6 +95,12 @@ impl Lease {
         Ok(snapshot)
     }
 
+    /// Returns `true` if this Lease is the result of the write. Each write has a new nonce in its document.
+    pub(crate) fn results_from(&self, write: &Write) -> bool {
+        self.metadata.annotations.document.as_deref()
+            == write.body["metadata"]["annotations"]["polylock/document"].as_str()
+    }
+
     /// The answer to the write that has returned this Lease.
     pub(crate) fn into_written(self) -> Outcome {
         let token_floor = self.token_floor().ok();

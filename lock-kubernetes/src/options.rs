@@ -1,6 +1,9 @@
 use std::{fmt, path::PathBuf, time::Duration};
 
-use lock_core::{Error, Result, backend::Url};
+use lock_core::{
+    Error, Result,
+    backend::{Login, Url},
+};
 use lock_document::StoreOptions;
 
 use crate::{
@@ -16,7 +19,7 @@ pub struct KubernetesOptions {
     pub(crate) context: Option<String>,
     pub(crate) namespace: Option<String>,
     pub(crate) prefix: Prefix,
-    pub(crate) connect_timeout: Duration,
+    connect_timeout: Option<Duration>,
     pub(crate) store: StoreOptions,
 }
 
@@ -39,7 +42,7 @@ impl KubernetesOptions {
             context: None,
             namespace: None,
             prefix: Prefix::default(),
-            connect_timeout: Duration::from_secs(5),
+            connect_timeout: None,
             store: guarantees::store_options(),
         }
     }
@@ -64,7 +67,7 @@ impl KubernetesOptions {
         options.context = url.take_option("context");
         options.prefix = Prefix::new(url.take_option("prefix").unwrap_or_default())?;
         options.store.skew = url.take_duration("skew")?.unwrap_or(options.store.skew);
-        options.connect_timeout = url.take_duration("connect_timeout")?.unwrap_or(options.connect_timeout);
+        options.connect_timeout = url.take_duration("connect_timeout")?;
         url.deny_unknown_options(Self::URL_KEYS)?;
         Ok(options)
     }
@@ -138,8 +141,22 @@ impl KubernetesOptions {
     /// Sets the timeout for opening a connection, and for the first request. URL: `connect_timeout`. Default: 5 s.
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
-        self.connect_timeout = timeout;
+        self.connect_timeout = Some(timeout);
         self
+    }
+
+    /// Returns `connect_timeout` or its default.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.connect_timeout.unwrap_or(Duration::from_secs(5))
+    }
+
+    /// Returns the timeout in the form that `dial` takes. Only a timeout that differs from the one passed to
+    /// `Login::new` limits the DNS lookup.
+    pub(crate) fn dial_settings(&self) -> Login {
+        let mut settings =
+            Login::new(if self.connect_timeout.is_some() { Duration::MAX } else { self.timeout() });
+        settings.connect_timeout = self.timeout();
+        settings
     }
 
     /// The namespace that was set, or else `default`.
@@ -190,7 +207,7 @@ mod tests {
             parse("kubernetes:?context=me@prod&kubeconfig=/k&prefix=a-&skew=3s&connect_timeout=7s").unwrap();
         assert_eq!((options.context.as_deref(), options.kubeconfig), (Some("me@prod"), Some("/k".into())));
         assert_eq!(options.prefix, Prefix::new("a-".into()).unwrap());
-        assert_eq!((options.store.skew.as_secs(), options.connect_timeout.as_secs()), (3, 7));
+        assert_eq!((options.store.skew.as_secs(), options.connect_timeout.unwrap().as_secs()), (3, 7));
     }
 
     #[test]

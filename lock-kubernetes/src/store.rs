@@ -42,7 +42,8 @@ impl Leases {
         if answer.status == StatusCode::CONFLICT || answer.lacks("leases") {
             return Ok(Outcome::Conflict);
         }
-        self.api.parse(&answer, verb).map(Lease::into_written)
+        let lease: Lease = self.api.parse(&answer, verb)?;
+        if lease.results_from(&write) { Ok(lease.into_written()) } else { Err(self.api.mismatch()) }
     }
 }
 
@@ -62,9 +63,12 @@ impl Store for Leases {
         if answer.lacks("leases") {
             return self.api.check_namespace().await.map(|()| None);
         }
-        let lease: Lease = self.api.parse(&answer, "get")?;
+        let found: Lease = self.api.parse(&answer, "get")?;
+        if found.name() != lease {
+            return Err(self.api.mismatch());
+        }
         self.api.access.namespace_checked();
-        lease.into_snapshot(answer.date).map(Some)
+        found.into_snapshot(answer.date).map(Some)
     }
 
     async fn create(&self, name: &Name, document: &Document) -> Result<Outcome> {

@@ -3,62 +3,89 @@
 use std::{
     env, io,
     net::IpAddr,
-    path::{MAIN_SEPARATOR, Path, PathBuf},
+    path::{self, MAIN_SEPARATOR, Path, PathBuf},
 };
 
 use hyper::Uri;
 use hyper_util::client::proxy::matcher::Matcher;
 use kube::{
     Config,
-    config::{KubeConfigOptions, Kubeconfig, KubeconfigError},
+    config::{AuthInfo, Kubeconfig, KubeconfigError},
 };
 use lock_core::{Error, Result, backend::read_limited};
 use secrecy::ExposeSecret;
 
-use super::{blocking, files};
+use super::files;
 
 /// How many bytes a kubeconfig may have. That is enough for a thousand clusters with their certificates.
 const MAX_KUBECONFIG: u64 = 16 * 1024 * 1024;
 
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
+/// The settings of one context in a kubeconfig, or those of the pod.
+pub(super) struct Found {
+    pub(super) config: Config,
+    pub(super) context: Option<String>,
+    /// The files of the kubeconfig, if they can be read again.
+    pub(super) paths: Option<Vec<PathBuf>>,
+}
+
 /// Only a kubeconfig that nobody has named may be missing. `Config::infer` turns to the pod's cluster after any
 /// error, where a process would lock apart from its peers.
-pub(super) async fn find(path: Option<PathBuf>, context: Option<String>) -> Result<Config> {
+pub(super) fn find(path: Option<PathBuf>, context: Option<String>) -> Result<Found> {
     let is_named =
         path.is_some() || context.is_some() || env::var_os("KUBECONFIG").is_some_and(|v| !v.is_empty());
-    let chosen = context.clone();
-    let read = blocking(move || match read_all(path) {
-        Err(error) if !is_named && is_missing(&error) => Ok(None),
-        read => {
-            let kubeconfig = read.map_err(unusable)?;
-            files::check_size(authority_file(&kubeconfig, chosen.as_ref()))?;
-            Ok(Some(kubeconfig))
+    let paths = path.map_or_else(default_paths, |path| vec![path]);
+    match read_all(&paths) {
+        Err(error) if !is_named && is_missing(&error) => {
+            Ok(Found { config: of_the_pod()?, context: None, paths: None })
         }
-    });
-    let Some(kubeconfig) = read.await? else { return blocking(of_the_pod).await };
+        read => select(read.map_err(unusable)?, &paths, context),
+    }
+}
+
+/// Reads the files that [`find`] has found.
+pub(super) fn read_again(paths: &[PathBuf], context: Option<String>) -> Result<Found> {
+    select(read_all(paths).map_err(unusable)?, paths, context)
+}
+
+/// Takes the settings of this context, or of the current one.
+fn select(mut kubeconfig: Kubeconfig, paths: &[PathBuf], context: Option<String>) -> Result<Found> {
+    let context = context.or_else(|| kubeconfig.current_context.take());
+    kubeconfig.current_context.clone_from(&context);
+    let authority = authority_file(&kubeconfig).map(PathBuf::from);
+    files::check_size(&authority)?;
 
     let clusters = kubeconfig.clusters.iter().filter_map(|named| named.cluster.as_ref());
     let own_proxies: Vec<Uri> =
         clusters.filter_map(|cluster| cluster.proxy_url.as_ref()?.parse().ok()).collect();
-    let options = KubeConfigOptions { context, ..KubeConfigOptions::default() };
-    let mut config = Config::from_custom_kubeconfig(kubeconfig, &options).await.map_err(unusable)?;
+    let mut config = Config::try_from(kubeconfig).map_err(unusable)?;
+    // With this, a new connection reads the file even if the kubeconfig can no longer be used.
+    if config.root_cert.as_ref().is_some_and(|certificates| !certificates.is_empty()) {
+        config.root_cert_file = authority.filter(|path| path.is_file());
+    }
     // `kube` takes `HTTPS_PROXY` for every server.
     if is_exempt_from_proxies(&config.cluster_url) {
         config.proxy_url.take_if(|proxy| !own_proxies.contains(proxy));
     }
-    Ok(config)
+    // A pipe can be read only once, and the program may change its working directory.
+    let lasting = |path: &PathBuf| path::absolute(path).ok().filter(|path| path.is_file() || !path.exists());
+    Ok(Found { config, context, paths: paths.iter().map(lasting).collect() })
 }
 
-/// Reads this file, or else those of `KUBECONFIG`, or else `~/.kube/config`.
-fn read_all(path: Option<PathBuf>) -> Result<Kubeconfig, KubeconfigError> {
-    if let Some(path) = path {
-        return read(&path);
-    }
+/// Returns the files of `KUBECONFIG`, or else `~/.kube/config`.
+fn default_paths() -> Vec<PathBuf> {
     let listed = env::var_os("KUBECONFIG").unwrap_or_default();
-    let paths: Vec<_> = env::split_paths(&listed).filter(|path| !path.as_os_str().is_empty()).collect();
+    let mut paths: Vec<_> = env::split_paths(&listed).filter(|path| !path.as_os_str().is_empty()).collect();
     if paths.is_empty() {
-        return read(&env::home_dir().ok_or(KubeconfigError::FindPath)?.join(".kube").join("config"));
+        paths.extend(env::home_dir().map(|home| home.join(".kube").join("config")));
+    }
+    paths
+}
+
+fn read_all(paths: &[PathBuf]) -> Result<Kubeconfig, KubeconfigError> {
+    if paths.is_empty() {
+        return Err(KubeconfigError::FindPath);
     }
     // Files that do not exist are left out, unless none exists.
     let mut files: Vec<_> = paths.iter().map(|path| read(path)).collect();
@@ -109,12 +136,12 @@ fn without_empty_fields(mut kubeconfig: Kubeconfig) -> Kubeconfig {
     kubeconfig
 }
 
-/// The file of certificates that `kube` reads for this context, or for the current one.
-fn authority_file<'a>(kubeconfig: &'a Kubeconfig, context: Option<&String>) -> Option<&'a String> {
-    let name = context.or(kubeconfig.current_context.as_ref())?;
+/// The file of certificates that `kube` reads for the current context.
+fn authority_file(kubeconfig: &Kubeconfig) -> Option<&String> {
+    let name = kubeconfig.current_context.as_ref()?;
     let context = kubeconfig.contexts.iter().find(|named| named.name == *name)?.context.as_ref()?;
     let cluster = kubeconfig.clusters.iter().find(|named| named.name == context.cluster)?.cluster.as_ref()?;
-    cluster.certificate_authority.as_ref()
+    cluster.certificate_authority.as_ref().filter(|_| cluster.certificate_authority_data.is_none())
 }
 
 fn of_the_pod() -> Result<Config> {
@@ -131,6 +158,11 @@ fn of_the_pod() -> Result<Config> {
         )
         .with_source(e)
     })
+}
+
+/// Returns `true` for a login with a password or an `auth-provider`, which is left to `kube`.
+pub(super) fn is_legacy(user: &AuthInfo) -> bool {
+    user.auth_provider.is_some() || user.username.is_some() && user.password.is_some()
 }
 
 fn is_missing(error: &KubeconfigError) -> bool {

@@ -1,23 +1,27 @@
-use std::{error::Error as StdError, time::Duration};
+use std::{error::Error as StdError, future::ready, io, sync::Arc};
 
 use hyper::{Uri, client::conn::http1};
 use hyper_util::{
     client::{
-        legacy::connect::{HttpConnector, proxy::Tunnel},
+        legacy::connect::proxy::Tunnel,
         proxy::matcher::{Intercept, Matcher},
     },
     rt::TokioIo,
 };
 use kube::{Config, client::Body};
-use lock_core::{Error, ErrorKind, Result, backend::TlsMode};
+use lock_core::{
+    __private::{LastValid, Logins, dial},
+    Error, ErrorKind, Result,
+    backend::{self, Address, TlsMode},
+};
 use lock_tls::Problem;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
 };
-use tower::ServiceExt;
+use tower::{ServiceExt, service_fn};
 
-use super::tls::Tls;
+use super::{login::Login, tls};
 
 pub(super) type Connection = http1::SendRequest<Body>;
 
@@ -29,24 +33,31 @@ pub(crate) struct Connector {
     address: Uri,
     /// The name that the server's certificate must have.
     tls_name: String,
-    tls: Option<Tls>,
+    pub(super) tls_mode: TlsMode,
+    certificates: LastValid<lock_tls::Connector>,
     proxy: Option<Intercept>,
-    timeout: Duration,
+    pub(super) login: Arc<Login>,
+    handshakes: Logins,
+    settings: backend::Login,
 }
 
 impl Connector {
-    pub(super) fn new(config: &Config, tls: Option<Tls>, timeout: Duration) -> Result<Self> {
+    pub(super) fn new(config: &Config, login: Arc<Login>, settings: backend::Login) -> Result<Self> {
         let url = &config.cluster_url;
         let invalid =
             || Error::invalid_input("the kubeconfig's `server` must be a URL such as https://host:6443");
         let (Some(scheme @ ("http" | "https")), Some(host)) = (url.scheme_str(), url.host()) else {
             return Err(invalid());
         };
-        let usual_port = if tls.is_some() { 443 } else { 80 };
+        let (tls_mode, usual_port) = match scheme {
+            "http" => (TlsMode::Off, 80),
+            _ if config.accept_invalid_certs => (TlsMode::Encrypt, 443),
+            _ => (TlsMode::Verify, 443),
+        };
         let port = url.port_u16().unwrap_or(usual_port);
         let address = format!("{scheme}://{host}:{port}").parse().map_err(|_| invalid())?;
         let proxy = config.proxy_url.as_ref().map(|proxy| {
-            let proxy = Matcher::builder().all(proxy.to_string()).build().intercept(&address);
+            let proxy = Matcher::builder().all(proxy.to_string()).build_lossy().intercept(&address);
             proxy.filter(|proxy| proxy.uri().scheme_str() == Some("http")).ok_or_else(|| {
                 Error::new(
                     ErrorKind::Unsupported,
@@ -63,23 +74,38 @@ impl Connector {
                 .into(),
             proxy: proxy.transpose()?,
             address,
-            tls,
-            timeout,
+            tls_mode,
+            certificates: LastValid::default(),
+            login,
+            handshakes: Logins::default(),
+            settings,
         })
-    }
-
-    pub(super) fn tls_mode(&self) -> TlsMode {
-        self.tls.as_ref().map_or(TlsMode::Off, Tls::mode)
     }
 
     /// Opens a connection that runs on the current runtime.
     pub(super) async fn open(&self) -> Result<Connection> {
-        let tls = match &self.tls {
-            Some(tls) => Some(tls.connector().await?),
-            None => None,
-        };
         let open = async {
-            let stream = self.tcp().await?;
+            let config = self.login.read_files().await?;
+            let tls = if self.tls_mode == TlsMode::Off {
+                None
+            } else {
+                let of_plugin = self.login.credential().await?.identity.clone();
+                Some(self.certificates.update(tls::load(config, of_plugin).await)?)
+            };
+            let (product, peer) = match &self.proxy {
+                Some(proxy) => (format!("Kubernetes at {} through the proxy", self.server), proxy.uri()),
+                None => ("Kubernetes".into(), &self.address),
+            };
+            let host = peer.host().unwrap_or_default().trim_matches(['[', ']']);
+            let peer = Address::new(host, peer.port_u16().unwrap_or(80));
+            dial(&product, &peer, &self.settings, |tcp| self.handshake(tcp, tls.as_ref())).await
+        };
+        self.handshakes.attempt(&self.server, Box::pin(open)).await
+    }
+
+    async fn handshake(&self, tcp: TcpStream, tls: Option<&lock_tls::Connector>) -> Result<Connection> {
+        let open = async {
+            let stream = self.tunnel(tcp).await?;
             let Some(tls) = tls else { return self.speak_http(stream).await };
             let stream = tls.connect(&self.tls_name, stream).await.map_err(|error| match Problem::of(&error) {
                 Some(_) => self.failure(error),
@@ -94,32 +120,29 @@ impl Connector {
             })?;
             self.speak_http(stream).await
         };
-        tokio::time::timeout(self.timeout, open).await.unwrap_or_else(|_| {
+        let limit = self.settings.connect_timeout;
+        tokio::time::timeout(limit, open).await.unwrap_or_else(|_| {
             let text = format!(
-                "could not connect to {} within {:?} (the option `connect_timeout`)",
-                self.route(),
-                self.timeout
+                "{} accepted the connection, but did not complete the handshake within {limit:?} (the option \
+                 `connect_timeout`)",
+                self.route()
             );
             Err(Error::new(ErrorKind::Unavailable, text))
         })
     }
 
-    async fn tcp(&self) -> Result<TcpStream> {
-        let mut direct = HttpConnector::new();
-        direct.enforce_http(false);
-        direct.set_nodelay(true);
-        let address = self.address.clone();
-        let stream = match &self.proxy {
-            None => direct.oneshot(address).await.map_err(|e| self.failure(e))?,
-            Some(proxy) => {
-                let mut tunnel = Tunnel::new(proxy.uri().clone(), direct);
-                if let Some(login) = proxy.basic_auth() {
-                    tunnel = tunnel.with_auth(login.clone());
-                }
-                tunnel.oneshot(address).await.map_err(|e| self.failure(e))?
-            }
-        };
-        Ok(stream.into_inner())
+    /// Asks the proxy, if there is one, to connect this socket to the server.
+    async fn tunnel(&self, tcp: TcpStream) -> Result<TcpStream> {
+        let Some(proxy) = &self.proxy else { return Ok(tcp) };
+        let mut tcp = Some(TokioIo::new(tcp));
+        let connected = service_fn(move |_: Uri| {
+            ready(tcp.take().ok_or_else(|| io::Error::from(io::ErrorKind::NotConnected)))
+        });
+        let mut tunnel = Tunnel::new(proxy.uri().clone(), connected);
+        if let Some(login) = proxy.basic_auth() {
+            tunnel = tunnel.with_auth(login.clone());
+        }
+        tunnel.oneshot(self.address.clone()).await.map(TokioIo::into_inner).map_err(|e| self.failure(e))
     }
 
     async fn speak_http(

@@ -12,7 +12,7 @@ pub(super) struct Credential {
 }
 
 /// A client certificate and its key, in PEM format.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone)]
 pub(super) struct Identity {
     pub(super) chain: Vec<u8>,
     pub(super) key: Vec<u8>,

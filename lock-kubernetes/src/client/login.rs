@@ -2,16 +2,23 @@
 
 use std::{sync::Arc, thread, time::Duration};
 
+use hyper::header::HeaderValue;
 use jiff::{SignedDuration, Timestamp};
-use kube::config::AuthInfo;
-use lock_core::{Error, ErrorKind, Result, backend::Mutex};
+use kube::{
+    Config,
+    config::{AuthInfo, ExecConfig},
+};
+use lock_core::{__private::LastValid, Error, ErrorKind, Result, backend::Mutex};
 use secrecy::ExposeSecret;
 use tokio::sync::watch;
 use tracing::warn;
 
 use super::{
+    blocking,
+    config::is_legacy,
     credential::{Credential, bearer},
     files, plugin,
+    source::Source,
 };
 
 /// A refresh begins this long before the credential expires, or after half of a shorter life.
@@ -31,7 +38,8 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(30);
 /// A refresh runs on a thread of its own. So it needs no runtime that may be blocked, and outlasts the request that
 /// began it. Requests wait for it only if the credential has expired.
 pub(super) struct Login {
-    user: AuthInfo,
+    source: Source,
+    of_token_file: LastValid<HeaderValue>,
     connect_timeout: Duration,
     state: Mutex<State>,
 }
@@ -51,9 +59,28 @@ type Refresh = watch::Receiver<Option<Result<Arc<Credential>>>>;
 
 impl Login {
     /// Reads the token, or runs the login plugin.
-    pub(super) async fn new(user: AuthInfo, connect_timeout: Duration) -> Result<Arc<Self>> {
-        let login = Arc::new(Self { user, connect_timeout, state: Mutex::default() });
+    pub(super) async fn new(source: Source, connect_timeout: Duration) -> Result<Arc<Self>> {
+        let login = Arc::new(Self {
+            source,
+            of_token_file: LastValid::default(),
+            connect_timeout,
+            state: Mutex::default(),
+        });
         login.credential().await.map(|_| login)
+    }
+
+    /// Reads the kubeconfig and the token file for a new connection, and returns the current settings. It runs no plugin.
+    pub(super) async fn read_files(self: &Arc<Self>) -> Result<Arc<Config>> {
+        let login = self.clone();
+        blocking(move || {
+            let config = login.source.current()?;
+            if plugin_of(&config.auth_info).is_none() {
+                // After an error, which is logged, the previous credential stays in use.
+                let _ = login.conclude(login.load_token(&config.auth_info));
+            }
+            Ok(config)
+        })
+        .await
     }
 
     pub(super) async fn credential(self: &Arc<Self>) -> Result<Arc<Credential>> {
@@ -94,9 +121,13 @@ impl Login {
         if let Some(refresh) = &state.under_way {
             return Ok(refresh.clone());
         }
-        let (login, previous, (sender, refresh)) =
-            (self.clone(), state.current.clone(), watch::channel(None));
-        let run = move || drop(sender.send(Some(login.conclude(login.load(previous.as_deref())))));
+        let (login, is_first, (sender, refresh)) =
+            (self.clone(), state.current.is_none(), watch::channel(None));
+        let run = move || {
+            let outcome = login.conclude(login.load(is_first));
+            login.state.lock().under_way = None;
+            let _ = sender.send(Some(outcome));
+        };
         thread::Builder::new().name("polylock-login".into()).spawn(run).map_err(|e| {
             Error::new(ErrorKind::Unavailable, "could not start a thread to log in to Kubernetes")
                 .with_source(e)
@@ -106,7 +137,7 @@ impl Login {
 
     fn conclude(&self, loaded: Result<Credential>) -> Result<Arc<Credential>> {
         let (mut state, now) = (self.state.lock(), Timestamp::now());
-        (state.under_way, state.refreshed) = (None, now);
+        state.refreshed = now;
         match loaded {
             Ok(credential) => {
                 let due =
@@ -125,45 +156,48 @@ impl Login {
         }
     }
 
-    /// As in client-go, a token file comes before a token, and a token before a plugin.
-    fn load(&self, previous: Option<&Credential>) -> Result<Credential> {
-        let given = self.user.token.as_ref();
-        let given =
-            given.map(|token| bearer(token.expose_secret(), "the token in the kubeconfig")).transpose();
-        match (&self.user.token_file, &self.user.exec) {
-            (Some(file), _) => {
-                // A program may remove the file after its start.
-                let older =
-                    || previous.and_then(|previous| previous.token.clone()).or_else(|| given.clone().ok()?);
-                let token = match read_token(file) {
-                    Ok(token) => bearer(&token, &format!("the token in {file:?}"))?,
-                    Err(error) => older().ok_or(error)?,
-                };
-                Ok(Credential {
-                    token: Some(token),
-                    identity: None,
-                    expires: Some(Timestamp::now() + FILE_LIFE),
-                })
-            }
-            (None, Some(plugin)) if self.user.token.is_none() => {
-                // After the first login, the terminal belongs to the program.
-                let timeout = match previous {
-                    None => (!plugin::may_ask(plugin)).then_some(self.connect_timeout),
-                    Some(_) => Some(self.connect_timeout.max(REFRESH_TIMEOUT)),
-                };
-                plugin::run(plugin, timeout)
-            }
-            _ => Ok(Credential { token: given?, ..Credential::default() }),
+    fn load(&self, is_first: bool) -> Result<Credential> {
+        let config = if is_first { self.source.original.clone() } else { self.source.current()? };
+        let Some(plugin) = plugin_of(&config.auth_info) else { return self.load_token(&config.auth_info) };
+        // After the first login, the terminal belongs to the program.
+        let timeout = if is_first {
+            (!plugin::may_ask(plugin)).then_some(self.connect_timeout)
+        } else {
+            Some(self.connect_timeout.max(REFRESH_TIMEOUT))
+        };
+        plugin::run(plugin, timeout)
+    }
+
+    /// As in client-go, a token file comes before a token.
+    fn load_token(&self, user: &AuthInfo) -> Result<Credential> {
+        if is_legacy(user) {
+            return Ok(Credential::default());
         }
+        let given =
+            user.token.as_ref().map(|token| bearer(token.expose_secret(), "the token in the kubeconfig"));
+        let token = match &user.token_file {
+            Some(file) => {
+                let read = self.of_token_file.update(read_token(file));
+                Some(read.or_else(|error| given.and_then(Result::ok).ok_or(error))?)
+            }
+            None => given.transpose()?,
+        };
+        let is_from_file = user.token_file.is_some() || token.is_some() && self.source.can_change();
+        Ok(Credential { token, identity: None, expires: is_from_file.then(|| Timestamp::now() + FILE_LIFE) })
     }
 }
 
-fn read_token(file: &str) -> Result<String> {
+/// Returns the plugin to run. As in client-go, a token comes before a plugin.
+fn plugin_of(user: &AuthInfo) -> Option<&ExecConfig> {
+    user.exec.as_ref().filter(|_| user.token_file.is_none() && user.token.is_none() && !is_legacy(user))
+}
+
+fn read_token(file: &str) -> Result<HeaderValue> {
     let unreadable =
         |cause: String| Error::invalid_input(format!("cannot read the token in {file:?}: {cause}"));
     let bytes = files::read(file).map_err(|error| unreadable(error.to_string()))?;
     if bytes.trim_ascii().is_empty() {
         return Err(unreadable("the file is empty".into()));
     }
-    Ok(String::from_utf8_lossy(&bytes).into())
+    bearer(&String::from_utf8_lossy(&bytes), &format!("the token in {file:?}"))
 }

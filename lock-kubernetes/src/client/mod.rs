@@ -7,15 +7,15 @@ mod files;
 mod login;
 mod plugin;
 mod pool;
+mod source;
 mod tls;
 
 use std::{error::Error as StdError, iter, sync::Arc};
 
-use hyper::{Request, StatusCode, header::AUTHORIZATION};
+use hyper::Request;
 use kube::{
     Config,
     client::{AuthError, Body, ConfigExt, middleware::AuthLayer},
-    config::AuthInfo,
 };
 use lock_core::{
     Error, ErrorKind, Result,
@@ -24,14 +24,13 @@ use lock_core::{
 use tower::{BoxError, Layer, ServiceBuilder, service_fn};
 
 pub(crate) use self::pool::Pool;
-use self::{connector::Connector, login::Login, tls::Tls};
-use crate::{KubernetesOptions, options::Given};
+use self::{config::is_legacy, connector::Connector, login::Login, source::Source};
+use crate::KubernetesOptions;
 
 /// The server, the credentials and the namespace to use.
 pub(crate) struct Cluster {
     config: Arc<Config>,
     pub(crate) namespace: String,
-    login: Arc<Login>,
     connector: Arc<Connector>,
 }
 
@@ -41,16 +40,13 @@ pub(crate) struct LegacyLogin(Option<AuthLayer>);
 impl Cluster {
     /// Finds the cluster, and logs in.
     pub(crate) async fn find(options: &KubernetesOptions) -> Result<Self> {
-        let config = Arc::new(match &options.given {
-            Some(Given::Config(config)) => Config::clone(config),
-            _ => config::find(options.kubeconfig.clone(), options.context.clone()).await?,
-        });
+        let owned = options.clone();
+        let source = blocking(move || Source::find(owned)).await?;
+        let config = source.original.clone();
         let namespace = options.namespace_or(&config.default_namespace)?;
-        let user = if is_legacy(&config.auth_info) { AuthInfo::default() } else { config.auth_info.clone() };
-        let login = Login::new(user, options.connect_timeout).await?;
-        let tls = Tls::new(config.clone(), login.clone()).await?;
-        let connector = Arc::new(Connector::new(&config, tls, options.connect_timeout)?);
-        Ok(Self { config, namespace, login, connector })
+        let login = Login::new(source, options.timeout()).await?;
+        let connector = Arc::new(Connector::new(&config, login, options.dial_settings())?);
+        Ok(Self { config, namespace, connector })
     }
 
     pub(crate) async fn legacy_login(&self) -> Result<LegacyLogin> {
@@ -73,19 +69,8 @@ impl Cluster {
         let headers = self.config.extra_headers_layer().map_err(|e| {
             Error::invalid_input("the user or group to impersonate is not valid").with_source(e)
         })?;
-        let (sender, login) = (pool.clone(), self.login.clone());
-        let send = service_fn(move |mut request: Request<Body>| {
-            let (sender, login) = (sender.clone(), login.clone());
-            async move {
-                let credential = login.credential().await?;
-                request.headers_mut().extend(credential.token.clone().map(|token| (AUTHORIZATION, token)));
-                let response = sender.send(request).await?;
-                if response.status() == StatusCode::UNAUTHORIZED {
-                    login.refused(&credential);
-                }
-                Ok::<_, Error>(response)
-            }
-        });
+        let sender = pool.clone();
+        let send = service_fn(move |request: Request<Body>| sender.clone().send(request));
         let service = ServiceBuilder::new().layer(headers).map_err(BoxError::from).service(send);
         let base = self.config.base_uri_layer();
         let client = match &legacy.0 {
@@ -94,10 +79,6 @@ impl Cluster {
         };
         Ok((client, pool))
     }
-}
-
-fn is_legacy(user: &AuthInfo) -> bool {
-    user.auth_provider.is_some() || user.username.is_some() && user.password.is_some()
 }
 
 /// Describes a failed login without the output, arguments or environment of a plugin, which may be secret.

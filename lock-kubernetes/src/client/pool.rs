@@ -8,12 +8,12 @@ use http_body_util::{BodyExt, Either, Full};
 use hyper::{
     Request, Response, StatusCode,
     body::{Bytes, Incoming},
-    header::HOST,
+    header::{AUTHORIZATION, HOST},
 };
 use kube::client::Body;
 use lock_core::{
     Error, ErrorKind, Result,
-    backend::{Mutex, SharedAttempt, TlsMode, reconnect_pause},
+    backend::{Moment, Mutex, SharedAttempt, TlsMode, reconnect_pause, round_trip_done},
 };
 use tokio::{
     runtime::Handle,
@@ -36,7 +36,7 @@ pub(crate) struct Pool {
 #[derive(Default)]
 struct State {
     /// With the time of their last use, the latest last.
-    idle: Vec<(Connection, Instant)>,
+    idle: Vec<(Connection, Moment)>,
     attempt: Option<SharedAttempt<()>>,
     /// How many attempts in a row have failed.
     failures: u32,
@@ -60,7 +60,7 @@ impl Pool {
     }
 
     pub(crate) fn tls_mode(&self) -> TlsMode {
-        self.connector.tls_mode()
+        self.connector.tls_mode
     }
 
     /// Waits for a new connection, unless the server was reachable when it was last used.
@@ -81,6 +81,9 @@ impl Pool {
         let broken = |error| self.broken(&format!("{method} {}", uri.path()), error);
         let _permit = if is_watch { None } else { self.requests.acquire().await.ok() };
         let mut connection = self.take().await?;
+        // A new connection has just read the files again, so the token is chosen only now.
+        let credential = self.connector.login.credential().await?;
+        request.headers_mut().extend(credential.token.clone().map(|token| (AUTHORIZATION, token)));
         let mut exchange = Exchange { pool: &self, since: Some(Instant::now()) };
         let response = connection.send_request(request).await.map_err(broken)?;
         if is_watch && response.status().is_success() {
@@ -91,6 +94,7 @@ impl Pool {
         let body = body.collect().await.map_err(broken)?.to_bytes();
         exchange.since = None;
         if head.status == StatusCode::UNAUTHORIZED {
+            self.connector.login.refused(&credential);
             // The certificate of these connections may have expired.
             self.discard_idle();
         } else if connection.ready().await.is_ok() {
@@ -101,10 +105,15 @@ impl Pool {
 
     /// Returns an idle connection, or the first that is returned or opened.
     async fn take(self: &Arc<Self>) -> Result<Connection> {
+        let began = Instant::now();
         loop {
             let mut returned = pin!(self.returned.notified());
             returned.as_mut().enable();
             if let Some(connection) = self.state.lock().take_idle() {
+                // After a slow handshake, the rest of the timeout would be too short for an equally slow answer.
+                if began.elapsed() >= SILENCE {
+                    round_trip_done();
+                }
                 return Ok(connection);
             }
             tokio::select! {
@@ -117,7 +126,7 @@ impl Pool {
 
     fn put(&self, connection: Connection) {
         let mut state = self.state.lock();
-        state.idle.push((connection, Instant::now()));
+        state.idle.push((connection, Moment::now()));
         state.is_reachable = true;
         drop(state);
         self.returned.notify_one();
@@ -160,7 +169,7 @@ impl Pool {
     }
 
     /// What has broken one connection has often broken all, and each would cost a request to find out.
-    fn discard_idle(&self) {
+    pub(crate) fn discard_idle(&self) {
         let mut state = self.state.lock();
         state.idle.clear();
         state.is_reachable = false;
@@ -169,7 +178,7 @@ impl Pool {
 
 impl State {
     fn take_idle(&mut self) -> Option<Connection> {
-        self.idle.retain(|(connection, used)| !connection.is_closed() && used.elapsed() < MAX_IDLE);
+        self.idle.retain(|(connection, used)| !connection.is_closed() && Moment::now() < *used + MAX_IDLE);
         self.idle.pop().map(|(connection, _)| connection)
     }
 }

@@ -1,75 +1,20 @@
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+//! Loads the certificates that a kubeconfig names.
+
+use std::sync::Arc;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use kube::{Config, config::AuthInfo};
-use lock_core::{
-    Error, Result,
-    backend::{Mutex, TlsMode},
-};
+use lock_core::{Error, Result, backend::TlsMode};
 use rustls::{
     RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
 use secrecy::ExposeSecret;
 
-use super::{blocking, credential::Identity, files, login::Login};
+use super::{blocking, credential::Identity, files};
 
-/// The certificates for new connections.
-pub(super) struct Tls {
-    config: Arc<Config>,
-    login: Arc<Login>,
-    loaded: Mutex<Loaded>,
-}
-
-#[derive(Clone)]
-struct Loaded {
-    connector: lock_tls::Connector,
-    /// The certificate of the login plugin at that time.
-    of_plugin: Option<Identity>,
-    at: Instant,
-}
-
-/// After this time, a new connection reads the certificates again, because clusters rotate them.
-const RELOAD: Duration = Duration::from_secs(60);
-
-impl Tls {
-    /// Returns `None` for a server without TLS, such as `kubectl proxy`.
-    pub(super) async fn new(config: Arc<Config>, login: Arc<Login>) -> Result<Option<Self>> {
-        if config.cluster_url.scheme_str() == Some("http") {
-            return Ok(None);
-        }
-        let of_plugin = login.credential().await?.identity.clone();
-        let connector = load(config.clone(), of_plugin.clone()).await?;
-        Ok(Some(Self {
-            config,
-            login,
-            loaded: Mutex::new(Loaded { connector, of_plugin, at: Instant::now() }),
-        }))
-    }
-
-    pub(super) fn mode(&self) -> TlsMode {
-        if self.config.accept_invalid_certs { TlsMode::Encrypt } else { TlsMode::Verify }
-    }
-
-    pub(super) async fn connector(&self) -> Result<lock_tls::Connector> {
-        let of_plugin = self.login.credential().await?.identity.clone();
-        let mut loaded = self.loaded.lock().clone();
-        if loaded.at.elapsed() >= RELOAD || loaded.of_plugin != of_plugin {
-            match load(self.config.clone(), of_plugin.clone()).await {
-                Ok(fresh) => loaded.connector = fresh,
-                Err(error) => tracing::warn!(%error, "keeping the previous certificates for Kubernetes"),
-            }
-            *self.loaded.lock() =
-                Loaded { connector: loaded.connector.clone(), of_plugin, at: Instant::now() };
-        }
-        Ok(loaded.connector)
-    }
-}
-
-async fn load(config: Arc<Config>, of_plugin: Option<Identity>) -> Result<lock_tls::Connector> {
+/// Reads the files. The certificate of a login plugin comes before that of the kubeconfig.
+pub(super) async fn load(config: Arc<Config>, of_plugin: Option<Identity>) -> Result<lock_tls::Connector> {
     let connector = match (&config.root_cert_file, &config.root_cert) {
         _ if config.accept_invalid_certs => lock_tls::Connector::trusting(TlsMode::Encrypt, None).await?,
         (Some(file), _) => trusting(lock_tls::files::certificates(file).await?).await?,

@@ -31,6 +31,7 @@ fn config(server: &Kubernetes) -> Config {
 #[tokio::test]
 async fn a_further_pair_takes_two_requests_through_the_applications_client() {
     // As an application does that has two providers. Another test may have been faster.
+    #[allow(deprecated, reason = "rustls prefers aws-lc-rs, but polylock uses ring")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let (server, methods) = (namespace(), Arc::new(Mutex::new(Vec::new())));
     let seen = methods.clone();

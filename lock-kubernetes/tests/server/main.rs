@@ -8,6 +8,7 @@ mod clients;
 mod connecting;
 mod kubeconfig;
 mod leases;
+mod recovery;
 mod support;
 
 mod full {
