@@ -1,6 +1,6 @@
 use std::{sync::Arc, time::Duration};
 
-use lock_core::{Error, Result, backend::current_runtime};
+use lock_core::{__private::Logins, Error, Result, backend::current_runtime};
 use lock_document::DocumentBackend;
 
 use crate::{
@@ -46,15 +46,16 @@ impl S3Backend {
     pub async fn connect(options: S3Options) -> Result<Self> {
         current_runtime()?;
         let (mut protocol, keys) = (options.protocol, &options.keys);
-        let context = |place, key_service| {
+        let context = |place, key_service, given_keys| {
             let (prefix, login) = (keys.prefix.to_string(), options.login.clone());
-            Arc::new(Context { place, prefix, login, key_service })
+            Arc::new(Context { place, prefix, login, key_service, given_keys, logins: Logins::default() })
         };
         let documents = match &options.source {
             Source::Bucket(bucket) => {
-                let Client { builder, endpoint, key_service } =
+                let Client { builder, endpoint, key_service, given_keys } =
                     Client::new(bucket, &options, Environment::of_process()).await?;
-                let context = context(format!("the bucket {bucket:?} at {}", endpoint.url), key_service);
+                let context =
+                    context(format!("the bucket {bucket:?} at {}", endpoint.url), key_service, given_keys);
                 let open = || {
                     let built = builder.clone().build().map_err(|error| {
                         Error::invalid_input("the variables AWS_* are not valid").with_source(error)
@@ -75,7 +76,8 @@ impl S3Backend {
                 DocumentBackend::open(store, protocol)?
             }
             Source::Store(given) => {
-                let objects = Objects::given(Arc::clone(given), context(format!("the store {given}"), None))?;
+                let objects =
+                    Objects::given(Arc::clone(given), context(format!("the store {given}"), None, None))?;
                 let server = Server::connect(&objects, keys.clone(), None).await?;
                 protocol.clock_lag = ServerClock::LAG;
                 DocumentBackend::new(S3Store { objects, server }, protocol)

@@ -2,20 +2,20 @@
 
 use std::{env, io, path::PathBuf, sync::Arc};
 
-use async_trait::async_trait;
 use lock_core::{
     Error, ErrorKind, Result,
-    backend::{Login, Password, TlsMode, read_file},
+    backend::{Login, TlsMode, read_file},
 };
 use object_store::{
-    ClientConfigKey, ClientOptions, CredentialProvider, RetryConfig,
-    aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential, S3ConditionalPut},
+    ClientConfigKey, ClientOptions, RetryConfig,
+    aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, S3ConditionalPut},
     client::{HttpClient, HttpConnector},
 };
 
 use crate::{
     S3Options,
     error::KeyService,
+    given_keys::{GivenKeys, check_header},
     http::Connector,
     syntax::{consists_of, is_plain_name},
 };
@@ -31,6 +31,7 @@ pub(crate) struct Client {
     pub(crate) builder: AmazonS3Builder,
     pub(crate) endpoint: Endpoint,
     pub(crate) key_service: Option<KeyService>,
+    pub(crate) given_keys: Option<Arc<GivenKeys>>,
 }
 
 /// The server of the bucket.
@@ -104,12 +105,11 @@ impl Client {
         // The services that give out credentials may use TLS although the store does not.
         let asks_service = [Key::WebIdentityTokenFile, Key::ContainerCredentialsFullUri].map(setting);
         let needs_tls = tls != TlsMode::Off || asks_service.iter().any(Option::is_some);
-        let connector = Connector::new(needs_tls.then_some(&trusted)).await?;
+        let connector = Connector::new(options.login.clone(), needs_tls.then_some(trusted)).await?;
 
-        if let Some((access_key, secret_key)) = options.login.user.clone().zip(options.login.password.clone())
-        {
-            let keys = GivenKeys { access_key, secret_key, session_token: options.session_token.clone() };
-            builder = builder.with_credentials(Arc::new(keys));
+        let given_keys = GivenKeys::of(options).map(Arc::new);
+        if let Some(keys) = given_keys.clone() {
+            builder = builder.with_credentials(keys);
         }
         let timeout = format!("{}ms", options.login.connect_timeout.as_millis());
         let is_plain = tls == TlsMode::Off;
@@ -128,7 +128,7 @@ impl Client {
             .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
             .with_http_connector(connector);
         let is_from_variable = chosen.is_some() && options.endpoint.is_none();
-        Ok(Self { builder, endpoint: Endpoint { url, tls, is_from_variable, http }, key_service })
+        Ok(Self { builder, endpoint: Endpoint { url, tls, is_from_variable, http }, key_service, given_keys })
     }
 }
 
@@ -207,49 +207,6 @@ async fn check_size(file: Option<String>) -> Result<()> {
             Err(Error::invalid_input(format!("cannot read the token file {file:?}: {error}")))
         }
         _ => Ok(()),
-    }
-}
-
-/// Checks the parts of credentials that are sent as they are.
-fn check_header<const N: usize>(texts: [Option<String>; N]) -> Result<()> {
-    if texts.iter().flatten().all(|text| text.bytes().all(|byte| byte.is_ascii_graphic())) {
-        return Ok(());
-    }
-    Err(Error::invalid_input(
-        "the S3 access key or session token has a space, a line end or a character outside ASCII",
-    ))
-}
-
-/// The keys of the options. Their files may change while locks are held.
-#[derive(Debug)]
-struct GivenKeys {
-    access_key: String,
-    secret_key: Password,
-    session_token: Option<Password>,
-}
-
-impl GivenKeys {
-    async fn load(&self) -> Result<AwsCredential> {
-        let token = match &self.session_token {
-            Some(token) => Some(token.load().await?),
-            None => None,
-        };
-        check_header([token.clone()])?;
-        Ok(AwsCredential {
-            key_id: self.access_key.clone(),
-            secret_key: self.secret_key.load().await?,
-            token,
-        })
-    }
-}
-
-#[async_trait]
-impl CredentialProvider for GivenKeys {
-    type Credential = AwsCredential;
-
-    async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
-        let failed = |error: Error| object_store::Error::Generic { store: "S3", source: error.into() };
-        self.load().await.map(Arc::new).map_err(failed)
     }
 }
 

@@ -22,6 +22,7 @@ use crate::{
     keys::Keys,
     objects::{Object, Objects},
     probe::Product,
+    timeout::timeout_except_lookups,
 };
 
 /// For how long an object that this process has seen counts as existing. Its marker may have been written while a
@@ -59,11 +60,11 @@ impl SeveralDrives {
             }
             write_quorum(endpoint).await
         };
-        let hazard = match tokio::time::timeout(limit, ask).await {
-            Ok(Some(Some(drives))) => (drives > 1).then_some(Hazard::SeveralDrives),
-            Ok(Some(None)) => (product == Product::Minio).then_some(Hazard::UnknownDrives),
+        let hazard = match timeout_except_lookups(limit, ask).await.flatten() {
+            Some(Some(drives)) => (drives > 1).then_some(Hazard::SeveralDrives),
+            Some(None) => (product == Product::Minio).then_some(Hazard::UnknownDrives),
             // Markers do no harm on another store.
-            Ok(None) | Err(_) => Some(Hazard::UnknownDrives),
+            None => Some(Hazard::UnknownDrives),
         };
         hazard.map(|hazard| Self { hazard, seen: Mutex::default() })
     }

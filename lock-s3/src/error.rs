@@ -3,11 +3,28 @@
 //! Their text has the whole body of the answer, in which a server may repeat the headers of the request, and so a
 //! session token. Only the code and the message of the answer are passed on.
 
-use std::{error::Error as StdError, io, iter};
+use std::{error::Error as StdError, io, iter, sync::Arc};
 
-use lock_core::{Error, ErrorKind, backend::Login};
+use lock_core::{
+    __private::{Logins, is_worth_retrying},
+    Error, ErrorKind,
+    backend::Login,
+};
 use lock_tls::Problem;
 use object_store::client::{HttpError, HttpErrorKind};
+
+use crate::given_keys::GivenKeys;
+
+/// The codes with which a store refuses the login itself, rather than one action or one object.
+const REFUSED_LOGIN: &[&str] = &[
+    "ExpiredToken",
+    "InvalidAccessKeyId",
+    "InvalidToken",
+    "InvalidTokenId",
+    "RequestTimeTooSkewed",
+    "SignatureDoesNotMatch",
+    "TokenRefreshRequired",
+];
 
 /// What a request does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +47,7 @@ impl Action {
     }
 }
 
-/// What errors say about the store.
+/// What errors say about the store, and whether it accepts the login. All requests of a backend share it.
 #[derive(Debug)]
 pub(crate) struct Context {
     /// Such as `the bucket "locks" at https://minio.internal`.
@@ -38,6 +55,8 @@ pub(crate) struct Context {
     pub(crate) prefix: String,
     pub(crate) login: Login,
     pub(crate) key_service: Option<KeyService>,
+    pub(crate) given_keys: Option<Arc<GivenKeys>>,
+    pub(crate) logins: Logins,
 }
 
 /// A service that gives out temporary keys. object_store reports its errors like those of the store.
@@ -54,14 +73,38 @@ pub(crate) enum KeyService {
 }
 
 impl Context {
-    pub(crate) fn explain(&self, action: Action, error: &object_store::Error) -> Error {
+    /// Repeats a recent refusal of the login, unless the keys have changed since.
+    pub(crate) async fn admit(&self) -> Result<(), Error> {
+        match (self.logins.admit(&self.place), &self.given_keys) {
+            (Err(_), Some(keys)) if keys.have_changed().await => Ok(()),
+            (admitted, _) => admitted,
+        }
+    }
+
+    /// Returns the error for a failed request. A refused login can be worth retrying, but a missing permission is final.
+    pub(crate) fn failed(&self, action: Action, cause: &object_store::Error) -> Error {
+        let (error, text) = (self.explain(action, cause), cause.to_string());
+        let is_login = status_of(&text) == Some(401)
+            || code_of(&text).is_some_and(|code| REFUSED_LOGIN.contains(&code))
+            || self.key_service.as_ref().is_some_and(|service| service.has_caused(&text))
+            || Problem::of(cause).is_some();
+        // A refused connection is already marked, and must not hold up the requests on other connections.
+        if is_login && !is_worth_retrying(&error) { self.logins.failed(&self.place, error) } else { error }
+    }
+
+    fn explain(&self, action: Action, error: &object_store::Error) -> Error {
         let (place, text) = (&self.place, error.to_string());
         let causes = || causes(error);
-        if let Some(ours) = causes().find_map(|cause| cause.downcast_ref::<Error>()) {
-            return ours.clone();
-        }
-        let last_cause = causes().last().map(ToString::to_string).unwrap_or_default();
         let is_transport = causes().any(|cause| cause.is::<HttpError>());
+        let last_cause = causes().last().map(ToString::to_string).unwrap_or_default();
+        let last_cause = match causes().find_map(|cause| cause.downcast_ref::<Error>()) {
+            // A new error would lose the mark that makes a refusal worth retrying.
+            Some(ours) if !is_transport || !ours.is_transient() && is_worth_retrying(ours) => {
+                return ours.clone();
+            }
+            Some(step) if step.source().is_some() => format!("{step}: {last_cause}"),
+            _ => last_cause,
+        };
         let (status, code) = (status_of(&text), code_of(&text));
         let answer = match (code, between(&text, "<Message>", "</"), status) {
             (Some(code), Some(message), _) => format!("{code}: {}", message.escape_debug()),

@@ -1,26 +1,33 @@
 //! The HTTP client below object_store. It has polylock's TLS settings, and passes on the server's time.
 
+mod connection;
+mod proxy;
+mod route;
+
 use std::{
+    collections::HashMap,
     sync::Arc,
     time::{Duration, SystemTime},
 };
 
 use async_trait::async_trait;
+use hyper::{Method, Uri, header};
+use hyper_util::client::proxy::matcher::Matcher;
 use lock_core::{
-    Error, ErrorKind, Result,
-    backend::{Tls, parse_duration},
+    Result,
+    backend::{Login, Mutex, Tls, parse_duration},
 };
+use lock_tls::__private::Reloading;
 use object_store::{
     ClientConfigKey, ClientOptions,
     client::{HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService},
 };
-use reqwest::{Method, header, redirect};
-use rustls::{ClientConfig, RootCertStore, crypto::ring};
 
+use self::{
+    connection::{Connection, Failure},
+    route::Route,
+};
 use crate::{hazards::Hazard, pool::Pool};
-
-/// How long an unused connection stays open: longer than the pause between two renewals with the default ttl.
-const IDLE: Duration = Duration::from_secs(15);
 
 /// What the headers of an answer say about the server. object_store passes it on as an extension.
 #[derive(Clone, Debug, Default)]
@@ -30,22 +37,33 @@ pub(crate) struct Origin {
     pub(crate) hazards: Vec<Hazard>,
 }
 
-#[derive(Debug)]
+/// What all HTTP clients of a backend share.
+#[derive(Clone, Debug)]
 pub(crate) struct Connector {
-    /// With settings of its own, reqwest neither needs nor installs a default provider of rustls.
-    tls: ClientConfig,
+    login: Login,
+    tls: Option<Arc<Reloading>>,
+    /// The routes to the store and to any service that issues keys, by scheme, host and port.
+    routes: Arc<Mutex<HashMap<String, Arc<Route>>>>,
 }
 
 impl Connector {
-    /// Without settings, it reads no certificate and trusts no server.
-    pub(crate) async fn new(tls: Option<&Tls>) -> Result<Self> {
-        if let Some(tls) = tls {
-            return Ok(Self { tls: lock_tls::Connector::new(tls, &[]).await?.config() });
+    /// Without TLS settings, it reads no certificate and trusts no server.
+    pub(crate) async fn new(login: Login, tls: Option<Tls>) -> Result<Self> {
+        let tls = tls.map(|tls| Arc::new(Reloading::new(tls, &[])));
+        if let Some(tls) = &tls {
+            tls.current().await?;
         }
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(|error| Error::new(ErrorKind::Internal, "TLS could not be set up").with_source(error))?;
-        Ok(Self { tls: builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth() })
+        Ok(Self { login, tls, routes: Arc::default() })
+    }
+
+    fn route(&self, url: &reqwest::Url) -> Result<Arc<Route>, HttpError> {
+        let origin = url.origin().ascii_serialization();
+        let server: Uri = origin.parse().map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
+        let new = || {
+            let proxy = Matcher::from_system().intercept(&server);
+            Arc::new(Route::new(server, proxy, self.login.clone(), self.tls.clone()))
+        };
+        Ok(Arc::clone(self.routes.lock().entry(origin).or_insert_with(new)))
     }
 }
 
@@ -53,7 +71,7 @@ impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let setting = |key| options.get_config_value(&key).unwrap_or_default();
         Ok(HttpClient::new(Service {
-            tls: self.tls.clone(),
+            connector: self.clone(),
             https_only: setting(ClientConfigKey::AllowHttp) != "true",
             connect_timeout: parse_duration(&setting(ClientConfigKey::ConnectTimeout))
                 .unwrap_or(Duration::MAX),
@@ -62,51 +80,64 @@ impl HttpConnector for Connector {
     }
 }
 
-/// Sends each request with a client that nobody else is using, so each client stands for one connection.
+/// Sends each request once, on a connection that nobody else is using. It follows no redirects.
 #[derive(Debug)]
 struct Service {
-    tls: ClientConfig,
+    connector: Connector,
     https_only: bool,
     connect_timeout: Duration,
-    pool: Pool<reqwest::Client>,
+    pool: Pool<(Arc<Route>, Connection)>,
 }
 
 impl Service {
-    fn new_client(&self) -> Result<reqwest::Client, HttpError> {
-        reqwest::Client::builder()
-            .tls_backend_preconfigured(self.tls.clone())
-            .https_only(self.https_only)
-            .connect_timeout(self.connect_timeout)
-            .pool_idle_timeout(IDLE)
-            .user_agent(concat!("polylock/", env!("CARGO_PKG_VERSION")))
-            .redirect(redirect::Policy::none())
-            .retry(reqwest::retry::never())
-            // Another crate of the application may have turned these features on.
-            .http1_only()
-            .no_gzip()
-            .no_brotli()
-            .no_zstd()
-            .no_deflate()
-            .build()
-            .map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))
+    async fn send(&self, route: Arc<Route>, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let is_write = request.method() == Method::PUT;
+        let (turn, mut idle) = self.pool.take(|(to, idle)| Arc::ptr_eq(to, &route) && idle.is_usable()).await;
+        let error = loop {
+            let (mut connection, new_address) = match idle.take() {
+                Some((_, connection)) => (connection, None),
+                None => match route.open(self.connect_timeout).await {
+                    Ok((connection, address)) => (connection, Some(address)),
+                    Err(error) => break error,
+                },
+            };
+            match connection.send(request).await {
+                Ok(response) => {
+                    if let Some(address) = new_address {
+                        route.answered(address);
+                    }
+                    // MinIO closes the connection after it has refused a write, and does not announce that.
+                    let is_kept = !is_write || response.status().is_success();
+                    turn.answered(is_kept.then_some((route, connection)));
+                    return Ok(response);
+                }
+                // The server has closed the idle connection.
+                Err(Failure { unsent: Some(unsent), .. }) if new_address.is_none() => request = *unsent,
+                Err(Failure { cause, .. }) => break route.broken(cause),
+            }
+        };
+        if error.kind() != HttpErrorKind::Timeout {
+            turn.failed();
+        }
+        Err(error)
     }
 }
 
 #[async_trait]
 impl HttpService for Service {
-    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (turn, idle) = self.pool.take().await;
-        let client = idle.map_or_else(|| self.new_client(), Ok)?;
-        let is_write = request.method() == Method::PUT;
-        let result = client.call(request).await;
-        match &result {
-            // MinIO closes the connection after it has refused a write, and does not announce that.
-            Ok(response) if is_write && !response.status().is_success() => turn.answered(None),
-            Ok(_) => turn.answered(Some(client)),
-            Err(error) if error.kind() == HttpErrorKind::Timeout => {}
-            Err(_) => turn.failed(),
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        // object_store has signed the URL in the form that this parser gives it.
+        let url = reqwest::Url::parse(&request.uri().to_string())
+            .map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
+        if url.scheme() != "https" && (self.https_only || url.scheme() != "http") {
+            return Err(HttpError::new_boxed(
+                HttpErrorKind::Unknown,
+                "the URL must begin with https://".into(),
+            ));
         }
-        let mut response = result?;
+        let route = self.connector.route(&url)?;
+        route.prepare(&mut request, &url).map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
+        let mut response = self.send(route, request).await?;
         let text = |name| response.headers().get(name)?.to_str().ok();
         let origin = Origin {
             date: text(header::DATE).and_then(|date| httpdate::parse_http_date(date).ok()),

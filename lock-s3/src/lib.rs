@@ -6,6 +6,7 @@ mod client;
 mod clock;
 mod drives;
 mod error;
+mod given_keys;
 mod guarantees;
 mod hazards;
 mod http;
@@ -17,6 +18,7 @@ mod probe;
 mod scratch;
 mod store;
 mod syntax;
+mod timeout;
 
 use lock_core::backend::{Driver, connecting};
 

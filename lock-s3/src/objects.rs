@@ -24,6 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::{
     error::{Action, Context, is_passing, is_throttled, lacks_more_than_the_object},
     http::Origin,
+    timeout::timeout_except_lookups,
 };
 
 /// A larger object is not polylock's, and is not downloaded.
@@ -188,16 +189,20 @@ impl Objects {
         T: Send + 'static,
         F: Future<Output = object_store::Result<T>> + Send + 'static,
     {
+        self.context.admit().await?;
         let mut repeated = 0;
         loop {
             let result = self.run(action, request()).await?.map_err(|cause| {
-                let error = self.context.explain(action, &cause);
+                let error = self.context.failed(action, &cause);
                 let pause = self.pause(action, &cause, repeated).filter(|_| error.is_transient());
                 (error, pause)
             });
             self.is_failing.store(result.as_ref().is_err_and(|(error, _)| error.is_transient()), Relaxed);
             match result {
-                Ok(answer) => return Ok(answer),
+                Ok(answer) => {
+                    self.context.logins.accepted(&self.context.place);
+                    return Ok(answer);
+                }
                 Err((error, None)) => return Err(error),
                 Err((_, Some(pause))) => tokio::time::sleep(pause).await,
             }
@@ -238,7 +243,7 @@ impl Objects {
             }
         };
         let Some(limit) = self.timeout else { return answer.await };
-        tokio::time::timeout(limit, answer).await.map_err(|_| {
+        timeout_except_lookups(limit, answer).await.ok_or_else(|| {
             let text = format!(
                 "no answer from {self:?} to {} within {limit:?} (the option `connect_timeout`)",
                 action.name()

@@ -35,15 +35,15 @@ pub(crate) struct Turn<'a, C> {
 }
 
 impl<C> Pool<C> {
-    /// Returns an idle connection, or `None` if the caller may open one.
-    pub(crate) async fn take(&self) -> (Turn<'_, C>, Option<C>)
+    /// Returns an idle connection that is still usable, or `None` if the caller may open one.
+    pub(crate) async fn take(&self, is_usable: impl Fn(&C) -> bool + Send + Sync) -> (Turn<'_, C>, Option<C>)
     where
         C: Send,
     {
         loop {
             let mut responded = pin!(self.responded.notified());
             responded.as_mut().enable();
-            let taken = self.state.lock().take();
+            let taken = self.state.lock().take(&is_usable);
             match taken {
                 Ok(idle) => return (Turn { pool: self, is_answered: false }, idle),
                 Err(next_opening) => drop(timeout_at(next_opening, responded).await),
@@ -69,7 +69,8 @@ impl<C> Default for Pool<C> {
 
 impl<C> State<C> {
     /// The error says when to try again.
-    fn take(&mut self) -> Result<Option<C>, Instant> {
+    fn take(&mut self, is_usable: impl Fn(&C) -> bool) -> Result<Option<C>, Instant> {
+        self.idle.retain(is_usable);
         let (idle, now) = (self.idle.pop(), Instant::now());
         if idle.is_none() {
             if now < self.next_opening {

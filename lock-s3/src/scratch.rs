@@ -2,6 +2,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use lock_core::{
+    __private::Logins,
     Error, Result,
     backend::{Namespace, Scratch, locks_examined},
 };
@@ -64,7 +65,7 @@ impl Folder {
     /// Unlike the backend, this writes no probe, and accepts a store that ignores the conditions of writes.
     async fn open(&self) -> Result<Objects> {
         let Self { bucket, options } = self;
-        let Client { builder, endpoint, key_service } =
+        let Client { builder, endpoint, key_service, given_keys } =
             Client::new(bucket, options, Environment::of_process()).await?;
         let place = format!("the bucket {bucket:?} at {}", endpoint.url);
         let context = Context {
@@ -72,6 +73,8 @@ impl Folder {
             prefix: options.keys.prefix.to_string(),
             login: options.login.clone(),
             key_service,
+            given_keys,
+            logins: Logins::default(),
         };
         let store = builder
             .build()

@@ -11,7 +11,7 @@ use std::{
 use async_trait::async_trait;
 use object_store::{
     ClientOptions, RetryConfig,
-    aws::{AmazonS3Builder, AmazonS3ConfigKey as Key},
+    aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key},
     client::{HttpClient, HttpConnector, HttpRequest, HttpResponse, HttpService},
 };
 use reqwest::{Method, StatusCode};
@@ -52,22 +52,42 @@ impl HttpService for Services {
     }
 }
 
-async fn read(code: &'static str, token_file: &std::path::Path) -> Result<(), Error> {
-    let store = AmazonS3Builder::new()
+fn store(code: &'static str, token_file: &std::path::Path) -> AmazonS3 {
+    AmazonS3Builder::new()
         .with_bucket_name("b")
         .with_endpoint(URL)
         .with_config(Key::StsEndpoint, URL)
         .with_config(Key::RoleArn, "locker")
         .with_config(Key::WebIdentityTokenFile, token_file.to_str().unwrap())
         .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
-        .with_http_connector(Services(code, Arc::default()));
-    let context = Context {
+        .with_http_connector(Services(code, Arc::default()))
+        .build()
+        .unwrap()
+}
+
+fn context() -> Arc<Context> {
+    Arc::new(Context {
         place: "the bucket".into(),
         prefix: "locks".into(),
         login: Login::new(Duration::from_secs(600)),
         key_service: Some(KeyService::Sts { url: URL.into(), role: "locker".into() }),
-    };
-    Objects::built(store.build().unwrap(), Arc::new(context))?.connecting().get(&"a".into()).await.map(drop)
+        given_keys: None,
+        logins: Logins::default(),
+    })
+}
+
+async fn read(store: AmazonS3, context: Arc<Context>) -> Result<(), Error> {
+    Objects::built(store, context)?.connecting().get(&"a".into()).await.map(drop)
+}
+
+/// Renewals have their own store, which asks for its keys later.
+#[tokio::test]
+async fn a_missing_token_file_is_final_only_at_startup() {
+    let (file, context) = (tempfile::NamedTempFile::new().unwrap(), context());
+    let missing = || store("Throttling", &file.path().with_extension("missing"));
+    assert!(!is_worth_retrying(&read(missing(), context.clone()).await.unwrap_err()));
+    read(store("Throttling", file.path()), context.clone()).await.unwrap();
+    assert!(is_worth_retrying(&read(missing(), context).await.unwrap_err()));
 }
 
 #[tokio::test]
@@ -75,7 +95,7 @@ async fn errors_of_sts_name_it_and_those_that_pass_are_retried() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "s3cr3t").unwrap();
     for code in ["Throttling", "IDPCommunicationError"] {
-        read(code, file.path()).await.unwrap();
+        read(store(code, file.path()), context()).await.unwrap();
     }
     let missing = file.path().with_extension("missing");
     for (code, file, cause) in [
@@ -83,7 +103,7 @@ async fn errors_of_sts_name_it_and_those_that_pass_are_retried() {
         ("InvalidIdentityToken", file.path(), "InvalidIdentityToken: no"),
         ("Throttling", &missing, ".missing"),
     ] {
-        let error = read(code, file).await.unwrap_err();
+        let error = read(store(code, file), context()).await.unwrap_err();
         let text = error.to_string();
         assert_eq!(error.kind(), ErrorKind::Denied, "{text}");
         assert!(text.starts_with("STS at ") && text.contains("locker") && text.contains(cause), "{text}");

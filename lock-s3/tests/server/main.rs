@@ -10,5 +10,7 @@ mod list;
 mod locks;
 mod other_stores;
 mod own_store;
+mod proxies;
+mod recovery;
 mod rights;
 mod support;

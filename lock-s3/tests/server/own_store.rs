@@ -25,6 +25,7 @@ struct Plain;
 
 impl HttpConnector for Plain {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        #[allow(deprecated, reason = "rustls prefers aws-lc-rs, but polylock uses ring")]
         let tls = ClientConfig::builder_with_provider(ring::default_provider().into());
         let tls =
             tls.with_safe_default_protocol_versions().unwrap().with_root_certificates(RootCertStore::empty());

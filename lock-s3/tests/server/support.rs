@@ -130,7 +130,7 @@ pub(crate) fn serve(handle: impl Fn(TcpStream) -> io::Result<()> + Send + Sync +
     address
 }
 
-fn read_request(from: &mut impl BufRead) -> io::Result<String> {
+pub(crate) fn read_request(from: &mut impl BufRead) -> io::Result<String> {
     let mut request = String::new();
     while !request.ends_with("\r\n\r\n") {
         if from.read_line(&mut request)? == 0 {

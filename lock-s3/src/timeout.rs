@@ -1,0 +1,27 @@
+//! The timeout for the requests that a client sends while it connects.
+
+use std::{pin::pin, time::Duration};
+
+use lock_core::__private::is_lookup_slow;
+use tokio::time::timeout;
+
+const STEP: Duration = Duration::from_millis(100);
+
+/// The most time that is added for lookups, because the slow ones may be those of another client.
+const FOR_LOOKUPS: Duration = Duration::from_secs(60);
+
+/// Returns `None` if the request takes longer than `limit`, not counting slow DNS lookups, which have their own timeout.
+pub(crate) async fn timeout_except_lookups<T>(
+    mut limit: Duration,
+    request: impl Future<Output = T> + Send,
+) -> Option<T> {
+    let (mut request, mut for_lookups) = (pin!(request), FOR_LOOKUPS);
+    while !limit.is_zero() {
+        if let Ok(answer) = timeout(limit.min(STEP), &mut request).await {
+            return Some(answer);
+        }
+        let budget = if is_lookup_slow() && !for_lookups.is_zero() { &mut for_lookups } else { &mut limit };
+        *budget = budget.saturating_sub(STEP);
+    }
+    None
+}
