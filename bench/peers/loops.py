@@ -2,9 +2,11 @@
 
 pair NAME                           acquires and releases: the nanoseconds of both
 throughput NAME TASKS SECONDS       a thread and a name each: how many pairs
+new-names NAME TASKS SECONDS        the same, with a new name for each pair
 contend NAME FIRST AFTER_LAST END   a thread for each waiter, until the moment: each hold
 """
 
+import random
 import sys
 import threading
 import time
@@ -20,14 +22,14 @@ def pair(lock):
     return held - begin, now() - held
 
 
-def throughput(make, name, tasks, seconds):
+def throughput(make, name, tasks, seconds, new_names):
     counts = [0] * tasks
     locks = [make(f"{name}-{task}") for task in range(tasks)]
     end = now() + int(seconds * 1e9)
 
     def work(task):
         while now() < end:
-            pair(locks[task])
+            pair(make(f"{name}-{random.getrandbits(64):016x}") if new_names else locks[task])
             counts[task] += 1
 
     together(work, range(tasks))
@@ -69,8 +71,8 @@ def serve(make):
             if name not in known:
                 known[name] = make(name)
             print(*pair(known[name]))
-        elif order == "throughput":
-            print(throughput(make, name, int(rest[0]), float(rest[1])))
+        elif order in ("throughput", "new-names"):
+            print(throughput(make, name, int(rest[0]), float(rest[1]), order == "new-names"))
         elif order == "contend":
             for hold in contend(make, name, range(int(rest[0]), int(rest[1])), int(rest[2])):
                 print(*hold)

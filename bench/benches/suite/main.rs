@@ -17,7 +17,7 @@ use clap::{Parser, ValueEnum};
 use lock_bench::{
     Failure, Plan, PlanArguments, Silent, report,
     results::{Results, Settings, Workload},
-    suite::{SuiteResults, write_fleet_section},
+    suite::{SuiteResults, write_section},
 };
 use servers::Backend;
 use session::Session;
@@ -31,7 +31,7 @@ const SAVED: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/benchmarks.json");
 ///
 /// By default, the headline figures have 5 rounds of 2 s. If a measurement fails, the results are saved but the page is
 /// not written. A run with backends, --parts, --only, --skip or --quick only prints its tables, unless you add --merge.
-/// The exception is `--parts fleet` without backends, which rewrites its own section of the page.
+/// The exceptions are `--parts fleet` and `--parts new-names` without backends, which rewrite their own sections.
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask bench")]
 struct Arguments {
@@ -39,7 +39,7 @@ struct Arguments {
     backends: Vec<Backend>,
     #[command(flatten)]
     plan: PlanArguments,
-    /// Measure only these parts [default: all; --only omits command and fleet; --skip and --quick omit fleet]
+    /// Measure only these parts [default: all; --only omits command; --only, --skip and --quick omit fleet and new-names]
     #[arg(long, value_name = "PART", value_delimiter = ',')]
     parts: Vec<Part>,
     /// Where the servers that sync to disk keep their data; every user must be able to enter it
@@ -71,10 +71,23 @@ enum Part {
     Link,
     /// The same three, on servers that sync each write to disk
     Disk,
+    /// Locks on names that are used only once
+    NewNames,
     /// The whole time of `polylock run`
     Command,
     /// The connections and requests of 20 and of 200 independent clients
     Fleet,
+}
+
+impl Part {
+    /// Returns the title of the page's section, if the part can rewrite that section alone.
+    fn section(self) -> Option<&'static str> {
+        match self {
+            Self::NewNames => Some("New names"),
+            Self::Fleet => Some("Many clients"),
+            _ => None,
+        }
+    }
 }
 
 impl fmt::Display for Part {
@@ -130,11 +143,14 @@ fn bench(arguments: &Arguments) -> Result<ExitCode> {
     if let Some(path) = saved {
         eprintln!("bench: the results are saved in {}", path.display());
         write_page(&session.results)?;
-    } else if backends.is_empty() && arguments.parts == [Part::Fleet] {
+    } else if backends.is_empty()
+        && let [part] = *arguments.parts
+        && let Some(title) = part.section()
+    {
         let page = docs().join("benchmarks.md");
-        write_fleet_section(&session.results, &page)
+        write_section(&session.results, title, &page)
             .map_err(|error| format!("cannot write {}: {error}", page.display()))?;
-        eprintln!("bench: wrote the section \"Many clients\" of {}", page.display());
+        eprintln!("bench: wrote the section {title:?} of {}", page.display());
     }
     let broken = session.results.broken();
     broken.iter().for_each(|what| eprintln!("bench: {what}"));
@@ -144,7 +160,7 @@ fn bench(arguments: &Arguments) -> Result<ExitCode> {
 impl Arguments {
     fn parts(&self) -> Vec<Part> {
         let is_chosen = |part: &Part| match &*self.parts {
-            [] if *part == Part::Fleet => !self.plan.is_partial(),
+            [] if matches!(part, Part::NewNames | Part::Fleet) => !self.plan.is_partial(),
             [] => *part != Part::Command || !self.plan.names_workloads(),
             parts => parts.contains(part),
         };

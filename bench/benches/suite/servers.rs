@@ -57,7 +57,7 @@ impl Backend {
             matches!(self, Self::Redis | Self::Etcd | Self::Zookeeper | Self::Mariadb | Self::Postgres);
         match part {
             Part::Local => self != Self::Pgbouncer,
-            Part::Link | Part::Disk => is_compared,
+            Part::Link | Part::Disk | Part::NewNames => is_compared,
             Part::Command => is_compared || self == Self::File,
             Part::Fleet => is_compared || self == Self::Pgbouncer,
         }

@@ -64,6 +64,7 @@ impl Session {
                     Part::Local => session.local(&running),
                     Part::Link => session.link(&running),
                     Part::Disk => session.disk(backend),
+                    Part::NewNames => session.new_names(backend),
                     Part::Command => session.command(&running),
                     Part::Fleet => unreachable!("the fleets of all servers are measured together"),
                 })?;
@@ -152,6 +153,15 @@ impl Session {
         self.results.sync_ms.insert(backend.to_string(), sync);
         let plan = Plan { note: Some("data on disk".into()), ..self.plan_for(&running, &COMPARED) };
         self.run(backend, Setting::Disk, &plan)
+    }
+
+    /// Uses a server of its own, because the names that stay behind would slow down the other parts.
+    fn new_names(&mut self, backend: Backend) -> Result {
+        let running = backend.start()?;
+        let url = running.url(None);
+        let rates = block_on(async { timeout(limit(&self.plan), suite::new_names(&url, &self.plan)).await })?;
+        self.results.new_names.insert(backend.to_string(), rates?.map_err(text)?);
+        Ok(())
     }
 
     fn command(&mut self, running: &Running) -> Result {

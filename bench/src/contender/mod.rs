@@ -40,6 +40,12 @@ pub(crate) trait Client: Send + Sync {
     /// A handle on one name, for one task.
     fn lock(&self, name: &str) -> Result<Box<dyn Lock>>;
 
+    /// Like [`lock`](Self::lock), for a name that no other task uses. On etcd, such handles can share a lease.
+    #[cfg(feature = "suite")]
+    fn uncontended_lock(&self, name: &str) -> Result<Box<dyn Lock>> {
+        self.lock(name)
+    }
+
     /// A peer in another process, which measures itself.
     fn external(&self) -> Option<&ExternalClient> {
         None

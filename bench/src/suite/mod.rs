@@ -1,9 +1,11 @@
-//! What `cargo xtask bench` measures beyond a [`run`](crate::run): a distant server, a disk, the command and fleets.
+//! What `cargo xtask bench` measures beyond a [`run`](crate::run): a distant server, a disk, new names, the command and
+//! fleets.
 
 mod command;
 mod disk;
 mod fleet;
 mod link;
+mod new_names;
 pub(crate) mod page;
 pub(crate) mod relay;
 mod replica;
@@ -14,10 +16,11 @@ pub use command::{Program, time_programs};
 pub use disk::sync_time;
 pub use fleet::Fleet;
 pub use link::Link;
-pub use page::write_fleet_section;
+pub use new_names::new_names;
+pub use page::write_section;
 pub use replica::replica_memory;
 pub use requests::requests_of_a_pair;
-pub use results::{CommandTime, FleetLoad, LinkTimes, Load, SuiteResults};
+pub use results::{CommandTime, FleetLoad, LinkTimes, Load, NameRates, SuiteResults};
 
 use crate::{
     backends::contenders,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::Setting;
 use crate::{
     broken::broken,
-    results::{Measurement, Results},
+    results::{Contender, Measurement, Results},
 };
 
 /// The fields of [`Results`] for the local servers, and beside them the other parts. The maps have a key for each backend.
@@ -37,6 +37,9 @@ pub struct SuiteResults {
     /// The load of each number of clients.
     #[serde(default)]
     pub fleets: BTreeMap<String, Vec<FleetLoad>>,
+    /// The rates on used and on new names.
+    #[serde(default)]
+    pub new_names: BTreeMap<String, Vec<NameRates>>,
     /// Why a part was not measured to its end. The key names the backend and the part.
     #[serde(default)]
     pub failures: BTreeMap<String, String>,
@@ -60,6 +63,19 @@ pub struct CommandTime {
     pub local_ms: f64,
     /// In [`Setting::Link`].
     pub link_ms: Option<f64>,
+}
+
+/// The locks per second of one contender, in each round of [`new_names`](super::new_names()).
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct NameRates {
+    /// The lock that was measured.
+    pub contender: Contender,
+    /// The number of tasks.
+    pub tasks: usize,
+    /// Each task always locks the same name.
+    pub used: Vec<f64>,
+    /// No name is locked twice.
+    pub new: Vec<f64>,
 }
 
 /// The load that a [`Fleet`](super::Fleet) puts on its server.
@@ -96,6 +112,7 @@ impl From<Results> for SuiteResults {
             replica_mb: None,
             requests: BTreeMap::new(),
             fleets: BTreeMap::new(),
+            new_names: BTreeMap::new(),
             failures: BTreeMap::new(),
         }
     }

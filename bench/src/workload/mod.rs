@@ -26,7 +26,7 @@ use crate::{
     target::Target,
 };
 
-const TASKS: usize = 64;
+pub(crate) const TASKS: usize = 64;
 const WAITERS: usize = 16;
 const PARKED: usize = 100;
 const HELD: usize = 1_000;
@@ -160,7 +160,7 @@ where
 }
 
 /// Runs the futures in tasks that are aborted on drop, so a stopped run does not continue during cleanup.
-async fn together<T, F>(futures: impl Iterator<Item = F>) -> Result<Vec<T>>
+pub(crate) async fn together<T, F>(futures: impl Iterator<Item = F>) -> Result<Vec<T>>
 where
     T: Send + 'static,
     F: Future<Output = Result<T>> + Send + 'static,

@@ -4,7 +4,7 @@ use std::fs;
 
 use lock_bench::{
     report::manual,
-    suite::{FleetLoad, Load, SuiteResults, write_fleet_section},
+    suite::{FleetLoad, Load, SuiteResults, write_section},
 };
 
 use crate::sample;
@@ -23,11 +23,11 @@ fn a_run_of_the_fleets_rewrites_only_their_table_and_only_if_it_succeeded() {
     let mut part = SuiteResults::from(sample::empty());
     part.fleets.insert("postgres".into(), vec![fleet]);
     part.failures.insert("etcd, fleet".into(), "no reply".into());
-    assert!(write_fleet_section(&part, &page).unwrap_err().to_string().contains("no reply"));
+    assert!(write_section(&part, "Many clients", &page).unwrap_err().to_string().contains("no reply"));
     assert_eq!(fs::read_to_string(&page).unwrap(), old);
 
     part.failures.clear();
-    write_fleet_section(&part, &page).unwrap();
+    write_section(&part, "Many clients", &page).unwrap();
     let new = fs::read_to_string(&page).unwrap();
     assert!(new.contains("| postgres | 20 | 21 | 0 | 40 | 6.00 | 60 | 2.50 |"), "{new}");
     whole.fleets = part.fleets;

@@ -3,6 +3,7 @@
 mod fleet;
 mod hostile;
 mod manual;
+mod new_names;
 mod page;
 #[path = "../sample/mod.rs"]
 mod sample;

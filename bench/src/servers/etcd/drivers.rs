@@ -68,9 +68,9 @@ struct Session {
     kind: Kind,
 }
 
-#[async_trait]
-impl Client for Session {
-    fn lock(&self, name: &str) -> Result<Box<dyn Lock>> {
+impl Session {
+    /// Without `lease_of_call`, a handle for the Lock call gets a lease of its own.
+    fn handle(&self, name: &str, lease_of_call: Option<i64>) -> Result<Box<dyn Lock>> {
         let (kv, lease) = (self.leases.driver.kv_client(), self.lease);
         let key = |name: String| -> Result<String> {
             Ok((self.target.driver()?.key)(&self.target.backend_url()?, &Name::new(name)?)?)
@@ -83,10 +83,22 @@ impl Client for Session {
             _ => Box::new(Call {
                 leases: self.leases.clone(),
                 name: key(format!("{name}-call"))?,
-                lease: None,
+                lease: lease_of_call,
                 key: Vec::new(),
             }),
         })
+    }
+}
+
+#[async_trait]
+impl Client for Session {
+    fn lock(&self, name: &str) -> Result<Box<dyn Lock>> {
+        self.handle(name, None)
+    }
+
+    #[cfg(feature = "suite")]
+    fn uncontended_lock(&self, name: &str) -> Result<Box<dyn Lock>> {
+        self.handle(name, Some(self.lease))
     }
 
     async fn close(&self) {

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     results::{Figures, Kind, Outcome, Results, Server, Settings, Since, Workload},
-    suite::{LinkTimes, SuiteResults},
+    suite::{LinkTimes, NameRates, SuiteResults},
 };
 
 const LATENCY: &str = "benchmarks-latency.svg";
@@ -74,6 +74,7 @@ pub(super) fn files(all: &SuiteResults) -> Vec<(&'static str, String)> {
         ("{commands}", shown(commands(all)) + &all.replica_mb.map(replica).unwrap_or_default()),
         ("{stores}", shown(self::stores(all, &stores))),
         ("{holding}", shown(holding(results, &contenders))),
+        ("{new_names}", shown(new_names(all))),
         ("{fleets}", shown(fleets(all))),
         ("{method}", method(results)),
         ("{servers}", shown(servers(all))),
@@ -99,6 +100,7 @@ pub(super) fn summary(all: &SuiteResults) -> Vec<Section> {
     stores.retain(|it| all.requests.contains_key(&server(&all.local, it.server)));
     let tables = [
         ("Stores", self::stores(all, &stores)),
+        ("New names", new_names(all)),
         ("The command", commands(all)),
         ("Many clients", fleets(all)),
         ("Locks a second", comparison::table(all, Workload::Throughput)),
@@ -200,6 +202,24 @@ fn commands(all: &SuiteResults) -> Table {
     }
     let columns = [words("server"), words("program"), numbers("median ms"), numbers("1 ms away, median ms")];
     Table { columns: columns.into(), lines }
+}
+
+fn new_names(all: &SuiteResults) -> Table {
+    let cells = |rates: &NameRates| {
+        let [used, new] = [&rates.used, &rates.new].map(|rounds| median(rounds.clone()).unwrap_or_default());
+        [number(used), number(new), format!("{:.2}", new / used)]
+    };
+    let mut lines = Vec::new();
+    for (backend, rates) in &all.new_names {
+        lines.extend(rates.chunk_by(|one, other| one.contender == other.contender).map(|rates| {
+            let lock = &rates[0].contender;
+            let name =
+                comparison::own_lock(backend).filter(|_| lock.kind == Kind::Cheapest).unwrap_or(&lock.name);
+            [backend.clone(), name.into()].into_iter().chain(rates.iter().flat_map(cells)).collect()
+        }));
+    }
+    let heads = ["one task, used names", "new names", "ratio", "64 tasks, used names", "new names", "ratio"];
+    Table { columns: ["server", "lock"].map(words).into_iter().chain(heads.map(numbers)).collect(), lines }
 }
 
 fn fleets(all: &SuiteResults) -> Table {

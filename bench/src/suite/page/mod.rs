@@ -25,18 +25,18 @@ pub fn write_manual(results: &SuiteResults, folder: &Path) -> io::Result<()> {
     manual(results).into_iter().try_for_each(|(name, text)| fs::write(folder.join(name), text))
 }
 
-/// Rewrites the section "Many clients" of the existing `page`, and keeps the other sections.
+/// Rewrites the section with this `title` of the existing `page`, and keeps the other sections.
 ///
 /// # Errors
 ///
 /// Writes nothing and returns an error if a measurement failed, or if the page lacks the section.
-pub fn write_fleet_section(results: &SuiteResults, page: &Path) -> io::Result<()> {
+pub fn write_section(results: &SuiteResults, title: &str, page: &Path) -> io::Result<()> {
     let broken = results.broken();
     if !broken.is_empty() {
         return Err(io::Error::other(broken.join("\n  ")));
     }
     let (mut text, (_, new)) = (fs::read_to_string(page)?, manual(results).remove(0));
-    text.replace_range(fleet_section(&text)?, &new[fleet_section(&new)?]);
+    text.replace_range(section(&text, title)?, &new[section(&new, title)?]);
     fs::write(page, text)
 }
 
@@ -56,8 +56,8 @@ pub fn suite_tables(results: &SuiteResults) -> String {
     settings.collect::<String>() + &terminal::write(&manual::summary(results))
 }
 
-fn fleet_section(page: &str) -> io::Result<Range<usize>> {
-    let start = page.find("## Many clients\n");
-    let start = start.ok_or_else(|| io::Error::other("the page has no section \"Many clients\""))?;
+fn section(page: &str, title: &str) -> io::Result<Range<usize>> {
+    let start = page.find(&format!("## {title}\n"));
+    let start = start.ok_or_else(|| io::Error::other(format!("the page has no section {title:?}")))?;
     Ok(start..page[start..].find("\n## ").map_or(page.len(), |length| start + length))
 }
