@@ -183,7 +183,8 @@ async fn a_key_can_be_released_after_the_password_changed_during_an_acquire() {
     let error = backend.acquire(&claim("a")).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Denied, "{error}");
     admin.user_change_password("locks", "s3cr3t").await.unwrap();
-    assert_eq!(until_answered(|| backend.release(&ours)).await, Release::Removed);
+    // The release waits until the client may log in again.
+    assert_eq!(soon("the release", backend.release(&ours)).await.unwrap(), Release::Removed);
     assert_eq!(keys(&mut admin).await.len(), 1);
 }
 
