@@ -33,7 +33,7 @@ impl<T: Clone> LastValid<T> {
                 let is_new = state.problem.replace(error.to_string()) != state.problem;
                 drop(state);
                 if is_new {
-                    warn!(%error, "connecting with the previous contents of a file");
+                    warn!(target: "polylock::url", %error, "connecting with the previous contents of a file");
                 }
                 Ok(value)
             }

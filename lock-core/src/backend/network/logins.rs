@@ -98,7 +98,7 @@ impl Logins {
         if now >= refusal.next_warning {
             refusal.next_warning = now + REMINDER;
             drop(state);
-            warn!(%error, "a new connection was refused, although earlier ones worked; trying again");
+            warn!(target: "polylock::url", %error, "a new connection was refused, although earlier ones worked; trying again");
         }
         error
     }

@@ -133,7 +133,7 @@ impl<I: Copy + Eq + Send, C: Send> Search<'_, I, C> {
         });
         if let Some(connection) = chosen.and_then(|identity| self.choose(identity)) {
             if has_worked {
-                warn!("the lock servers have a new identity; assuming that their cluster was rebuilt");
+                warn!(target: "polylock::url", "the lock servers have a new identity; assuming that their cluster was rebuilt");
             }
             return Ok(connection);
         }
@@ -172,7 +172,7 @@ impl<I: Copy + Eq + Send, C: Send> Search<'_, I, C> {
                 reported.push(member.index);
                 drop(reported);
                 let server = &self.members.listed[member.index];
-                warn!(%server, "skipping a server that belongs to another cluster; remove it from the URL");
+                warn!(target: "polylock::url", %server, "skipping a server that belongs to another cluster; remove it from the URL");
             }
         }
         self.candidates.drain(..).find(|(_, other, _)| *other == identity).map(|(.., connection)| connection)
