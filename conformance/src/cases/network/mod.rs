@@ -101,11 +101,12 @@ async fn a_request_whose_replies_are_late_does_not_keep_the_lock(test: Test) -> 
     let client =
         test.client_with(Options::default().with_ttl(test.long()).with_request_timeout(timeout)).await?;
     let other = test.patient_client().await?;
-    client.acquire(&name).await?.release().await?;
+    let first = client.acquire(&name).await?;
     client.link.delay(Direction::ToClient, timeout * 3 / 2);
+    drop(first);
     expect!(client.try_acquire(&name).await.is_err(), "the request did not time out");
     // The lease outlasts the case, so only the client's cleanup can free the lock.
-    let held = other.acquire_within(&name, timeout * 4).await?;
+    let held = other.acquire_within(&name, test.limit(1.0)).await?;
     held.ok_or("the request that timed out still has the lock")?.release().await?;
     Ok(())
 }
