@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import sys
 import weakref
 from collections.abc import Callable, Iterator
 from contextvars import Context, ContextVar
@@ -53,7 +54,9 @@ class Acquired:
             task.refused.add(self)
         try:
             yield lambda hold: self._add(hold, task)
-        except BaseException:
+        except BaseException as error:
+            # Unlike a reference, a number does not keep the exception from being pickled.
+            vars(error)["_polylock_refused_by"] = id(self)
             self._has_refused = True
             for hold in self._holds.copy():
                 hold.has_refused_rival = True
@@ -141,10 +144,20 @@ class Acquired:
 
     def _may_be_refused(self, task: Requester | None, hold: Hold, its_task: Requester | None) -> bool:
         """Whether the caller may be the hook of a refused request, which must not free another's permit."""
-        if not its_task:
+        if not its_task or self._is_handling_refusal():
             return self._has_refused
         # Within one event loop, a task awaits the task that acquires for it, and so learns of a refusal.
         return hold.has_refused_rival and not (task and task.loop() is its_task.loop())
+
+    def _is_handling_refusal(self) -> bool:
+        """Whether the caller is in an `except` or `finally` block because `acquire` has failed."""
+        error, seen = sys.exc_info()[1], set()
+        while error is not None and id(error) not in seen:
+            if vars(error).get("_polylock_refused_by") == id(self):
+                return True
+            seen.add(id(error))
+            error = error.__context__
+        return False
 
     def _add(self, hold: Hold, task: Requester | None) -> None:
         self._holds[hold] = task

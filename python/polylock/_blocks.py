@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import weakref
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from types import FrameType
 from typing import Generic, TypeVar
 
@@ -43,7 +43,7 @@ class Blocks(Exits, Generic[G]):
     def _request_for(self, statement: Statement, caller: FrameType | None, is_async: bool) -> Request:
         request = self._request(self._lock)
         if statement.is_manual:
-            statement.wrappers = _frames.wrappers(caller)
+            statement.wrappers = [_reference_to(it) for it in _frames.wrappers(caller)]
         elif not statement.stays_with_owner:
             request.hold.movable_block = _frames.MovableBlock.entered_by(caller, is_async)
         return request
@@ -63,7 +63,7 @@ class Blocks(Exits, Generic[G]):
             raise RuntimeError("`__exit__` was called without a matching `__enter__`")
         candidates = [it for it, hold in blocks.items() if hold.owner.is_current][-1:] or list(blocks)
         for wrapper in _frames.wrappers(caller) if len(candidates) > 1 else ():
-            if same := [it for it in candidates if any(known is wrapper for known in it.wrappers)]:
+            if same := [it for it in candidates if any(known() is wrapper for known in it.wrappers)]:
                 # The blocks of one generator are nested, whereas several owners can share a wrapper.
                 candidates = same[-1:] if isinstance(wrapper, FrameType) else same
         if len(candidates) == 1:
@@ -76,3 +76,11 @@ class Blocks(Exits, Generic[G]):
             f"it is unclear which block of {self._lock.name!r} ends; "
             "call `guard.release()` on the guard that `__enter__` returns"
         )
+
+
+def _reference_to(wrapper: object) -> Callable[[], object]:
+    """Returns a weak reference if possible, because a wrapper may end its block in `__del__`."""
+    try:
+        return weakref.ref(wrapper)
+    except TypeError:
+        return lambda: wrapper

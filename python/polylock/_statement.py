@@ -17,8 +17,8 @@ _next = threading.local()
 class Statement:
     """One execution of `with`, or one entry of an `ExitStack`."""
 
-    wrappers: Sequence[object] = ()
-    """What has called `__enter__`, if the statement `is_manual`."""
+    wrappers: Sequence[Callable[[], object]] = ()
+    """References to what has called `__enter__`, if the statement `is_manual`."""
 
     def __init__(self, stays_with_owner: bool, is_manual: bool = False) -> None:
         self.is_manual = is_manual

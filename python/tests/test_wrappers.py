@@ -191,3 +191,42 @@ def test_a_block_that_was_handed_over_is_no_deadlock(carrier: str) -> None:
                 other.push(inside(lock)).__enter__()
         threading.Thread(target=lambda: (until(lambda: LOCKS.status("a").waiting), other.close())).start()
         assert stack.enter_context(lock).held
+
+
+@pytest.mark.parametrize("limit", ["wait", "wait_for"])
+def test_the_cleanup_after_a_refused_child_task_frees_no_permit(limit: str) -> None:
+    permits = LOCKS.semaphore("a", 2)
+
+    async def admit(wait: float | None = None) -> None:
+        await permits.acquire_async(wait=wait)
+
+    async def refused() -> None:
+        try:
+            child = asyncio.create_task(admit(0 if limit == "wait" else None))
+            await asyncio.wait_for(child, PATIENCE if limit == "wait" else 0.01)
+        finally:
+            await permits.release_async()
+
+    async def main() -> None:
+        await asyncio.gather(admit(), admit())
+        with pytest.raises(polylock.Error, match="unclear"):
+            await asyncio.create_task(refused())
+        assert len(LOCKS.status("a").holders) == 2
+        try:
+            raise OSError
+        except OSError:
+            await permits.release_async()
+            await permits.release_async()
+
+    asyncio.run(main())
+    until(lambda: not permits.locked())  # the cancelled request is withdrawn in the background
+
+
+def test_a_lock_does_not_keep_its_wrapper_alive() -> None:
+    class Handle(Wrapper):
+        def __del__(self) -> None:
+            self.__exit__(None, None, None)
+
+    lock = LOCKS.lock("a")
+    Handle(lock).__enter__()
+    assert not lock.locked()
