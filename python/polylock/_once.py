@@ -174,8 +174,8 @@ class Once(Blocks[Job | None]):
         except SystemExit as error:
             if signals.is_unsure:
                 logger.warning(
-                    "cannot tell whether a signal made the job %r call `sys.exit`, because the job's event "
-                    "loop handles signals itself; assuming that %s; end the job with `return` instead",
+                    "cannot tell whether a signal made the job %r call `sys.exit`, because an event loop "
+                    "can hide signals; assuming that %s; end the job with `return` instead",
                     self._name,
                     "a signal did" if signals.has_caused(error) else "no signal did",
                 )

@@ -3,8 +3,9 @@
 Python writes the number of each signal that it handles to its wakeup descriptor. So the program's handlers
 stay untouched, and a handler that the work installs for a moment is noticed as well.
 
-An event loop that handles signals takes that descriptor for itself. Only the exception can then show whether
-a handler has raised it.
+An event loop that handles signals takes that descriptor for itself. asyncio also installs a handler that does
+nothing, so that private function is replaced during a job with one that counts. For other loops, or without
+that function, only the exception can show whether a handler has raised it.
 """
 
 from __future__ import annotations
@@ -17,7 +18,9 @@ import itertools
 import os
 import posix
 import signal
+import sys
 import traceback
+from asyncio import unix_events
 from collections.abc import Iterator
 from types import CodeType, FrameType
 
@@ -25,6 +28,7 @@ from ._owner import running_loop
 
 _HARMLESS = {signal.SIGCHLD, signal.SIGCONT, signal.SIGURG, signal.SIGWINCH}
 """These report an event, and never ask a process to end."""
+_NOOP = getattr(unix_events, "_sighandler_noop", None)
 
 
 @contextlib.contextmanager
@@ -56,18 +60,23 @@ class Watch:
 
     @property
     def is_unsure(self) -> bool:
-        """Whether no signal was seen, but other code has taken the wakeup descriptor."""
+        """Whether no signal was seen, but one may have been missed."""
         if not self._listener or self.has_seen_signal:
             return False
-        return self._listener.gaps != self._gaps or not self._listener.is_installed()
+        # uvloop borrows the descriptor and restores it, which leaves no gap that the listener could notice.
+        return self._has_lost_descriptor or ("uvloop" in sys.modules and not running_loop())
+
+    @property
+    def _has_lost_descriptor(self) -> bool:
+        listener = self._listener
+        return listener is not None and (listener.gaps != self._gaps or not listener.is_installed())
 
     def has_caused(self, error: SystemExit) -> bool:
         """Whether a signal may have caused this exit."""
         frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
-        # uvloop borrows the descriptor and restores it, which leaves no gap that the listener could notice.
         if self.has_seen_signal or (self._listener and _has_call_of_handler(frames)):
             return True
-        return self.is_unsure and (
+        return self._has_lost_descriptor and (
             isinstance(error.__context__, asyncio.CancelledError | KeyboardInterrupt)
             or not (self._handlers | _handlers()).isdisjoint(frame.f_code for frame in frames)
             or any(_has_aborted_loop(error, frame) for frame in frames)
@@ -106,7 +115,7 @@ class _Listener:
         self.loops: list[asyncio.AbstractEventLoop | None] = []
         """Has an entry for each running job."""
         self._reader = self._writer = self._previous = -1
-        self._count = 0
+        self._count = self._count_of_asyncio = 0
         self.gaps = 0
         """How often the descriptor was taken over from other code."""
 
@@ -127,6 +136,7 @@ class _Listener:
             # Jobs that are running already may have missed a signal.
             self._previous, self.gaps = previous, self.gaps + 1
         self.loops.append(loop)
+        _replace_handler_of_asyncio(_NOOP, self._note)
         if loop:
             loop.add_reader(self._reader, self.count)
         return True
@@ -140,20 +150,24 @@ class _Listener:
         self.count()
 
     def restore(self) -> None:
+        _replace_handler_of_asyncio(self._note, _NOOP)
         # The garbage collector may end an abandoned job on any thread.
         with contextlib.suppress(ValueError, OSError):
             if self.is_installed():
                 signal.set_wakeup_fd(self._previous)
 
     def count(self) -> int:
-        """Returns how many signals have arrived so far."""
+        """Returns a number that grows with each signal."""
         # eventlet patches `os.read` so that it waits for data.
         with contextlib.suppress(BlockingIOError):
             while numbers := posix.read(self._reader, 4096):
                 self._count += sum(number not in _HARMLESS for number in numbers)
                 with contextlib.suppress(OSError):
                     posix.write(self._previous, numbers)
-        return self._count
+        return self._count + self._count_of_asyncio
+
+    def _note(self, number: int, frame: object) -> None:
+        self._count_of_asyncio += number not in _HARMLESS
 
     def is_installed(self) -> bool:
         """Python only reveals the descriptor when it is replaced."""
@@ -163,6 +177,11 @@ class _Listener:
 
     def _install(self) -> int:
         return signal.set_wakeup_fd(self._writer, warn_on_full_buffer=False)
+
+
+def _replace_handler_of_asyncio(old: object, new: object) -> None:
+    if old and vars(unix_events).get("_sighandler_noop") == old:
+        vars(unix_events)["_sighandler_noop"] = new
 
 
 def _leave_the_parents_pipe() -> None:

@@ -1,6 +1,7 @@
 """Jobs that call `sys.exit`, and whose event loop handles signals itself."""
 
 import asyncio
+import contextlib
 import signal
 import sys
 from collections.abc import Iterator
@@ -42,8 +43,22 @@ def test_an_exit_without_a_signal_is_done(exits: str, caplog: pytest.LogCaptureF
     assert caplog.text.count("assuming that no signal did") == 1
 
 
-@pytest.mark.parametrize("handler", ["exits", "cancels", "starts a task", "of the program", "temporary"])
-def test_an_exit_after_a_signal_is_not_done(handler: str, caplog: pytest.LogCaptureFixture) -> None:
+@pytest.mark.parametrize(
+    ("handler", "is_seen"),
+    [
+        ("exits", True),
+        ("exits", False),
+        ("cancels", False),
+        ("starts a task", False),
+        ("of the program", False),
+        ("temporary", False),
+    ],
+)
+def test_an_exit_after_a_signal_is_not_done(
+    handler: str, is_seen: bool, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    if not is_seen:
+        monkeypatch.setattr("polylock._signals._NOOP", None)
     job = LOCKS.once("job", per=1)
 
     async def shut_down() -> None:
@@ -71,7 +86,7 @@ def test_an_exit_after_a_signal_is_not_done(handler: str, caplog: pytest.LogCapt
     with pytest.raises(SystemExit):
         job.repeat(work)
     assert outcomes() == ["interrupted"]
-    assert "assuming that a signal did" in caplog.text
+    assert ("assuming that a signal did" in caplog.text) != is_seen
 
 
 def test_an_exit_without_a_traceback_is_logged_as_a_guess(
@@ -81,3 +96,30 @@ def test_an_exit_without_a_traceback_is_logged_as_a_guess(
     job = LOCKS.once("job", per=1)
     job.repeat(lambda: (job.stop(), signal.set_wakeup_fd(-1), signal.raise_signal(signal.SIGUSR2)))
     assert "cannot tell whether a signal" in caplog.text
+
+
+@pytest.mark.parametrize(("number", "outcome"), [(signal.SIGUSR1, "interrupted"), (signal.SIGWINCH, "done")])
+def test_a_signal_is_seen_if_the_loop_shuts_down_gracefully(number: int, outcome: str) -> None:
+    job, before = LOCKS.once("job", per=1), dict(vars(asyncio.unix_events))
+
+    async def main() -> None:
+        job.stop()
+        stop = asyncio.Event()
+        asyncio.get_running_loop().add_signal_handler(number, stop.set)
+        signal.raise_signal(number)
+        await stop.wait()
+
+    with pytest.raises(SystemExit) if outcome == "interrupted" else contextlib.nullcontext():
+        job.repeat(lambda: sys.exit(asyncio.run(main())))
+    assert outcomes() == [outcome]
+    assert vars(asyncio.unix_events) == before
+
+
+def test_an_exit_is_logged_as_a_guess_if_the_job_may_have_run_uvloop(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setitem(sys.modules, "uvloop", sys)
+    job = LOCKS.once("job", per=1)
+    job.repeat(lambda: sys.exit(job.stop()))
+    assert outcomes() == ["done"]
+    assert "assuming that no signal did" in caplog.text
