@@ -69,12 +69,17 @@ async fn a_holder_connects_and_reconnects_while_lookups_are_slow(test: Test) -> 
     let ((link, address), resolver) = (link(&test)?, Resolver::new()?);
     resolver.answer(5, &[address.ip()])?;
     let mut holder = resolver.client(&test, address).await?;
-    holder.acquire(&test.name()).await?;
+    let name = test.name();
+    holder.acquire(&name).await?;
     // After this time, the answer to the first lookup is too old to be reused.
     holds_for(&test, &mut holder, Duration::from_secs(12)).await?;
     link.cut();
     holds_for(&test, &mut holder, Options::default().ttl).await?;
-    expect!(holder.release().await?, "the lock was lost");
+    // If the release needs a new connection, the call can time out before the lookup ends. The lock must still become
+    // free well before the end of its lease.
+    let (other, released) = (test.patient_client().await?, holder.release().await);
+    let next = other.lock(&name).acquire_within(Options::default().ttl / 3).await?;
+    expect!(next.is_some() && !matches!(released, Ok(false)), "the release returned {released:?}");
     Ok(())
 }
 
