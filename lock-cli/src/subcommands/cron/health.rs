@@ -10,8 +10,12 @@ use polylock::Locks;
 
 use super::replica::Replica;
 use crate::{
-    connect::location::{self, Location, Source},
+    connect::{
+        location::{self, Location, Source},
+        server::{ConnectOptions, Server},
+    },
     output::exit::{self, Failure},
+    runner::plan::Hold,
 };
 
 /// The pause between two checks, unless `--ttl` is shorter.
@@ -25,11 +29,11 @@ const PASSWORD_REFUSED: &str = "the server refuses the login in POLYLOCK_URL, an
                                 new one; with a URL file, a new password needs no restart";
 
 /// Keeps [`Replica::needs_restart`] up to date until the process ends.
-pub(super) async fn watch(replica: Arc<Replica>, source: Source, ttl: Option<Duration>) {
+pub(super) async fn watch(replica: Arc<Replica>, source: Source, hold: Hold) {
     let mut in_a_row = 0_u32;
     loop {
-        tokio::time::sleep(ttl.unwrap_or(INTERVAL).clamp(Duration::from_secs(1), INTERVAL)).await;
-        let reason = reason_to_restart(&replica, source.clone()).await;
+        tokio::time::sleep(hold.ttl.unwrap_or(INTERVAL).clamp(Duration::from_secs(1), INTERVAL)).await;
+        let reason = reason_to_restart(&replica, source.clone(), &hold).await;
         in_a_row = if reason.is_some() { in_a_row.saturating_add(1) } else { 0 };
         if let (Some(reason), CONFIRMATIONS) = (reason, in_a_row) {
             exit::complain(&format!("this replica needs a restart, so /healthz fails: {reason}"));
@@ -38,13 +42,13 @@ pub(super) async fn watch(replica: Arc<Replica>, source: Source, ttl: Option<Dur
     }
 }
 
-async fn reason_to_restart(replica: &Replica, source: Source) -> Option<&'static str> {
+async fn reason_to_restart(replica: &Replica, source: Source, hold: &Hold) -> Option<&'static str> {
     if works(replica.locks.get()).await {
         return None;
     }
     let is_in_environment = matches!(source, Source::Configured) && location::withheld().is_some();
     let location = tokio::task::spawn_blocking(|| Location::find(source)).await.ok()?.ok()?;
-    match new_client_works(&location).await {
+    match new_client_works(location.clone(), hold).await {
         // An overloaded server answers some requests and not others, so the running client gets another chance.
         Ok(true) => (!works(replica.locks.get()).await).then_some(NEW_CLIENT_WORKS),
         Ok(false) => None,
@@ -56,8 +60,13 @@ async fn reason_to_restart(replica: &Replica, source: Source) -> Option<&'static
 }
 
 /// Returns an error if the client cannot even connect.
-async fn new_client_works(location: &Location) -> Result<bool, Failure> {
-    let locks = Locks::with_options(location.open().await?, location.options.clone())?;
+///
+/// `--ttl` sets the request timeout. Without it, the new client could outwait a slow server, unlike a restarted replica.
+async fn new_client_works(location: Location, hold: &Hold) -> Result<bool, Failure> {
+    let locks = hold.apply_to(location.options.clone());
+    let options =
+        ConnectOptions { locks, is_for_jobs: true, retry_for: Duration::ZERO, reports_retry: false };
+    let locks = Server::connect(location, options).await?.locks;
     let works = works(Some(&locks)).await;
     locks.close(Duration::ZERO).await;
     Ok(works)

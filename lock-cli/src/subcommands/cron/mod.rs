@@ -43,7 +43,7 @@ async fn serve(what: &Cron) -> Result<Exit, Failure> {
     let replica = Arc::new(Replica::new(what.file.clone()));
     if let Some(address) = what.listen {
         listen::listen(replica.clone(), address).await?;
-        tokio::spawn(health::watch(replica.clone(), what.server.source(), what.ttl));
+        tokio::spawn(health::watch(replica.clone(), what.server.source(), what.hold()));
     }
     let mut connecting = std::pin::pin!(connect(what));
     let server = loop {

@@ -44,7 +44,7 @@ impl Overview {
                 match job {
                     Ok(Some(job)) => overview.jobs.push(job),
                     Ok(None) if own.get(&name).is_some_and(must_have_records) => {
-                        overview.unreadable.push(name)
+                        overview.unreadable.push(name);
                     }
                     Ok(None) => {}
                     Err(error) if is_worth_retrying(&error) => return Err(error),

@@ -1,8 +1,9 @@
 //! `/healthz` answers promptly, and fails only if a restart would help.
 
-use std::{io::Read, net::TcpStream};
+use std::{io::Read, net::TcpStream, time::Duration};
 
-use lock_conformance::ServerAction;
+use lock_conformance::{ServerAction, relay::Relay};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
 
@@ -65,4 +66,26 @@ fn a_new_password_needs_a_restart_only_if_the_old_one_is_in_the_environment() {
     let before = with_file.read("out");
     fs::write(with_file.path("url"), url("new")).unwrap();
     until("the job runs again", || with_file.read("out") != before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a server: run `cargo xtask test`"]
+async fn a_server_that_is_too_slow_for_the_ttl_does_not_fail_the_probe() {
+    let (redis, place) = (Redis::start(), Place::new());
+    let relay = Relay::through(redis.url().replace("redis://", ""), |mut client, mut server| async move {
+        let mut request = Vec::with_capacity(65536);
+        while client.read_buf(&mut request).await? > 0 {
+            // The request timeout is a sixth of the ttl.
+            tokio::time::sleep(Duration::from_millis(250)).await;
+            server.write_all(&request).await?;
+            request.clear();
+        }
+        Ok(())
+    });
+    let relay = relay.await;
+    fs::write(place.path("crontab"), "@yearly true").unwrap();
+    let _replica = start(cron(&format!("redis://{}", relay.address), &place).args(FLAGS).arg("-v"), &place);
+    // The replica logs this at startup, and then at the start of each check in which its request has failed.
+    until("three checks have ended", || place.read("err").matches("using the locks of").count() >= 5);
+    assert_eq!(status(&place, "/healthz"), 200, "{}", place.read("err"));
 }
