@@ -76,8 +76,10 @@ fn raw_lines_stay_whole_if_both_streams_share_a_pipe() {
     let _replica =
         Process::at(cron(&place.url(), &place).args(flags).stdout(both.try_clone().unwrap()).stderr(both));
     // Small reads keep the pipe full.
-    let lines = BufReader::with_capacity(64, output).lines().take(40);
-    assert_eq!(lines.filter(|read| *read.as_ref().unwrap() == line).count(), 40);
+    let lines = BufReader::with_capacity(64, output).lines().map(Result::unwrap);
+    // On a slow machine, polylock adds warnings of its own.
+    let lines = lines.filter(|read| read.contains("xxx")).take(40);
+    assert_eq!(lines.filter(|read| *read == line).count(), 40);
 }
 
 #[test]
