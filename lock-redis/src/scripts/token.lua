@@ -1,7 +1,8 @@
 -- The answer of TIME in decimal digits, and as a number.
 local function microseconds(time)
-  -- Formatting is slow, and nine times out of ten there is nothing to pad.
-  local digits = #time[2] == 6 and time[1] .. time[2] or string.format('%s%06d', time[1], time[2])
+  -- Formatting is slow, and nine times out of ten there is nothing to pad. On Dragonfly, the parts can be numbers.
+  local digits = time[1] .. time[2]
+  if #digits ~= 16 then digits = string.format('%s%06d', time[1], time[2]) end
   return digits, digits + 0
 end
 

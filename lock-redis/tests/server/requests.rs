@@ -126,3 +126,20 @@ async fn busy_returns_when_the_holders_lease_ends() {
     assert_eq!(backend.renew(&holder).await.unwrap(), Renewal::Lost);
     assert_eq!(backend.release(&holder).await.unwrap(), Release::Absent);
 }
+
+/// Redis answers `TIME` with strings, but many versions of Dragonfly answer with integers.
+#[test]
+fn the_clock_is_read_from_strings_and_from_integers() {
+    let server = Server::start(&[]);
+    for (time, expected) in [
+        ("'1700000000', '123456'", "1700000000123456"),
+        ("'1700000000', '5'", "1700000000000005"),
+        ("1700000000, 123456", "1700000000123456"),
+        ("1700000000, 5", "1700000000000005"),
+    ] {
+        let script =
+            format!("{} return (microseconds({{{time}}}))", include_str!("../../src/scripts/token.lua"));
+        let digits: String = redis::cmd("EVAL").arg(script).arg(0).query(&mut server.admin()).unwrap();
+        assert_eq!(digits, expected);
+    }
+}
