@@ -2,7 +2,7 @@
 
 use futures_util::future::{join, join_all};
 use lock_core::{
-    Error, Name, Result,
+    Error, ErrorKind, Name, Result,
     backend::{Finding, Moment, Owner, ServerInfo},
 };
 use redis::{Cmd, RedisError, Value, cmd};
@@ -112,6 +112,12 @@ pub(crate) fn merge(servers: Vec<Result<ServerInfo>>) -> Result<ServerInfo> {
 }
 
 fn unavailable(error: &Error) -> Finding {
+    if error.kind() == ErrorKind::Denied {
+        return Finding::error(
+            format!("one of the servers refuses this client: {error}"),
+            "give that server the same users, permissions and TLS settings as the others",
+        );
+    }
     Finding::risk(
         format!("one of the servers cannot be used: {error}"),
         "start that server; in a quorum, wait for `max_lease` before you replace it with an empty one",

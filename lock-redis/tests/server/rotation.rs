@@ -55,6 +55,16 @@ async fn rotate_password(url: &str, servers: &[Redis]) {
     assert_is_kept(&*backend, &ours).await;
 }
 
+async fn assert_one_refusal_fails_only_the_check(url: &str) {
+    let backend = connect_patiently(&url.replace("://", "://locks:new@")).await;
+    held(&backend, &claim("d")).await;
+    let findings = backend.server_info().await.unwrap().findings;
+    assert!(
+        findings.iter().any(|found| found.is_error && found.problem.contains("WRONGPASS")),
+        "{findings:?}"
+    );
+}
+
 #[tokio::test]
 async fn a_refusal_is_not_final_with_sentinels() {
     let group = SentinelGroup::start(&[], 1, Duration::from_secs(60)).unwrap();
@@ -66,7 +76,7 @@ async fn a_refusal_is_not_final_in_a_cluster() {
     let cluster = RedisCluster::start(&[]).unwrap();
     rotate_password(&cluster.url(None), cluster.nodes()).await;
     set_password(&cluster.nodes()[..1], "other");
-    held(&connect_patiently(&cluster.url(None).replace("://", "://locks:new@")).await, &claim("d")).await;
+    assert_one_refusal_fails_only_the_check(&cluster.url(None)).await;
 }
 
 #[tokio::test]
@@ -74,7 +84,7 @@ async fn a_refusal_is_not_final_in_a_quorum() {
     let quorum = RedisQuorum::start(3, Redis::DURABLE).unwrap();
     rotate_password(&quorum.url(None), quorum.servers()).await;
     set_password(&quorum.servers()[..1], "other");
-    held(&connect_patiently(&quorum.url(None).replace("://", "://locks:new@")).await, &claim("d")).await;
+    assert_one_refusal_fails_only_the_check(&quorum.url(None)).await;
 }
 
 #[tokio::test]
