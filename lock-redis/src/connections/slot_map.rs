@@ -47,11 +47,23 @@ impl SlotMap {
     /// A cluster has no ID of its own, so it is recognised by the random IDs of its nodes. One common node is not
     /// enough, because a node that was removed can keep its ID when it joins another cluster.
     pub(crate) fn is_same_cluster(&self, other: &Self) -> bool {
-        self.has_half_of_its_slots_in(other) && other.has_half_of_its_slots_in(self)
+        self.has_half_of_its_slots_in(other)
+            && (other.has_half_of_its_slots_in(self) || self.has_most_nodes_in(other))
+    }
+
+    /// Recognises a cluster that has grown so much that new nodes serve most of its slots.
+    fn has_most_nodes_in(&self, other: &Self) -> bool {
+        let ids = self.ids();
+        let common = ids.intersection(&other.ids()).count();
+        common > 1 && 2 * common > ids.len()
+    }
+
+    fn ids(&self) -> HashSet<&String> {
+        self.0.iter().flat_map(|range| &range.nodes).map(|(_, id)| id).collect()
     }
 
     fn has_half_of_its_slots_in(&self, other: &Self) -> bool {
-        let ids: HashSet<_> = other.0.iter().flat_map(|range| &range.nodes).map(|(_, id)| id).collect();
+        let ids = other.ids();
         let count = |range: &SlotRange| range.slots.clone().count();
         let common = self.0.iter().filter(|range| range.nodes.iter().any(|(_, id)| ids.contains(id)));
         2 * common.map(count).sum::<usize>() >= self.0.iter().map(count).sum()
@@ -133,5 +145,14 @@ mod tests {
         {
             assert_eq!(map("aA bB cC").is_same_cluster(&map(other)), is_same, "{other}");
         }
+    }
+
+    #[test]
+    fn a_cluster_is_recognised_after_it_has_more_than_doubled() {
+        assert!(map("a b c").is_same_cluster(&map("a b c w x y z")));
+        assert!(map("aA").is_same_cluster(&map("aA yY zZ")));
+        assert!(!map("aA").is_same_cluster(&map("A y z")));
+        assert!(!map("a").is_same_cluster(&map("a y z")));
+        assert!(!map("a b c w x y z").is_same_cluster(&map("x y z")));
     }
 }
