@@ -12,7 +12,6 @@ use tokio::{
     runtime::Handle,
     sync::{Mutex, OnceCell},
     task::AbortHandle,
-    time::timeout,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -20,7 +19,7 @@ use self::replicas::Replicas;
 use super::{
     notifications::{Subscription, Subscriptions},
     request_ids::{self, RequestIds},
-    responsiveness::{Responsiveness, UNRESPONSIVE_AFTER},
+    responsiveness::Responsiveness,
     server_process::ServerProcess,
 };
 use crate::{endpoint::Endpoint, error};
@@ -131,12 +130,13 @@ impl Connection {
         self.is_open() && self.responsiveness.is_responsive() && confirms()
     }
 
-    /// Sends a request if the connection has been idle for long. Any prompt answer makes it responsive again.
+    /// Sends a request if the connection has been idle for long, and waits without a timeout. Any answer makes the
+    /// connection responsive again.
     pub(crate) async fn test_if_idle(&self) {
         for connection in [Some(self), self.replicas().map(Replicas::connection)].into_iter().flatten() {
             if connection.is_open() && connection.responsiveness.is_idle() {
                 // Unlike `PING`, this command is among the documented permissions.
-                let _ = timeout(UNRESPONSIVE_AFTER, connection.query(&cmd("TIME"), Moment::now())).await;
+                let _ = connection.query(&cmd("TIME"), Moment::now()).await;
             }
         }
     }
@@ -314,7 +314,7 @@ impl Connection {
                     // A primary that became a replica stays one. Its address may lead to the new primary by
                     // now.
                     || error::code(error) == "READONLY"
-|| error::code(error) == "NOAUTH" =>
+                    || error::code(error) == "NOAUTH" =>
             {
                 pending.failed();
                 self.start_closing();

@@ -1,12 +1,13 @@
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
+use futures_util::FutureExt;
 use lock_core::{
     Error, Result,
     backend::{Mutex, SharedAttempt, reconnect_pause},
 };
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, time::timeout};
 
-use crate::connections::{connection::Connection, connector::Connector};
+use crate::connections::{connection::Connection, connector::Connector, responsiveness::UNRESPONSIVE_AFTER};
 
 /// Keeps one connection to the server. It is opened when somebody needs it, and replaced when it is lost or
 /// unresponsive.
@@ -125,17 +126,29 @@ impl ConnectionManager {
     fn connect(&self, pause: Duration, replaced: Option<Arc<Connection>>) -> Attempt {
         let connector = Arc::clone(&self.connector);
         SharedAttempt::start(&self.runtime, async move {
-            if let Some(replaced) = &replaced {
-                replaced.test_if_idle().await;
-                if replaced.is_responsive() {
-                    return Ok(Arc::clone(replaced));
+            let old = replaced.clone();
+            let recovered = async move {
+                let old = old?;
+                old.test_if_idle().await;
+                old.is_responsive().then_some(old)
+            };
+            let mut recovered = pin!(recovered.fuse());
+            if let Ok(Some(old)) = timeout(UNRESPONSIVE_AFTER, &mut recovered).await {
+                return Ok(old);
+            }
+            let opened = async {
+                // Even a sleep of no length lasts until the timer's next millisecond.
+                if !pause.is_zero() {
+                    tokio::time::sleep(pause).await;
                 }
-            }
-            // Even a sleep of no length lasts until the timer's next millisecond.
-            if !pause.is_zero() {
-                tokio::time::sleep(pause).await;
-            }
-            let connection = connector.connect().await?;
+                connector.connect().await
+            };
+            let connection = tokio::select! {
+                biased;
+                // A distant server answers the test late, but still before a new connection is ready.
+                Some(old) = recovered => return Ok(old),
+                opened = opened => opened?,
+            };
             if let Some(replaced) = replaced {
                 if replaced.is_responsive() && replaced.server() == connection.server() {
                     // It was slow, and has answered meanwhile. Closing it would fail all its requests.
