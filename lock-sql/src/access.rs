@@ -289,7 +289,6 @@ impl<D: Dialect> Access<D> {
         let log_in = |address| async move {
             match self.attempt_at(target, Some(address), is_relayed, open).await {
                 Err(failure) if !failure.is_answer() => Err(failure),
-                // As in libpq, the server's own refusal counts for all addresses.
                 outcome => Ok(outcome),
             }
         };
