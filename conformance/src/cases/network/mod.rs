@@ -103,16 +103,24 @@ async fn a_forgotten_idle_connection_costs_no_request(test: Test) -> Outcome {
 
 async fn a_request_whose_replies_are_late_does_not_keep_the_lock(test: Test) -> Outcome {
     let (name, timeout) = (test.name(), Duration::from_secs(2));
-    let client =
-        test.client_with(Options::default().with_ttl(test.long()).with_request_timeout(timeout)).await?;
     let other = test.patient_client().await?;
-    let first = client.acquire(&name).await?;
-    client.link.delay(Direction::ToClient, timeout * 3 / 2);
-    drop(first);
-    expect!(client.try_acquire(&name).await.is_err(), "the request did not time out");
-    // The lease outlasts the case, so only the client's cleanup can free the lock.
-    let held = other.acquire_within(&name, test.limit(1.0)).await?;
-    held.ok_or("the request that timed out still has the lock")?.release().await?;
+    for is_release_late_too in [false, true] {
+        let client =
+            test.client_with(Options::default().with_ttl(test.long()).with_request_timeout(timeout)).await?;
+        // The release of a dropped guard opens the second connection, which the delay would not allow.
+        drop(client.acquire(&name).await?);
+        other.acquire(&name).await?.release().await?;
+        let earlier = if is_release_late_too { Some(client.acquire(&name).await?) } else { None };
+        client.link.delay(Direction::ToClient, timeout * 3 / 2);
+        drop(earlier);
+        expect!(!matches!(client.try_acquire(&name).await, Ok(Some(_))), "the request did not time out");
+        // The lease outlasts the case, so only the client's cleanup can free the lock.
+        let held = other.acquire_within(&name, test.limit(1.0)).await?;
+        expect!(
+            held.is_some(),
+            "the lock stayed taken; the earlier release was late too: {is_release_late_too}"
+        );
+    }
     Ok(())
 }
 
