@@ -45,7 +45,10 @@ impl Connector {
         }
     }
 
-    /// Opens the connection with this number. Tries every address of every member once, beginning with member `first`.
+    /// Opens the connection with this number. Tries every address of every member, beginning with member `first`.
+    ///
+    /// Only the last address gets much time for its login. If the remaining ones turn out to be unreachable, the address
+    /// that has just timed out therefore gets a second chance.
     pub(crate) async fn connect(
         &self,
         number: u64,
@@ -56,23 +59,32 @@ impl Connector {
         let credentials = user.map(|user| (user, password.unwrap_or_default()));
         let tls = self.certificates.current().await?;
         let (mut search, mut refusals) = (self.members.search(first), Vec::new());
+        let (mut timed_out, mut has_candidate) = (None, false);
         let found = 'search: loop {
-            let Some(member) = search.next_member().await else { break search.finish() };
-            let (name, mut addresses) = (&self.options.members[member.index], member.addresses.clone());
-            addresses.retain(|address| {
-                self.logins.admit(&address.to_string()).map_err(|recent| search.failed(recent)).is_ok()
-            });
+            let (member, mut addresses, is_second_chance) = if let Some(member) = search.next_member().await {
+                let mut addresses = member.addresses.clone();
+                addresses.retain(|address| {
+                    self.logins.admit(&address.to_string()).map_err(|recent| search.failed(recent)).is_ok()
+                });
+                (member, addresses, false)
+            } else if let Some((member, address)) = timed_out.take().filter(|_| !has_candidate) {
+                (member, vec![address], true)
+            } else {
+                break search.finish();
+            };
+            let name = &self.options.members[member.index];
             while !addresses.is_empty() {
                 let opening = client::open(name, &addresses, tls.clone(), &self.options.login);
                 let opened = pending.get_or_open(&addresses, opening).await;
                 let Ok(client) = opened.map_err(|failure| search.failed(failure.error)) else { break };
                 addresses.retain(|address| *address != client.address);
-                let (address, is_last) =
-                    (client.address.to_string(), addresses.is_empty() && search.is_last_chance());
+                let (peer, address) = (client.address, client.address.to_string());
+                let is_last = is_second_chance || addresses.is_empty() && search.is_last_chance();
                 let handshake =
                     Handshake { connector: self, pending, client, member: member.index, tls: tls.as_ref() };
                 match handshake.run(number, credentials.clone(), is_last).await {
                     Ok(reached) => {
+                        has_candidate = true;
                         self.logins.accepted(&address);
                         if let Some(ours) =
                             search.reached(&member, reached.cluster, reached.knows_most, reached.connection)
@@ -81,6 +93,8 @@ impl Connector {
                         }
                     }
                     Err(Failure { error, outcome }) => {
+                        timed_out = (credentials.is_some() && !is_last && pending.contains(peer))
+                            .then(|| (member.clone(), peer));
                         let error = self.logins.failed(&address, error);
                         // All members have the same users, so a wrong password at startup needs no second opinion.
                         if (outcome, error.kind()) == (Outcome::Refused, ErrorKind::Denied)

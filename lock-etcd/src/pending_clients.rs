@@ -47,6 +47,11 @@ impl PendingClients {
         addresses.iter().find_map(|address| Some(clients.get(address)?.0.clone()))
     }
 
+    /// Returns `true` if a client still waits for an answer from this address.
+    pub(crate) fn contains(&self, address: SocketAddr) -> bool {
+        self.by_address.lock().contains_key(&address)
+    }
+
     /// Forgets a client after an answer or an error.
     pub(crate) fn remove(&self, client: &Client) {
         self.by_address.lock().remove(&client.address);

@@ -15,7 +15,7 @@ use lock_core::{
 
 use crate::{
     access::enable_authentication,
-    support::{Server, busy, claim_for, connect, held, held_eventually, soon, until_answered},
+    support::{Relay, Server, busy, claim_for, connect, held, held_eventually, soon, until_answered},
 };
 
 fn claim(name: &str) -> Claim {
@@ -108,6 +108,24 @@ async fn authentication_can_be_switched_on_and_off_while_a_lock_is_held() {
     held(&backend, &claim("c")).await;
     member.move_to(&server.address()).await;
     assert_kept(&*backend, &ours).await;
+}
+
+#[tokio::test]
+async fn a_slow_login_succeeds_when_the_other_members_are_unreachable() {
+    let server = Server::start(&[]);
+    enable_authentication(&server);
+    let relay = Relay::to(server.address()).await;
+    relay.hold_answers(true);
+    // This name is too long for DNS, so its lookup fails without a name server.
+    let (slow, unknown) = (&relay.address, "a".repeat(70));
+    let urls = [format!("{unknown},{slow}"), format!("{slow},127.0.0.1:{}", free_port())]
+        .map(|members| format!("etcd://locks:s3cr3t@{members}"));
+    let (first, second, ()) = tokio::join!(connect(&urls[0]), connect(&urls[1]), async {
+        tokio::time::sleep(Duration::from_millis(1500)).await;
+        relay.hold_answers(false);
+    });
+    held(&first.unwrap(), &claim("a")).await;
+    busy(&second.unwrap(), &claim("a")).await;
 }
 
 /// Without a login, etcd takes the name in the client's certificate for the user, who has no permissions here.
