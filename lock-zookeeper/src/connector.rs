@@ -119,6 +119,15 @@ impl Connector {
         session_timeout: Duration,
         lost: Option<(&SessionInfo, usize)>,
     ) -> Result<Option<Connection>> {
+        self.connect_among(&self.members, session_timeout, lost).await
+    }
+
+    async fn connect_among(
+        self: &Arc<Self>,
+        members: &Members<Identity>,
+        session_timeout: Duration,
+        lost: Option<(&SessionInfo, usize)>,
+    ) -> Result<Option<Connection>> {
         let silence = (session_timeout / SILENCE).max(MIN_SILENCE).min(session_timeout * 2 / 5);
         let mut driver = Client::connector()
             .with_session_timeout(session_timeout)
@@ -130,6 +139,7 @@ impl Connector {
         }
         let round = Round {
             connector: self,
+            members,
             driver: &driver,
             credentials,
             session: lost.map(|(session, _)| session),
@@ -152,13 +162,22 @@ impl Connector {
         }
     }
 
-    /// Reads the ensemble's identity again if a session has just created the node that provides it.
-    pub(crate) async fn update_identity(&self, connection: &Connection) -> Result<(), DriverError> {
-        if self.members.identity() == Some(Identity::Missing) {
-            self.members
-                .set_identity(within(self.limit(), Identity::read(connection, &self.options.root)).await?);
+    /// Returns `false` if a new session has created the URL's path in another ensemble than that of most servers.
+    ///
+    /// All ensembles look alike while that path is missing, so the servers are asked again once it exists.
+    pub(crate) async fn confirm_identity(self: &Arc<Self>, connection: &Connection) -> Result<bool> {
+        if self.members.identity() != Some(Identity::Missing) {
+            return Ok(true);
         }
-        Ok(())
+        let own = within(self.limit(), Identity::read(connection, &self.options.root)).await;
+        let own = own.map_err(|failure| self.explain(&failure))?;
+        let undecided = Members::new(self.members.listed().to_vec(), self.options.login.clone());
+        if self.server_count() > 1 {
+            self.connect_among(&undecided, connection.session_timeout(), None).await?;
+        }
+        let agreed = undecided.identity().unwrap_or(own);
+        self.members.set_identity(agreed);
+        Ok(agreed == own)
     }
 
     /// Translates an error that the driver returns while it opens a session.

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use lock_core::{__private::Logins, Result};
+use lock_core::{__private::Logins, Error, ErrorKind, Result};
 use tracing::warn;
 use zookeeper_client::Error as DriverError;
 
@@ -38,6 +38,23 @@ impl SessionOpener {
 
     /// Opens a session on any of the servers. Must be called on the background thread.
     pub(crate) async fn open(&self, session_timeout: Duration) -> Result<Arc<Session>> {
+        for _ in 0..self.connector.server_count() {
+            let session = self.start(session_timeout).await?;
+            // The monitor must also see a connection that breaks during the confirmation.
+            let monitor = SessionMonitor::new(&session, self.connector.clone(), session_timeout);
+            if self.connector.confirm_identity(&session.connection()).await? {
+                // The task ends with the session. Until then it keeps the background thread running.
+                tokio::spawn(monitor.run());
+                return Ok(session);
+            }
+        }
+        let text =
+            "the ZooKeeper servers in the URL belong to different ensembles; correct the URL and restart";
+        Err(Error::new(ErrorKind::Unavailable, text))
+    }
+
+    /// Connects, and creates the session's node and any missing nodes above it.
+    async fn start(&self, session_timeout: Duration) -> Result<Arc<Session>> {
         let servers = &self.connector.options.servers;
         self.logins.admit(servers)?;
         let connection = self.connector.connect(session_timeout, None).await?;
@@ -56,11 +73,6 @@ impl SessionOpener {
         let session =
             started.map_err(|failure| self.logins.failed(servers, self.connector.explain(&failure)))?;
         self.logins.accepted(servers);
-        let updated = self.connector.update_identity(&session.connection()).await;
-        updated.map_err(|failure| self.connector.explain(&failure))?;
-        let monitor = SessionMonitor::new(&session, self.connector.clone(), session_timeout);
-        // The task ends with the session. Until then it keeps the background thread running.
-        tokio::spawn(monitor.run());
         Ok(session)
     }
 }

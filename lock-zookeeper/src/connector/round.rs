@@ -7,7 +7,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lock_core::{__private::Member, Result};
+use lock_core::{
+    __private::{Member, Members},
+    Result,
+};
 use tokio::time::timeout;
 use zookeeper_client::{Error as DriverError, SessionInfo};
 
@@ -26,6 +29,7 @@ const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct Round<'a> {
     pub(super) connector: &'a Arc<Connector>,
+    pub(super) members: &'a Members<Identity>,
     pub(super) driver: &'a zookeeper_client::Connector,
     pub(super) credentials: &'a [String],
     /// The session to resume, or `None` to open a new one.
@@ -43,7 +47,7 @@ enum Answer {
 impl Round<'_> {
     /// Begins with the server that has this index. Returns `None` if the session has ended.
     pub(super) async fn run(&self, first: usize) -> Result<Option<Connection>> {
-        let Connector { members, logins, .. } = &**self.connector;
+        let (members, logins) = (self.members, &self.connector.logins);
         let (mut search, mut failed_early) = (members.search(first), None);
         loop {
             let began = Instant::now();
@@ -101,7 +105,7 @@ impl Round<'_> {
     }
 
     async fn ask(&self, member: &Member, endpoint: &str, limit: Duration) -> Result<Answer, DriverError> {
-        let Connector { members, options, .. } = &**self.connector;
+        let (members, options) = (self.members, &self.connector.options);
         let is_only = members.listed().len() == 1 && member.addresses.len() == 1;
         let open =
             |driver| within(limit, Connection::open(driver, (member.index, endpoint), self.credentials));

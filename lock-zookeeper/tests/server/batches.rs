@@ -92,7 +92,6 @@ async fn new_names_share_transactions_with_their_directories() {
     // Four claims go alone with three requests each, and the rest share one. A slow machine splits that batch.
     let requests = tap.counted().1;
     assert!(requests.values().sum::<usize>() < 2 * CLAIMS, "{requests:?}");
-    println!("{requests:?}");
     release(&backend, &claims).await;
     // The server deletes the empty containers, which leaves the first lock and the node of the session.
     until_children(&admin, "/locks", 2).await;

@@ -9,7 +9,7 @@ use lock_core::{
     ErrorKind,
     backend::{Backend, Renewal},
 };
-use lock_zookeeper::ZookeeperBackend;
+use lock_zookeeper::{ZookeeperBackend, ZookeeperOptions};
 use zookeeper_client::Acls;
 
 use crate::support::{Ensemble, TIMEOUT, busy, claim, held, held_eventually, long_claim, options};
@@ -36,6 +36,17 @@ async fn a_server_of_another_ensemble_grants_nothing_until_most_servers_have_mov
         move_to([&other, &ours, &ours]).await;
         assert!(matches!(until_answered(|| holder.renew(&kept)).await, Renewal::Kept(_)));
         busy(&connect().await, &long_claim("a")).await;
+    }
+
+    // Neither ensemble has these paths yet, so the two look alike at first.
+    for number in 0..15 {
+        let path = format!("/new{number}");
+        let connect = async |options: ZookeeperOptions| {
+            ZookeeperBackend::connect(options.root(&path).unwrap().connect_timeout(TIMEOUT)).await.unwrap()
+        };
+        let first = connect(options.clone()).await;
+        held(&first, &long_claim("a")).await;
+        busy(&connect(ensembles[0].options()).await, &long_claim("a")).await;
     }
 
     move_to([&other, &other, &format!("127.0.0.1:{}", free_port())]).await;
