@@ -25,6 +25,9 @@ use crate::{
 
 const VERSION: &str = "redis 1.8";
 
+/// The backend's default of 30 days, in milliseconds and as a Lua string.
+const KEEP_UNUSED: &str = "'2592000000'";
+
 pub(crate) const ALL: [Driver; 3] = [
     Driver {
         kind: Kind::Raw,
@@ -53,11 +56,12 @@ fn released(count: u32) -> Result {
     if count == 1 { Ok(()) } else { Err(Failure::new("the lock was not held")) }
 }
 
-/// The scripts of our backend on the bare driver, called as it calls them.
+/// The scripts of our backend on the bare driver, without the IDs that it adds to requests.
 async fn raw(target: &Target) -> Result<Arc<dyn Client>> {
     let (connection, target) = (dial(target).await?, target.clone());
     // Links to the backend's files, which `cargo package` replaces by copies. Only the parts for a free lock.
-    let acquire = Script::new(concat!(include_str!("raw/token.lua"), include_str!("raw/acquire.lua")));
+    let acquire = concat!(include_str!("raw/token.lua"), include_str!("raw/acquire.lua"));
+    let acquire = Script::new(&acquire.replace("KEEP_UNUSED", KEEP_UNUSED));
     let release = Script::new(include_str!("raw/release.lua"));
     Ok(Arc::new(Locks(move |name: &str| {
         let key = (target.driver()?.key)(&target.backend_url()?, &Name::new(format!("{name}-raw"))?)?;
@@ -83,9 +87,9 @@ struct Raw {
 impl Lock for Raw {
     async fn acquire(&mut self) -> Result {
         self.owner = format!("{}:", Owner::random()?.to_hex());
-        let arguments = (&self.owner, LEASE.as_millis() as u64, ":host:1234", "", "1");
+        let arguments = (&self.owner, LEASE.as_millis() as u64, ":host:1234");
         match self.acquire.call(&mut self.connection, &self.keys, arguments).await? {
-            Value::Int(_) => Ok(()),
+            Value::BulkString(_) => Ok(()),
             other => Err(Failure::new(format!("the bare lock is taken: {other:?}"))),
         }
     }

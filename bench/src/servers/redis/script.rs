@@ -1,16 +1,18 @@
 //! Runs Lua scripts with the permissions that locks need. The driver's own type also needs `SCRIPT LOAD`.
 
+use std::sync::Arc;
+
 use redis::{FromRedisValue, RedisResult, ToRedisArgs, aio::MultiplexedConnection, cmd};
 
 #[derive(Clone)]
 pub(super) struct Script {
-    code: &'static str,
+    code: Arc<str>,
     hash: String,
 }
 
 impl Script {
-    pub(super) fn new(code: &'static str) -> Self {
-        Self { code, hash: redis::Script::new(code).get_hash().into() }
+    pub(super) fn new(code: &str) -> Self {
+        Self { code: code.into(), hash: redis::Script::new(code).get_hash().into() }
     }
 
     /// Calls the script by its hash, and sends its code if the server does not know it yet.
@@ -27,7 +29,7 @@ impl Script {
         };
         match command("EVALSHA", &self.hash).query_async(connection).await {
             Err(error) if error.code() == Some("NOSCRIPT") => {
-                command("EVAL", self.code).query_async(connection).await
+                command("EVAL", &self.code).query_async(connection).await
             }
             answer => answer,
         }
