@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use polylock::{Error, Locks, Result, backend::Finding};
+use polylock::{Error, Guard, Lock, Locks, Result, backend::Finding};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{clients::Clients, names, round::fault};
@@ -44,7 +44,7 @@ pub(super) async fn run(clients: &Clients, first: &Locks, second: &Locks) -> Res
     let finding = woken.is_err().then(|| late(patience));
     let next = match woken {
         Ok(next) => Some(next?),
-        Err(_) => lock.acquire_within(limit).await?,
+        Err(_) => timeout(limit, poll(&lock)).await.ok().transpose()?,
     };
     let next = next.ok_or_else(|| fault(format!("{name:?} stayed busy after its holder released it")))?;
     let token = next.fencing_token();
@@ -55,6 +55,16 @@ pub(super) async fn run(clients: &Clients, first: &Locks, second: &Locks) -> Res
     }
     next.release().await?;
     Ok(finding)
+}
+
+/// Acquires the lock without relying on a notification. The abandoned waiter's claim may hold it for another moment.
+async fn poll(lock: &Lock) -> Result<Guard> {
+    loop {
+        if let Some(guard) = lock.try_acquire().await? {
+            return Ok(guard);
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
 }
 
 fn late(patience: Duration) -> Finding {
