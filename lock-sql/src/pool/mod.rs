@@ -15,6 +15,7 @@ mod readiness;
 mod tests;
 
 use std::{
+    panic::AssertUnwindSafe,
     sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
@@ -62,7 +63,9 @@ pub struct Pool<C: Connector> {
     /// Has a token for each connection that is expected to return soon.
     in_use: TaskTracker,
     /// Locked by the first of the requests that wait for a connection. Renewals do not queue.
-    queue: tokio::sync::Mutex<()>,
+    ///
+    /// The mutex guards no data, so it must not keep this public type from being unwind safe.
+    queue: AssertUnwindSafe<tokio::sync::Mutex<()>>,
     growth: Growth,
     is_suspended: AtomicBool,
     permits: Permits,
@@ -136,7 +139,7 @@ impl<C: Connector> Pool<C> {
             }),
             returned: Notify::new(),
             in_use,
-            queue: tokio::sync::Mutex::default(),
+            queue: AssertUnwindSafe::default(),
             growth: Growth::new(),
             is_suspended: AtomicBool::new(false),
             connect_permits: permits(),
