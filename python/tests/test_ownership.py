@@ -68,6 +68,7 @@ def test_a_release_after_a_failed_acquire_frees_no_rival(helper: str) -> None:
     guard = asyncio.run(lock.acquire_async())
     asyncio.run(main())
     assert guard.held
+    guard.release()
 
 
 @pytest.mark.parametrize("helper", HELPERS)

@@ -66,7 +66,12 @@ fn run_suite(
     fs::write(&results, "")?;
     let mut pytest = environment.command("pytest")?;
     pytest.current_dir(&output).arg(folder.join("tests")).arg("--junit-xml").arg(&results);
-    pytest.env("PYTHONPATH", workspace::root().join("xtask/src/test")).args(["-p", "repeated_tests"]);
+    pytest.env("PYTHONPATH", workspace::root().join("xtask/src/test")).args([
+        "-p",
+        "paused_gc",
+        "-p",
+        "repeated_tests",
+    ]);
     pytest.args(newer.iter().map(|(_, folder)| format!("--newer-suite={}/tests", folder.display())));
     for (_, test, reason) in EXCLUDED.iter().chain(also_excluded).filter(|(release, ..)| release == name) {
         eprintln!("{test} of {name} is excluded: {reason}");
