@@ -14,6 +14,7 @@ pub use crate::backend::{
     },
 };
 pub use crate::recipes::jobs::stored::job_index::{JobList, job_list};
+pub use crate::shell::shell_quoted;
 use crate::{
     Error, Lock, Result,
     recipes::{History, Outcome, Run},

@@ -24,6 +24,7 @@ mod loss;
 mod name;
 mod options;
 mod outcome;
+mod shell;
 
 #[doc(hidden)]
 pub use self::deprecated::*;

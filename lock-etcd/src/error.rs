@@ -2,12 +2,13 @@ use std::{error::Error as StdError, fmt, io, iter};
 
 use etcd_client::Error as DriverError;
 use lock_core::{
+    __private::shell_quoted,
     Error, ErrorKind,
     backend::{Address, Login},
 };
 use lock_tls::Problem;
 
-use crate::keys::{Prefix, shell_quoted};
+use crate::keys::Prefix;
 
 /// A failed request: the error for the caller, and what is known about the request.
 #[derive(Clone, Debug)]

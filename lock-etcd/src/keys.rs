@@ -1,5 +1,6 @@
 use etcd_client::KeyValue;
 use lock_core::{
+    __private::shell_quoted,
     Error, Name, Result,
     backend::{Claim, Owner, Shares},
 };
@@ -174,11 +175,6 @@ pub(crate) fn is_foreign(key: &[u8]) -> bool {
 /// How much of the lock the claim with this key wants. Other programs want all of it.
 pub(crate) fn shares(key: &[u8]) -> Shares {
     last_part(key).and_then(Claim::parse_id).map_or(Shares::ALL, |(_, shares)| shares)
-}
-
-/// Quotes a key for a command that the user can paste into a shell.
-pub(crate) fn shell_quoted(key: &str) -> String {
-    format!("'{}'", key.replace('\'', r"'\''"))
 }
 
 fn last_part(key: &[u8]) -> Option<&str> {

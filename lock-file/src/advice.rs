@@ -2,6 +2,7 @@
 
 use std::{os::unix::ffi::OsStrExt, path::Path};
 
+use lock_core::__private::shell_quoted;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'-').remove(b'_');
@@ -12,7 +13,7 @@ pub(crate) fn quoted(path: &Path) -> String {
     if text.chars().all(|c| c.is_alphanumeric() || "/.-_".contains(c)) {
         return text.into_owned();
     }
-    format!("'{}'", text.replace('\'', r"'\''"))
+    shell_quoted(&text)
 }
 
 /// The URL of a directory, without options.

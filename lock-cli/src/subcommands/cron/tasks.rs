@@ -2,12 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use lock_core::__private::shell_quoted;
 use rustix::process::Signal;
 use tokio::sync::broadcast;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    crontab::{Crontab, quote},
+    crontab::Crontab,
     line::Line,
     replica::Replica,
     requests::{Request, Requests},
@@ -94,7 +95,7 @@ impl Tasks {
 
 /// Only the user knows whether other replicas still have the job, so polylock does not forget it by itself.
 fn explain_retirement(name: &str) {
-    let (dashes, quoted) = (if name.starts_with('-') { "-- " } else { "" }, quote(name));
+    let (dashes, quoted) = (if name.starts_with('-') { "-- " } else { "" }, shell_quoted(name));
     exit::complain(&format!(
         "{name:?} is no longer in the file, and will show as overdue. Once no replica has it, retire it with \
          `polylock forget {dashes}{quoted}`"

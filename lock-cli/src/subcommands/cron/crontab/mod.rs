@@ -21,7 +21,6 @@ use std::{
 
 use polylock::Name;
 
-pub(super) use self::shell::quote;
 use self::{entries::Entry, programs::Programs, shell::first_word, user_column::FirstWord};
 use super::line::Line;
 use crate::{

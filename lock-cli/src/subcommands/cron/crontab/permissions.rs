@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::MetadataExt, path::Path};
 
-use super::shell::quote;
+use lock_core::__private::shell_quoted;
 
 const WRITABLE_BY_OTHERS: u32 = 0o022;
 const STICKY: u32 = 0o1000;
@@ -20,7 +20,8 @@ fn warning(path: &Path) -> Option<String> {
     let is_sticky = metadata.is_dir() && metadata.mode() & STICKY != 0;
     let is_writable = metadata.mode() & WRITABLE_BY_OTHERS != 0 && !is_sticky;
     let fixes = [is_foreign.then_some("chown root"), is_writable.then_some("chmod go-w")];
-    let fixes: Vec<_> = fixes.into_iter().flatten().map(|fix| format!("{fix} {}", quote(&shown))).collect();
+    let fixes: Vec<_> =
+        fixes.into_iter().flatten().map(|fix| format!("{fix} {}", shell_quoted(&shown))).collect();
     (!fixes.is_empty()).then(|| {
         format!(
             "other users can change {shown}, and can use the crontab to run commands as any user; to prevent that, run: {}",

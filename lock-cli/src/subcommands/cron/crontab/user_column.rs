@@ -6,10 +6,12 @@
 
 use std::{env, path::Path};
 
+use lock_core::__private::shell_quoted;
+
 use super::{
     entries::Entry,
     programs::Programs,
-    shell::{Script, first_word, quote},
+    shell::{Script, first_word},
 };
 use crate::{process::Accounts, subcommands::cron::line::shell_of};
 
@@ -90,8 +92,9 @@ pub(super) fn program_check(command: &str, shell: &str) -> Option<String> {
     if !is_posix || Script::scan(command).handles_first_failure() {
         return None;
     }
-    let word = quote(first_word(command).0);
-    let advice = quote("is not a program, so the line was not run; if it is a user name, add --system");
+    let word = shell_quoted(first_word(command).0);
+    let advice =
+        shell_quoted("is not a program, so the line was not run; if it is a user name, add --system");
     Some(format!("command -v {word} >/dev/null || {{ echo {word} {advice} >&2; exit 127; }}; "))
 }
 

@@ -9,6 +9,7 @@ use crate::{
         slot::{Part, Slot},
         wall_time::{WallTime, whole_seconds},
     },
+    shell::shell_quoted,
     state::Record,
 };
 
@@ -243,7 +244,7 @@ fn reset_command(name: &Name) -> String {
     if name.chars().all(|c| c.is_alphanumeric() || "-_./:".contains(c)) {
         return format!("polylock reset {dashes}{name}");
     }
-    format!("polylock reset {dashes}'{}'", name.replace('\'', r"'\''"))
+    format!("polylock reset {dashes}{}", shell_quoted(name))
 }
 
 impl fmt::Display for Progress {
