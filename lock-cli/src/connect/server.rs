@@ -1,8 +1,8 @@
-//! The connection of the subcommands that run COMMAND.
+//! Connects to the server for the subcommands that run COMMAND.
 
 use std::{mem, os::fd::OwnedFd, time::Duration};
 
-use lock_core::__private::is_lookup_slow;
+use lock_core::__private::is_lookup_overdue;
 use polylock::{
     Error, ErrorKind, Locks, Options,
     backend::{Backend, Driver},
@@ -73,11 +73,11 @@ impl Server {
     }
 }
 
-/// Returns if a DNS lookup, which can take half a minute, keeps the user waiting for longer than `limit`.
+/// Completes if a DNS lookup, which can take half a minute, outlasts both `limit` and the connect timeout.
 async fn lookup_outlasts(limit: Duration) -> Failure {
-    // Even with a very short limit, a lookup has as long as any other step of connecting.
+    // With a very short limit, leave time to connect to another member while the lookup of the first one hangs.
     sleep(limit.max(Duration::from_secs(2))).await;
-    while !is_lookup_slow() {
+    while !is_lookup_overdue() {
         sleep(PAUSE).await;
     }
     let text = "the DNS lookup of the server did not finish in time; check the name servers of this machine";
@@ -116,7 +116,7 @@ async fn open(location: Location) -> Result<(Box<dyn Backend>, Option<OwnedFd>),
 
         let backend = FileBackend::connect(FileOptions::from_url(location.url)?).await?;
         let liveness = backend.liveness()?;
-        // Scripts redirect descriptors of one digit, and would close it.
+        // Shell scripts redirect the descriptors below 10, which would close this one.
         let liveness = rustix::io::fcntl_dupfd_cloexec(liveness, 10)
             .map_err(|error| Failure::internal("no descriptor is left", &error.into()))?;
         return Ok((Box::new(backend), Some(liveness)));

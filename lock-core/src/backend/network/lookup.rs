@@ -52,13 +52,19 @@ pub async fn resolve(server: &Address, login: &Login) -> Result<Vec<SocketAddr>>
         return Ok(vec![SocketAddr::new(ip, server.port)]);
     }
     let system = |host: &str| Ok((host, 0).to_socket_addrs()?.collect());
-    LOOKUPS.of(process::id()).resolve(server, login.explicit_connect_timeout(), system).await
+    LOOKUPS.of(process::id()).resolve(server, login, system).await
 }
 
 /// Returns `true` if this process is waiting for a slow lookup, which may explain why a request has timed out.
 #[must_use]
 pub fn is_lookup_slow() -> bool {
     LOOKUPS.of(process::id()).is_slow()
+}
+
+/// Returns `true` if this process is waiting for a lookup that has taken longer than any other step of connecting may.
+#[must_use]
+pub fn is_lookup_overdue() -> bool {
+    LOOKUPS.of(process::id()).is_overdue()
 }
 
 /// The lookups that are in progress or can be reused, by host name.
@@ -68,6 +74,8 @@ struct Lookups(Mutex<HashMap<String, Lookup>>);
 #[derive(Clone)]
 struct Lookup {
     began: Moment,
+    /// The `connect_timeout` of the client that started the lookup, which may be the backend's default.
+    connect_timeout: Duration,
     answer: watch::Receiver<Option<Answer>>,
 }
 
@@ -81,18 +89,19 @@ impl Lookups {
     async fn resolve(
         &self,
         server: &Address,
-        connect_timeout: Option<Duration>,
+        login: &Login,
         resolver: impl FnOnce(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
     ) -> Result<Vec<SocketAddr>> {
         let Address { host, port } = server;
         let mut lookup = {
             let mut lookups = self.0.lock();
             lookups.retain(|_, lookup| lookup.is_useful_at(Moment::now()));
-            let lookup = lookups.get(host).cloned().map_or_else(|| Lookup::start(host, resolver), Ok)?;
+            let start = || Lookup::start(host, login.connect_timeout, resolver);
+            let lookup = lookups.get(host).cloned().map_or_else(start, Ok)?;
             lookups.insert(host.clone(), lookup.clone());
             lookup
         };
-        let limit = connect_timeout.unwrap_or(DEFAULT_TIMEOUT);
+        let limit = login.explicit_connect_timeout().unwrap_or(DEFAULT_TIMEOUT);
         let answer = timeout(limit, lookup.answer.wait_for(Option::is_some)).await;
         let answer = answer.ok().and_then(|answer| answer.ok()?.clone()).ok_or_else(|| {
             let text = format!(
@@ -107,10 +116,11 @@ impl Lookups {
     }
 
     fn is_slow(&self) -> bool {
-        self.0
-            .lock()
-            .values()
-            .any(|lookup| lookup.answer.borrow().is_none() && Moment::now() >= lookup.began + SLOW)
+        self.0.lock().values().any(|lookup| lookup.is_pending_after(SLOW))
+    }
+
+    fn is_overdue(&self) -> bool {
+        self.0.lock().values().any(|lookup| lookup.is_pending_after(lookup.connect_timeout))
     }
 }
 
@@ -118,6 +128,7 @@ impl Lookup {
     /// Starts a thread for the lookup. A blocking task of Tokio would delay the shutdown of the application's runtime.
     fn start(
         host: &str,
+        connect_timeout: Duration,
         resolver: impl FnOnce(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
     ) -> Result<Self> {
         let (sender, answer) = watch::channel(None);
@@ -139,7 +150,11 @@ impl Lookup {
             .name("polylock-dns".into())
             .spawn(look_up)
             .map_err(|error| failed(host, error))?;
-        Ok(Self { began, answer })
+        Ok(Self { began, connect_timeout, answer })
+    }
+
+    fn is_pending_after(&self, time: Duration) -> bool {
+        self.answer.borrow().is_none() && Moment::now().saturating_since(self.began) >= time
     }
 
     fn is_useful_at(&self, now: Moment) -> bool {
@@ -178,17 +193,38 @@ mod tests {
         list.split(' ').map(|address| address.parse().unwrap()).collect()
     }
 
+    fn login(connect_timeout: Duration) -> Login {
+        let mut login = Login::new(Duration::ZERO);
+        login.connect_timeout = connect_timeout;
+        login
+    }
+
+    #[tokio::test]
+    async fn a_slow_lookup_is_not_overdue_within_a_long_connect_timeout() {
+        let (lookups, server) = (Lookups::default(), Address::new("db", 7));
+        let (login, (_answer, answered)) = (login(Duration::from_secs(3600)), mpsc::channel());
+        let resolve = lookups.resolve(&server, &login, move |_| answered.recv().map_err(io::Error::other));
+        tokio::select! {
+            biased;
+            _ = resolve => panic!("the resolver has not answered"),
+            () = async { tokio::time::sleep(SLOW).await } => {}
+        }
+        assert!(lookups.is_slow() && !lookups.is_overdue());
+    }
+
     #[tokio::test]
     async fn a_slow_lookup_outlives_its_caller_and_serves_the_next_ones() {
         let (lookups, server) = (Lookups::default(), Address::new("db", 7));
         let (answer, answered) = mpsc::channel();
         let error =
-            lookups.resolve(&server, Some(SLOW), move |_| Ok(answered.recv().unwrap())).await.unwrap_err();
+            lookups.resolve(&server, &login(SLOW), move |_| Ok(answered.recv().unwrap())).await.unwrap_err();
         assert!(error.is_transient() && error.to_string().contains("DNS lookup of db"), "{error}");
-        assert!(lookups.is_slow());
+        assert!(lookups.is_slow() && lookups.is_overdue());
         answer.send(addresses("127.0.0.1:0")).unwrap();
         for _ in 0..2 {
-            let found = lookups.resolve(&server, None, |_| Err(io::Error::other("a second lookup"))).await;
+            let found = lookups
+                .resolve(&server, &Login::new(SLOW), |_| Err(io::Error::other("a second lookup")))
+                .await;
             assert_eq!(found.unwrap(), addresses("127.0.0.1:7"));
         }
         assert!(!lookups.is_slow());
@@ -199,7 +235,7 @@ mod tests {
         let began = Moment::now();
         let is_reused = |addresses, took, age| {
             let answer = watch::channel(Some(Answer { addresses, at: began + took })).1;
-            Lookup { began, answer }.is_useful_at(began + took + age)
+            Lookup { began, connect_timeout: SLOW, answer }.is_useful_at(began + took + age)
         };
         let found = || Ok(addresses("127.0.0.1:0"));
         assert!(is_reused(found(), SLOW, REUSE_FOR / 2));
