@@ -48,7 +48,8 @@ impl Connector {
     ///
     /// # Errors
     ///
-    /// The system has no authorities, or [`TlsMode::VerifyCa`] would trust them.
+    /// Returns an error if the system's root certificates are needed but missing. [`TlsMode::VerifyCa`] requires
+    /// `authorities`, because anyone can get a certificate from a public CA.
     ///
     /// # Cancel safety
     ///
@@ -84,7 +85,7 @@ impl Connector {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`] if the key is not supported, or is not that of the certificate.
+    /// Returns [`ErrorKind::InvalidInput`] if the key is not supported, or does not belong to the certificate.
     pub fn with_identity(
         mut self,
         chain: Vec<CertificateDer<'static>>,
@@ -97,7 +98,7 @@ impl Connector {
                 .with_source(e)
         })?;
         let identity = CertifiedKey::new(chain, key);
-        // Any other error means that rustls does not parse the certificate. The server may.
+        // Any other error means that rustls cannot parse the certificate, which the server may still accept.
         if identity.keys_match() == Err(InconsistentKeys::KeyMismatch.into()) {
             return Err(Error::invalid_input(format!("{key_name} does not belong to {chain_name}")));
         }
@@ -117,7 +118,7 @@ impl Connector {
     ///
     /// # Errors
     ///
-    /// The handshake failed. [`Problem::of`](crate::Problem::of) tells why.
+    /// Returns an error if the handshake fails. [`Problem::of`](crate::Problem::of) finds the cause.
     ///
     /// # Cancel safety
     ///
@@ -133,7 +134,8 @@ impl Connector {
     }
 }
 
-/// For a driver that does its own handshakes, to [`diagnose`](crate::diagnose) them with the same settings.
+/// Wraps a driver's configuration, so that [`diagnose`](crate::diagnose) can repeat its handshake with the same
+/// settings.
 impl From<ClientConfig> for Connector {
     fn from(config: ClientConfig) -> Self {
         Self(Arc::new(config))

@@ -13,8 +13,8 @@ const ALERT: u8 = 21;
 
 /// Probes a server to find out whether a connection failed because of TLS. Use it if a driver hides the cause.
 ///
-/// `tls` is what the failed connection has used. `greeting` is a harmless request that the server answers without TLS.
-/// The caller sets a time limit: a server that accepts the handshake may then stay silent.
+/// `tls` is the connector of the failed connection. `greeting` is a harmless request that the server answers without
+/// TLS. The caller must set a timeout, because a server may accept the handshake and then stay silent.
 ///
 /// # Cancel safety
 ///

@@ -13,7 +13,7 @@ use x509_cert::{Certificate, der::Decode};
 ///
 /// # Errors
 ///
-/// The file cannot be read, or has none.
+/// Returns an error if the file cannot be read or contains no certificate.
 ///
 /// # Cancel safety
 ///
@@ -21,7 +21,7 @@ use x509_cert::{Certificate, der::Decode};
 pub async fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     let error = |e| Error::invalid_input(format!("cannot read the certificates in {path:?}")).with_source(e);
     let contents = read_file(path).await.map_err(error)?;
-    // The parser's error may quote the file, which may also have a key.
+    // The parser's error is dropped, because it may quote a private key from the same file.
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&plain_pem(&contents)).collect();
     let mut found = found.map_err(|_| {
         Error::invalid_input(format!(
@@ -31,7 +31,7 @@ pub async fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     if found.is_empty() {
         found.push(contents.into());
     }
-    // A bundle may have entries that cannot be parsed. If it has no others, every server would be refused.
+    // A bundle may have entries that cannot be parsed, but without a valid one, every server would be refused.
     if !found.iter().any(is_certificate) {
         return Err(Error::invalid_input(format!("{path:?} contains no certificate in PEM or DER format")));
     }
@@ -42,7 +42,7 @@ pub async fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
 ///
 /// # Errors
 ///
-/// The file cannot be read, or has no key without a passphrase.
+/// Returns an error if the file cannot be read or contains no unencrypted key.
 ///
 /// # Cancel safety
 ///
@@ -50,7 +50,7 @@ pub async fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
 pub async fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>> {
     let error = |e| Error::invalid_input(format!("cannot read the key in {path:?}")).with_source(e);
     let contents = read_file(path).await.map_err(error)?;
-    // The parser's error may quote the file.
+    // The parser's error is dropped, because it may quote the key.
     PrivateKeyDer::from_pem_slice(&plain_pem(&contents)).or_else(|_| contents.try_into()).map_err(|_| {
         Error::invalid_input(format!(
             "{path:?} contains no private key in PEM or DER format without a passphrase; `openssl pkey` removes a \
@@ -63,7 +63,7 @@ pub async fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>> {
 ///
 /// # Errors
 ///
-/// It has none, or those of [`check_system_file`].
+/// Returns an error if the system has no root certificates, or if [`check_system_file`] fails.
 ///
 /// # Cancel safety
 ///
@@ -84,7 +84,7 @@ pub async fn system_certificates() -> Result<Vec<CertificateDer<'static>>> {
 ///
 /// # Errors
 ///
-/// The file that `SSL_CERT_FILE` names is too large.
+/// Returns an error if the file is too large.
 ///
 /// # Cancel safety
 ///
@@ -106,7 +106,7 @@ fn plain_pem(contents: &[u8]) -> Vec<u8> {
     text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).collect::<Vec<_>>().join(&b'\n')
 }
 
-/// Each of the two parsers takes some certificates that the other one refuses.
+/// Tries two parsers, because each accepts some certificates that the other refuses.
 fn is_certificate(der: &CertificateDer<'_>) -> bool {
     webpki::anchor_from_trusted_cert(der).is_ok() || Certificate::from_der(der).is_ok()
 }

@@ -11,7 +11,7 @@ use rustls::{
 
 type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
-/// The algorithms of `ring`, and after them this one.
+/// Returns the algorithms of `ring`, followed by P-521 with SHA-512.
 pub(crate) fn algorithms() -> WebPkiSupportedAlgorithms {
     const OWN: &[Algorithm] = &[&P521Sha512];
     static ALL: LazyLock<Vec<Algorithm>> = LazyLock::new(|| [of_ring().all, OWN].concat());

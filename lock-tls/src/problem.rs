@@ -11,13 +11,13 @@ pub enum Problem {
     NoTls,
     /// The server takes only connections with TLS.
     NeedsTls,
-    /// Nobody who is trusted has signed the server's certificate.
+    /// The server's certificate is not signed by a trusted CA.
     NotTrusted,
     /// The certificate is for another host.
     WrongName,
     /// The certificate is not valid at this time.
     Expired,
-    /// The certificate is that of an authority, which plain rustls does not take for a server.
+    /// The certificate is marked as a CA, and rustls does not accept such a certificate from a server.
     IsAuthority,
     /// The certificate has version 1, which plain rustls does not parse.
     OldVersion,
@@ -67,7 +67,7 @@ impl Problem {
 
     fn of_certificate(error: &Certificate) -> Self {
         match error {
-            // The signature is bad if a trusted authority has the same name as the one that has signed.
+            // rustls reports a bad signature if the unknown issuer has the same name as a trusted CA.
             Certificate::UnknownIssuer | Certificate::BadSignature => Self::NotTrusted,
             Certificate::NotValidForName | Certificate::NotValidForNameContext { .. } => Self::WrongName,
             Certificate::Expired

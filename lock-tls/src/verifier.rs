@@ -18,8 +18,9 @@ use x509_cert::{
     ext::pkix::{BasicConstraints, NameConstraints, SubjectAltName},
 };
 
-/// Verifies servers as rustls does. With the user's own `ca`, it also takes three things that OpenSSL takes: a
-/// certificate that is in that file itself, one of version 1, and a host that only the common name has.
+/// Verifies servers as rustls does. If the user has set `ca`, the verifier also accepts three kinds of certificate that
+/// OpenSSL accepts: one that is itself in the `ca` file, one in X.509 version 1, and one that has the host name only in
+/// its common name.
 #[derive(Debug)]
 pub(crate) struct Verifier {
     mode: TlsMode,
@@ -76,7 +77,7 @@ impl Verifier {
         if self.private.iter().any(|trusted| trusted == server || is_old && has_signed(trusted)) {
             return verify_dates(&certificate, now);
         }
-        // rustls blames the form of these. But they would be accepted if they were trusted.
+        // rustls complains about the format of these certificates, but we would accept them from a trusted issuer.
         Err(if is_old || content.issuer() == content.subject() {
             CertificateError::UnknownIssuer.into()
         } else {
@@ -106,7 +107,7 @@ impl Verifier {
         intermediates: &[CertificateDer<'_>],
         host: &ServerName<'_>,
     ) -> Result<(), Error> {
-        // rustls applies the limits of an authority only to `subjectAltName`.
+        // rustls applies a CA's name constraints only to `subjectAltName`, so the common name must not bypass them.
         let is_unlimited = |authority: &CertificateDer<'_>| {
             parse(authority)
                 .is_ok_and(|its| matches!(its.tbs_certificate().get_extension::<NameConstraints>(), Ok(None)))
