@@ -7,9 +7,9 @@ use crate::servers::{
 };
 
 pub(crate) struct Backend {
-    /// As on the command line. Its crate is `lock-NAME`.
+    /// The backend's name on the command line. Its crate is `lock-NAME`.
     pub(crate) name: &'static str,
-    /// What the tests start, and the Debian package that has it.
+    /// The programs and files that the tests need, each with its Debian package.
     pub(crate) debian: &'static [(Part, &'static str)],
     /// The server, if Debian lacks it. `cargo xtask test` leaves such a backend out unless it is named.
     pub(crate) conda: Option<Server>,
@@ -78,7 +78,8 @@ pub(crate) const ALL: &[Backend] = &[
     },
     Backend {
         name: "postgres",
-        // The first comes with every server. The server's own programs are in a folder for each version.
+        // The first program shows that a server is installed. The server's own programs are not on the PATH, but in a
+        // folder for each version.
         debian: &[
             (Program("pg_ctlcluster"), "postgresql"),
             (Program("pgbouncer"), "pgbouncer"),
@@ -121,7 +122,7 @@ pub(crate) fn chosen(names: &[String]) -> impl Iterator<Item = &'static Backend>
     ALL.iter().filter(|backend| names.is_empty() || names.iter().any(|name| name == backend.name))
 }
 
-/// The names of those whose servers Debian lacks.
+/// Returns the names of the backends whose servers Debian lacks.
 pub(crate) fn from_conda_forge() -> Vec<String> {
     ALL.iter().filter(|backend| backend.conda.is_some()).map(|backend| backend.name.into()).collect()
 }

@@ -15,7 +15,7 @@ const TARGETS: &str = "--profile bench -p lock-bench -p polylock-cli --bench sui
 /// Adds the peer that `bench/Cargo.toml` keeps out of other builds.
 const FLAGS: (&str, &str) = ("RUSTFLAGS", "--cfg polylock_all_peers");
 
-/// Builds `bench/benches/suite` and the command, and passes the arguments on to the first.
+/// Builds `bench/benches/suite` and the command, and runs the suite with these arguments.
 pub(crate) fn run(arguments: &[String]) -> Result {
     setup::install(&[])?;
     let mut build = cargo(&format!("build {TARGETS} --bin polylock"));
@@ -37,7 +37,7 @@ pub(crate) fn run(arguments: &[String]) -> Result {
     step::run("benchmark", &mut bench)
 }
 
-/// The commit, and whether the files differ from it.
+/// Returns the current commit, with the suffix `-dirty` if there are uncommitted changes.
 fn commit() -> Option<String> {
     let mut git = Command::new("git");
     git.args(["describe", "--always", "--dirty", "--abbrev=12"]).current_dir(workspace::root());

@@ -24,7 +24,8 @@ pub(crate) fn package() -> Result {
 
 /// Packs every package in the build folder `target`, and unpacks them in `folder`. Returns the folder of the command.
 ///
-/// There they are a workspace in which they take the place of the published ones, with the dependencies of `Cargo.lock`.
+/// The unpacked packages form a workspace in which they stand in for the published crates. That workspace uses the
+/// dependency versions of `Cargo.lock`.
 pub(crate) fn unpack_all(target: &Path, folder: &Path) -> Result<PathBuf> {
     run("packages", cargo(PACKAGE).arg("--no-verify").env("CARGO_TARGET_DIR", target))?;
     fs::create_dir_all(folder)?;

@@ -18,9 +18,9 @@ pub(crate) const SERVER: &str = "POLYLOCK_SERVER";
 /// A test program or an example.
 #[derive(Debug)]
 pub(crate) struct Program {
-    /// The folder of its package.
+    /// The folder of the program's package.
     pub(crate) folder: PathBuf,
-    /// The name of its target, or `lib` or `bin` for unit tests.
+    /// The name of the Cargo target, or `lib` or `bin` for unit tests.
     pub(crate) target: String,
     pub(crate) is_example: bool,
     pub(crate) path: PathBuf,
@@ -65,7 +65,7 @@ fn built_by(build: &mut Command) -> Result<Vec<Program>> {
 }
 
 impl Program {
-    /// Returns the command that runs it as cargo would.
+    /// Returns a command that runs the program as Cargo would.
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.path);
         if cfg!(target_os = "linux") {
@@ -77,13 +77,13 @@ impl Program {
         command
     }
 
-    /// The name of its package's folder.
+    /// Returns the name of the package's folder.
     pub(crate) fn package(&self) -> &str {
         let is_root = self.folder.join("xtask").is_dir();
         self.folder.file_name().and_then(|name| name.to_str()).filter(|_| !is_root).unwrap_or("polylock")
     }
 
-    /// The backend whose crate it tests.
+    /// Returns the backend whose crate the program tests.
     pub(crate) fn backend(&self) -> Option<&'static str> {
         let name =
             self.package().strip_prefix("lock-").map(|name| if name == "core" { "memory" } else { name });

@@ -37,7 +37,7 @@ pub(crate) struct Unpacked {
 /// Environment variables that tell the tests where to find programs outside the PATH.
 pub(crate) type Places = Vec<(&'static str, PathBuf)>;
 
-/// Installs a package of Debian, unless its program is there. Starts no service.
+/// Installs a Debian package if its program is missing, without starting a service.
 pub(crate) fn install_program(program: &'static str, package: &str) -> Result {
     packages(&[(Part::Program(program), package)])
 }

@@ -8,7 +8,7 @@ use crate::{
     step::Result,
 };
 
-/// What generates etcd's client from its interface files, and the Debian package that has it.
+/// The Protocol Buffers compiler and its files, which etcd's client needs to build, with their Debian packages.
 const PROTOC: &[(Part, &str)] = &[
     (Part::Program("protoc"), "protobuf-compiler"),
     (Part::File("/usr/include/google/protobuf/descriptor.proto"), "libprotobuf-dev"),
@@ -63,8 +63,8 @@ pub(crate) fn install(names: &[String]) -> Result {
     if has_redis { redis_is_new_enough() } else { Ok(()) }
 }
 
-/// Unpacks the servers of other Debian releases and of conda-forge. If one cannot be had, its tests fail and the
-/// others run.
+/// Unpacks the servers from other Debian releases and from conda-forge. If a server is unavailable, its tests fail, but
+/// the other tests still run.
 pub(crate) fn unpack(backends: &[String]) -> Result<Places> {
     let (mut places, folder) = (Places::new(), folder()?);
     let mut add = |name: &str, variable, program: Result<PathBuf>| match program {
@@ -104,7 +104,7 @@ fn redis_is_new_enough() -> Result {
     }
 }
 
-/// From `Redis server v=7.0.15 sha=…`.
+/// Parses the major version from a line such as `Redis server v=7.0.15 sha=…`.
 fn major_version(text: &str) -> Option<u32> {
     text.split_once("v=")?.1.split('.').next()?.parse().ok()
 }

@@ -10,7 +10,7 @@ use crate::{
     step::{Result, cargo, run, shown, wrapped},
 };
 
-/// Tokio takes a seed only with the first, and `lock-core` only with the second.
+/// Tokio accepts a random seed only with `tokio_unstable`, and `lock-core` only with `polylock_simulation`.
 const FLAGS: &str = "--cfg tokio_unstable --cfg polylock_simulation";
 
 pub(crate) fn simulate(arguments: &[String]) -> Result {

@@ -22,8 +22,8 @@ pub(crate) fn lean(mut cargo: Command) -> Command {
     cargo
 }
 
-/// Removes what `cargo run` has set for this program. The build script of ring depends on it, so everything with TLS
-/// would be built again after each change between `cargo xtask` and plain `cargo`.
+/// Removes the environment variables that `cargo run` has set for xtask. The build script of ring watches them, so
+/// every switch between `cargo xtask` and plain `cargo` would otherwise rebuild all crates that use TLS.
 pub(crate) fn without_package_variables(mut command: Command) -> Command {
     for (name, _) in std::env::vars_os() {
         if name
@@ -36,7 +36,7 @@ pub(crate) fn without_package_variables(mut command: Command) -> Command {
     command
 }
 
-/// The command as the last argument of a program such as `nice`, with its variables and its folder.
+/// Wraps a command in a program such as `nice`, keeping the command's environment and working directory.
 pub(crate) fn wrapped(program: &str, options: &[&str], command: &Command) -> Command {
     let mut wrapper = Command::new(program);
     wrapper.args(options).arg(command.get_program()).args(command.get_args());

@@ -62,7 +62,7 @@ pub(crate) fn folder() -> Result<PathBuf> {
 }
 
 impl Environment {
-    /// The environment of the tools, which is kept. Installs those that are missing.
+    /// Returns the environment for tools, which is kept between runs, and installs any of these packages that it lacks.
     pub(crate) fn tools(packages: &[&str]) -> Result<Self> {
         let mut tools = Self(folder()?.join("tools"));
         if !tools.0.join("bin/python").exists() || !tools.0.join("bin/pip").exists() {
@@ -92,12 +92,12 @@ impl Environment {
         run("Python packages", self.command("pip")?.args(options.split(' ')).args(packages))
     }
 
-    /// The folder of its programs.
+    /// Returns the folder that contains the environment's programs.
     pub(crate) fn programs(&self) -> PathBuf {
         self.0.join("bin")
     }
 
-    /// One of its programs, in the folder `python`.
+    /// Returns a command that runs one of the environment's programs in the folder `python`.
     pub(crate) fn command(&self, program: &str) -> Result<Command> {
         let programs = self.programs();
         let mut command = without_package_variables(Command::new(programs.join(program)));

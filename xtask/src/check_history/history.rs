@@ -75,8 +75,8 @@ pub(crate) fn read(file: impl BufRead) -> Result<BTreeMap<String, Vec<Hold>>, St
 }
 
 impl Hold {
-    /// When the client gave the lock up, or its lease expired. It held the lock at least at the instant of its grant,
-    /// and no more is known if a failed soak has not written the end.
+    /// Returns the time at which the client released the lock or its lease expired. If a failed soak did not record the
+    /// end, returns the time of the grant, when the client certainly held the lock.
     pub(crate) fn end(&self) -> i64 {
         self.ended.unwrap_or(self.granted).min(self.valid_until).max(self.granted + 1)
     }

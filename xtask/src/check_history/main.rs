@@ -78,7 +78,7 @@ mod tests {
     const ALL: u64 = 1 << 32;
     const LEASE: u64 = 100;
 
-    /// The number of a hold is the time of its grant. Everybody asks at 0.
+    /// Creates a grant that was requested at time 0. The time `at` of the grant also serves as the hold's number.
     fn share(shares: u64, token: u64, at: u64) -> Value {
         json!({"event": "grant", "hold": at, "client": 1, "lock": "a", "shares": shares, "token": token,
             "asked": 0, "at": at, "valid_until": at + LEASE})

@@ -7,8 +7,8 @@ use crate::history::Hold;
 /// The shares of a whole lock.
 const ALL: u64 = 1 << 32;
 
-/// How many operations Porcupine gets at once. Its memory grows with the square of their number, and its time with
-/// that of the clients that wait.
+/// How many operations Porcupine gets at once. Its memory grows quadratically with the number of operations, and its
+/// running time with the number of waiting clients.
 const PIECE: usize = 64;
 
 /// The state of one lock.
@@ -18,7 +18,7 @@ struct FencedMutex {
     taken: u64,
     /// The largest token so far.
     token: Option<u64>,
-    /// The largest token of those who held the whole lock.
+    /// The largest token of an exclusive holder.
     exclusive_token: Option<u64>,
 }
 
@@ -52,7 +52,7 @@ impl Model for FencedMutex {
                 if shares == ALL {
                     (taken <= ALL && token > lock.token, Self { taken, token, exclusive_token: token })
                 } else {
-                    // Those who share a lock may learn of their grants in any order.
+                    // Shared holders may learn of their grants in any order.
                     let next = Self { taken, token: token.max(lock.token), ..*lock };
                     (taken <= ALL && token > lock.exclusive_token, next)
                 }
@@ -86,7 +86,8 @@ pub(crate) fn first_rejected(holds: &[Hold]) -> Option<usize> {
 /// earliest time at which another client may get the lock.
 fn operations((position, hold): (usize, &Hold)) -> [Operation<FencedMutex>; 2] {
     let Hold { shares, token, asked, granted, .. } = *hold;
-    // A shared grant counts at its return. That allows no history more, and spares a search of all sets of readers.
+    // A shared grant takes effect when its call returns. This accepts no additional histories, and saves Porcupine from
+    // searching all sets of readers.
     let called = if shares == ALL { asked.min(granted) } else { granted };
     [
         operation(Some(position), called, granted, Request::Acquire { shares, token }),

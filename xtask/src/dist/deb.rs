@@ -52,7 +52,7 @@ pub(crate) fn pack(program: &Path, output: &Path) -> Result<PathBuf> {
     // Debian sorts `1.0.0~rc1` before `1.0.0`, as Cargo does `1.0.0-rc1`.
     let (version, architecture) = (VERSION.replace('-', "~"), architecture.trim());
     fs::write(place("DEBIAN/control")?, control(&version, architecture, size))?;
-    // The modes must not depend on the umask of who builds it.
+    // The file modes must not depend on the builder's umask.
     run("modes", Command::new("chmod").args(["-R", "u=rwX,go=rX,a-s"]).arg(&root))?;
     let package = output.join(format!("polylock_{version}_{architecture}.deb"));
     let mut build = Command::new("dpkg-deb");

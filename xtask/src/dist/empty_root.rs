@@ -11,7 +11,7 @@ pub(super) fn try_program(program: &Path, root: &Path) -> Result {
         fs::create_dir(root.join(directory))?;
     }
     fs::copy(program, root.join("polylock"))?;
-    // The same program is the COMMAND, since there is no other.
+    // polylock itself serves as COMMAND, because no other program is installed.
     let mut job = polylock(root, "run hello --url file:///locks -- /polylock --version");
     run("the program in an empty root", &mut job)?;
     resolve_a_host_name(root)

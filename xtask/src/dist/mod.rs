@@ -37,7 +37,7 @@ pub(crate) fn build() -> Result {
     Ok(())
 }
 
-/// Builds the program and tries it. Returns its path, and the folder for what is made of it.
+/// Builds and tests the program. Returns its path, and the folder for the packages.
 pub(crate) fn static_program() -> Result<(PathBuf, PathBuf)> {
     // Only the last step is static, so the wheel's module can use the same build of all dependencies.
     let mut build =
@@ -85,7 +85,7 @@ fn archive(program: &Path, output: &Path, target: &str) -> Result<PathBuf> {
     Ok(archive)
 }
 
-/// Creates a folder, without what an earlier run has left in it.
+/// Creates an empty folder, removing any files from an earlier run.
 fn create_empty(folder: &Path) -> Result {
     if folder.exists() {
         fs::remove_dir_all(folder)?;

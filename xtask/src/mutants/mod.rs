@@ -17,13 +17,13 @@ use crate::{setup, step::Result};
 pub(crate) use patch::check_patches;
 use trial::{Mutant, Verdict};
 
-/// In how many nights the workflow runs all mutants.
+/// The number of nights that the nightly workflow takes to run all mutants.
 const PARTS: usize = 14;
 
 /// What has to catch the mutants.
 #[derive(Clone, Copy)]
 pub(crate) enum Judge {
-    /// The test that each of them names.
+    /// The test that each mutant names.
     Case,
     Soak,
     Simulation,

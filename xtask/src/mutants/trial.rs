@@ -17,7 +17,7 @@ use crate::{
 /// The kind of the mutants that a soak must find.
 pub(crate) const SOAK: &str = "soak";
 
-/// The kind of those that the simulation must find.
+/// The kind of the mutants that the simulation must find.
 pub(crate) const SIMULATION: &str = "simulation";
 
 /// Whether the simulation has passed without a fault. That is the same run for all mutants.
@@ -30,8 +30,8 @@ pub(crate) struct Mutant {
     pub(crate) kind: &'static str,
     pub(crate) package: String,
     pub(crate) name: String,
-    /// The test target that has the case: `conformance`, or `lib` for unit tests. Or another server of
-    /// the suite.
+    /// The test target that contains the case: `conformance`, `lib` for unit tests, or the name of another server on
+    /// which the conformance suite runs.
     pub(crate) target: String,
     /// The case's full name, or the seed of the soak.
     pub(crate) case: String,
@@ -98,7 +98,7 @@ impl Mutant {
         ![SOAK, SIMULATION].contains(&self.kind)
     }
 
-    /// Runs the case without the fault. Returns why its failure with the fault would say nothing.
+    /// Runs the case without the fault. If the case does not pass, returns the reason why the trial is inconclusive.
     fn why_void(&self, places: &Places) -> Result<Option<&'static str>> {
         if self.kind == SIMULATION && SIMULATION_HAS_PASSED.load(Relaxed) {
             return Ok(None);

@@ -16,7 +16,8 @@ pub(crate) struct Server {
     pub(crate) variable: &'static str,
 }
 
-/// Installs a package, or several with spaces between them, into a folder of its own, unless it is there. Returns the path of its program.
+/// Installs a package into a separate folder if necessary, and returns the path of its program. `package` may list
+/// several packages, separated by spaces.
 pub(crate) fn install_package(package: &str, program: &str, folder: &Path) -> Result<PathBuf> {
     let program = folder.join("bin").join(program);
     if !is_file(&program) {
@@ -40,7 +41,8 @@ impl Server {
         Self { package, folder, program, variable }
     }
 
-    /// Returns the path of the program. Installs nothing if the variable names one, or if it is in its folder.
+    /// Returns the path of the server program. Installs the server first, unless the environment variable names a
+    /// program or an earlier run has installed it.
     pub(crate) fn install(&self) -> Result<PathBuf> {
         let Self { package, variable, .. } = self;
         if let Some(named) = std::env::var_os(variable) {

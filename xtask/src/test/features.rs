@@ -1,4 +1,4 @@
-//! Builds with other features than all. Each set compiles dependencies again.
+//! Checks builds that enable only some features. Each set of features compiles the dependencies again.
 
 use crate::{
     step::{self, Result, cargo, run},

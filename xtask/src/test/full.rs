@@ -52,7 +52,7 @@ pub(crate) enum Part {
     Semver,
 }
 
-/// Runs these parts, or all. Those that have tests of backends run only these backends, or all.
+/// Runs the given parts, or all parts if the list is empty. If `backends` is not empty, only those backends are tested.
 pub(crate) fn run_full(parts: &[Part], backends: &[String]) -> Result {
     let is_chosen = |part: &&Part| match parts {
         [] => backends.is_empty() || part.has_backends(),

@@ -13,7 +13,7 @@ use crate::{
 /// If this variable is set, tests that need privileges run in any case, and fail without them.
 const SKIP_NOTHING: &str = "POLYLOCK_SKIP_NOTHING";
 
-/// How the reason begins for a function that other tests start as a child process.
+/// The start of the ignore reason of a function that other tests run as a child process.
 const NOT_A_TEST: &str = "not a test";
 
 /// The advice in the reason of a test that is slow, or that needs a program which xtask installs.

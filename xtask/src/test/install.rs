@@ -40,7 +40,7 @@ pub(super) fn check() -> Result {
     install.library_with_git()?;
     install.with_packages()?;
     install.with_pip()?;
-    // After a failure it stays, so that the step can be repeated.
+    // After a failure the folder stays, so that you can repeat the step.
     Ok(fs::remove_dir_all(&install.outside)?)
 }
 

@@ -12,19 +12,20 @@ use crate::{
     step::{Result, stdout_of},
 };
 
-/// How many tests run at once. Most of them wait for leases to end, so two cores are enough.
+/// The runner's capacity. An ordinary test takes one place, and a demanding job takes several. Most tests wait for
+/// leases to end, so two cores are enough.
 pub(super) const PLACES: usize = 16;
 
 /// How many cases share a server at once.
 const CASES_AT_ONCE: usize = 8;
 
-/// The places of a suite. Two of them leave room for a few other tests.
+/// The number of places that a conformance suite takes. Two suites leave room for a few other tests.
 const SUITE: usize = 6;
 
-/// As [`CASES_AT_ONCE`], where a server is a cluster or the cases are long.
+/// Replaces [`CASES_AT_ONCE`] if the server is a cluster or the cases are long.
 const HEAVY_CASES_AT_ONCE: usize = 3;
 
-/// So many places that neither another such job nor a suite runs beside it.
+/// A job with this many places leaves no room for a suite, or for another job of its size.
 const ONE_AT_A_TIME: usize = PLACES - SUITE + 1;
 
 /// The test program whose tests share a server, because that takes many seconds to start.
@@ -54,7 +55,7 @@ const DEMANDING: &[(&str, usize)] = &[
     ("backends::full::", PLACES / 2),
     ("cli bench::", PLACES / 4),
     ("quorum_model::", PLACES),
-    // Each starts a Java machine.
+    // Each of these tests starts a JVM.
     ("lock-zookeeper/server", 2),
     // Each starts a kube-apiserver.
     ("::kubernetes::", SUITE),
@@ -70,7 +71,7 @@ const DEMANDING: &[(&str, usize)] = &[
 /// Which tests to run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Tests {
-    /// All but the following.
+    /// All tests that no other variant selects.
     Usual,
     /// The servers that a suite has only in full runs, and tests in a module `full`.
     Slow,
@@ -87,15 +88,16 @@ pub(super) enum Tests {
 pub(super) struct Job {
     pub(super) title: String,
     pub(super) command: Command,
-    /// How many of the [`PLACES`] it takes.
+    /// How many of the [`PLACES`] the job takes.
     pub(super) places: usize,
-    /// Whether it is many tests, and so takes longer than others.
+    /// Whether the job runs many tests, and so takes longer than other jobs.
     pub(super) is_suite: bool,
     /// An example prints no result. It counts as one test.
     pub(super) is_example: bool,
 }
 
-/// Returns the jobs for these backends, or all jobs if there are none. The usual tests then need nothing of conda-forge.
+/// Returns the jobs for these backends. If no backend is named, returns all jobs, except that [`Tests::Usual`] leaves
+/// out the servers from conda-forge.
 pub(super) fn list(programs: &[Program], tests: Tests, backends: &[String]) -> Result<Vec<Job>> {
     let mut jobs = Vec::new();
     for program in programs {
@@ -165,7 +167,7 @@ fn suites(program: &Program, tests: Tests) -> Result<Vec<Job>> {
             command
         };
         let title = format!("conformance on {}", server.name);
-        // The full tier has ten times the work, and the slow servers are several.
+        // The full tier does ten times the work, and the slow tests run clusters of several servers.
         let is_heavy = tests != Tests::Usual;
         let mut suite = command();
         for case in names(&mut command())?.into_iter().filter(|case| demand(case).is_some()) {

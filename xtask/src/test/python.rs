@@ -21,8 +21,8 @@ use crate::{
 const BUILD: &str = "build --workspace --exclude lock-macros --all-features --lib --bin polylock --examples \
                      --message-format=json-render-diagnostics";
 
-/// maturin's `CARGO`. maturin would build one package, and so most dependencies again with other features. This answers
-/// with what [`BUILD`] has printed instead.
+/// A script that stands in for Cargo when maturin runs. maturin would build a single package, and so recompile most
+/// dependencies with other features. The script replays the output of [`BUILD`] instead.
 const REPLAY: &str = r#"#!/bin/sh
 [ "$1" = rustc ] && exec cat "$(dirname "$0")/messages.json"
 CARGO=$REAL_CARGO exec "$REAL_CARGO" "$@"

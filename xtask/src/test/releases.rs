@@ -22,7 +22,8 @@ const RELEASES: [(&str, &str); 5] = [
 
 const FIRST_WITH_PYTHON: &str = "0.1.2";
 
-/// Builds the command of each release, unless it is there. Returns the variable that tells the tests where.
+/// Builds the command of each release if necessary. Returns the environment variable that points the tests to these
+/// commands.
 pub(super) fn build_commands() -> Result<(&'static str, PathBuf)> {
     let folder = folder()?;
     for (release, commit) in RELEASES {

@@ -37,7 +37,7 @@ pub(super) fn run(mut waiting: Vec<Job>, variables: &[(&str, PathBuf)], count: &
     eprintln!("\n=== {} jobs", waiting.len());
     let logs = workspace::output()?.join(format!("../tmp/logs-{}", std::process::id()));
     fs::create_dir_all(&logs)?;
-    // The largest come first. Later, small ones would take every place that becomes free.
+    // Start the largest jobs first, because small jobs would otherwise take every place that becomes free.
     waiting.sort_by_key(|job| Reverse(job.places));
     let (mut running, mut failed) = (Vec::<Running>::new(), Vec::new());
     while !(waiting.is_empty() && running.is_empty()) {
@@ -66,7 +66,7 @@ impl Running {
         Ok(Self { job, child, log: log.into(), start: Instant::now() })
     }
 
-    /// Returns `None` while it runs.
+    /// Returns `None` while the job is running.
     fn status(&mut self) -> Result<Option<ExitStatus>> {
         if fs::metadata(&self.log)?.modified()?.elapsed().is_ok_and(|silence| silence > SILENCE) {
             self.child.kill()?;
@@ -74,7 +74,7 @@ impl Running {
         Ok(self.child.try_wait()?)
     }
 
-    /// Counts its tests. Returns its title if it has failed.
+    /// Adds the job's tests to `total`. Returns the job's title if it has failed.
     fn end(self, status: ExitStatus, total: &mut Count) -> Result<Option<String>> {
         let output = String::from_utf8_lossy(&fs::read(&self.log)?).into_owned();
         let (title, time) = (self.job.title, self.start.elapsed());

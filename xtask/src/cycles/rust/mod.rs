@@ -31,7 +31,7 @@ pub(super) fn imports(root: &Path, read: Read<'_>) -> Result<Vec<Import>> {
 
 enum Target {
     Module(ModulePath),
-    /// An item, after the module that defines it.
+    /// The module that defines an item, and the item's name.
     Item(ModulePath, String),
 }
 

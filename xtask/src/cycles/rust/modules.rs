@@ -17,13 +17,13 @@ pub(super) type Read<'a> = &'a dyn Fn(&Path) -> io::Result<String>;
 
 pub(super) type Modules = BTreeMap<ModulePath, Module>;
 
-/// If a module has a different file for each platform, this covers all of them.
+/// The contents of a module. If the module has a different file for each platform, this covers all of them.
 #[derive(Default)]
 pub(super) struct Module {
-    /// The names of the items that it defines.
+    /// The names of the items that the module defines.
     pub(super) items: BTreeSet<String>,
     pub(super) uses: Vec<Use>,
-    /// The paths in its code and in its private `use` declarations, each after its file.
+    /// The paths in the module's code and private `use` declarations, each with the file that contains it.
     pub(super) mentions: BTreeSet<(PathBuf, Vec<String>)>,
 }
 

@@ -46,7 +46,7 @@ pub(super) fn check(count: &mut Count) -> Result {
     let mut clippy = toolchain.cargo(&format!(
         "clippy --keep-going --locked --target {WINDOWS} -p polylock --features {features} -- -D warnings"
     ))?;
-    // For this target, clippy asks for `const` where it stands already.
+    // For this target, clippy suggests `const` even where the code already has it.
     clippy.args(["-A", "clippy::missing_const_for_thread_local"]);
     run(&format!("clippy for {WINDOWS}"), clippy.envs([workspace::KUBERNETES_VERSION]))?;
     wine::check(&toolchain)?;

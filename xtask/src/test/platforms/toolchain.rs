@@ -10,12 +10,12 @@ use crate::{
     workspace,
 };
 
-/// The oldest that polylock supports.
+/// The oldest Rust that can build the whole workspace.
 const VERSION: &str = "1.94.0";
 
 pub(super) struct Toolchain {
     rust: PathBuf,
-    /// It has zig, which compiles C and links for macOS and ARM.
+    /// The Python environment that provides zig, which compiles C and links for macOS and ARM.
     tools: Environment,
 }
 
@@ -32,7 +32,7 @@ impl Toolchain {
         self.command(without_package_variables(Command::new(self.rust.join("bin/cargo"))), arguments)
     }
 
-    /// The same with zig.
+    /// Returns a Cargo command that uses zig to compile C and to link.
     pub(super) fn zig(&self, arguments: &str) -> Result<Command> {
         self.command(self.tools.command("cargo-zigbuild")?, arguments)
     }

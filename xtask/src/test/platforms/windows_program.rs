@@ -1,4 +1,4 @@
-//! What runs under Wine: locks and a schedule on the Redis of the first argument.
+//! The program that runs under Wine. It tests locks and a schedule on the Redis server that its first argument names.
 
 use std::{
     sync::atomic::{AtomicU32, Ordering::Relaxed},

@@ -45,7 +45,8 @@ pub(super) fn check(toolchain: &Toolchain) -> Result {
     outcome
 }
 
-/// It is no example of the workspace, because the dependencies of those need a Unix.
+/// Writes a package for the program. It cannot be an example of the workspace, because the examples' dependencies need
+/// Unix.
 fn write_package(package: &Path) -> Result {
     let manifest = format!(
         "[package]\nname = \"windows\"\nedition = \"2024\"\n[workspace]\n[dependencies]\n\
