@@ -3,7 +3,7 @@
 use crate::{
     book, cycles, mutants,
     report::Report,
-    setup,
+    rustdoc, setup,
     step::{Result, cargo, run},
     wheel::{self, Environment},
     workspace,
@@ -21,8 +21,7 @@ pub(crate) fn lint() -> Result {
     };
     // `--all-targets` leaves out the test programs with `test = false`.
     report.step("clippy", |_| ["--all-targets", "--test *"].into_iter().try_for_each(clippy));
-    let mut doc = cargo("doc --workspace --all-features --no-deps");
-    report.step("rustdoc", |_| run("rustdoc", doc.env("RUSTDOCFLAGS", "-D warnings")));
+    report.step("rustdoc", |_| rustdoc::check());
     report.step("ruff and mypy", |_| python());
     report.end(None)
 }

@@ -11,6 +11,7 @@ mod mutants;
 mod package;
 mod programs;
 mod report;
+mod rustdoc;
 mod servers;
 mod setup;
 mod simulate;

@@ -48,7 +48,7 @@ pub(crate) fn unpack_all(target: &Path, folder: &Path) -> Result<PathBuf> {
 }
 
 /// The names of the workspace's packages, without those that have `publish = false`.
-fn published() -> Result<Vec<String>> {
+pub(crate) fn published() -> Result<Vec<String>> {
     let metadata: Value =
         serde_json::from_str(&stdout_of(&mut cargo("metadata --no-deps --format-version 1"))?)?;
     let packages = metadata["packages"].as_array().ok_or("cargo metadata lists no packages")?;

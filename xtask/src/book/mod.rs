@@ -4,6 +4,7 @@ mod pages;
 
 use std::{path::PathBuf, process::Command};
 
+pub(crate) use self::pages::relative_links;
 use crate::{
     servers::{conda, on_path},
     step::{Result, run},

@@ -57,7 +57,8 @@ fn copy_page(from: &Path, to: &Path) -> Result {
     write(to, text)
 }
 
-fn relative_links<'a>(text: &'a str, start: &'a str, end: char) -> impl Iterator<Item = &'a str> {
+/// Returns the relative links in `text` that stand between `start` and `end`.
+pub(crate) fn relative_links<'a>(text: &'a str, start: &'a str, end: char) -> impl Iterator<Item = &'a str> {
     let links = text.split(start).skip(1).filter_map(move |rest| Some(rest.split_once(end)?.0));
     links.filter(|link| !link.contains("://") && !link.starts_with('/'))
 }
