@@ -57,7 +57,8 @@ impl Connector {
         let port = url.port_u16().unwrap_or(usual_port);
         let address = format!("{scheme}://{host}:{port}").parse().map_err(|_| invalid())?;
         let proxy = config.proxy_url.as_ref().map(|proxy| {
-            let proxy = Matcher::builder().all(proxy.to_string()).build_lossy().intercept(&address);
+            #[allow(deprecated, reason = "the equivalent `build_lossy` would require hyper-util 0.1.23")]
+            let proxy = Matcher::builder().all(proxy.to_string()).build().intercept(&address);
             proxy.filter(|proxy| proxy.uri().scheme_str() == Some("http")).ok_or_else(|| {
                 Error::new(
                     ErrorKind::Unsupported,
