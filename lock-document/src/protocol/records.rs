@@ -120,9 +120,9 @@ fn full(document: &Document, now: SystemTime) -> Error {
         Record::LIFETIME.saturating_sub(ages.max().unwrap_or_default()).as_secs().div_ceil(3600).max(1);
     let wait = if hours < 48 { format!("{hours} h") } else { format!("{} days", hours.div_ceil(24)) };
     let text = format!(
-        "the lock is full: its {} records, one for each key of a job, must fit 240 KiB, and the oldest stays for \
-         another {wait}; run new keys under another job name, such as one for each month, but keep the \
-         earlier keys under this name, or they run again",
+        "this job cannot store another key: its {} records have reached the 240 KiB limit. The oldest expires in \
+         {wait}. Run new keys under another job name, such as one for each month, but keep the earlier keys under \
+         this name, or they run again",
         document.records.len()
     );
     Error::new(ErrorKind::Unsupported, text)

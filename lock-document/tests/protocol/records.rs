@@ -37,7 +37,7 @@ async fn a_full_document_refuses_new_keys_until_old_ones_have_expired() {
         }
     };
     assert!(keys >= 5 && error.kind() == ErrorKind::Unsupported, "{keys} keys: {error}");
-    assert!(error.to_string().contains("the oldest stays for another 100 days"), "{error}");
+    assert!(error.to_string().contains("The oldest expires in 100 days"), "{error}");
     let longest = [0; Record::MAX_LEN];
     assert_eq!(client.write_record(&own, &write("job", &longest, token, 2)).await.unwrap(), Written::Written);
     client.write_record(&own, &write("0", &longest, token, 2)).await.unwrap_err();

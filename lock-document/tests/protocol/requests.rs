@@ -19,7 +19,7 @@ use crate::{
 };
 
 #[tokio::test]
-async fn a_pair_costs_three_requests_and_the_first_of_a_lock_four() {
+async fn acquire_and_release_send_three_requests_or_four_for_a_new_lock() {
     let store = MemoryStore::new(SECOND);
     for expected in [4, 3, 3] {
         let options = lock_core::Options::default().with_ttl(LEASE).with_request_timeout(LEASE / 6);
