@@ -20,12 +20,13 @@ const GRACE: Duration = Duration::from_secs(1);
 async fn a_held_lock_is_renewed_and_its_token_stays() {
     let world = World::new();
     let (locks, script) = world.client();
-    let guard = locks.lock("x").unwrap().acquire().await.unwrap();
-    let token = guard.fencing_token();
+    let lock = locks.lock("x").unwrap();
+    let guard = lock.acquire().await.unwrap();
     assert_eq!(guard.ttl(), USABLE);
     tokio::time::sleep(TTL * 20).await;
     assert!(guard.is_held() && guard.remaining() > TTL / 2);
-    assert_eq!(guard.fencing_token(), token);
+    let on_server: Vec<_> = lock.status().await.unwrap().holders.iter().map(|holder| holder.token).collect();
+    assert_eq!(on_server, [Some(guard.fencing_token())]);
     // At every third of the usable lease, at most a tenth earlier.
     let renewals = script.calls(RequestKind::Renew);
     assert!((60..=68).contains(&renewals), "{renewals}");
