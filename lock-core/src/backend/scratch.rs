@@ -14,7 +14,7 @@ use super::{Driver, Owner, Url, current_runtime, watch_list};
 use crate::{Error, ErrorKind, Options, Result};
 
 /// How long a server may take without making progress.
-const PATIENCE: Duration = Duration::from_secs(30);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The pause between two passes of a removal.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -170,17 +170,17 @@ impl Scratch {
 /// Runs `requests` until they finish or stop reporting progress.
 async fn while_progressing<T>(requests: impl Future<Output = Result<T>> + Send) -> Result<T> {
     current_runtime()?;
-    let (mut requests, mut timer) = (pin!(requests), pin!(sleep(PATIENCE)));
+    let (mut requests, mut timer) = (pin!(requests), pin!(sleep(PROGRESS_TIMEOUT)));
     poll_fn(|context| {
         match watch_list(|| requests.as_mut().poll(context)) {
             (Poll::Ready(result), _) => return Poll::Ready(result),
-            (_, Some(_)) => timer.as_mut().reset(Instant::now() + PATIENCE),
+            (_, Some(_)) => timer.as_mut().reset(Instant::now() + PROGRESS_TIMEOUT),
             (_, None) => {}
         }
         ready!(timer.as_mut().poll(context));
         Poll::Ready(Err(Error::new(
             ErrorKind::Timeout,
-            format!("the server did not answer within {PATIENCE:?}"),
+            format!("the server did not answer within {PROGRESS_TIMEOUT:?}"),
         )))
     })
     .await

@@ -88,7 +88,7 @@ impl ReleaseOnDrop {
     }
 
     /// From now on the claim is renewed. It is released only between renewals.
-    pub(crate) fn renewed_under(&mut self, renewing: Arc<tokio::sync::Mutex<()>>) {
+    pub(crate) fn set_renewal_mutex(&mut self, renewing: Arc<tokio::sync::Mutex<()>>) {
         self.renewing = Some(renewing);
     }
 

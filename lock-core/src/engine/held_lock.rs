@@ -68,7 +68,7 @@ impl HeldLock {
     ) -> Self {
         let claim = to_release.claim.clone();
         let renewing = Arc::<tokio::sync::Mutex<()>>::default();
-        to_release.renewed_under(renewing.clone());
+        to_release.set_renewal_mutex(renewing.clone());
         debug!(name = %claim.name, owner = ?claim.owner, %token, "acquired the lock");
         requests.counters.held.fetch_add(1, Relaxed);
         requests.counters.acquired.fetch_add(1, Relaxed);

@@ -21,7 +21,7 @@ use crate::{
 const MAX_EVENTS: usize = 10_000;
 
 /// How long `close` waits for the observer.
-const LAST_EVENTS: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The way to the observer's thread, which ends when the last clone is dropped.
 #[derive(Clone, Debug)]
@@ -88,7 +88,7 @@ impl Observer {
         };
         tokio::select! {
             () = flushed => {}
-            () = clock.sleep_until(clock.now() + LAST_EVENTS) => warn!("the observer has not seen the last events"),
+            () = clock.sleep_until(clock.now() + FLUSH_TIMEOUT) => warn!("the observer has not seen the last events"),
         }
     }
 }

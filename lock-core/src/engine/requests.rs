@@ -28,7 +28,7 @@ use crate::{
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How many request timeouts the repetition of a release may take at most.
-const LONGEST_RELEASE: u32 = 4;
+const MAX_RELEASE_TIMEOUTS: u32 = 4;
 
 /// Sends requests to the backend, each with a timeout, a span and its statistics.
 #[derive(Debug)]
@@ -180,7 +180,7 @@ impl Requests {
             });
             let (answer, timeout_at) = self.flow.release(place, until, request).await;
             if self.clock.now() >= timeout_at {
-                timeout = (timeout * 2).min(self.timeout * LONGEST_RELEASE);
+                timeout = (timeout * 2).min(self.timeout * MAX_RELEASE_TIMEOUTS);
             }
             let error = match answer {
                 // If the claim is absent now, an earlier request has most probably removed it.

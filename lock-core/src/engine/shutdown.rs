@@ -17,7 +17,7 @@ use super::{
 use crate::backend::Moment;
 
 /// How long the end of a program waits for releases that are not answered yet.
-const LAST_RELEASES: Duration = Duration::from_secs(2);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Delays the end of a program until its releases are answered and its backend is closed, for a limited time.
 ///
@@ -94,7 +94,7 @@ impl Shutdown {
     /// Waits, unless this is inside a runtime. The shutdown of the application's runtime waits then.
     pub(crate) fn last_handle_dropped(&self) {
         if Handle::try_current().is_err() {
-            self.wait(Moment::now() + LAST_RELEASES, self.claims.load(SeqCst));
+            self.wait(Moment::now() + SHUTDOWN_TIMEOUT, self.claims.load(SeqCst));
         }
     }
 
@@ -103,9 +103,9 @@ impl Shutdown {
     /// While more claims may follow, all waits share one deadline. The last wait has its own, for all that are left.
     fn wait_in_shutdown(&self, since: Moment, claims: usize) {
         if claims > 0 {
-            return self.wait(since + LAST_RELEASES, claims);
+            return self.wait(since + SHUTDOWN_TIMEOUT, claims);
         }
-        self.wait(Moment::now() + LAST_RELEASES, claims);
+        self.wait(Moment::now() + SHUTDOWN_TIMEOUT, claims);
         self.complete();
     }
 

@@ -228,7 +228,7 @@ impl Waiter {
 
     fn busy(&mut self, busy: Busy) -> Next {
         self.head.answered(Ok(self.settings.shares));
-        self.may_be_on_the_server();
+        self.mark_not_fresh();
         self.failing_since = None;
         self.retries.reset();
         if self.is_past_deadline() {
@@ -259,7 +259,7 @@ impl Waiter {
             return Next::Return(Err(error));
         }
         debug!(name = %self.name(), %error, "retrying to acquire the lock");
-        self.may_be_on_the_server();
+        self.mark_not_fresh();
         Next::Retry(Pause { notification: None, at_most: self.retries.pause(), last_answer: Err(error) })
     }
 
@@ -267,7 +267,7 @@ impl Waiter {
         self.deadline.is_some_and(|deadline| self.engine.requests.clock.now() >= deadline)
     }
 
-    fn may_be_on_the_server(&mut self) {
+    fn mark_not_fresh(&mut self) {
         if let Some(claim) = &mut self.claim {
             claim.claim.fresh = false;
         }

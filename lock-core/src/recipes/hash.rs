@@ -9,7 +9,7 @@ pub fn stable_hash(text: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn it_has_the_published_values() {
+    fn the_hash_matches_the_published_test_vectors() {
         assert_eq!(["a", "foobar"].map(super::stable_hash), [0xaf63_dc4c_8601_ec8c, 0x8594_4171_f739_67e8]);
     }
 }

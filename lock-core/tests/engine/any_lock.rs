@@ -167,7 +167,7 @@ async fn a_future_that_is_not_polled_keeps_nobody_out_for_long() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_without_the_right_to_the_gate_still_waits() {
+async fn a_client_without_permission_for_the_gate_still_waits() {
     let world = World::new();
     let (mut guards, (locks, script)) = (hold_all(&any(&world.client().0, 2)).await, world.client());
     for injection in [Injection::Pass, Injection::Pass, Injection::Deny] {

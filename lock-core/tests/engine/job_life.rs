@@ -219,7 +219,7 @@ async fn a_period_is_still_due_after_a_pause() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replica_tells_of_missed_times_and_of_an_outage() {
+async fn a_replica_reports_missed_times_and_an_outage() {
     let (log, _default) = Log::start(tracing::Level::WARN);
     let world = World::new();
     let calendar = Calendar::new(&world);
@@ -283,7 +283,7 @@ async fn replica(calendar: &Calendar, lock: &Lock, schedule: &Schedule, until: u
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_edit_keeps_what_is_due_at_a_time_of_both_schedules_and_tells_of_the_rest() {
+async fn an_edit_keeps_due_times_that_both_schedules_share_and_reports_the_others() {
     let (log, _default) = Log::start(tracing::Level::WARN);
     let (calendar, locks) = replicas(1);
     let runs = async |rule, until, fails| replica(&calendar, &locks[0], &cron(rule), until, fails).await;

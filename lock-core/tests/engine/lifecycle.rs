@@ -21,7 +21,7 @@ use crate::support::faulty::{Faulty, Injection, RequestKind};
 use crate::support::{TTL, World, millis, secs};
 
 #[tokio::test(start_paused = true)]
-async fn close_ends_everything_and_names_what_stayed() {
+async fn close_ends_everything_and_returns_the_unreleased_locks() {
     let world = World::new();
     let (locks, script) = world.client();
     let (rival, _) = world.client();
@@ -262,7 +262,7 @@ impl Backend for HangingRenewals {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backend_has_one_verb_of_a_claim_at_a_time() {
+async fn a_backend_gets_one_request_of_a_claim_at_a_time() {
     let clock = Arc::new(PausedClock::new());
     let (store, overlaps) = (Memory::with_clock(clock.clone()), Arc::<AtomicUsize>::default());
     let backend = HangingRenewals { store, under_way: AtomicUsize::new(0), overlaps: overlaps.clone() };

@@ -126,7 +126,7 @@ async fn after_the_deadline_a_dropped_guard_frees_the_lock_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_servers_word_of_loss_is_told_at_the_next_renewal() {
+async fn a_loss_on_the_server_is_reported_at_the_next_renewal() {
     let world = World::new();
     let (locks, script) = world.client();
     let guard = locks.lock("x").unwrap().acquire().await.unwrap();
@@ -177,7 +177,7 @@ async fn a_refused_renewal_is_repeated_until_the_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_a_suspend_the_first_look_is_right() {
+async fn after_a_suspend_the_first_check_reports_the_loss() {
     let world = World::new();
     let (locks, _) = world.client();
     let guard = locks.lock("x").unwrap().acquire().await.unwrap();
@@ -229,7 +229,7 @@ async fn run_stops_the_work_on_loss_and_only_then() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lost_says_released_after_an_orderly_end() {
+async fn an_orderly_end_is_reported_as_a_release() {
     let world = World::new();
     let (locks, _) = world.client();
     let lock = locks.lock("x").unwrap();
@@ -259,7 +259,7 @@ async fn ensure_refuses_what_would_take_longer_than_the_lease_left() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_does_not_wait_for_the_renewal_under_way() {
+async fn a_release_does_not_wait_for_a_renewal_in_flight() {
     let world = World::new();
     let (locks, script) = world.client();
     let guard = locks.lock("x").unwrap().acquire().await.unwrap();

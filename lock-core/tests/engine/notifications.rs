@@ -80,7 +80,7 @@ fn with_wake(attempt: Attempt, wake: impl Fn() -> Option<lock_core::backend::Not
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_wake_costs_one_poll() {
+async fn a_lost_notification_costs_one_poll() {
     let world = World::new();
     let (holder, _) = world.client();
     let held = holder.lock("x").unwrap().acquire().await.unwrap();
@@ -97,7 +97,7 @@ async fn a_lost_wake_costs_one_poll() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_wakes_the_poll_slows_down_and_is_not_in_step() {
+async fn without_notifications_polling_backs_off_with_jitter() {
     let world = World::new();
     let (holder, _) = world.client();
     let _held = holder.lock("x").unwrap().acquire().await.unwrap();
@@ -115,7 +115,7 @@ async fn without_wakes_the_poll_slows_down_and_is_not_in_step() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wake_that_keeps_firing_for_nothing_is_harmless() {
+async fn repeated_spurious_notifications_are_harmless() {
     let world = World::new();
     let (holder, _) = world.client();
     let held = holder.lock("x").unwrap().acquire().await.unwrap();
@@ -137,7 +137,7 @@ async fn a_wake_that_keeps_firing_for_nothing_is_harmless() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_promotion_with_little_of_its_lease_left_is_asked_about_first() {
+async fn a_hand_over_with_little_lease_left_is_confirmed_by_a_request() {
     let world = World::new();
     let (holder, _) = world.client();
     let held = holder.lock("x").unwrap().acquire().await.unwrap();

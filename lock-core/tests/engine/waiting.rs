@@ -22,7 +22,7 @@ use crate::support::faulty::{Faulty, Injection, RequestKind};
 use crate::support::{TTL, World, millis, secs};
 
 #[tokio::test(start_paused = true)]
-async fn busy_is_none_and_patience_is_kept() {
+async fn a_busy_lock_returns_none_at_the_timeout() {
     let world = World::new();
     let (locks, _) = world.client();
     let (rival, _) = world.client();
@@ -85,7 +85,7 @@ async fn a_server_that_does_not_answer_is_an_error_soon_after_the_patience() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_last_word_decides_between_none_and_an_error() {
+async fn the_last_response_decides_between_none_and_an_error() {
     let world = World::new();
     let (locks, script) = world.client();
     let (rival, _) = world.client();
@@ -98,7 +98,7 @@ async fn the_last_word_decides_between_none_and_an_error() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_a_patience_a_dead_server_is_an_error_after_a_lease() {
+async fn without_a_timeout_a_dead_server_is_an_error_after_a_lease() {
     let world = World::new();
     let (locks, script) = world.client();
     script.always(RequestKind::Acquire, Injection::Refuse);
@@ -127,7 +127,7 @@ async fn a_transient_error_is_survived_with_the_same_claim() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_permanent_error_is_told_at_once_and_not_repeated() {
+async fn a_permanent_error_is_returned_without_a_retry() {
     let world = World::new();
     let (locks, script) = world.client();
     script.always(RequestKind::Acquire, Injection::Deny);

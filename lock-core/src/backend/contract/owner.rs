@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hex_goes_there_and_back_and_debug_keeps_the_secret() {
+    fn hex_round_trips_and_debug_shows_only_a_prefix() {
         let owner = Owner::from_bytes(*b"\x00\x01\x02\x03456789abcdef");
         assert_eq!(owner.to_hex(), "00010203343536373839616263646566");
         assert_eq!(Owner::from_hex(&owner.to_hex()), Some(owner));
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn no_two_draws_are_alike() {
+    fn random_owners_differ() {
         assert_ne!(Owner::random().unwrap(), Owner::random().unwrap());
     }
 }

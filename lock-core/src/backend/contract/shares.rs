@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn people_see_what_a_claim_asks_for() {
+    fn shares_are_displayed_as_a_mode_or_a_fraction() {
         let permit = Shares::permit_of(5).unwrap();
         let shown = [Shares::ALL, Shares::ONE, permit, Shares(2 * permit.0)].map(|shares| shares.to_string());
         assert_eq!(shown, ["exclusive", "shared", "1/5", "40%"]);

@@ -71,7 +71,7 @@ struct Shared<B: Batch> {
 }
 
 struct State<B: Batch> {
-    under_way: usize,
+    in_flight: usize,
     round: Round,
     waiting: Vec<(B::Request, Caller<B>)>,
     /// When the first of `waiting` came.
@@ -110,7 +110,7 @@ impl<B: Batch> Batches<B> {
 
     fn open(batch: B, background: Handle, clock: Arc<dyn Clock>) -> Result<Self> {
         let state = Mutex::new(State {
-            under_way: 0,
+            in_flight: 0,
             round: 0,
             waiting: Vec::new(),
             waiting_since: clock.now(),
@@ -140,7 +140,7 @@ impl<B: Batch> Batches<B> {
         self.in_order(claim).await;
         let (has_timer, answered) = {
             let mut state = self.0.state.lock();
-            if state.under_way < B::UNDER_WAY && state.waiting.is_empty() {
+            if state.in_flight < B::UNDER_WAY && state.waiting.is_empty() {
                 return Ok(Batched::Alone(self.0.turn(&mut state, 1)));
             }
             if state.refusals.is_paused(&*self.0.clock) {
@@ -179,13 +179,13 @@ impl<B: Batch> Shared<B> {
     }
 
     fn turn(self: &Arc<Self>, state: &mut State<B>, count: usize) -> Turn<B> {
-        state.under_way += count;
+        state.in_flight += count;
         Turn(Some(Places { shared: self.clone(), round: state.round, count }))
     }
 
     /// Sends all waiting requests, unless too many are in flight.
     fn send_waiting(self: &Arc<Self>, mut state: MutexGuard<'_, State<B>>) {
-        if state.waiting.is_empty() || state.under_way >= B::UNDER_WAY {
+        if state.waiting.is_empty() || state.in_flight >= B::UNDER_WAY {
             return;
         }
         let half = (state.waiting.len() + state.sent.len()).div_ceil(2).max(SMALLEST_HALF);
@@ -238,7 +238,7 @@ async fn end_long_waits<B: Batch>(shared: Weak<Shared<B>>) {
         }
         left = (state.waiting_since + MAX_DELAY).saturating_since(shared.clock.now());
         if left.is_zero() {
-            (state.under_way, state.round, left) = (0, state.round + 1, MAX_DELAY);
+            (state.in_flight, state.round, left) = (0, state.round + 1, MAX_DELAY);
             shared.send_waiting(state);
         }
     }
@@ -249,7 +249,7 @@ impl<B: Batch> Drop for Turn<B> {
         let Some(Places { shared, round, count }) = &self.0 else { return };
         let mut state = shared.state.lock();
         if state.round == *round {
-            state.under_way -= count;
+            state.in_flight -= count;
             shared.send_waiting(state);
         }
     }

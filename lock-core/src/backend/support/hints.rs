@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_further_lock_makes_it_forget() {
+    fn a_full_cache_is_cleared_only_by_a_new_name() {
         let (hints, [a, b, c]) = (Hints::new(2), ["a", "b", "c"].map(|name| Name::new(name).unwrap()));
         for (name, hint) in [(&a, 1), (&b, 2), (&a, 3)] {
             hints.add(name, hint);
