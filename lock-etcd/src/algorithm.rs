@@ -15,7 +15,7 @@
 
 use etcd_client::{Compare, CompareOp, DeleteOptions, GetOptions, GetResponse, Txn, TxnOp, TxnOpResponse};
 use lock_core::{
-    FencingToken, Result,
+    ErrorKind, FencingToken, Result,
     backend::{
         Attempt, Batched, Busy, Claim, Grant, Notification, Release, Renewal, Shares, round_trip_done,
     },
@@ -26,13 +26,14 @@ use crate::{
     backend::{EtcdBackend, position::QueuePosition},
     batch::Write,
     claims::ClaimState,
-    error::{self, Failure},
+    error::{self, Failure, Outcome},
     keys::Keys,
     lease::Lease,
     notifications::notification,
     queue::{self, Enqueued, has_uncontended, is_empty, newest_two, own_and_holder, put},
     renewal_batch::{Holder, Renewed},
     stored_claim::StoredClaim,
+    watched_queues::Subscription,
 };
 
 impl EtcdBackend {
@@ -85,10 +86,106 @@ impl EtcdBackend {
         }
     }
 
+    /// Finds the claim's position. If its key does not exist, creates it.
+    ///
+    /// A claim is `is_repeated` if this is not its first request.
+    async fn ensure_enqueued(
+        &self,
+        claim: &Claim,
+        keys: &Keys,
+        subscription: Option<&Subscription>,
+        is_repeated: bool,
+    ) -> Result<QueuePosition, Failure> {
+        loop {
+            let position = if let Some(state) = self.claims.get(claim)
+                && let Some(created) = state.created
+            {
+                if let Some(subscription) = subscription.filter(|_| !state.is_held && !state.is_uncontended) {
+                    self.reported_position(claim, keys, created, state, subscription, is_repeated).await?
+                } else {
+                    self.read_position(claim, keys, created, state.lease, state.lease.is_fresh()).await?
+                }
+            } else {
+                self.enqueue(claim, keys, subscription.is_some()).await?
+            };
+            if let Some(position) = position {
+                return Ok(position);
+            }
+        }
+    }
+
+    /// Creates the key of the claim, with a lease of its own. Returns `None` if the caller must look again.
+    async fn enqueue(
+        &self,
+        claim: &Claim,
+        keys: &Keys,
+        is_watched: bool,
+    ) -> Result<Option<QueuePosition>, Failure> {
+        let state = match self.claims.get(claim) {
+            // An earlier request was not answered. Repeating it is safe.
+            Some(state) => match self.requests().keep_alive(state.lease).await? {
+                Some(lease) => ClaimState { in_doubt: true, ..ClaimState::new(lease) },
+                None => return Ok(self.forget_expired(claim)),
+            },
+            None => ClaimState::new(self.leases.take(self.requests(), claim.lease).await?),
+        };
+        // From here on, a release finds the claim, even if this future is dropped.
+        self.claims.set(claim, state);
+        let answer = match self.create_key(claim, keys, state.lease, is_watched).await {
+            Ok(answer) => answer,
+            Err(failure) if failure.outcome == Outcome::LeaseExpired => return Ok(self.forget_expired(claim)),
+            Err(failure) => {
+                // If the claim may have a key, it keeps its lease. Otherwise its next request could find the key and
+                // hold the lock, while the lease is revoked in the background.
+                if failure.outcome == Outcome::Refused
+                    && !state.in_doubt
+                    && failure.error.kind() != ErrorKind::ForeignData
+                {
+                    self.forget(claim);
+                }
+                return Err(failure);
+            }
+        };
+        let set_created = |created, is_uncontended| {
+            let state = ClaimState { created: Some(created), is_uncontended, ..state };
+            self.claims.set(claim, state);
+            state
+        };
+        match answer {
+            Enqueued::Uncontended(created) => Ok(Some(self.hold(claim, set_created(created, true)))),
+            Enqueued::Created(created) if claim.queue => {
+                set_created(created, false);
+                Ok(None)
+            }
+            Enqueued::Created(created) => Ok(Some(self.hold(claim, set_created(created, false)))),
+            Enqueued::First(created) => {
+                // The lock was taken a moment ago, so more claims will probably follow. With a watch, each of them
+                // needs one request instead of two, and does not scan the deleted keys.
+                self.subscriptions.start_watch(&keys.queue);
+                Ok(Some(self.hold(claim, set_created(created, false))))
+            }
+            Enqueued::Behind(created) => {
+                Ok(Some(QueuePosition::Behind(set_created(created, false), created)))
+            }
+            Enqueued::Existing(own) if own.lease() == state.lease.id => {
+                set_created(own.create_revision(), keys.is_uncontended(&own));
+                Ok(None)
+            }
+            Enqueued::Existing(own) => {
+                self.return_lease(claim, state).await?;
+                self.adopt(claim, keys, &own).await.map(|_| None)
+            }
+            Enqueued::Taken(holder) => {
+                self.return_lease(claim, state).await?;
+                Ok(Some(QueuePosition::Absent(holder)))
+            }
+        }
+    }
+
     /// Creates the claim's key, when [`ensure_enqueued`](Self::ensure_enqueued) finds that it has none.
     ///
     /// A claim first tries to take a free lock, in a batch if there is one. If the lock is taken, it joins the queue.
-    pub(crate) async fn create_key(
+    async fn create_key(
         &self,
         claim: &Claim,
         keys: &Keys,
@@ -117,7 +214,7 @@ impl EtcdBackend {
             }
         }
         if claim.queue {
-            return send(enqueue(keys, value(), lease, is_watched || is_part)).await;
+            return send(join_queue(keys, value(), lease, is_watched || is_part)).await;
         }
         // The claim wants a share and does not wait, so it gets a key only if there is room for it.
         loop {
@@ -256,7 +353,7 @@ fn enqueue_if_free(keys: &Keys, value: String, lease: Lease) -> Txn {
 ///
 /// With `skip_predecessor`, the key before it is not read. That read costs the server more, the more keys
 /// have been created and deleted in the queue.
-fn enqueue(keys: &Keys, value: String, lease: Lease, skip_predecessor: bool) -> Txn {
+fn join_queue(keys: &Keys, value: String, lease: Lease, skip_predecessor: bool) -> Txn {
     let mut requests = vec![put(&keys.own, value, lease)];
     if !skip_predecessor {
         requests.push(TxnOp::get(&*keys.queue, Some(newest_two())));

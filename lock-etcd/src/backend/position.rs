@@ -3,19 +3,16 @@
 use std::time::Duration;
 
 use etcd_client::KeyValue;
-use lock_core::{
-    ErrorKind,
-    backend::{Claim, Moment},
-};
+use lock_core::backend::{Claim, Moment};
 use tokio::try_join;
 
 use super::EtcdBackend;
 use crate::{
     claims::ClaimState,
-    error::{self, Failure, Outcome},
+    error::{self, Failure},
     keys::Keys,
     lease::Lease,
-    queue::{self, Enqueued},
+    queue,
     queue_view::Position,
     watched_queues::Subscription,
 };
@@ -32,105 +29,9 @@ pub(crate) enum QueuePosition {
 }
 
 impl EtcdBackend {
-    /// Finds the claim's position. If its key does not exist, creates it.
-    ///
-    /// A claim is `is_repeated` if this is not its first request.
-    pub(crate) async fn ensure_enqueued(
-        &self,
-        claim: &Claim,
-        keys: &Keys,
-        subscription: Option<&Subscription>,
-        is_repeated: bool,
-    ) -> Result<QueuePosition, Failure> {
-        loop {
-            let position = if let Some(state) = self.claims.get(claim)
-                && let Some(created) = state.created
-            {
-                if let Some(subscription) = subscription.filter(|_| !state.is_held && !state.is_uncontended) {
-                    self.reported_position(claim, keys, created, state, subscription, is_repeated).await?
-                } else {
-                    self.read_position(claim, keys, created, state.lease, state.lease.is_fresh()).await?
-                }
-            } else {
-                self.enqueue(claim, keys, subscription.is_some()).await?
-            };
-            if let Some(position) = position {
-                return Ok(position);
-            }
-        }
-    }
-
-    /// Creates the key of the claim, with a lease of its own. Returns `None` if the caller must look again.
-    async fn enqueue(
-        &self,
-        claim: &Claim,
-        keys: &Keys,
-        is_watched: bool,
-    ) -> Result<Option<QueuePosition>, Failure> {
-        let state = match self.claims.get(claim) {
-            // An earlier request was not answered. Repeating it is safe.
-            Some(state) => match self.requests().keep_alive(state.lease).await? {
-                Some(lease) => ClaimState { in_doubt: true, ..ClaimState::new(lease) },
-                None => return Ok(self.forget_expired(claim)),
-            },
-            None => ClaimState::new(self.leases.take(self.requests(), claim.lease).await?),
-        };
-        // From here on, a release finds the claim, even if this future is dropped.
-        self.claims.set(claim, state);
-        let answer = match self.create_key(claim, keys, state.lease, is_watched).await {
-            Ok(answer) => answer,
-            Err(failure) if failure.outcome == Outcome::LeaseExpired => return Ok(self.forget_expired(claim)),
-            Err(failure) => {
-                // If the claim may have a key, it keeps its lease. Otherwise its next request could find the key and
-                // hold the lock, while the lease is revoked in the background.
-                if failure.outcome == Outcome::Refused
-                    && !state.in_doubt
-                    && failure.error.kind() != ErrorKind::ForeignData
-                {
-                    self.forget(claim);
-                }
-                return Err(failure);
-            }
-        };
-        let set_created = |created, is_uncontended| {
-            let state = ClaimState { created: Some(created), is_uncontended, ..state };
-            self.claims.set(claim, state);
-            state
-        };
-        match answer {
-            Enqueued::Uncontended(created) => Ok(Some(self.hold(claim, set_created(created, true)))),
-            Enqueued::Created(created) if claim.queue => {
-                set_created(created, false);
-                Ok(None)
-            }
-            Enqueued::Created(created) => Ok(Some(self.hold(claim, set_created(created, false)))),
-            Enqueued::First(created) => {
-                // The lock was taken a moment ago, so more claims will probably follow. With a watch, each of them
-                // needs one request instead of two, and does not scan the deleted keys.
-                self.subscriptions.start_watch(&keys.queue);
-                Ok(Some(self.hold(claim, set_created(created, false))))
-            }
-            Enqueued::Behind(created) => {
-                Ok(Some(QueuePosition::Behind(set_created(created, false), created)))
-            }
-            Enqueued::Existing(own) if own.lease() == state.lease.id => {
-                set_created(own.create_revision(), keys.is_uncontended(&own));
-                Ok(None)
-            }
-            Enqueued::Existing(own) => {
-                self.return_lease(claim, state).await?;
-                self.adopt(claim, keys, &own).await.map(|_| None)
-            }
-            Enqueued::Taken(holder) => {
-                self.return_lease(claim, state).await?;
-                Ok(Some(QueuePosition::Absent(holder)))
-            }
-        }
-    }
-
     /// Reads the position of a claim whose key was created. Renews the lease at the same time, unless
     /// `skip_renewal` is set. Returns `None` if the claim has expired.
-    async fn read_position(
+    pub(crate) async fn read_position(
         &self,
         claim: &Claim,
         keys: &Keys,
@@ -166,7 +67,7 @@ impl EtcdBackend {
 
     /// Returns the position of a waiting claim as the watch has reported it. Returns `None` if the claim
     /// has expired.
-    async fn reported_position(
+    pub(crate) async fn reported_position(
         &self,
         claim: &Claim,
         keys: &Keys,
@@ -265,20 +166,20 @@ impl EtcdBackend {
         Ok(Some(state))
     }
 
-    fn hold(&self, claim: &Claim, state: ClaimState) -> QueuePosition {
+    pub(crate) fn hold(&self, claim: &Claim, state: ClaimState) -> QueuePosition {
         let state = ClaimState { is_held: true, ..state };
         self.claims.set(claim, state);
         QueuePosition::Holds(state)
     }
 
     /// Forgets a claim that has expired. Always returns `None`.
-    fn forget_expired(&self, claim: &Claim) -> Option<QueuePosition> {
+    pub(crate) fn forget_expired(&self, claim: &Claim) -> Option<QueuePosition> {
         self.forget(claim);
         None
     }
 
     /// Ends the use of a lease whose claim was not created with it.
-    async fn return_lease(&self, claim: &Claim, state: ClaimState) -> Result<(), Failure> {
+    pub(crate) async fn return_lease(&self, claim: &Claim, state: ClaimState) -> Result<(), Failure> {
         if state.in_doubt {
             self.requests().revoke(state.lease.id).await?;
         } else {
