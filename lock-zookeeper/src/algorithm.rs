@@ -327,13 +327,6 @@ impl Session {
         }
     }
 
-    pub(crate) fn grant(&self, entry: &QueueEntry, node: &Node) -> Result<Grant, Error> {
-        // If the lease has ended meanwhile, the node is being deleted.
-        let since = self.claims.hold(entry, node).ok_or(Error::Timeout)?;
-        let grant = Grant::new(FencingToken::new(node.token), Lease::new(since, self.lease));
-        Ok(grant.with_renew_signal(self.shared.renew_notifier.signal()))
-    }
-
     /// Answers for a claim whose node was created by another client. This client cannot keep that node alive,
     /// so the lease has no length.
     async fn acquire_for_other_client(

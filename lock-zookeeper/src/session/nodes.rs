@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use lock_core::backend::{Batched, Claim, round_trip_done};
+use lock_core::{
+    FencingToken,
+    backend::{Batched, Claim, Grant, Lease, round_trip_done},
+};
 use zookeeper_client::{Client, Error, Stat};
 
 use super::{
@@ -119,6 +122,14 @@ impl Session {
         }
         self.claims.remove(entry);
         Ok(Found::Nothing)
+    }
+
+    /// Records that the claim holds the lock, and returns its grant.
+    pub(crate) fn grant(&self, entry: &QueueEntry, node: &Node) -> Result<Grant, Error> {
+        // If the lease has ended meanwhile, the node is being deleted.
+        let since = self.claims.hold(entry, node).ok_or(Error::Timeout)?;
+        let grant = Grant::new(FencingToken::new(node.token), Lease::new(since, self.lease));
+        Ok(grant.with_renew_signal(self.shared.renew_notifier.signal()))
     }
 
     /// Returns an error if the first of these nodes belongs to no session, and would therefore hold the lock for ever.
