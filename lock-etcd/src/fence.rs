@@ -9,7 +9,7 @@ use crate::{EtcdOptions, error, queue, stored_claim::StoredClaim};
 /// The lock and your data must be in the same cluster. See [Fenced transactions](crate#fenced-transactions) for an
 /// example.
 #[async_trait]
-pub trait Fence {
+pub trait Fence: sealed::Sealed {
     /// Returns conditions for [`Txn::when`] that are true for as long as this guard has its lock on the server.
     ///
     /// This reads the lock's key once with `client`, under the prefix in `options`. You can use the conditions in any
@@ -59,4 +59,11 @@ impl Fence for Guard {
             Compare::value(own.key(), CompareOp::Less, upper),
         ])
     }
+}
+
+mod sealed {
+    #[allow(unnameable_types, reason = "so that methods can be added to `Fence`")]
+    pub trait Sealed {}
+
+    impl Sealed for lock_core::Guard {}
 }
