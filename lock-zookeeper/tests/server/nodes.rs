@@ -1,6 +1,6 @@
 //! What acquire, renew and release do on the server: nodes, owners, queues and permissions.
 
-use std::{future::poll_fn, pin::pin, time::Duration};
+use std::{future::poll_fn, pin::pin, sync::Arc, time::Duration};
 
 use lock_conformance::support::abandon;
 use lock_conformance::support::passed_alone;
@@ -111,24 +111,40 @@ async fn other_children_are_ignored_and_not_deleted() {
 async fn a_parent_that_is_deleted_again_and_again_causes_no_error() {
     let server = Ensemble::start(1);
     let admin = server.admin().await;
+    let (observer, (counter, deletions)) = (admin.clone(), tokio::sync::watch::channel(0));
     let deleting = tokio::spawn(async move {
         loop {
-            let _ = admin.delete("/locks/a", None).await;
+            if admin.delete("/locks/a", None).await.is_ok() {
+                counter.send_modify(|count| *count += 1);
+            }
         }
     });
-    let mut clients = tokio::task::JoinSet::new();
+    let mut backends = Vec::new();
     for _ in 0..4 {
-        let backend = server.backend().await;
-        clients.spawn(async move {
-            for _ in 0..50 {
-                let claim = claim("a");
-                if let Attempt::Held(_) = backend.acquire(&claim).await.unwrap() {
-                    assert_eq!(backend.release(&claim).await.unwrap(), Release::Removed);
-                }
-            }
-        });
+        backends.push(Arc::new(server.backend().await));
     }
-    timeout(TIMEOUT, clients.join_all()).await.unwrap();
+    let count_grants = |backend: Arc<ZookeeperBackend>| async move {
+        let mut grants = 0;
+        for _ in 0..5 {
+            let claim = claim("a");
+            if let Attempt::Held(_) = backend.acquire(&claim).await.unwrap() {
+                assert_eq!(backend.release(&claim).await.unwrap(), Release::Removed);
+                grants += 1;
+            }
+        }
+        grants
+    };
+    let contend = async {
+        let mut rounds = 0;
+        while rounds < 10 || *deletions.borrow() < 10 {
+            let clients: tokio::task::JoinSet<_> = backends.iter().cloned().map(count_grants).collect();
+            assert!(clients.join_all().await.iter().sum::<u32>() > 0, "nobody got the free lock");
+            // Every round starts without the parent, however the races within a round turn out.
+            while observer.check_stat("/locks/a").await.unwrap().is_some() {}
+            rounds += 1;
+        }
+    };
+    timeout(TIMEOUT, contend).await.unwrap();
     deleting.abort();
 }
 
