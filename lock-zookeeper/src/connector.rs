@@ -26,7 +26,7 @@ use self::round::Round;
 use crate::{
     ZookeeperOptions,
     connection::{Connection, within},
-    ensemble::Identity,
+    ensemble::{Configuration, Identity},
     error, four_letters,
     options::read_digest,
     tls::TlsSettings,
@@ -42,6 +42,8 @@ const MIN_SILENCE: Duration = Duration::from_secs(1);
 pub(crate) struct Connector {
     pub(crate) options: ZookeeperOptions,
     members: Members<Identity>,
+    /// The last known configuration of the client's ensemble. It identifies the ensemble if the URL's path is recreated.
+    configuration: Mutex<Configuration>,
     logins: Logins,
     has_worked: AtomicBool,
     /// Whether the URL lists several servers, or a name has had several addresses.
@@ -72,6 +74,7 @@ impl Connector {
         Ok(Self {
             has_several_servers: AtomicBool::new(servers.len() > 1),
             members: Members::new(servers, options.login.clone()),
+            configuration: Mutex::default(),
             logins: Logins::default(),
             has_worked: AtomicBool::new(false),
             slowest_lookup: Mutex::default(),

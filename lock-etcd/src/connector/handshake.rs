@@ -65,13 +65,17 @@ impl Handshake<'_> {
             limit = patient;
         }
         let connection = Connection::new(number, self.member, &self.client, logged_in, began.elapsed());
+        let expected = self.connector.members.identity();
         // These requests are sent together, so they take one round trip.
-        let (cluster, knows_most, ()) = tokio::join!(
+        let (cluster, mut knows_most, ()) = tokio::join!(
             self.step("the first read", limit, self.connector.probe(&connection)),
-            self.knows_most(),
+            async { expected.is_none() && self.knows_most().await },
             self.check_version()
         );
         let cluster = cluster?;
+        if expected.is_some_and(|expected| expected != cluster) {
+            knows_most = self.knows_most().await;
+        }
         self.pending.remove(&self.client);
         Ok(Reached { connection, cluster, knows_most })
     }
@@ -124,9 +128,10 @@ impl Handshake<'_> {
         Err(problem.await.ok().flatten().map_or(failure, |problem| error::tls(problem, name, login)))
     }
 
+    /// Returns `true` if the cluster's own member list contains most of the members in the URL.
     async fn knows_most(&self) -> bool {
         let (members, mut cluster) = (&self.connector.members, self.client.driver.cluster_client());
-        if members.identity().is_some() || members.listed().len() == 1 {
+        if members.listed().len() == 1 {
             return false;
         }
         let Ok(Ok(list)) = timeout(self.login().connect_timeout, cluster.member_list()).await else {

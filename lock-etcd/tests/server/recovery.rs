@@ -166,3 +166,26 @@ async fn a_member_of_another_cluster_grants_nothing_until_most_members_have_move
     members[1].move_to(&other).await;
     held_eventually(&running, &claim("a")).await;
 }
+
+#[tokio::test]
+async fn a_rebuilt_cluster_that_lists_the_missing_member_is_accepted() {
+    let missing = format!("127.0.0.1:{}", free_port());
+    let (old, rebuilt) =
+        (Server::start(&[]), Server::start(&[&format!("--advertise-client-urls=http://{missing}")]));
+    let member = Switch::to(&old.address()).await;
+    let (running, lost) = (client_of(&[&member.address, &missing]).await, claim("a"));
+    held(&running, &lost).await;
+
+    member.move_to(&rebuilt.address()).await;
+    assert_eq!(until_answered(|| running.renew(&lost)).await, Renewal::Lost);
+    held_eventually(&running, &claim("a")).await;
+    busy(&rebuilt.backend().await, &claim("a")).await;
+}
+
+/// The cluster does not advertise the silent address, so the client tries to ask both members for their cluster ID.
+#[tokio::test]
+async fn a_new_client_connects_although_a_later_member_is_silent() {
+    let (server, silent) = (Server::start(&[]), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let url = format!("{},{}?connect_timeout=5s", server.url(), silent.local_addr().unwrap());
+    held(&soon("a connection", connect(&url)).await.unwrap(), &claim("a")).await;
+}

@@ -17,7 +17,7 @@ use zookeeper_client::{Error as DriverError, SessionInfo};
 use super::Connector;
 use crate::{
     connection::{Connection, within},
-    ensemble::{self, Identity},
+    ensemble::{Configuration, Identity},
     error, tls,
 };
 
@@ -41,7 +41,7 @@ enum Answer {
     /// The server is the only one, or it has accepted the session's password.
     Certain(Option<Connection>),
     /// The answer counts only if the server belongs to the client's ensemble.
-    From { identity: Identity, knows_most: bool, connection: Option<Connection> },
+    From { identity: Identity, configuration: Configuration, connection: Option<Connection> },
 }
 
 impl Round<'_> {
@@ -49,6 +49,10 @@ impl Round<'_> {
     pub(super) async fn run(&self, first: usize) -> Result<Option<Connection>> {
         let (members, logins) = (self.members, &self.connector.logins);
         let (mut search, mut failed_early) = (members.search(first), None);
+        let accept = |(connection, configuration)| {
+            *self.connector.configuration.lock() = configuration;
+            connection
+        };
         loop {
             let began = Instant::now();
             let Some(mut member) = search.next_member().await else { break };
@@ -60,9 +64,12 @@ impl Round<'_> {
                 }
                 match self.ask(&member, &endpoint, limit).await.inspect(|_| logins.accepted(&endpoint)) {
                     Ok(Answer::Certain(connection)) => return Ok(connection),
-                    Ok(Answer::From { identity, knows_most, connection }) => {
-                        if let Some(ours) = search.reached(&member, identity, knows_most, connection) {
-                            return Ok(ours);
+                    Ok(Answer::From { identity, configuration, connection }) => {
+                        let is_recognized = self.recognizes(&member, &configuration);
+                        if let Some(ours) =
+                            search.reached(&member, identity, is_recognized, (connection, configuration))
+                        {
+                            return Ok(accept(ours));
                         }
                     }
                     Err(failure) => {
@@ -75,10 +82,23 @@ impl Round<'_> {
                 }
             }
         }
-        search.finish().inspect_err(|_| {
+        search.finish().map(accept).inspect_err(|_| {
             if failed_early.is_some() {
                 self.connector.failed_early.send_replace(failed_early);
             }
+        })
+    }
+
+    /// Returns `true` if a server's configuration shows that the server belongs to the client's ensemble.
+    ///
+    /// A new client can only compare the configuration with the URL. A running client compares it with the previous
+    /// configuration, whose quorum ports also distinguish two ensembles on the same hosts.
+    fn recognizes(&self, member: &Member, configuration: &Configuration) -> bool {
+        if self.members.identity().is_some() {
+            return configuration.is_same_ensemble(&self.connector.configuration.lock());
+        }
+        self.members.most(|index, server| {
+            index == member.index || configuration.includes(server, self.members.listed())
         })
     }
 
@@ -125,12 +145,9 @@ impl Round<'_> {
             within(limit, Identity::read(&connection, &options.root)),
             within(limit, connection.get_config())
         );
-        let knows_most = configuration.is_ok_and(|(text, _)| {
-            members.most(|index, server| index == member.index || ensemble::has_host(&text, &server.host))
-        });
         Ok(Answer::From {
             identity: identity?,
-            knows_most,
+            configuration: configuration.map(|(data, _)| Configuration::parse(&data)).unwrap_or_default(),
             connection: self.session.is_none().then_some(connection),
         })
     }

@@ -55,6 +55,26 @@ async fn a_server_of_another_ensemble_grants_nothing_until_most_servers_have_mov
 }
 
 #[tokio::test]
+async fn without_a_majority_a_recreated_path_is_accepted_but_another_ensemble_is_not() {
+    let (ours, other) = (Ensemble::start(3), Ensemble::start(1));
+    let server = Switch::to(&ours.servers()[0]).await;
+    let servers = [server.address.clone(), format!("127.0.0.1:{}", free_port())];
+    let (backend, admin) = (ZookeeperBackend::connect(options(servers)).await.unwrap(), ours.admin().await);
+    for child in admin.list_children("/locks").await.unwrap() {
+        admin.delete(&format!("/locks/{child}"), None).await.unwrap();
+    }
+    admin.delete("/locks", None).await.unwrap();
+    // Each new lease duration needs a new session, which checks the identity of the ensemble.
+    held_eventually(&backend, &long_claim("a")).await;
+
+    server.move_to(&other.servers()[0]).await;
+    let explained = async {
+        while !backend.acquire(&claim("a")).await.unwrap_err().to_string().contains("cannot tell") {}
+    };
+    tokio::time::timeout(TIMEOUT, explained).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_denied_session_is_final_only_at_startup() {
     let server = Ensemble::start(1);
     let (backend, admin) = (server.backend().await, server.admin().await);

@@ -1,11 +1,16 @@
 //! Chooses one of the members that a URL lists, and skips those that belong to another cluster.
 //!
 //! The address of a removed member can be given to another cluster while URLs still list it. A client therefore
-//! remembers the identity of its cluster. A rebuilt cluster has a new identity too, so the client accepts another one
-//! if most members report it and none reports the old one.
+//! remembers the identity of its cluster. A rebuilt cluster has a new identity too, so the client accepts a new identity
+//! if no member reports the old one, and one of these conditions holds:
+//!
+//! - Most members in the URL report the new identity.
+//! - The backend *recognizes* the cluster by its configuration, for example because the configuration names most members
+//!   in the URL. An unrelated cluster that has inherited one address has no such configuration.
 
 use std::net::SocketAddr;
 
+use tokio::time::timeout;
 use tracing::warn;
 
 use super::{
@@ -17,7 +22,7 @@ use crate::{
     backend::{Address, Login, Mutex},
 };
 
-/// The members in a URL, and the identity `I` of their cluster. All connections of a client share one.
+/// The members in a URL, and the identity `I` of their cluster. All connections of a client share this list.
 #[derive(Debug)]
 pub struct Members<I> {
     listed: Vec<Address>,
@@ -41,9 +46,17 @@ pub struct Member {
 pub struct Search<'a, I, C> {
     members: &'a Members<I>,
     untried: Vec<usize>,
-    /// The connections that work, but may lead to another cluster.
-    candidates: Vec<(Member, I, C)>,
+    candidates: Vec<Candidate<I, C>>,
     errors: Vec<Error>,
+}
+
+/// A connection that works, but may lead to another cluster.
+#[derive(Debug)]
+struct Candidate<I, C> {
+    member: Member,
+    identity: I,
+    is_recognized: bool,
+    connection: C,
 }
 
 impl<I: Copy + Eq + Send> Members<I> {
@@ -83,17 +96,32 @@ impl<I: Copy + Eq + Send> Members<I> {
 }
 
 impl<I: Copy + Eq + Send, C: Send> Search<'_, I, C> {
-    /// Returns the next member to try. A member whose lookup is slow lets the others go first.
+    /// Returns the next member to try. Skips members whose lookup fails, and postpones members whose lookup is slow.
     pub async fn next_member(&mut self) -> Option<Member> {
         let Members { listed, login, .. } = self.members;
+        let failures = &Mutex::<Vec<_>>::default();
         let look_up = |index: usize| async move {
-            resolve(&listed[index], login).await.map(|addresses| Member { index, addresses })
+            let addresses = resolve(&listed[index], login).await;
+            addresses
+                .map(|addresses| Member { index, addresses })
+                .map_err(|error| failures.lock().push((index, error)))
         };
-        let lookups = self.untried.iter().copied().map(look_up).collect();
-        let found = first_success(lookups, ATTEMPT_DELAY).await;
-        let member = found.map_err(|errors| self.errors.extend(errors)).ok()?;
-        self.untried.retain(|index| *index != member.index);
-        Some(member)
+        let lookups = first_success(self.untried.iter().copied().map(look_up).collect(), ATTEMPT_DELAY);
+        let member = if self.members.identity().is_none() && self.acceptable_identity().is_some() {
+            // A lookup can hang for half a minute, which is too long for a new client that has a working connection.
+            let delays = self.untried.iter().skip(1).map(|_| ATTEMPT_DELAY).sum();
+            timeout(login.connect_timeout.saturating_add(delays), lookups)
+                .await
+                .ok()
+                .and_then(|found| found.ok())
+        } else {
+            lookups.await.ok()
+        };
+        for (failed, error) in failures.lock().drain(..) {
+            self.untried.retain(|index| *index != failed);
+            self.errors.push(error);
+        }
+        member.inspect(|member| self.untried.retain(|index| *index != member.index))
     }
 
     /// Returns `true` if the search can succeed only with the current member.
@@ -109,39 +137,31 @@ impl<I: Copy + Eq + Send, C: Send> Search<'_, I, C> {
 
     /// Records a working connection. Returns the connection to use if the search is over.
     ///
-    /// A new client asks further members until most of them agree. That is unnecessary if `knows_most` is set, which
-    /// means that this member's own configuration names most members of the URL.
-    pub fn reached(&mut self, member: &Member, identity: I, knows_most: bool, connection: C) -> Option<C> {
-        self.candidates.push((member.clone(), identity, connection));
+    /// `is_recognized` means that the member's configuration shows it to be part of the cluster that the URL describes.
+    /// A new client then asks no further members. A running client still searches them for its old cluster.
+    pub fn reached(&mut self, member: &Member, identity: I, is_recognized: bool, connection: C) -> Option<C> {
+        self.candidates.push(Candidate { member: member.clone(), identity, is_recognized, connection });
         let is_ours = match self.members.identity() {
             Some(ours) => ours == identity,
-            None => knows_most || self.members.listed.len() == 1 || self.has_majority(identity),
+            None => is_recognized || self.members.listed.len() == 1 || self.has_majority(identity),
         };
         if is_ours { self.choose(identity) } else { None }
     }
 
-    /// Decides after all members have been tried.
+    /// Chooses a connection after all members have been tried.
     ///
     /// # Errors
     ///
     /// Returns the most informative error if no member can be used.
     pub fn finish(mut self) -> Result<C> {
         let has_worked = self.members.identity().is_some();
-        let identities = || self.candidates.iter().map(|(_, identity, _)| *identity);
-        let chosen = identities().find(|&identity| {
-            self.has_majority(identity) || !has_worked && identities().all(|other| other == identity)
-        });
-        if let Some(connection) = chosen.and_then(|identity| self.choose(identity)) {
+        if let Some(connection) = self.acceptable_identity().and_then(|identity| self.choose(identity)) {
             if has_worked {
                 warn!(target: "polylock::url", "the lock servers have a new identity; assuming that their cluster was rebuilt");
             }
             return Ok(connection);
         }
-        if let Some((member, ..)) = self.candidates.first() {
-            let text = format!(
-                "{} belongs to another cluster than the other servers in the URL; correct the URL and restart",
-                self.members.listed[member.index]
-            );
+        if let Some(text) = self.describe_conflict() {
             return Err(Error::new(ErrorKind::Unavailable, text));
         }
         // A permanent error of one member must not end a running client while the others are merely down.
@@ -152,21 +172,50 @@ impl<I: Copy + Eq + Send, C: Send> Search<'_, I, C> {
         Err(error.unwrap_or_else(|| Error::invalid_input("the URL has no server")))
     }
 
-    /// Half of a member's addresses are enough for its vote, because a server may listen only on IPv4 or IPv6.
-    fn has_majority(&self, identity: I) -> bool {
-        self.members.most(|index, _| {
-            let mut votes = self
-                .candidates
-                .iter()
-                .filter(|(member, other, _)| member.index == index && *other == identity);
-            let count = votes.clone().count();
-            votes.any(|(member, ..)| count * 2 >= member.addresses.len())
+    /// Returns the identity to accept if no further member answers.
+    fn acceptable_identity(&self) -> Option<I> {
+        if let Some(winner) = self.candidates.iter().find(|candidate| self.has_majority(candidate.identity)) {
+            return Some(winner.identity);
+        }
+        let is_new = self.members.identity().is_none();
+        let mut eligible = self.candidates.iter().filter(|candidate| is_new || candidate.is_recognized);
+        let identity = eligible.next()?.identity;
+        eligible.all(|other| other.identity == identity).then_some(identity)
+    }
+
+    /// Explains why none of the candidates is acceptable. Returns `None` if there are no candidates.
+    fn describe_conflict(&self) -> Option<String> {
+        let first = self.candidates.first()?;
+        let server = &self.members.listed[first.member.index];
+        Some(match self.candidates.iter().find(|other| other.identity != first.identity) {
+            Some(other) => format!(
+                "{server} and {} belong to different clusters; correct the URL and restart this process",
+                self.members.listed[other.member.index]
+            ),
+            None => format!(
+                "cannot tell whether the cluster at {server} was rebuilt or another cluster has taken over that \
+                 address, because too few servers in the URL answer; bring most of them back, or check that the URL \
+                 lists the current servers and restart this process"
+            ),
         })
     }
 
+    /// Returns `true` if more than half of the members in the URL report this identity.
+    ///
+    /// Half of a member's addresses are enough for its vote, because a server may listen only on IPv4 or IPv6.
+    fn has_majority(&self, identity: I) -> bool {
+        self.members.most(|index, _| {
+            let mut votes =
+                self.candidates.iter().filter(|vote| vote.member.index == index && vote.identity == identity);
+            let count = votes.clone().count();
+            votes.any(|vote| count * 2 >= vote.member.addresses.len())
+        })
+    }
+
+    /// Makes this identity the client's own, and returns a connection to its cluster.
     fn choose(&mut self, identity: I) -> Option<C> {
         self.members.set_identity(identity);
-        for (member, ..) in self.candidates.iter().filter(|(_, other, _)| *other != identity) {
+        for Candidate { member, .. } in self.candidates.iter().filter(|other| other.identity != identity) {
             let mut reported = self.members.reported.lock();
             if !reported.contains(&member.index) {
                 reported.push(member.index);
@@ -175,7 +224,9 @@ impl<I: Copy + Eq + Send, C: Send> Search<'_, I, C> {
                 warn!(target: "polylock::url", %server, "skipping a server that belongs to another cluster; remove it from the URL");
             }
         }
-        self.candidates.drain(..).find(|(_, other, _)| *other == identity).map(|(.., connection)| connection)
+        // Prefer a recognized member, because all ZooKeeper ensembles that lack the URL's path have the same identity.
+        let matching = self.candidates.drain(..).filter(|candidate| candidate.identity == identity);
+        matching.min_by_key(|candidate| !candidate.is_recognized).map(|candidate| candidate.connection)
     }
 }
 
@@ -186,7 +237,8 @@ mod tests {
     use super::*;
 
     /// Each word is a member, and each letter is the cluster at one of its addresses. A dash is an address that is down.
-    async fn chosen(known: Option<char>, clusters: &str) -> Option<char> {
+    /// A capital letter is a cluster that the backend recognizes.
+    async fn chosen(known: Option<char>, clusters: &str) -> Result<char> {
         let clusters: Vec<_> = clusters.split(' ').collect();
         let members =
             Members::new(vec![Address::new("127.0.0.1", 1); clusters.len()], Login::new(Duration::ZERO));
@@ -195,16 +247,16 @@ mod tests {
         while let Some(mut member) = search.next_member().await {
             member.addresses = member.addresses.repeat(clusters[member.index].len());
             for cluster in clusters[member.index].chars().filter(|cluster| *cluster != '-') {
-                if let Some(chosen) = search.reached(&member, cluster, false, cluster) {
-                    return Some(chosen);
+                if let Some(chosen) = search.reached(&member, cluster, cluster.is_uppercase(), cluster) {
+                    return Ok(chosen);
                 }
             }
         }
-        search.finish().ok()
+        search.finish()
     }
 
     #[tokio::test]
-    async fn a_running_client_leaves_its_cluster_only_for_a_majority() {
+    async fn a_running_client_accepts_an_unrecognized_cluster_only_with_a_majority() {
         for (clusters, expected) in [
             ("b b a", Some('a')),
             ("bba", Some('a')),
@@ -216,14 +268,41 @@ mod tests {
             ("b", Some('b')),
             ("-b", Some('b')),
         ] {
-            assert_eq!(chosen(Some('a'), clusters).await, expected, "{clusters}");
+            assert_eq!(chosen(Some('a'), clusters).await.ok(), expected, "{clusters}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_recognized_cluster_needs_no_majority_if_the_old_cluster_is_gone() {
+        for (clusters, expected) in
+            [("B - -", Some('B')), ("c B -", Some('B')), ("B - a", Some('a')), ("B C -", None)]
+        {
+            assert_eq!(chosen(Some('a'), clusters).await.ok(), expected, "{clusters}");
+        }
+    }
+
+    #[tokio::test]
+    async fn the_error_distinguishes_a_possible_rebuild_from_members_that_disagree() {
+        for (clusters, cause) in [("b - -", "was rebuilt or"), ("b c -", "different clusters")] {
+            let error = chosen(Some('a'), clusters).await.unwrap_err();
+            assert!(error.is_transient() && error.to_string().contains(cause), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_member_whose_lookup_has_failed_is_not_tried_again() {
+        // This name is too long for DNS, so its lookup fails without a name server.
+        let members = Members::<char>::new(vec![Address::new("a".repeat(70), 1)], Login::new(Duration::ZERO));
+        let mut search = members.search::<()>(0);
+        assert!(search.next_member().await.is_none());
+        assert!(search.next_member().await.is_none());
+        assert_eq!((search.untried.len(), search.errors.len()), (0, 1));
     }
 
     #[tokio::test]
     async fn a_new_client_needs_a_majority_only_if_members_disagree() {
         for (clusters, expected) in [("b a a", Some('a')), ("- a -", Some('a')), ("b a -", None)] {
-            assert_eq!(chosen(None, clusters).await, expected, "{clusters}");
+            assert_eq!(chosen(None, clusters).await.ok(), expected, "{clusters}");
         }
     }
 }
