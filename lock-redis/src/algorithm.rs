@@ -27,6 +27,7 @@ use crate::{
     batch::Action,
     connections::route::Route,
     error,
+    holder::Holder,
     keys::{Keys, owner_tag},
     primary::Primary,
     scripts::LuaScript,
@@ -50,6 +51,8 @@ impl Primary {
                 }
                 Ok(Attempt::Held(grant))
             }
+            // `_turn` can hold a permit that counts this request as in flight, so it must live until the answer
+            // arrives. While all permits are taken, the batcher collects new requests into a batch.
             _turn => Box::pin(self.acquire_alone(claim)).await,
         }
     }
@@ -116,7 +119,7 @@ impl Primary {
                 Ok(Answer::Held(grant))
             }
             Value::Array(holder) => {
-                parse_holder(&holder, sent).map(Answer::Busy).ok_or_else(error::unexpected_answer)
+                Holder::parse(&holder, sent).map(Answer::Busy).ok_or_else(error::unexpected_answer)
             }
             _ => Err(error::unexpected_answer()),
         }
@@ -144,6 +147,7 @@ impl Primary {
     pub(crate) async fn release(&self, claim: &Claim) -> Result<Release> {
         match self.batcher.join(Action::Release, claim).await? {
             Some(Batched::Answered(_)) => Ok(Release::Removed),
+            // As in `acquire`, `_turn` keeps the batcher's permit until the answer arrives.
             _turn => Box::pin(self.release_alone(claim)).await,
         }
     }
@@ -185,15 +189,6 @@ enum Answer {
     Busy(Holder),
 }
 
-/// The claim that holds the lock instead.
-pub(crate) struct Holder {
-    pub(crate) token: u64,
-    /// Time until its lease ends, or less if the lock may be free earlier without a notification.
-    pub(crate) remaining: Duration,
-    /// A time before the request was sent.
-    sent: Moment,
-}
-
 /// Runs a script that returns 0 if it did not find the claim, else 1 or 2. Returns a time before the request was
 /// sent, and the script's answer.
 async fn find_claim(
@@ -218,13 +213,6 @@ fn without_grant(handover: Notification) -> Notification {
         handover.await;
         None
     })
-}
-
-pub(crate) fn parse_holder(holder: &[Value], sent: Moment) -> Option<Holder> {
-    let [Value::Int(token), Value::Int(remaining)] = holder else { return None };
-    // One more, because a key lives until the end of its last millisecond.
-    let remaining = Duration::from_millis(u64::try_from(*remaining).ok()?.saturating_add(1));
-    Some(Holder { token: u64::try_from(*token).ok()?, remaining, sent })
 }
 
 fn lease(claim: &Claim, since: Moment) -> Lease {

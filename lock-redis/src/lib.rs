@@ -10,6 +10,7 @@ mod endpoint;
 mod error;
 mod failover_risks;
 mod guarantees;
+mod holder;
 mod inspection;
 mod keys;
 mod options;

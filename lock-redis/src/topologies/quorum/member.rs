@@ -16,10 +16,10 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::QuorumOptions;
 use crate::{
-    algorithm::{Holder, parse_holder},
     arguments::{label_tag, milliseconds},
     connections::{connector::Connector, route::Route, server_process::ServerProcess},
     error,
+    holder::Holder,
     keys::{Prefix, owner_tag},
     primary::Primary,
     scripts::LuaScript,
@@ -135,7 +135,7 @@ impl Member {
         let (sent, answer) = scripts.acquire.run(&route, &[&keys.lock, &keys.fence], &args).await;
         let answer = match answer.map_err(|error| route.error(&error))? {
             Value::Int(token) => u64::try_from(token).ok().map(Answer::Held),
-            Value::Array(holder) => parse_holder(&holder, sent).map(Answer::Busy),
+            Value::Array(holder) => Holder::parse(&holder, sent).map(Answer::Busy),
             _ => None,
         };
         answer.ok_or_else(error::unexpected_answer)
