@@ -88,19 +88,25 @@ impl KnownCluster {
     pub(crate) async fn verify(&self, node: &Connection) -> Result<()> {
         match SlotMap::read(node).await {
             Ok(map) if self.matches(&map) => Ok(()),
-            Ok(_) => Err(stranger(node.server())),
-            Err(error) if error.kind() == ErrorKind::Unsupported => Err(stranger(node.server())),
+            Ok(_) => Err(self.foreign_node(node.server())),
+            Err(error) if error.kind() == ErrorKind::Unsupported => Err(self.foreign_node(node.server())),
             Err(error) => Err(Error::new(ErrorKind::Unavailable, error.to_string())),
         }
     }
-}
 
-pub(crate) fn stranger(server: &Endpoint) -> Error {
-    let text = format!(
-        "Redis at {server} does not belong to the same cluster as the other nodes; if this lasts, correct \
-         the nodes in the URL and restart the client"
-    );
-    Error::new(ErrorKind::Unavailable, text)
+    /// Returns the error for a server that belongs to another cluster, or to no cluster at all.
+    pub(crate) fn foreign_node(&self, server: &Endpoint) -> Error {
+        let expected = if self.is_set() {
+            "the cluster that this client has been using"
+        } else {
+            "the same cluster as the other nodes"
+        };
+        let text = format!(
+            "Redis at {server} does not belong to {expected}; if this lasts, check the nodes in the URL and \
+             restart the client"
+        );
+        Error::new(ErrorKind::Unavailable, text)
+    }
 }
 
 /// Parses `[first slot, last slot, primary, replicas…]`.

@@ -82,7 +82,7 @@ async fn a_redirection_to_another_cluster_is_not_followed() {
     until("the old node redirects", || old.command(&["GET", "a"]).unwrap_err().to_string().contains(&port))
         .await;
     let error = backend.acquire(&claim("a")).await.unwrap_err();
-    assert!(error.to_string().contains("does not belong"), "{error}");
+    assert!(error.to_string().contains("does not belong to the cluster that this client has"), "{error}");
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use tokio::{runtime::Handle, time::sleep};
 use crate::{
     connections::{
         connector::Connector,
-        slot_map::{KnownCluster, SlotMap, stranger},
+        slot_map::{KnownCluster, SlotMap},
     },
     endpoint::Endpoint,
     error,
@@ -122,7 +122,7 @@ impl Topology {
                 return Ok(map);
             }
             others.lock().extend(is_configured.then_some(map));
-            Err(stranger(&server))
+            Err(self.known.foreign_node(&server))
         };
         let attempts = self.nodes().into_iter().map(ask).collect();
         let errors = match first_success(attempts, ATTEMPT_DELAY).await {
