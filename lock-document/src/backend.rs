@@ -26,7 +26,7 @@ pub struct DocumentBackend(Arc<Protocol>);
 impl DocumentBackend {
     /// Creates a backend that sends all requests through one store, such as your application's client.
     ///
-    /// If the store's connections run on the application's runtime, a task that blocks it delays renewals.
+    /// If the store's connections run on the application's runtime, a task that blocks that runtime delays renewals.
     #[must_use]
     pub fn new(store: impl Store, options: StoreOptions) -> Self {
         Self::with_clock(store, options, Arc::new(CallersClock))
@@ -40,12 +40,12 @@ impl DocumentBackend {
 
     /// Creates a backend with a second store for renewals, which continue while the application's runtime is blocked.
     ///
-    /// Calls `open` twice: inside the current runtime, and inside that of the background thread. The two stores must
-    /// not share connections.
+    /// Calls `open` twice: once inside the current runtime, and once inside the background thread's runtime. The two
+    /// stores must not share connections.
     ///
     /// # Errors
     ///
-    /// What `open` returns, or that there is no background thread.
+    /// Returns an error if `open` fails, or if the background thread cannot be started.
     pub fn open<S: Store>(mut open: impl FnMut() -> Result<S>, options: StoreOptions) -> Result<Self> {
         let stores = Connections::open(|| Ok(Arc::new(open()?) as Arc<dyn Store>))?;
         Ok(Self(Arc::new(Protocol::new(Stores::PerRuntime(stores), options, Arc::new(CallersClock)))))

@@ -1,30 +1,33 @@
-//! Notices when the time of the server's answers disagrees with its stamps, as behind a proxy that sets `Date`.
+//! Detects when the time in the server's responses disagrees with its write timestamps. That can happen behind a proxy
+//! that sets the `Date` header from its own clock.
 
 use std::time::{Duration, SystemTime};
 
 use lock_core::backend::{Finding, Mutex};
 use tracing::warn;
 
-/// The server's clock runs at most this fast, compared with ours.
+/// The highest assumed rate of the server's clock, relative to this machine's clock.
 const FASTEST: f64 = 1.01;
 
 const REMEDY: &str = "let the proxy pass on the server's Date (in nginx: `proxy_pass_header Date;`), synchronise the \
                       clocks gradually (a step forward ends leases early), or raise the option `skew` on every client, \
                       which keeps the lock of a crashed holder taken for that much longer";
 
-/// What the last comparison has found.
+/// The problem that the most recent comparison found, if any.
 #[derive(Debug, Default)]
 pub(crate) struct ClockCheck(Mutex<Option<Finding>>);
 
 impl ClockCheck {
-    /// Compares the server's times for a lease with its `age`, which is at most that by this process's clock.
+    /// Compares the age of a lease according to the server (`now - stamp`) with `age`, an upper bound that this process
+    /// has measured. Logs a warning when the two begin to disagree.
     pub(crate) fn compare(&self, stamp: SystemTime, now: SystemTime, age: Duration, tolerance: Duration) {
         let finding = match now.duration_since(stamp) {
             Ok(told) => {
                 let lead = told.saturating_sub(age.mul_f64(FASTEST));
                 (lead >= tolerance).then(|| ahead(lead))
             }
-            // This only delays a takeover, and a store that estimates the server's time is always a little behind.
+            // A lag gets twice the tolerance, because it only delays a takeover, and because a store that estimates the
+            // server's time is always a little behind.
             Err(lag) => (lag.duration() > tolerance.saturating_mul(2)).then(|| behind(lag.duration())),
         };
         let before = std::mem::replace(&mut *self.0.lock(), finding.clone());

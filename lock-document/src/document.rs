@@ -9,18 +9,19 @@ use lock_core::{FencingToken, Name, backend::Owner, state::RecordVersion};
 #[derive(Clone, Debug)]
 pub struct Document {
     pub(crate) name: Name,
-    /// New in every write, so that a document never returns to a version that it had before.
+    /// A random value that changes with every write, so that a document never returns to an earlier version.
     pub(crate) nonce: String,
     /// The token of the last grant.
     pub(crate) token: u64,
     pub(crate) holder: Option<Holder>,
-    /// The stamp of the holder's last grant or renewal, if the document was written since.
+    /// The server's time of the holder's last grant or renewal. Other writes store this time in the document, so that
+    /// they do not extend the lease.
     pub(crate) renewed: Option<SystemTime>,
     pub(crate) records: BTreeMap<String, Entry>,
 }
 
 impl Document {
-    /// The name of the lock.
+    /// Returns the name of the lock.
     #[must_use]
     pub fn name(&self) -> &Name {
         &self.name
@@ -32,7 +33,7 @@ impl Document {
         self.holder.as_ref()
     }
 
-    /// The document of a lock that was never granted.
+    /// Creates the document of a lock that has never been granted.
     pub(crate) fn free(name: Name) -> Self {
         Self { name, nonce: String::new(), token: 0, holder: None, renewed: None, records: BTreeMap::new() }
     }

@@ -2,11 +2,12 @@ use std::{collections::HashMap, hash::Hash, time::Duration};
 
 use lock_core::backend::Moment;
 
-/// A map that forgets entries which nobody uses, such as those of claims whose release was given up.
+/// A map that forgets unused entries, such as the entry of a claim whose release was abandoned.
 #[derive(Debug)]
 pub(crate) struct ExpiringMap<K, V> {
     slots: HashMap<K, Slot<V>>,
-    /// The size at which old entries are removed. It is twice what was left the last time, so that costs little.
+    /// The size at which the next sweep removes old entries. This is twice the size after the previous sweep, which
+    /// keeps the amortised cost of an insert constant.
     sweep_at: usize,
 }
 

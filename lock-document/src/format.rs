@@ -14,10 +14,10 @@ use crate::{Document, Holder, document::Entry};
 
 const FORMAT: u64 = 1;
 
-/// Up to so many escaped characters, a text stays readable even if Base64 would be shorter.
+/// A value with at most this many escaped characters is stored as readable text, even if Base64 would be shorter.
 const MANY_ESCAPES: usize = 128;
 
-/// What every format begins with.
+/// The version field, which every version of the format contains.
 #[derive(Deserialize)]
 struct Header {
     polylock: u64,
@@ -29,7 +29,8 @@ struct StoredDocument {
     name: String,
     nonce: String,
     token: u64,
-    // Without this, serde takes a missing field for `null`, and a damaged document for a free lock.
+    // Without this attribute, serde treats a missing field as `null`, so a damaged document would look like a free
+    // lock.
     #[serde(deserialize_with = "Option::deserialize")]
     holder: Option<StoredHolder>,
     records: BTreeMap<String, StoredRecord>,
@@ -57,7 +58,8 @@ struct StoredRecord {
 }
 
 impl Document {
-    /// Returns the text that a store writes and later reads as [`Snapshot::body`](crate::Snapshot::body): at most 240 KiB of JSON.
+    /// Serialises the document to at most 240 KiB of JSON. A store writes this text, and later returns it as
+    /// [`Snapshot::body`](crate::Snapshot::body).
     #[must_use]
     pub fn to_json(&self) -> String {
         encode(self)
@@ -91,7 +93,7 @@ pub(crate) fn decode(body: &[u8]) -> Result<Document> {
         Err(error) => {
             return Err(match serde_json::from_slice(body) {
                 Ok(Header { polylock }) if polylock != FORMAT => unknown_format(polylock),
-                // The text of serde's error may quote what another program has stored.
+                // Report only the position, because serde's message may quote another program's data.
                 _ => damaged(format_args!(
                     "unexpected data at line {}, column {}",
                     error.line(),
@@ -126,7 +128,7 @@ pub(crate) fn decode(body: &[u8]) -> Result<Document> {
 fn encode_record(entry: &Entry) -> StoredRecord {
     // JSON needs six bytes for most control characters.
     let is_plain = |text: &&str| text.chars().all(|c| c == '\n' || !c.is_control());
-    // It needs two for these. With too many of them, Base64 is shorter.
+    // JSON needs two bytes for each of these characters, so Base64 is shorter if there are many of them.
     let escaped = entry.value.iter().filter(|byte| matches!(byte, b'\n' | b'"' | b'\\')).count();
     let is_short = escaped <= (entry.value.len() / 3).max(MANY_ESCAPES);
     let text = str::from_utf8(&entry.value).ok().filter(|text| is_short && is_plain(text));

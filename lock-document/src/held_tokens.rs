@@ -23,7 +23,7 @@ impl HeldTokens {
         Self(Mutex::new(ExpiringMap::new()))
     }
 
-    /// Notes a grant or a renewal, unless the answer to a later one has arrived first.
+    /// Records a grant or a renewal, unless a more recent lease has already been recorded for the lock.
     pub(crate) fn insert(&self, claim: &Claim, token: u64, lease: Lease, now: Moment) {
         let mut all = self.0.lock();
         if all.get(&claim.name, now).is_none_or(|held| held.lease.since <= lease.since) {

@@ -5,7 +5,7 @@ use lock_core::{
     guarantees::{Fairness, Guarantees, Takeover},
 };
 
-/// What a [`DocumentBackend`](crate::DocumentBackend) must know about its store.
+/// Describes a store's timing and guarantees to a [`DocumentBackend`](crate::DocumentBackend).
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct StoreOptions {
@@ -13,17 +13,20 @@ pub struct StoreOptions {
     pub skew: Duration,
     /// The unit to which the server rounds its times down. Leases are rounded up to it. Default: 1 s; at least 1 ms.
     pub resolution: Duration,
-    /// How often a waiter reads the document on average if it cannot watch it. Default: 1 s.
+    /// The average time between the reads of a waiter that cannot watch the document. Default: 1 s.
     ///
     /// polylock asks sooner if the holder's lease ends, and at least every third of the waiter's ttl or every 2 s,
     /// whichever is longer.
     pub poll_interval: Duration,
-    /// For how long after a release the next acquire of this process may skip its read. Default: zero.
+    /// For how long after a release the same process may acquire the lock again without first reading the document.
+    /// Default: zero.
     ///
-    /// Such a grant has the last token plus one, without a floor. So this may be long only if the version of a document
-    /// never comes back, and a write to a missing one is always refused.
+    /// This saves a request, but the grant gets the last token plus one and ignores the [token
+    /// floor](crate::Snapshot::token_floor). Set a long time only if your server never reuses a version, and always
+    /// refuses to replace a missing document.
     pub reuse_for: Duration,
-    /// How far the time that the store reports may be behind. A lock can stay taken this much longer. Default: zero.
+    /// How far the time that the store reports may lag behind the server's clock. A lock can stay taken this much
+    /// longer. Default: zero.
     pub clock_lag: Duration,
     declared: Guarantees,
 }
@@ -48,7 +51,7 @@ impl StoreOptions {
     pub fn guarantees(&self) -> Guarantees {
         let mut guarantees = self.declared;
         guarantees.takeover = Takeover::AfterLease;
-        // A waiter knows the server's time only to one unit, so it may ask that much too late.
+        // The server's time is rounded to the resolution, so a waiter may retry up to one unit too late.
         guarantees.expiry_lag = self.tolerance().saturating_add(self.unit()).saturating_add(self.clock_lag);
         guarantees.fairness = Fairness::None;
         guarantees.records = true;
@@ -58,13 +61,13 @@ impl StoreOptions {
         guarantees
     }
 
-    /// The lease that a claim gets: whole units, and no more seconds than fit an `i32`.
+    /// Rounds the requested lease up to the resolution, and limits it to `i32::MAX` seconds.
     pub(crate) fn lease(&self, asked: Duration) -> Duration {
         const LONGEST: Duration = Duration::from_secs(i32::MAX as u64);
         self.round_up(asked).min(LONGEST)
     }
 
-    /// By how much the difference of two times of the server may exceed the time that has really passed.
+    /// Returns how much the difference between two server timestamps may overstate the time that really passed.
     pub(crate) fn tolerance(&self) -> Duration {
         self.round_up(self.unit().saturating_add(self.skew))
     }

@@ -3,14 +3,15 @@ use std::collections::HashMap;
 use lock_core::backend::{Mutex, Owner};
 use tokio::sync::watch;
 
-/// The renewals of this process that are under way.
+/// The renewals that this process has in flight.
 ///
-/// A holder's records and its renewals replace the same document. On a slow store, one record after the other would
-/// make each try of a renewal conflict, so records wait. A renewal never waits: the runtime of a record may be blocked.
+/// A holder's record writes and renewals replace the same document. On a slow store, a series of record writes could
+/// make every try of a renewal conflict, so record writes wait for renewals. A renewal never waits for a record write,
+/// which may be stuck on a blocked runtime.
 #[derive(Debug, Default)]
 pub(crate) struct RenewalsUnderWay(Mutex<HashMap<Owner, watch::Receiver<()>>>);
 
-/// A renewal is under way until this is dropped.
+/// Marks a renewal as in flight until this guard is dropped.
 pub(crate) struct Renewing<'a> {
     all: &'a RenewalsUnderWay,
     owner: Owner,
@@ -27,7 +28,7 @@ impl RenewalsUnderWay {
     /// Waits for the end of the claim's renewal. Returns `false` if there is none.
     pub(crate) async fn wait_for(&self, owner: Owner) -> bool {
         let Some(mut end) = self.0.lock().get(&owner).cloned() else { return false };
-        // It ends with an error when the sender is dropped.
+        // Nothing is ever sent, so `changed` returns only when the sender is dropped.
         let _ = end.changed().await;
         true
     }

@@ -18,9 +18,11 @@ pub struct Snapshot {
     pub now: Option<SystemTime>,
     /// The server's time of the last write, or of the last grant or renewal, rounded down in the same way.
     ///
-    /// Without it, or without `now`, a lease only ends after this process has seen the same version for a whole lease.
+    /// If `stamp` or `now` is missing, a lease ends only after this process has seen the same version for a whole
+    /// lease.
     pub stamp: Option<SystemTime>,
-    /// The minimum fencing token for a grant that replaces this version. It lets tokens grow after a document was deleted.
+    /// The minimum fencing token for a grant that replaces this version. The floor keeps tokens growing after a
+    /// document was deleted.
     pub token_floor: u64,
     /// The holder according to the server's own fields, rather than the body.
     pub occupant: Occupant,
@@ -46,20 +48,21 @@ impl Snapshot {
 
 /// The holder according to a field that other programs write too, such as `holderIdentity` of a Kubernetes Lease.
 ///
-/// It overrules the document, which those programs leave as it is when they take the lock.
+/// The occupant overrules the document, because those programs do not update the document when they take the lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Occupant {
     /// The store has no such field.
     AsInDocument,
     /// The field is empty, so the lock is free.
     Nobody,
-    /// The document's holder if this is its [identity](crate::Holder::identity), else another program.
+    /// The field names a holder. Unless the name is the [identity](crate::Holder::identity) of the document's holder,
+    /// another program holds the lock.
     Named {
         /// The content of the field.
         identity: String,
         /// How long the lock stays taken after the [stamp](Snapshot::stamp).
         lease: Duration,
-        /// When the lock was taken, for people.
+        /// When the lock was taken. This time is used only for display.
         since: Option<SystemTime>,
     },
 }

@@ -7,7 +7,7 @@ use crate::{Document, Snapshot, Version};
 
 /// A server that keeps one versioned document for each lock.
 ///
-/// [`DocumentBackend`](crate::DocumentBackend) makes locks of it, and relies on these rules:
+/// [`DocumentBackend`](crate::DocumentBackend) builds locks on a store, and relies on these rules:
 ///
 /// 1. **Current.** A read sees every write that was answered before it began. It never comes from a cache.
 /// 2. **Conditional.** The server checks the condition of a write and writes in one step.
@@ -23,7 +23,7 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// There is no connection.
+    /// Returns an error if the store cannot connect to the server.
     async fn ready(&self) -> Result<()> {
         Ok(())
     }
@@ -42,7 +42,7 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
     /// The server refused the request or did not answer.
     async fn create(&self, name: &Name, document: &Document) -> Result<Outcome>;
 
-    /// Stores [`Document::to_json`] if the lock's document still has this version. A missing document is a
+    /// Stores [`Document::to_json`] if the lock's document still has this version. A missing document counts as a
     /// [conflict](Outcome::Conflict).
     ///
     /// # Errors
@@ -56,21 +56,21 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
         change: Change,
     ) -> Result<Outcome>;
 
-    /// Follows the document of a lock, beginning with its present state. Returns `None` if the server cannot do that.
+    /// Watches the document of a lock, beginning with its current state. Returns `None` if the server has no watches.
     ///
-    /// It is only called if the guarantees promise [`Wakeup::Push`](lock_core::guarantees::Wakeup::Push).
+    /// polylock calls this only if the guarantees promise [`Wakeup::Push`](lock_core::guarantees::Wakeup::Push).
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer. The waiter polls then.
+    /// The server refused the request or did not answer. The waiter then falls back to polling.
     async fn watch(&self, name: &Name) -> Result<Option<Box<dyn Watch>>> {
         Ok(None)
     }
 
-    /// Reads the documents of all locks, in any order. It may leave out those whose names do not begin with `prefix`.
+    /// Reads the documents of all locks, in any order. The store may omit locks whose names do not begin with `prefix`.
     ///
-    /// A store that needs several requests calls [`locks_examined`](lock_core::backend::locks_examined) after each, so
-    /// that each has a timeout of its own.
+    /// If listing takes several requests, call [`locks_examined`](lock_core::backend::locks_examined) after each
+    /// request to restart the timeout.
     ///
     /// # Errors
     ///
@@ -92,11 +92,11 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
     async fn close(&self) {}
 }
 
-/// The states of one document, in order. Dropping it ends the subscription.
+/// A stream of the successive states of one document. Dropping the watch ends the subscription.
 #[async_trait]
 pub trait Watch: Send {
-    /// Waits for the next state. The first is the present one, if the document exists. Returns `None` if the document
-    /// was deleted or the server has ended the watch. The snapshots need no times.
+    /// Waits for the next state. The first call returns the current state, if the document exists. Returns `None` if
+    /// the document was deleted or the server has ended the watch. The snapshots do not need `now` or `stamp`.
     ///
     /// # Errors
     ///
@@ -107,15 +107,17 @@ pub trait Watch: Send {
 /// Why a document is replaced. A store that keeps nothing but the document can ignore it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// The [holder](Document::holder) takes the lock. The [stamp](Snapshot::stamp) must move.
+    /// The [holder](Document::holder) takes the lock. The write must update the [stamp](Snapshot::stamp).
     Grant,
-    /// The holder keeps the lock for a further lease. The stamp must move.
+    /// The holder keeps the lock for another lease. The write must update the stamp.
     Renewal,
     /// The lock becomes free.
     Release,
-    /// Only a record, the eviction flag or the nonce changes. The [`Occupant`](crate::Occupant) must stay as it is,
-    /// and so must the stamp of an occupant that is another program. For a holder of polylock the stamp may move,
-    /// because the document carries the old one.
+    /// The holder stays the same, and only data such as a record, the eviction flag or the nonce changes.
+    ///
+    /// The write must not change the [`Occupant`](crate::Occupant). If another program holds the lock, the write must
+    /// not change the stamp either. If polylock holds it, the stamp may change, because the document stores the old
+    /// one.
     Annotation,
 }
 
@@ -124,7 +126,7 @@ pub enum Change {
 pub enum Outcome {
     /// The document is stored.
     Written {
-        /// Its new version, as a read would return it.
+        /// The document's new version, as a read would return it.
         version: Version,
         /// The [`Snapshot::token_floor`] of that version. Only used after [`Store::create`], where `None` costs a
         /// further read.

@@ -64,7 +64,7 @@ pub fn document(claim: &Claim, is_held: bool, record: &[u8]) -> Result<Document>
     })
 }
 
-/// Hands the store to [`find_store`] if that is the caller, and does nothing otherwise.
+/// Hands the store to [`find_store`] if the current task is inside that function, and does nothing otherwise.
 pub(crate) fn reveal(protocol: &Protocol) {
     let _ = FOUND.try_with(|found| {
         let store = match &protocol.stores {

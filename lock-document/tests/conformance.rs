@@ -1,4 +1,4 @@
-//! The protocol against the suite, on a store in memory.
+//! Runs the conformance suite on the protocol, with a store in memory.
 
 #[allow(dead_code, reason = "the suite causes faults of its own")]
 #[path = "support/memory.rs"]
@@ -34,7 +34,7 @@ fn options() -> StoreOptions {
     options
 }
 
-/// The URL of a store is its position.
+/// The stores of the suite. A store's URL contains its index in this list.
 #[derive(Debug, Default)]
 struct Stores(Mutex<Vec<MemoryStore>>);
 
@@ -52,7 +52,7 @@ impl Fixture for Stores {
         &[Need::DeleteRecord]
     }
 
-    // The others are mostly about the engine and the connections, and run on the real stores.
+    // The other groups mostly test the engine and the connections, and run on the real stores.
     fn groups(&self) -> Option<&'static [&'static str]> {
         Some(&[
             "laws",

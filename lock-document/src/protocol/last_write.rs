@@ -1,4 +1,4 @@
-//! What this process remembers of its writes, so that the next one needs no read.
+//! Remembers each claim's last write, so that the next write does not have to read the document first.
 
 use lock_core::{
     Name, Result,
@@ -11,9 +11,10 @@ use crate::{Change, Document, Version};
 /// What this process knows of a claim's last write.
 #[derive(Debug)]
 pub(crate) enum LastWrite {
-    /// A grant was sent, and may still replace this version. Law 7 depends on it.
+    /// A grant was sent but not answered, and may still replace this version. A release must invalidate the version, or
+    /// the grant could take effect afterwards (law 7).
     Unanswered(Version),
-    /// The claim holds the lock. It only saves a read.
+    /// The claim holds the lock. This entry is only a cache that saves a read.
     Held(Box<Held>),
 }
 
@@ -25,7 +26,7 @@ pub(crate) struct Held {
 }
 
 impl LastWrite {
-    /// The claim's lease, if this write has led to `version`.
+    /// Returns the claim's lease if this write produced `version`.
     fn lease_in(&self, version: &Version) -> Option<Lease> {
         match self {
             Self::Held(held) if held.version == *version => Some(held.lease),
@@ -41,7 +42,7 @@ impl LastWrite {
 impl Protocol {
     /// Writes a record or an eviction, and leaves the lease as it is. Returns `false` after a conflict.
     pub(crate) async fn annotate(&self, state: State) -> Result<bool> {
-        // A renewal may take the last write while this one is under way.
+        // Look up the lease now, because a renewal may remove the cached write while this request is in flight.
         let own_lease = self.own_lease(&state);
         let State { version, mut document, .. } = state;
         let Some(written) = self.replace(&version, &mut document, Change::Annotation).await? else {
@@ -59,13 +60,13 @@ impl Protocol {
         Ok(true)
     }
 
-    /// The lease in a document, if that is as this process has written it.
+    /// Returns the holder's lease if this process wrote the version in `state`.
     pub(crate) fn own_lease(&self, state: &State) -> Option<Lease> {
         let key = (state.document.name.clone(), state.document.holder()?.owner);
         self.last_writes.lock().get(&key, self.clock.now())?.lease_in(&state.version)
     }
 
-    /// The lease of the claim's last write. From the start of a renewal there is none until a write succeeds.
+    /// Returns the lease of the claim's last write. Once a renewal has begun, returns `None` until a write succeeds.
     pub(crate) fn last_lease(&self, claim: &Claim) -> Option<Lease> {
         match self.last_writes.lock().get(&key(claim), self.clock.now())? {
             LastWrite::Held(held) => Some(held.lease),
@@ -73,7 +74,8 @@ impl Protocol {
         }
     }
 
-    /// The claim's document, if it was renewed since its [last lease](Self::last_lease) was `before`, and may be again.
+    /// Returns the cached document if the claim has been renewed since its [last lease](Self::last_lease) was `before`,
+    /// and has neither expired nor been evicted.
     pub(crate) fn renewed_since(&self, claim: &Claim, before: Option<Lease>) -> Option<(Version, Document)> {
         let (mut last_writes, now) = (self.last_writes.lock(), self.clock.now());
         let LastWrite::Held(held) = last_writes.get(&key(claim), now)? else { return None };
@@ -87,7 +89,8 @@ impl Protocol {
         matches!(last_writes.get(&key(claim), self.clock.now()), Some(LastWrite::Unanswered(noted)) if noted == version)
     }
 
-    /// The claim's document as it was written, while its lease lasts. It serves for one write, whatever the outcome.
+    /// Removes the claim's document from the cache, and returns it unless the lease has ended. The cached copy is good
+    /// for only one write, because even a write that fails may change the version.
     pub(crate) fn take_held(&self, claim: &Claim) -> Option<Box<Held>> {
         let (mut last_writes, key, now) = (self.last_writes.lock(), key(claim), self.clock.now());
         if let LastWrite::Held(_) = last_writes.get(&key, now)?
@@ -100,7 +103,7 @@ impl Protocol {
 
     pub(crate) fn remember(&self, claim: &Claim, write: LastWrite) {
         let (mut last_writes, key, now) = (self.last_writes.lock(), key(claim), self.clock.now());
-        // A renewal may overtake the answer to a record.
+        // The response to a record write can arrive after the response to a later renewal.
         if !last_writes.get(&key, now).is_some_and(|last| last.is_newer_than(&write)) {
             last_writes.insert(key, write, claim.lease, now);
         }

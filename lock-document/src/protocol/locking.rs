@@ -23,8 +23,8 @@ impl Protocol {
                 None => self.read_or_create(&claim.name).await?,
             };
             self.note_read(&claim.name, &state.version);
-            // A grant that may still arrive must not be left behind with `Busy`. The lock was free when it was sent, so
-            // only a server whose clock is behind can make it look taken.
+            // Never return `Busy` while an earlier grant of this claim can still take effect. This version was free
+            // when that grant was sent, so it can only look taken now if the answering server's clock is behind.
             let was_free = self.may_be_granted(claim, &state.version);
             let (token, lease) = match (&state.taken, state.live_claim(claim.owner)) {
                 (Some(_), Some(own)) if !was_free => {
@@ -34,8 +34,8 @@ impl Protocol {
                     self.forget(claim);
                     return Ok(Attempt::Busy(self.busy(&claim.name, holder)));
                 }
-                // Quicker clients hold the lock between each read and its write. A timeout would end the wait.
-                // The next try has no pause, because the lock is free again at any moment.
+                // Faster clients keep taking the lock between our read and our write. Report the lock as busy, because
+                // a timeout would end the caller's wait. Retry without a pause, as the lock can be free at any moment.
                 (None, _)
                     if claim.queue && conflicts >= 2 && state.document.token > last_token && !was_free =>
                 {
@@ -57,7 +57,8 @@ impl Protocol {
 
     pub(crate) async fn renew(&self, claim: &Claim) -> Result<Renewal> {
         let _renewing = self.renewals.begin(claim.owner);
-        // A conflict alone means nothing: the other write may be a record, an eviction, or one whose reply was lost.
+        // A conflict does not prove that the lock is lost. The other write may have been a record, an eviction, or our
+        // own renewal whose response was lost.
         for _ in 0..TRIES {
             let (version, document) = match self.take_held(claim).filter(|held| !held.document.is_evicted()) {
                 Some(held) => (held.version, held.document),
@@ -101,7 +102,7 @@ impl Protocol {
                 return Ok(());
             }
             document.token = floor.value();
-            // A holder whose lease has ended would seem to have the new token.
+            // Remove an expired holder, which would otherwise appear to own the new token.
             let change = if document.holder.take().is_some() { Change::Release } else { Change::Annotation };
             if self.replace(&version, &mut document, change).await?.is_some() {
                 return Ok(());
@@ -110,7 +111,8 @@ impl Protocol {
         Err(too_many_conflicts())
     }
 
-    /// Returns `None` after a conflict. `sent` is the nonce of the last try that would have removed a live claim.
+    /// Tries once to release the claim, and returns `None` after a conflict. `sent` keeps the nonce of the previous
+    /// try, if that try was meant to remove a live claim.
     async fn try_release(&self, claim: &Claim, sent: &mut Option<String>) -> Result<Option<Release>> {
         let (version, mut document, answer) = match self.take_held(claim) {
             Some(held) => (held.version, held.document, Release::Removed),
@@ -119,11 +121,13 @@ impl Protocol {
                     let answer = if state.taken.is_some() { Release::Removed } else { Release::Absent };
                     (state.version, state.document, answer)
                 }
-                // A client or a proxy that repeats a write turns its success into a conflict.
+                // The previous try did succeed. An HTTP client or a proxy resent the write, and reported the conflict
+                // of the duplicate.
                 Some(state) if sent.as_ref() == Some(&state.document.nonce) => {
                     return Ok(Some(Release::Removed));
                 }
-                // Law 7: nothing orders requests, so the version that a late grant expects has to go.
+                // Requests can arrive in any order, so a delayed grant could follow this release (law 7). Change the
+                // version to make that grant fail.
                 Some(state) if self.may_be_granted(claim, &state.version) => {
                     return Ok(self.annotate(state).await?.then_some(Release::Absent));
                 }
@@ -154,7 +158,8 @@ impl Protocol {
         let is_repeated = self.may_be_granted(claim, &version);
         self.remember(claim, LastWrite::Unanswered(version.clone()));
         let answer = self.write_lease(claim, &version, document, Change::Grant).await;
-        // A release would be refused in the same way, and has nothing to prevent.
+        // After a permanent error, the grant cannot take effect, so a release need not invalidate the version. The
+        // server would refuse that write too.
         if !is_repeated && answer.as_ref().is_err_and(|error| !error.is_transient()) {
             self.forget(claim);
         }

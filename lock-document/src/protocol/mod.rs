@@ -1,4 +1,4 @@
-//! What all requests share: reading a document, deciding who holds its lock, and writing it.
+//! The steps that all requests share: reading a document, deciding who holds its lock, and writing the document.
 //!
 //! The child modules add the requests themselves to [`Protocol`].
 
@@ -30,7 +30,7 @@ use crate::{
     renewals::RenewalsUnderWay,
 };
 
-/// How often one request reads and writes before it leaves further tries to the engine, which pauses between them.
+/// How many times a request tries its read and write. After that it fails, and the engine retries with backoff.
 pub(crate) const TRIES: usize = 16;
 
 #[derive(Debug)]
@@ -58,16 +58,17 @@ pub(crate) enum Stores {
 #[derive(Debug)]
 pub(crate) struct State {
     pub(crate) version: Version,
-    /// It has no holder if the [`Occupant`] is somebody else. Its `renewed` is the stamp that counts.
+    /// The document, without its holder if the [`Occupant`] names somebody else. Its field `renewed` is the time from
+    /// which the holder's lease is measured.
     pub(crate) document: Document,
     pub(crate) token_floor: u64,
     pub(crate) now: Option<SystemTime>,
-    /// The claim that holds the lock, of polylock or another program. `None` if the lock is free or its lease has ended.
+    /// The claim that holds the lock, which may belong to another program. `None` if the lock is free or has expired.
     pub(crate) taken: Option<ClaimStatus>,
 }
 
 impl State {
-    /// The holder, if it is polylock's and its lease has not ended.
+    /// Returns the holder if it is a polylock client whose lease has not ended.
     pub(crate) fn live_holder(&self) -> Option<&Holder> {
         self.document.holder().filter(|_| self.taken.is_some())
     }
@@ -93,7 +94,7 @@ impl Protocol {
         }
     }
 
-    /// The store for a request that is made on this thread.
+    /// Returns the store that requests on the current thread should use.
     pub(crate) fn store(&self) -> &dyn Store {
         match &self.stores {
             Stores::One(store) => &**store,
@@ -114,7 +115,8 @@ impl Protocol {
         Ok(Some(state))
     }
 
-    /// Reads the document, after creating a free one if there is none. So a create that arrives late holds nothing.
+    /// Reads the document, or creates it if it is missing. A new document has no holder, so that a delayed `create`
+    /// cannot take the lock for a client that has given up.
     pub(crate) async fn read_or_create(&self, name: &Name) -> Result<State> {
         for _ in 0..TRIES {
             if let Some(state) = self.read(name).await? {
@@ -187,7 +189,7 @@ impl Protocol {
         });
     }
 
-    /// How long the document has certainly had this version, as this process has seen it.
+    /// Returns for how long this process has seen the document at this version, which is a lower bound for its age.
     fn unchanged_for(&self, name: &Name, version: &Version, lease: Duration, asked: Moment) -> Duration {
         let (mut first_seen, now) = (self.first_seen.lock(), self.clock.now());
         match first_seen.get(name, now) {
@@ -200,7 +202,7 @@ impl Protocol {
     }
 }
 
-/// The document in a snapshot of the lock `name`.
+/// Parses the document in a snapshot, and checks that it belongs to the lock `name`.
 pub(crate) fn document_of(name: &Name, snapshot: &Snapshot) -> Result<Document> {
     let document = parse(snapshot)?.unwrap_or_else(|| Document::free(name.clone()));
     if document.name != *name {
@@ -225,7 +227,7 @@ pub(crate) fn parse(snapshot: &Snapshot) -> Result<Option<Document>> {
     Ok(Some(document))
 }
 
-/// The claim that has taken the lock, and the length of its lease, which may have ended.
+/// Returns the claim that has taken the lock, and the length of its lease. The lease may already have ended.
 pub(crate) fn occupant_of(document: &Document, snapshot: &Snapshot) -> Option<(ClaimStatus, Duration)> {
     if let Some(holder) = document.holder() {
         let mut claim = ClaimStatus::new(&holder.label);
@@ -241,7 +243,7 @@ pub(crate) fn occupant_of(document: &Document, snapshot: &Snapshot) -> Option<(C
     Some((claim, *lease))
 }
 
-/// Sends a request to the store. Whatever follows it has a timeout of its own.
+/// Awaits a request to the store, and then restarts the engine's timeout for the next request.
 async fn round_trip<T>(request: impl Future<Output = Result<T>> + Send) -> Result<T> {
     request.await.inspect(|_| round_trip_done())
 }

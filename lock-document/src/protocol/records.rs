@@ -1,8 +1,8 @@
-//! Records, which are in the document of their lock so that one write checks the holder and stores them.
+//! Records are stored in their lock's document, so that a single write both checks the holder and stores a record.
 //!
-//! A record waits while its holder's renewal is in flight, so that the renewal meets at most one conflict. If a renewal
-//! changes the document after a record has read it, the record is written as a renewal too. A lock that is lost during
-//! that write can stay busy for one more lease.
+//! A record write waits for the holder's renewal if one is in flight, so that the renewal meets at most one conflict.
+//! If a renewal changes the document between the record's read and write, the record write renews the lease too. A lock
+//! that is lost during that write can stay busy for one more lease.
 //!
 //! A stale read cannot grant a lock, but it could hide the completion of a job. So while this process holds a lock,
 //! reading a record fails if the document is missing or has a smaller token than the grant.
@@ -18,15 +18,16 @@ use lock_core::{
 use super::{Protocol, TRIES, too_many_conflicts};
 use crate::{Document, document::Entry};
 
-/// The longest document that a record may leave. The rest of 240 KiB is for a holder with a longer label.
-/// Kubernetes allows 256 KiB for all annotations of an object.
+/// The maximum size of a document after a record write. The rest of the 240 KiB is reserved for a later holder with a
+/// longer label. Kubernetes allows 256 KiB for all annotations of an object.
 const MAX_LEN: usize = 239 * 1024;
 
-/// The same for a new key. The difference lets one record grow to its greatest length, as the history of a job does.
+/// The maximum size of a document after a write that adds a key. The gap to [`MAX_LEN`] lets one existing record, such
+/// as a job's history, grow to its maximum length.
 const MAX_LEN_WITH_NEW_KEY: usize = 232 * 1024;
 
-/// A new key must leave room for every value to grow to this length, that of a job's mark with the longest labels. So
-/// each job that was recorded as started can also be recorded as done, however many have failed at first.
+/// When a key is added, every value counts as at least this many bytes, which is the size of a job's mark with the
+/// longest labels. Every job that was recorded as started therefore has room to be recorded as done.
 const RESERVED_FOR_A_VALUE: usize = 176;
 
 impl Protocol {
@@ -71,15 +72,16 @@ impl Protocol {
             }
             if self.renewals.wait_for(claim.owner).await {
                 round_trip_done();
-                // The renewal has failed, and its next try goes first.
+                // If the renewal failed, start over, so that the renewal's retry can go first.
                 if self.last_lease(claim).is_none_or(|last| Some(last) == lease) {
                     continue;
                 }
             }
             let now = state.now.unwrap_or_else(|| self.clock.wall_time());
             let is_written = match self.renewed_since(claim, lease) {
-                // A renewal has outdated the read, and on a slow store the next one would do so again. Only a read
-                // tells the stamp that an annotation must carry, so this write is a renewal, too.
+                // A renewal has made our read stale, and on a slow store that could happen on every try. Use the
+                // renewal's document instead. An annotation would need the renewal's server timestamp, which only a
+                // read returns, so this write renews the lease too.
                 Some((version, mut document))
                     if version != state.version
                         && document.token == write.version.token

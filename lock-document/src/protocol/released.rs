@@ -1,4 +1,4 @@
-//! Saves the read of an acquire if this process was the last to use the lock.
+//! Lets an acquire skip its read if this process was the last to use the lock.
 
 use std::time::Duration;
 
@@ -10,21 +10,21 @@ use lock_core::{
 use super::{Protocol, State};
 use crate::{Document, Version};
 
-/// For how many locks a process remembers its last release. Each costs a whole document.
+/// The maximum number of locks whose last release is remembered. Each entry holds a whole document.
 pub(crate) const MAX_RELEASED: usize = 256;
 
-/// After a release that was this slow, a read may well be quicker than the pause that takes its place.
+/// The longest pause before an acquire that skips its read. Beyond this, reading is probably faster than pausing.
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// The last release of a lock by this process.
 #[derive(Debug)]
 pub(crate) struct Released {
     version: Version,
-    /// `None` once a claim has used it.
+    /// The document that the release wrote, or `None` once an acquire has used it.
     document: Option<Document>,
     sent: Moment,
     answered: Moment,
-    /// Whether others had written the document when it was last read. Then a write without a read would mostly fail.
+    /// Whether the last read showed a write by another client. If so, a write without a read would usually conflict.
     has_rivals: bool,
 }
 
@@ -44,14 +44,16 @@ impl Protocol {
         self.released.with(name, |last| last.has_rivals = last.version != *version);
     }
 
-    /// The state in which this process has left the lock, if the claim may try that instead of a read.
+    /// Returns the state that this process's last release wrote, if the claim may use that state instead of a read.
     pub(crate) async fn state_after_release(&self, claim: &Claim) -> Option<State> {
         let (version, document, sent, answered) = self.released.with(&claim.name, |last| {
-            // Any other claim may have a grant under way for a newer version, and must not forget that.
+            // Only a fresh claim qualifies. A retried claim may have a grant in flight for a newer version, and writing
+            // to this version would erase our note of that grant.
             let document = last.document.take().filter(|_| claim.fresh && !last.has_rivals)?;
             Some((last.version.clone(), document, last.sent, last.answered))
         })??;
-        // A waiter needs a read and a write. If the lock were taken again sooner, a loop would keep it for ever.
+        // Pause for one round trip, because other waiters need both a read and a write. Otherwise a process that
+        // acquires the lock in a loop would starve them.
         let (now, earliest) = (self.clock.now(), answered + answered.saturating_since(sent));
         if now.max(earliest).saturating_since(sent) >= self.options.reuse_for
             || earliest > now + LONGEST_PAUSE

@@ -1,7 +1,7 @@
 //! Notifications for waiters and observers.
 //!
-//! A watch begins with the present state, which is compared with what was read before. So it misses nothing although it
-//! is opened later, and costs nothing until somebody really waits.
+//! A watch begins with the document's current state, which is compared with the result of the earlier read. The watch
+//! can therefore be opened after the read without missing a change, and costs nothing until somebody waits.
 
 use std::sync::Arc;
 
@@ -17,14 +17,15 @@ use super::{Protocol, document_of, occupant_of};
 use crate::{Document, Snapshot};
 
 impl Protocol {
-    /// The answer to a claim that has found this holder.
+    /// Builds the answer for a claim that found the lock taken by `holder`.
     pub(crate) fn busy(self: &Arc<Self>, name: &Name, holder: &ClaimStatus) -> Busy {
         let (protocol, name) = (self.clone(), name.clone());
         let (label, token) = (holder.label.clone(), holder.token);
         let has_passed_on = move |document: &Document, snapshot: &Snapshot| {
             occupant_of(document, snapshot).is_none_or(|(now, _)| now.label != label || now.token != token)
         };
-        // Without a notification the engine would poll at its own pace, so a store that cannot watch gets one, too.
+        // Return a notification even if the store cannot watch. Otherwise the engine would poll at its own rate instead
+        // of at `poll_interval`.
         let notification = Box::pin(async move {
             protocol.wait_until(&name, has_passed_on).await;
             None
@@ -58,7 +59,7 @@ impl Protocol {
 
     /// Waits until the document meets the condition, or for about one poll interval if it cannot be watched.
     async fn wait_until(&self, name: &Name, condition: impl Fn(&Document, &Snapshot) -> bool + Send) {
-        // Waiters that poll in step would pass the lock on only once in each interval.
+        // Add jitter. If all waiters polled at the same moment, the lock would change hands only once per interval.
         let pause = self.options.poll_interval.mul_f64(0.5 + random_part());
         let next_poll = self.clock.sleep_until(self.clock.now() + pause);
         if self.can_watch() {
@@ -71,7 +72,7 @@ impl Protocol {
         next_poll.await;
     }
 
-    /// Returns `false` if the watch ends first.
+    /// Watches the document until it meets the condition. Returns `false` if the watch ends first.
     async fn watch_until(
         &self,
         name: &Name,

@@ -43,7 +43,7 @@ async fn after_the_clock_has_gone_back_a_waiter_passes_a_dead_holder_and_no_livi
     assert!(held(&waiter, &claim()).await > first);
 }
 
-/// What a holder finds that reads its lock a minute after the grant. `change` happens in between.
+/// Returns the findings of a holder that reads its lock a minute after the grant. `change` runs before that read.
 async fn findings(change: impl FnOnce(&MemoryStore)) -> Vec<Finding> {
     let store = MemoryStore::new(SECOND);
     let holder = client(&store);
@@ -59,7 +59,7 @@ async fn findings(change: impl FnOnce(&MemoryStore)) -> Vec<Finding> {
 #[tokio::test(start_paused = true)]
 async fn a_holder_notices_answers_whose_time_disagrees_with_the_stamps() {
     assert_eq!(findings(|store| store.server().lead = SECOND).await, []);
-    // The lease has ended by the second of these.
+    // With the second lead, the lease appears to have ended.
     for lead in [20 * SECOND, 2 * LEASE] {
         let found = findings(|store| store.server().lead = lead).await;
         assert!(matches!(&*found, [only] if only.is_error && only.problem.contains("s ahead")), "{found:?}");

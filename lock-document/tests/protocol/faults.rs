@@ -21,7 +21,7 @@ async fn a_grant_that_arrives_after_the_release_takes_no_lock() {
         let client = store.client();
         store.fail(WriteFault::Delayed);
         client.acquire(&late).await.unwrap_err();
-        // Neither a write that is refused nor one that meets a conflict says anything about the first.
+        // Neither a refused write nor a conflict proves that the delayed grant can no longer take effect.
         store.fail(WriteFault::Denied);
         client.acquire(&late).await.unwrap_err();
         store.fail(WriteFault::Conflict);
@@ -42,7 +42,7 @@ async fn a_create_that_arrives_after_the_release_takes_no_lock() {
     held(&store.client(), &claim()).await;
 }
 
-/// A renewal changes nothing but the nonce. Without it, a hash of the document would stay the same.
+/// A renewal changes only the nonce. Without a nonce, the document's hash, and so its version, would stay the same.
 #[tokio::test]
 async fn a_renewal_defeats_a_takeover_that_is_under_way() {
     let (store, slow) = (MemoryStore::used().await, claim());

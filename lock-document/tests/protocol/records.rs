@@ -14,7 +14,7 @@ use crate::{
     support::{LEASE, SECOND, busy, claim, held, name, write},
 };
 
-/// Writes so many records of the greatest length, so that a test needs few writes to fill the rest.
+/// Writes `records` records of the maximum length, so that a test can fill the document with few further writes.
 async fn fill(client: &impl Backend, own: &Claim, token: FencingToken, records: usize) {
     for number in 0..records {
         let write = write(&format!("large/{number}"), &[b'x'; Record::MAX_LEN], token, 1);
@@ -71,13 +71,13 @@ async fn every_key_of_a_full_document_can_grow_to_the_mark_of_a_completed_job() 
     }
 }
 
-/// Each record would be written between the read of the renewal and its write.
+/// If record writes did not wait, one of them would fall between each read of the renewal and its write.
 #[tokio::test]
 async fn a_renewal_gets_through_while_its_holder_writes_one_record_after_the_other() {
     let (store, own) = (MemoryStore::new(SECOND), claim());
     let client = store.client();
     let token = held(&client, &own).await;
-    // So the renewal has to read first.
+    // The conflict forces the renewal to read first.
     store.fail(WriteFault::Conflict);
     let records = async {
         for number in 1..=100 {
@@ -89,7 +89,7 @@ async fn a_renewal_gets_through_while_its_holder_writes_one_record_after_the_oth
     assert!(matches!(renewal, Ok(Renewal::Kept(_))), "{renewal:?}");
 }
 
-/// On a slow store, a read would use up the time that the lease has left for one failure.
+/// On a slow store, an extra read would use up the time that the lease leaves for retrying a failed renewal.
 #[tokio::test(start_paused = true)]
 async fn a_renewal_that_conflicts_with_a_record_of_its_holder_needs_no_read() {
     let (store, own) = (MemoryStore::new(SECOND), claim());

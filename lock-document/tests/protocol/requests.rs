@@ -35,7 +35,7 @@ fn reusing(store: &MemoryStore, time: Duration) -> DocumentBackend {
     DocumentBackend::new(store.clone(), options)
 }
 
-/// Returns the number of requests.
+/// Acquires and releases the lock, and returns how many requests that took.
 async fn pair(store: &MemoryStore, client: &DocumentBackend, is_fresh: bool) -> usize {
     let own = claim().fresh(is_fresh);
     store.requests();
@@ -48,7 +48,7 @@ async fn pair(store: &MemoryStore, client: &DocumentBackend, is_fresh: bool) -> 
 async fn a_pair_costs_two_requests_while_no_other_client_uses_the_lock() {
     let store = MemoryStore::used().await;
     let client = reusing(&store, LEASE);
-    // The first rival costs a write in vain. Then the client reads, until it finds its own release again.
+    // The first rival causes a wasted write. After that, the client reads first, until it finds its own release again.
     for (after_rival, expected) in [(false, 3), (false, 2), (true, 4), (true, 3), (false, 3), (false, 2)] {
         if after_rival {
             pair(&store, &store.client(), true).await;
@@ -152,7 +152,7 @@ async fn one_of_twenty_clients_wins_in_each_of_a_hundred_rounds() {
     }
 }
 
-/// An error would end its wait, as if the server did not answer.
+/// An error would end the wait, as if the server had not answered.
 #[tokio::test]
 async fn a_waiter_that_loses_every_race_hears_that_the_lock_is_busy() {
     let (store, own) = (MemoryStore::used().await, claim().queued(true));

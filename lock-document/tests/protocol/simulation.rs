@@ -24,7 +24,7 @@ const FAULTS: [WriteFault; 5] = [
 struct Belief {
     claim: Claim,
     token: Option<FencingToken>,
-    /// By the server's exact time.
+    /// Until when the client may assume that it holds the lock, by the server's exact time.
     holds_until: Duration,
 }
 

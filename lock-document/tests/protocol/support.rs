@@ -12,7 +12,7 @@ use crate::memory::{MemoryStore, Object, Server, WriteFault};
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
-/// So long that it never ends by the clock of a client.
+/// A lease that never ends by a client's clock during a test.
 pub(crate) const LEASE: Duration = Duration::from_secs(3600);
 
 /// The lease, a second for the rounding and one for the skew.

@@ -24,7 +24,7 @@ pub(crate) struct MemoryStore(pub(crate) Arc<Mutex<Server>>);
 pub(crate) struct Server {
     objects: HashMap<Name, watch::Sender<Option<Object>>>,
     resolution: Duration,
-    /// Without it, only `elapsed` moves the clock.
+    /// When the clock began to follow real time. If this is `None`, only `elapsed` advances the clock.
     pub(crate) started: Option<Instant>,
     pub(crate) elapsed: Duration,
     /// How far the time of an answer is ahead of the clock that makes the stamps.
