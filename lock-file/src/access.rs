@@ -4,18 +4,18 @@ use std::{fs::Metadata, io, os::unix::fs::MetadataExt, path::Path};
 
 use crate::{grantee::Grantee, system};
 
-/// The permission to reach what is in a directory.
+/// The permission bit for accessing the entries of a directory.
 pub(crate) const SEARCH: u32 = 0o1;
-/// The permissions to create, rename and remove what is in a directory.
+/// The permission bits for creating, renaming and removing the entries of a directory.
 pub(crate) const WRITE: u32 = 0o3;
 
-/// The bits for the kind of a file, and their value for a symbolic link.
+/// The mask for the file type in a mode (`S_IFMT`), and the type of a symbolic link (`S_IFLNK`).
 const KIND: u32 = 0o170_000;
 const LINK: u32 = 0o120_000;
 
-/// The bit of a directory in which only the owner of a file can remove or rename it.
+/// The sticky bit, which keeps users from removing or renaming each other's files in a directory.
 const STICKY: u32 = 0o1000;
-/// The bit of a directory whose new files belong to its group.
+/// The setgid bit, which makes new files inherit the directory's group.
 const SET_GROUP: u32 = 0o2000;
 
 /// The permissions of a directory or a symbolic link.
@@ -24,9 +24,9 @@ pub(crate) struct Access {
     pub(crate) owner: u32,
     pub(crate) group: u32,
     pub(crate) mode: u32,
-    /// The entries of the ACL for users and groups. The group's bits of the mode are then their upper limit.
+    /// The ACL's entries for users and groups. With an ACL, the group bits of the mode act as a mask for these entries.
     pub(crate) acl: Option<Vec<(Grantee, u32)>>,
-    /// What is mounted here may also be reached by another path.
+    /// Whether this is a mount point, whose contents may also be reachable by another path.
     pub(crate) is_mount_point: bool,
 }
 
@@ -34,7 +34,7 @@ impl Access {
     pub(crate) fn of(path: &Path, found: &Metadata) -> io::Result<Self> {
         let is_mount_point = match system::is_mount_point(path) {
             Some(is_mount_point) => is_mount_point,
-            // Another file system shows a mount, too.
+            // If the system cannot tell, a device that differs from the parent's also indicates a mount point.
             None => path.parent().unwrap_or(path).metadata()?.dev() != found.dev(),
         };
         let acl = if found.is_dir() { system::acl(path, found.gid()) } else { None };
@@ -58,7 +58,7 @@ impl Access {
         self.mode & STICKY != 0
     }
 
-    /// Returns `true` if this group can create and remove all files, and new files belong to it, too.
+    /// Returns `true` if this group can create and remove any file here, and new files inherit the group.
     pub(crate) fn is_shared_with(&self, group: u32) -> bool {
         self.group == group && self.mode & (SET_GROUP | STICKY | 0o070) == SET_GROUP | 0o070
     }

@@ -7,7 +7,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'-').remove(b'_');
 
-/// The path as one word of a shell command.
+/// Quotes the path as one word of a shell command.
 pub(crate) fn quoted(path: &Path) -> String {
     let text = path.to_string_lossy();
     if text.chars().all(|c| c.is_alphanumeric() || "/.-_".contains(c)) {
@@ -16,12 +16,12 @@ pub(crate) fn quoted(path: &Path) -> String {
     shell_quoted(&text)
 }
 
-/// The URL of a directory, without options.
+/// Returns the URL of a directory, without options.
 pub(crate) fn url(path: &Path) -> String {
     format!("file://{}", percent_encode(path.as_os_str().as_bytes(), ENCODED))
 }
 
-/// Adds a second way to mend a directory that cannot be written: another one that this user can create.
+/// Extends the advice for an unwritable directory with an alternative: a directory that this user can create.
 pub(crate) fn instead_of(path: &Path, first_way: &str) -> String {
     let other = match rustix::process::geteuid().as_raw() {
         0 => "/var/lib/locks".into(),
@@ -31,7 +31,7 @@ pub(crate) fn instead_of(path: &Path, first_way: &str) -> String {
     format!("{first_way}, or use another URL{example}")
 }
 
-/// How to get a directory on a disk from which nothing is removed automatically.
+/// Suggests a directory on a disk that the system does not clean up automatically.
 pub(crate) fn lasting_directory(user: u32, group: Option<u32>) -> String {
     let (options, path, query) = match (user, group) {
         (0, None) => return "such as file:///var/lib/locks".into(),

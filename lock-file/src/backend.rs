@@ -23,18 +23,18 @@ use crate::{
 
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_millis(10);
-/// How long a request is retried while another process has locked the state file, at most. Shorter than
-/// polylock's own timeout, so that the caller gets the error that names the other process.
+/// The longest time for which a request is retried while another process has locked the state file. This is shorter
+/// than the engine's timeout, so that the caller gets the error that names the other process.
 const LONGEST_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// A backend that keeps locks in a directory, for the processes of one machine.
 ///
-/// Clones share one directory handle, one liveness file and one inotify instance. When the process ends, its
-/// locks are free. When only the last clone is dropped, locks that were not released stay taken until their
-/// leases end.
+/// Clones share one directory handle, one liveness file and one inotify instance. When the process ends, its locks
+/// become free. If the last clone is dropped but the process lives on, unreleased locks stay taken until their leases
+/// end.
 ///
-/// File operations run on threads of the backend. If the future of a request is dropped, the request has
-/// either written already or writes nothing any more. So the next request finds a settled state.
+/// File operations run on the backend's own threads. A request whose future is dropped begins no further write, so it
+/// cannot undo a later request.
 #[derive(Clone, Debug)]
 pub struct FileBackend {
     store: Arc<Store>,
@@ -67,9 +67,9 @@ impl FileBackend {
 
     /// Returns a descriptor that keeps the locks of this process taken after the process was killed.
     ///
-    /// Pass it to a child process. Then others can take the locks only when the child, and everything that it
-    /// has started, has ended too, or when the lease ends. `flock(1)` works in the same way. The descriptor
-    /// closes on `exec`; clear `FD_CLOEXEC` to let the child inherit it.
+    /// Pass the descriptor to a child process. As with `flock(1)`, other processes can then take the locks only after
+    /// the child and its descendants have exited too, or after the lease ends. The descriptor closes on `exec`, so
+    /// clear `FD_CLOEXEC` to let the child inherit it.
     ///
     /// # Errors
     ///
@@ -78,7 +78,8 @@ impl FileBackend {
         self.store.liveness.duplicate()
     }
 
-    /// Runs a renewal or a release. If it has to wait for long, it goes before requests that sync.
+    /// Runs a renewal or a release. After a quarter of its timeout, the request takes precedence over grants and record
+    /// writes.
     async fn run_first<T: Send + 'static>(
         &self,
         claim: &Claim,
@@ -145,7 +146,7 @@ impl FileBackend {
     }
 }
 
-/// How long a request on this claim is retried.
+/// Returns for how long a request of this claim is retried while the state file is locked.
 fn timeout_of(claim: &Claim) -> Duration {
     (claim.lease / 8).clamp(Duration::from_millis(25), LONGEST_TIMEOUT)
 }
@@ -194,7 +195,8 @@ impl Backend for FileBackend {
     async fn raise_token(&self, name: &Name, floor: FencingToken) -> Result<()> {
         let name = name.clone();
         self.run(LONGEST_TIMEOUT, move |store, caller| store.raise_token(&name, floor, caller)).await?;
-        // Only other names need the floor of the directory, and another program may keep that locked.
+        // Raising the directory's floor is best effort. Only other lock names depend on the floor, and another program
+        // may keep the directory locked.
         let timeout_at = Moment::now() + Duration::from_millis(500);
         while !self.run(LONGEST_TIMEOUT, move |store, _| store.try_raise_floor(floor)).await?
             && Moment::now() < timeout_at
@@ -213,7 +215,7 @@ impl Backend for FileBackend {
         let mut names = Vec::new();
         for file in self.run(LONGEST_TIMEOUT, |store, _| store.state_files()).await? {
             let used = match self.run(LONGEST_TIMEOUT, move |store, _| store.used_lock(&file)).await {
-                // A file of another program must not hide all locks.
+                // One foreign file must not make the whole listing fail.
                 Err(error) if error.kind() == ErrorKind::ForeignData => continue,
                 used => used?,
             };

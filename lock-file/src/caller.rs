@@ -7,7 +7,7 @@ use lock_core::{Error, ErrorKind, Result};
 pub(crate) struct Caller(Weak<()>);
 
 impl Caller {
-    /// A caller that waits until `waiting` is dropped.
+    /// Creates a caller that counts as waiting until `waiting` is dropped.
     pub(crate) fn new(waiting: &Arc<()>) -> Self {
         Self(Arc::downgrade(waiting))
     }

@@ -1,32 +1,33 @@
 //! Who holds a lock and who waits for it, and the rule that decides who may hold it.
 //!
-//! A claim gets the lock when it fits beside the holders and all claims that wait in front of it. A release hands
-//! nothing over. It notifies the waiters, and those that fit take the lock themselves.
+//! A claim gets the lock when its shares fit beside the holders and all waiters ahead of it. A release does not hand
+//! the lock over. It only notifies the waiters, which then try to take the lock themselves.
 //!
-//! A queue begins when some claim holds or wants a part of the lock, and ends when it is empty. So exclusive claims
-//! among themselves wait without a write, and in no order.
+//! A queue is created when a shared claim holds or wants the lock, and lasts until it is empty. If there are only
+//! exclusive claims, they wait in no particular order and write nothing.
 
 use lock_core::backend::{Claim, Moment, Owner, Shares};
 use serde::{Deserialize, Serialize};
 
 use crate::state::{Entry, Lease};
 
-/// Stands for holders in several processes. No liveness file has this name, so only the end of the lease counts.
+/// The process ID in a common lease whose holders are in several processes. No liveness file has this name, so such a
+/// lease never counts as belonging to a dead process.
 const SEVERAL_PROCESSES: &str = "several";
 
 /// The claims of one lock.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Claims {
     pub(crate) holders: Vec<Entry>,
-    /// The oldest first.
+    /// The queue, with the oldest claim first.
     pub(crate) waiting: Vec<Entry>,
 }
 
 impl Claims {
     /// Removes the claims whose lease is over or whose process is dead.
     ///
-    /// Asking for a process takes several system calls. So the queue is examined only up to its first claim that does
-    /// not fit. Those behind it have no effect.
+    /// A liveness check takes several system calls, so the checks stop after the first waiter that does not fit. The
+    /// waiters behind that one cannot affect who gets the lock.
     pub(crate) fn remove_ended(&mut self, now: Moment, mut is_alive: impl FnMut(&Entry) -> bool) {
         self.holders.retain(|holder| !holder.lease.is_over(now) && is_alive(holder));
         let mut taken: u64 = self.holders.iter().map(|holder| holder.shares.count()).sum();
@@ -37,17 +38,17 @@ impl Claims {
         });
     }
 
-    /// The claim of this owner, if it holds the lock.
+    /// Returns this owner's claim if it holds the lock.
     pub(crate) fn holder(&mut self, owner: Owner) -> Option<&mut Entry> {
         self.holders.iter_mut().find(|holder| holder.owner == owner)
     }
 
-    /// The claim of this owner, if it is in the queue.
+    /// Returns this owner's claim if it is in the queue.
     pub(crate) fn waiter(&mut self, owner: Owner) -> Option<&mut Entry> {
         self.waiting.iter_mut().find(|waiter| waiter.owner == owner)
     }
 
-    /// Adds the claim to the end of the queue, or gives its place this lease.
+    /// Adds the claim to the end of the queue, or updates its lease if it is already queued.
     pub(crate) fn enqueue(&mut self, claim: &Claim, lease: Lease) {
         match self.waiter(claim.owner) {
             Some(waiter) => waiter.lease = lease,
@@ -68,7 +69,7 @@ impl Claims {
         Shares::fit(self.in_front_of(claim.owner).map(|entry| entry.shares).chain([claim.shares]))
     }
 
-    /// The claims of which one must end before this owner gets the lock.
+    /// Returns the claims that block this owner. At least one of them must end before the owner can get the lock.
     pub(crate) fn blockers(&self, owner: Owner) -> impl Iterator<Item = &Entry> {
         let fitting = Shares::count_holders(self.in_front_of(owner).map(|entry| entry.shares));
         self.in_front_of(owner).take(fitting + 1)
@@ -80,7 +81,7 @@ impl Claims {
         claim.queue && (claim.shares != Shares::ALL || is_shared || !self.waiting.is_empty())
     }
 
-    /// One lease with this token that lasts for as long as any holder may be at work. `None` without a holder.
+    /// Returns a single lease with this token that covers the leases of all holders, or `None` if there is no holder.
     pub(crate) fn common_lease(&self, token: u64) -> Option<Lease> {
         let leases = self.holders.iter().map(|holder| Lease { token, ..holder.lease.clone() });
         leases.reduce(|one, other| Lease {

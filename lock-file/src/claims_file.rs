@@ -1,7 +1,7 @@
 //! The claims file of a lock, such as `orders%2F42.claims`: the holders of a shared lock, and the queue.
 //!
-//! It exists only while there are any, and is changed only while the state file is locked. It is replaced in one step,
-//! and not synced, because no claim survives a loss of power.
+//! The file exists only while there are such claims, and changes only while the state file is locked. It is replaced
+//! atomically but not synced, because no claim survives a power failure.
 
 use std::io::Write;
 
@@ -16,7 +16,7 @@ use crate::{
     state_file::{RequestError, StateFile},
 };
 
-/// Enough for more than 100,000 claims.
+/// The maximum size of a claims file, which is enough for more than 100,000 claims.
 const MAX_BYTES: u64 = 64 * 1024 * 1024;
 
 /// The claims file beside one state file.
@@ -70,10 +70,11 @@ impl<'a> ClaimsFile<'a> {
     }
 }
 
-/// Removes a claims file that killed processes have left, unless its lock is held or polylock did not write it.
+/// Removes a claims file that killed processes have left behind. Keeps the file if its lock is in use, or if polylock
+/// did not write it.
 pub(crate) fn remove_if_free(directory: &Directory, name: &str, boot: &str) -> Result<bool> {
     let state_file = file_name::with_suffix(name, file_name::SUFFIX);
-    // A later cleanup removes it if there was none.
+    // If this creates the state file, a later cleanup removes it again.
     let Ok(locked) = StateFile::open_or_create(directory, &state_file) else { return Ok(false) };
     match locked.try_lock() {
         Ok(true) => {}

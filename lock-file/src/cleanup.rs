@@ -1,9 +1,9 @@
 //! Removes the files of names that are no longer used, and old records.
 //!
-//! The tokens of a name must keep growing after its state file was removed. So each directory has a *token
-//! floor*: no token of a removed state file is larger, and the tokens of a new state file begin above it. The
-//! floor is raised and synced before a file is removed. A process that creates the file again reads the floor
-//! after that.
+//! A lock's tokens must keep growing after its state file was removed, so each directory has a *token floor*. The floor
+//! is at least as large as every token of a removed state file, and the tokens of a new state file begin above it. A
+//! cleanup raises and syncs the floor before it removes a file, and a process that recreates the file reads the floor
+//! afterwards.
 
 use std::{
     fs::{Metadata, TryLockError},
@@ -35,7 +35,7 @@ pub(crate) const FLOOR: &str = ".floor";
 /// The floor is written to this file, which is then renamed.
 const NEW_FLOOR: &str = ".floor.new";
 
-/// A state file is removed when its name was not used for this long, and a temporary file at this age.
+/// State files and temporary files are removed after they have not been modified for this long.
 const UNUSED_AFTER: Duration = Duration::from_secs(3600);
 /// How often the processes that use a directory look for such files.
 const INTERVAL: Duration = Duration::from_secs(10 * 60);
@@ -106,7 +106,7 @@ pub(crate) fn floor(directory: &Directory) -> Result<u64> {
     }
 }
 
-/// Raises the floor. Returns `false` if the directory is locked, as during a cleanup, which could overwrite it.
+/// Raises the floor. Returns `false` if the directory is locked, because a running cleanup could overwrite the floor.
 pub(crate) fn try_raise_floor(directory: &Directory, token: u64) -> Result<bool> {
     let opened = directory.open_again()?;
     match opened.try_lock() {
@@ -115,7 +115,8 @@ pub(crate) fn try_raise_floor(directory: &Directory, token: u64) -> Result<bool>
         Err(TryLockError::Error(error)) => return Err(failed("lock", &directory.path_of(""), error)),
     }
     if floor(directory)? < token {
-        // This was no cleanup, so the next one stays due.
+        // The modification time records the last cleanup. Use 1970, so that this write does not postpone the next
+        // cleanup.
         set_floor(directory, token, SystemTime::UNIX_EPOCH)?;
     }
     Ok(true)
@@ -136,7 +137,8 @@ fn is_due(directory: &Directory) -> bool {
     floor.and_then(|file| file.metadata().ok()).is_none_or(|found| is_older_than(INTERVAL, &found))
 }
 
-/// Uses the wall clock, which may step. Then files are removed too early or too late, which does no harm.
+/// Compares the file's modification time with the wall clock. If that clock jumps, files are removed too early or too
+/// late, which does no harm.
 fn is_older_than(age: Duration, file: &Metadata) -> bool {
     let modified = file.modified().ok();
     modified.is_none_or(|modified| SystemTime::now().duration_since(modified).map_or(true, |now| now >= age))
@@ -166,7 +168,7 @@ fn remove_unused_files(directory: &Weak<Directory>, boot: &str) -> Result<()> {
         } else if name.ends_with(file_name::RECORD_SUFFIX) {
             removed += u32::from(record_file::remove_if_old(&locks, name)?);
         } else if name.ends_with(file_name::TEMPORARY_SUFFIX) {
-            // A process was killed while it wrote it.
+            // A killed process has left this temporary file behind, or the file is an expired precedence notice.
             let _ = locks.remove(name);
         }
     }
@@ -177,7 +179,7 @@ fn remove_unused_files(directory: &Weak<Directory>, boot: &str) -> Result<()> {
 
 /// Removes a state file, unless its lock is held or another program has emptied or written it.
 ///
-/// A file of an earlier format stays too. A process that still uses it may not know the floor.
+/// A file in an earlier format is kept too, because the older polylock that uses it may not read the token floor.
 fn remove_if_free(directory: &Directory, name: &str, boot: &str) -> Result<bool> {
     let Ok(Some(file)) = StateFile::open(directory, name) else { return Ok(false) };
     match file.try_lock() {
@@ -192,7 +194,7 @@ fn remove_if_free(directory: &Directory, name: &str, boot: &str) -> Result<bool>
     let floor = floor(directory)?;
     let Some(next) = state.next_token(floor) else { return Ok(false) };
     if !state.is_new() && next - 1 > floor {
-        // With this time, another process continues if this one ends before the cleanup is complete.
+        // The time 1970 keeps a cleanup due, so another process finishes the work if this process exits early.
         set_floor(directory, next - 1, SystemTime::UNIX_EPOCH)?;
     }
     directory.remove(name).map_err(|e| failed("remove", &directory.path_of(name), e))?;

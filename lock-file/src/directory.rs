@@ -36,7 +36,7 @@ pub(crate) struct Directory {
     path: PathBuf,
     /// The group whose members share the files.
     group: Option<u32>,
-    /// Closed to open a file when the process has no other descriptor left.
+    /// Spare descriptors. When the process reaches its limit, one of them is closed so that a file can be opened.
     reserved: Mutex<Vec<File>>,
 }
 
@@ -48,7 +48,7 @@ impl Directory {
             let path = path.display();
             return Err(Error::invalid_input(format!("the lock directory {path} must be an absolute path")));
         }
-        // This removes a slash at the end, which would follow a symbolic link.
+        // Remove any trailing slash, which would make the system follow a symbolic link.
         let path: PathBuf = path.components().collect();
         if path.is_symlink() {
             return Err(refused(&path, "is a symbolic link, which is not followed; use the real path"));
@@ -109,7 +109,7 @@ impl Directory {
         // NONBLOCK, because opening a named pipe would block.
         let flags = flags | OFlags::NOFOLLOW | OFlags::CLOEXEC | OFlags::NONBLOCK;
         let once = || rustix::fs::openat(&self.handle, name, flags, Mode::RUSR | Mode::WUSR).map(File::from);
-        // If processes create a file at the same time, macOS can tell those that lose that there is none.
+        // If several processes create a file at the same time, macOS can return `ENOENT` to the losers of the race.
         let has_lost = |opened: &_| flags.contains(OFlags::CREATE) && matches!(opened, Err(Errno::NOENT));
         let open = || (0..3).map(|_| once()).find(|opened| !has_lost(opened)).unwrap_or(Err(Errno::NOENT));
         let opened = match open() {
@@ -128,7 +128,7 @@ impl Directory {
         if !found.is_file() {
             return Err(foreign(&self.path_of(name), "is not a regular file"));
         }
-        // A umask can take away the owner's permissions. Nobody could open the file again to renew its lock.
+        // A umask can remove the owner's permissions, and the holder could then not reopen the file to renew its lock.
         if flags.contains(OFlags::CREATE) && found.mode() & 0o600 != 0o600 {
             rustix::fs::fchmod(&file, Mode::RUSR | Mode::WUSR)
                 .map_err(|e| failed("create", &self.path_of(name), e))?;
@@ -136,7 +136,7 @@ impl Directory {
         Ok(Some(file))
     }
 
-    /// Reads an open file of this directory. polylock writes no such file with more than `limit` bytes.
+    /// Reads an open file of this directory. A file larger than `limit` bytes is refused as another program's data.
     pub(crate) fn read(&self, name: &str, file: File, limit: u64) -> Result<Vec<u8>> {
         let mut bytes = Vec::with_capacity(PAGE);
         file.take(limit + 1).read_to_end(&mut bytes).map_err(|e| failed("read", &self.path_of(name), e))?;
@@ -168,7 +168,8 @@ impl Directory {
 
     /// Creates a file or directory for the group, whatever the umask is.
     ///
-    /// It gets its name only when it has its permissions. Otherwise another member could be refused.
+    /// The entry is created under a temporary name, and renamed once its permissions are set. Otherwise another member
+    /// of the group could try to open it too early and be denied.
     fn create_shared(
         &self,
         name: &str,
@@ -199,7 +200,7 @@ impl Directory {
         }
     }
 
-    /// Says what to do if this process may not list, create and remove files here.
+    /// Returns a finding with advice if this process may not list, create and remove files here.
     pub(crate) fn missing_rights(&self) -> Option<Finding> {
         let all = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
         let error = rustix::fs::accessat(&self.handle, ".", all, AtFlags::EACCESS).err()?;
@@ -212,7 +213,7 @@ impl Directory {
         Some(Finding::error(format!("this user cannot list and create files in {path}: {error}"), remedy))
     }
 
-    /// The group whose members share the files.
+    /// Returns the group whose members share the files.
     pub(crate) fn group(&self) -> Option<u32> {
         self.group
     }
@@ -227,8 +228,8 @@ impl Directory {
         }
     }
 
-    /// Replaces a file in one step, and syncs it. Its new contents are first written to the file `temporary`. Returns
-    /// the new file, which is open for writing.
+    /// Replaces a file atomically and syncs it. The new contents are first written to the file `temporary`. Returns the
+    /// new file, which is open for writing.
     pub(crate) fn replace_file(
         &self,
         name: &str,
@@ -248,7 +249,7 @@ impl Directory {
         temporary: &str,
         write: impl FnOnce(&mut File) -> io::Result<()>,
     ) -> Result<File> {
-        // An interrupted write has left it, perhaps that of another user.
+        // An interrupted write may have left the temporary file behind, and another user may own it.
         let _ = self.remove(temporary);
         let mut file = self.create_file(temporary, OFlags::WRONLY)?;
         let written = write(&mut file)
@@ -267,38 +268,37 @@ impl Directory {
         self.reachable_path().and_then(|path| path.read_dir()).map_err(|e| failed("list", &self.path, e))
     }
 
-    /// Opens the directory once more, so that it can be locked against other threads, too.
+    /// Opens a separate handle to the directory, so that an `flock` on it also excludes other threads of this process.
     pub(crate) fn open_again(&self) -> Result<File> {
         open_directory(&self.handle, ".").map_err(|e| failed("open", &self.path, e))
     }
 
-    /// How many bytes this user can still write, if the file system tells.
+    /// Returns how many bytes this user can still write, if the file system reports that.
     pub(crate) fn free_space(&self) -> Option<u64> {
         let space = rustix::fs::fstatvfs(&self.handle).ok().filter(|space| space.f_blocks > 0)?;
         Some(space.f_bavail.saturating_mul(space.f_frsize))
     }
 
-    /// Removes a file.
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
         Ok(rustix::fs::unlinkat(&self.handle, name, AtFlags::empty())?)
     }
 
-    /// Syncs the names of the files.
+    /// Syncs the directory's entries to disk.
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.handle.sync_all()
     }
 
-    /// The path of the directory, for messages.
+    /// Returns the path of the directory, for use in messages.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The path of a file, for messages.
+    /// Returns the path of a file, for use in messages.
     pub(crate) fn path_of(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }
 
-    /// A path that leads to this directory, and to no other that has taken its name.
+    /// Returns a path that leads to this directory, and never to another directory that has replaced it.
     pub(crate) fn reachable_path(&self) -> io::Result<PathBuf> {
         system::path_to(&self.handle, &self.path)
     }

@@ -1,8 +1,8 @@
 //! Handles a state file that another program has emptied or overwritten, as `exec 9>job.lock` does.
 //!
-//! Such a file no longer says who holds the lock, or what the last fencing token was. Two other facts replace these.
-//! Every holder has a liveness file that is older than the damage. And every token is smaller than the present time in
-//! microseconds, because a grant takes longer than a microsecond.
+//! Such a file no longer says who holds the lock, or what the last fencing token was. Recovery relies on two other
+//! facts. First, any holder has a liveness file that is older than the damage. Second, every token is smaller than the
+//! current time in microseconds, because a grant takes longer than a microsecond.
 
 use std::time::SystemTime;
 
@@ -27,7 +27,7 @@ pub(crate) fn read_for_grant(locked: &StateFile<'_>, processes: &Processes) -> R
         Condition::Emptied(at) => Some(at),
         Condition::Foreign => None,
     };
-    // This comes before any error, so that tokens keep growing if the user or the other program removes the file.
+    // Raise the floor before reporting the damage, so that tokens keep growing if somebody then removes the file.
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
     if !cleanup::try_raise_floor(locked.directory(), u64::try_from(now).unwrap_or_default())? {
         return Err(RequestError::FileLocked(cleanup::FLOOR.into()));
@@ -52,7 +52,8 @@ pub(crate) fn read_for_grant(locked: &StateFile<'_>, processes: &Processes) -> R
 pub(crate) fn finding(directory: &Directory) -> Option<Finding> {
     let is_erased = |name: &str| {
         let Ok(Some(file)) = StateFile::open(directory, name) else { return false };
-        // The file is not locked, so one read can overlap with its first write and find it empty but modified.
+        // Check twice. The file is not locked, so a check that overlaps with the file's first write can find it empty
+        // but modified.
         (0..2).all(|_| matches!(file.condition(), Ok(Condition::Emptied(_) | Condition::Foreign)))
     };
     let entries = directory.entries().ok()?.take(MAX_EXAMINED);

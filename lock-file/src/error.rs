@@ -4,7 +4,7 @@ use lock_core::{Error, ErrorKind};
 
 use crate::advice;
 
-/// A file operation failed. `doing` completes "could not … PATH".
+/// Returns the error for a failed file operation. `doing` completes "could not … PATH".
 pub(crate) fn failed(doing: &str, path: &Path, error: impl Into<io::Error>) -> Error {
     let error = error.into();
     let path = path.display();
@@ -24,7 +24,7 @@ pub(crate) fn failed(doing: &str, path: &Path, error: impl Into<io::Error>) -> E
     Error::new(kind, format!("could not {doing} {path}{hint}: {error}")).with_source(error)
 }
 
-/// Like [`failed`], for the first use of the lock directory. It names a directory that this user can use instead.
+/// Like [`failed`], but for the first use of the lock directory. The error suggests a directory to use instead.
 pub(crate) fn unusable(doing: &str, path: &Path, error: impl Into<io::Error>) -> Error {
     let error = error.into();
     let mend = match error.kind() {
@@ -36,7 +36,7 @@ pub(crate) fn unusable(doing: &str, path: &Path, error: impl Into<io::Error>) ->
         .with_source(error)
 }
 
-/// A file was not written by polylock, or is damaged. `problem` completes "PATH …".
+/// Returns the error for a file that is damaged, or that polylock did not write. `problem` completes "PATH …".
 pub(crate) fn foreign(path: &Path, problem: &str) -> Error {
     Error::new(ErrorKind::ForeignData, format!("{} {problem}", path.display()))
 }

@@ -12,7 +12,7 @@ pub(crate) const RECORD_SUFFIX: &str = ".record";
 pub(crate) const TEMPORARY_SUFFIX: &str = ".new";
 /// The longest encoded name that is not shortened.
 const MAX_LENGTH: usize = 200;
-/// How much of a longer one is kept, in front of its hash.
+/// How many bytes of a shortened name are kept in front of its hash.
 const PREFIX: usize = 160;
 
 /// Outside Linux, most file systems ignore case, so capitals are escaped, too.
@@ -25,8 +25,8 @@ const ESCAPED: &AsciiSet = &{
     escaped
 };
 
-/// The name of a lock's state file. It has at most 255 bytes, and is neither hidden nor a path. No two locks
-/// have the same.
+/// Returns the name of a lock's state file. The file name is unique to the lock, has at most 255 bytes, contains no
+/// slash, and does not begin with a dot.
 ///
 /// A long name becomes a readable prefix, `~` and the SHA-256 of the whole name. `~` itself is always
 /// escaped, so no short name can look like that.
@@ -34,18 +34,19 @@ pub(crate) fn of(name: &Name) -> String {
     shorten(encode(name), name.as_str()) + SUFFIX
 }
 
-/// The name of the file of a record, with the same properties. `+` separates the key of the record from the
-/// name of the lock, because it is always escaped.
+/// Returns the name of a record's file, which has the same properties as a state file's name. `+` can separate the
+/// lock's name from the record's key because it is always escaped inside them.
 pub(crate) fn of_record(name: &Name, key: &str) -> String {
     if key.is_empty() {
         return shorten(encode(name), name.as_str()) + RECORD_SUFFIX;
     }
     let encoded = format!("{}+{}", encode(name), utf8_percent_encode(key, ESCAPED));
-    // Neither has control characters.
+    // The newline is an unambiguous separator, because names and keys contain no control characters.
     shorten(encoded, &format!("{name}\n{key}")) + RECORD_SUFFIX
 }
 
-/// Tells whether a file may be a record of this lock. Of a name that was shortened, only the contents are certain.
+/// Returns a filter for the files that may be records of this lock. A shortened file name is ambiguous, so the caller
+/// must also check the file's contents.
 pub(crate) fn may_be_record_of(name: &Name) -> impl Fn(&&str) -> bool {
     let (without_key, mut beginning) = (of_record(name, ""), encode(name) + "+");
     // The prefix is shorter if it would end inside a `%XX`.
@@ -53,12 +54,13 @@ pub(crate) fn may_be_record_of(name: &Name) -> impl Fn(&&str) -> bool {
     move |file| *file == without_key || file.starts_with(&beginning) && file.ends_with(RECORD_SUFFIX)
 }
 
-/// The name of another file of the same lock.
+/// Replaces the suffix of a file name, which gives the name of another file of the same lock.
 pub(crate) fn with_suffix(file: &str, suffix: &str) -> String {
     file.rsplit_once('.').map_or(file, |(stem, _)| stem).to_owned() + suffix
 }
 
-/// The file that is renamed to replace a state file or a claims file, while the state file is locked.
+/// Returns the name of the temporary file that is used to replace `file`. A fixed name is safe because the writer has
+/// locked the state file.
 pub(crate) fn temporary(file: &str) -> String {
     format!(".{file}{TEMPORARY_SUFFIX}")
 }
@@ -84,7 +86,7 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The largest length up to `limit` that does not split a `%XX`.
+/// Returns the largest length up to `limit` that does not split a `%XX`.
 fn escape_boundary(encoded: &str, limit: usize) -> usize {
     let tail = &encoded.as_bytes()[limit - 2..limit];
     match tail.iter().position(|byte| *byte == b'%') {

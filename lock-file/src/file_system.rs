@@ -5,7 +5,7 @@ use std::os::fd::AsFd;
 pub(crate) enum FileSystem {
     /// A local disk. The name is known for the common kinds.
     Disk(Option<&'static str>),
-    /// The writable layer of a container, as a rule.
+    /// overlayfs, which is usually the writable layer of a container.
     Overlay,
     /// In memory, so empty after a reboot.
     Memory,
@@ -64,7 +64,7 @@ impl FileSystem {
         matches!(self, Self::Disk(_) | Self::Overlay)
     }
 
-    /// The name for people.
+    /// Returns the name to show in messages.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Disk(name) => name.unwrap_or("a local file system"),

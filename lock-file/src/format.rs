@@ -1,15 +1,15 @@
-//! The text that all files consist of: `polylock 2`, a checksum, and JSON, in one line.
+//! The line format of the stored files: `polylock 2`, a checksum, and JSON.
 //!
-//! The number is the version of the format. The module `migration` converts earlier versions, and a later
-//! one is an error. Fields that an older process may ignore can be added without a new version.
+//! The number is the version of the format. The module `migration` converts earlier versions, and a later version is an
+//! error. Adding a field needs no new version if older processes can safely ignore the field.
 
 use serde::{Serialize, de::DeserializeOwned};
 use sha2::{Digest, Sha256};
 
 use crate::{file_name::hex, migration};
 
-/// The size of a page. It is at most that of a memory page, so a process that is killed writes it whole or
-/// not at all.
+/// The size of a page in a file. A page is no larger than a memory page, so a process that is killed during a write
+/// writes either the whole page or nothing.
 pub(crate) const PAGE: usize = 4096;
 
 static SPACES: [u8; PAGE] = [b' '; PAGE];
@@ -25,7 +25,7 @@ pub(crate) const FOREIGN: Corrupt = "was not written by polylock";
 const OTHER_VERSION: Corrupt = "was written by another version of polylock, in a format that this one does \
                                not know; upgrade polylock";
 
-/// Returns an error if a line does not begin as this or an earlier version of the format does.
+/// Returns an error unless the line begins with the current format version or an earlier one.
 pub(crate) fn check_version(line: &[u8]) -> Result<(), Corrupt> {
     match line {
         known if known.starts_with(MAGIC.as_bytes()) || migration::is_outdated(known) => Ok(()),
@@ -58,7 +58,7 @@ pub(crate) fn parse_line<T: DeserializeOwned>(text: &[u8]) -> Option<(T, &str)> 
     Some((contents.ok()?, rest))
 }
 
-/// Formats the contents as a page: a line, and spaces.
+/// Formats the contents as a line, and pads it with spaces to fill a page.
 pub(crate) fn format_page(contents: &impl Serialize) -> serde_json::Result<Vec<u8>> {
     let mut page = format_line(contents)?.into_bytes();
     page.resize(PAGE - 1, b' ');
@@ -69,7 +69,8 @@ pub(crate) fn format_page(contents: &impl Serialize) -> serde_json::Result<Vec<u
 /// Parses the contents of a page. Returns `None` if the page is damaged.
 pub(crate) fn parse_page<T: DeserializeOwned>(page: &[u8]) -> Option<T> {
     let (contents, blank) = parse_line(page)?;
-    // Compares many bytes at once. Most of a page is blank, and each request reads several pages.
+    // Comparing slices is faster than a loop over the bytes. Most of a page is blank, and a request reads several
+    // pages.
     let is_whole = SPACES.starts_with(blank.strip_suffix('\n')?.as_bytes());
     is_whole.then_some(contents)
 }

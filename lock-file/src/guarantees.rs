@@ -1,6 +1,6 @@
 use lock_core::guarantees::{Fault, Faults, Guarantees, Scope, Takeover, Wakeup};
 
-/// What every lock directory guarantees. One on a disk guarantees more.
+/// Returns the guarantees of every lock directory. On a disk, fencing tokens additionally survive a reboot.
 pub(crate) const fn of_any_directory() -> Guarantees {
     let survived = Faults::of(&[Fault::HolderCrash, Fault::HolderPause, Fault::ServerClockStep]);
     let mut guarantees = Guarantees::nothing("file", Scope::Machine);

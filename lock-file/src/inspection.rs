@@ -26,14 +26,14 @@ impl Store {
         Ok(names.filter(|name| name.ends_with(file_name::SUFFIX)).collect())
     }
 
-    /// The name of the lock of a state file, if it is held or waited for.
+    /// Returns the name of the state file's lock, if that lock has a holder or a queued waiter.
     pub(crate) fn used_lock(&self, file: &str) -> Result<Option<Name>, RequestError> {
         let Some(Snapshot { state, claims, .. }) = self.inspect(file)? else { return Ok(None) };
         let is_used = !claims.holders.is_empty() || !claims.waiting.is_empty();
         Ok(state.name().filter(|_| is_used).map(Name::new).transpose()?)
     }
 
-    /// Marks the lease. The next renewal reads the mark.
+    /// Marks the holder's lease as evicted. The holder sees the mark at its next renewal.
     pub(crate) fn evict(&self, name: &Name, owner: Owner, caller: &Caller) -> Result<bool, RequestError> {
         let file = file_name::of(name);
         let Some((locked, state)) = self.lock_existing(&file)? else { return Ok(false) };
@@ -45,7 +45,7 @@ impl Store {
         Ok(true)
     }
 
-    /// The claims of a lock. Changes nothing.
+    /// Reads the claims of a lock without changing any file.
     pub(crate) fn claims(&self, name: &Name) -> Result<Claims, RequestError> {
         Ok(self.inspect(&file_name::of(name))?.map(|snapshot| snapshot.claims).unwrap_or_default())
     }
@@ -53,8 +53,8 @@ impl Store {
     /// Returns `None` if the state file does not exist.
     fn inspect(&self, file: &str) -> Result<Option<Snapshot>, RequestError> {
         let Some(opened) = StateFile::open(&self.directory, file)? else { return Ok(None) };
-        // Leaves the lock on the file to processes that write. If this fails, the state may have been only
-        // partly written.
+        // First read without locking the file, so that writers are not delayed. If that fails, the read may have
+        // overlapped with a write, so read again under the lock.
         if let Ok(snapshot) = opened.read().and_then(|state| self.examine(&opened, state))
             && !snapshot.has_unknown_holders()
         {

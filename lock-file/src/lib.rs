@@ -86,7 +86,7 @@ pub use backend::FileBackend;
 pub use options::FileOptions;
 pub use scratch::scratch;
 
-/// Whether this build does without what only Linux has. `--cfg polylock_portable` chooses that on Linux, for tests.
+/// Whether this build avoids Linux-only features. Tests enable this on Linux with `--cfg polylock_portable`.
 const IS_PORTABLE: bool = cfg!(any(not(target_os = "linux"), polylock_portable));
 
 /// Connects to URLs such as `file:///var/lib/locks`.

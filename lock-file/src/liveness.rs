@@ -17,12 +17,12 @@ const DIRECTORY: &str = ".alive";
 /// How long the file of a dead process is kept: longer than any lease that may name it.
 const KEEP_FOR: Duration = Duration::from_secs(72 * 3600);
 
-/// Shows other processes that this one is alive, by a file with a `flock` lock. The kernel ends the lock when
-/// the last descriptor is closed.
+/// Shows other processes that this process is alive, by holding an `flock` on a *liveness file*. The kernel releases
+/// the `flock` when the last descriptor is closed.
 ///
-/// If the file of a holder can be locked, the holder is dead, and so is every child that inherited the
-/// descriptor. If the file is *missing*, the lease decides. A backend that is dropped removes its file before
-/// it closes it, because the process lives on.
+/// If a holder's file can be locked, the holder is dead, and so is every child that inherited the descriptor. If the
+/// file is *missing*, the holder keeps its lock until the lease ends. A dropped backend therefore removes its file
+/// before closing it, because its process is still alive.
 #[derive(Debug)]
 pub(crate) struct Liveness {
     pub(crate) processes: Arc<Processes>,
@@ -43,8 +43,8 @@ impl Liveness {
         let processes = Processes { directory: locks.subdirectory(DIRECTORY)? };
         let id = Owner::random()?.to_hex();
         let path = processes.directory.path_of(&id);
-        // Open for writing, so that waiters are notified when it is closed (IN_CLOSE_WRITE), but not when
-        // others check it.
+        // Only this process opens the file for writing. Waiters watch for `IN_CLOSE_WRITE`, so they wake up when this
+        // process ends, but not when another process merely checks the file.
         let file = processes.directory.create_file(&id, OFlags::RDWR).map_err(|error| {
             match processes.directory.missing_rights().filter(|_| error.kind() == ErrorKind::Denied) {
                 Some(found) => Error::new(ErrorKind::Denied, format!("{}; {}", found.problem, found.remedy)),
@@ -74,7 +74,7 @@ impl Processes {
         is_unlocked(&self.directory, id) == Some(true)
     }
 
-    /// Returns `true` if the process is dead within so many checks, a millisecond apart.
+    /// Checks up to `checks` times, a millisecond apart, whether the process is dead.
     #[cfg_attr(
         any(not(target_os = "linux"), polylock_portable),
         allow(dead_code, reason = "for notifications")
@@ -105,8 +105,8 @@ impl Processes {
 
     /// Removes old files of dead processes.
     ///
-    /// The wall clock may step. If a file is removed too early, the lock stays taken until its lease ends,
-    /// but not longer.
+    /// A jump of the wall clock can cause a file to be removed too early. The dead process's locks then merely stay
+    /// taken until their leases end.
     pub(crate) fn remove_old_files(&self) {
         let Ok(entries) = self.directory.entries() else { return };
         for entry in entries.flatten() {
@@ -122,7 +122,7 @@ impl Processes {
     }
 
     fn remove(&self, id: &str) {
-        // If it fails, the process counts as killed after its end, and the file is removed later.
+        // If the removal fails, the file looks like that of a killed process, and a later cleanup removes it.
         let _ = self.directory.remove(id);
     }
 }
@@ -135,7 +135,7 @@ fn is_id(name: &str) -> bool {
 /// Returns whether nobody holds the lock on a file, or `None` if the file cannot be opened.
 fn is_unlocked(directory: &Directory, id: &str) -> Option<bool> {
     let file = directory.open_file(id, OFlags::RDONLY).ok().flatten()?;
-    // Shared, so that two processes that check at the same time do not block each other.
+    // Take a shared lock, so that two processes that check at the same time do not block each other.
     Some(file.try_lock_shared().is_ok())
 }
 

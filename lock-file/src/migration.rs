@@ -11,7 +11,7 @@ type Fields = Map<String, Value>;
 
 /// A change of the format.
 struct Step {
-    /// How a line begins in the format that this step converts to the next one.
+    /// The prefix of a line in the format from which this step converts.
     magic: &'static str,
     convert: fn(&mut Fields),
 }
@@ -24,7 +24,7 @@ pub(crate) fn is_outdated(line: &[u8]) -> bool {
     STEPS.iter().any(|step| line.starts_with(step.magic.as_bytes()))
 }
 
-/// Converts the JSON of a line that begins with `magic`. Returns `None` if that is no earlier format.
+/// Converts the JSON of a line that begins with `magic`. Returns `None` unless `magic` belongs to an earlier format.
 pub(crate) fn convert(magic: &str, json: &str) -> Option<Value> {
     let first = STEPS.iter().position(|step| step.magic == magic)?;
     let mut fields = serde_json::from_str(json).ok()?;

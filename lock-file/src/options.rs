@@ -56,8 +56,8 @@ impl FileOptions {
 
     /// Accepts a directory that other users can write to or replace. URL: `trust_users=true`.
     ///
-    /// Use it where all users belong to one application, as with a volume of a container. Each of them can break the
-    /// locks.
+    /// Use this option where all users belong to one application, as on a container's volume. Each of these users can
+    /// break the locks.
     #[must_use]
     pub fn trust_users(mut self) -> Self {
         self.trusts_users = true;

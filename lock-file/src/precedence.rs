@@ -1,9 +1,11 @@
-//! Lets renewals and releases go before requests that sync.
+//! Gives renewals and releases precedence over requests that sync to disk.
 //!
-//! All requests poll for the state file, and a grant keeps it locked while it syncs. In a stream of grants, a renewal
-//! would seldom find it free. So one that has waited for a while leaves a *notice*: a file with a time of the boot
-//! clock, before which no grant and no write of a record begins. The notice ends by itself, so a process that is stopped
-//! or killed delays nobody. It only changes the order: every order is correct, also that of a release that ignores it.
+//! All requests poll for the `flock` on the state file, and a grant holds that `flock` while it syncs. During a stream
+//! of grants, a renewal would rarely find the file unlocked. A renewal or release that has waited for a while therefore
+//! writes a *notice*: a file with a deadline on the boot clock, before which no grant or record write begins.
+//!
+//! A notice expires by itself, so a stopped or killed process cannot block others. Notices affect only the order of
+//! requests, so locks stay correct even if an older polylock ignores them.
 
 use std::{os::unix::fs::FileExt, time::Duration};
 
@@ -12,15 +14,16 @@ use rustix::fs::OFlags;
 
 use crate::{directory::Directory, file_name, state_file::RequestError};
 
-/// A notice lasts for three times the interval between two attempts, which is long on a busy machine, within these limits.
+/// The limits for the lifetime of a notice. Within them, a notice lasts for three times the interval between the
+/// request's attempts, because that interval grows on a busy machine.
 const SHORTEST: Duration = Duration::from_millis(30);
 const LONGEST: Duration = Duration::from_millis(500);
 
-/// The digits of a notice, which counts microseconds. All have the same length, so each overwrites the last.
+/// The number of digits in a notice's deadline, in microseconds. A fixed width lets each notice overwrite the last.
 const DIGITS: usize = 20;
 
-/// Keeps requests that sync away from this state file until the next attempt. The last one was `interval` ago. If that
-/// fails, the request polls like any other.
+/// Writes a notice that holds back grants and record writes until the caller's next attempt. `interval` is the time
+/// since the previous attempt. If the notice cannot be written, the caller simply keeps polling.
 pub(crate) fn claim(directory: &Directory, file: &str, now: Moment, interval: Duration) {
     let lifetime = interval.saturating_mul(3).clamp(SHORTEST, LONGEST);
     if time_left(directory, file, || now) < lifetime
@@ -46,7 +49,7 @@ pub(crate) fn give_way(
 
 fn time_left(directory: &Directory, file: &str, now: impl FnOnce() -> Moment) -> Duration {
     let left = read(directory, file).map(|until| until.saturating_since(now()));
-    // A notice that lasts longer is from before a reboot.
+    // A deadline that is further away than `LONGEST` was written before a reboot.
     left.filter(|left| *left <= LONGEST).unwrap_or_default()
 }
 
@@ -56,7 +59,7 @@ fn read(directory: &Directory, file: &str) -> Option<Moment> {
     Some(Moment::from_start(Duration::from_micros(str::from_utf8(&digits).ok()?.parse().ok()?)))
 }
 
-/// It has the name of a temporary file, so that the cleanup of every release removes it.
+/// Returns the name of the notice. It is named like a temporary file, so that every version of polylock cleans it up.
 fn notice_of(file: &str) -> String {
     file_name::temporary(&file_name::with_suffix(file, ".waiting"))
 }

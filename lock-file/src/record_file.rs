@@ -16,7 +16,7 @@ use crate::{
     state_file::{RequestError, StateFile},
 };
 
-/// Far more than the encoding of the longest record needs.
+/// The maximum size of a record's file, which is far more than the longest record needs.
 const MAX_BYTES: u64 = 1024 * 1024;
 
 /// The contents of a record's file.
@@ -54,7 +54,7 @@ pub(crate) fn remove_if_old(directory: &Directory, file: &str) -> Result<bool> {
     let Some(opened) = open_if_old(directory, file)? else { return Ok(false) };
     let name = Stored::read(directory, file, opened).and_then(|stored| Name::new(stored.name));
     let Ok(state_file) = name.map(|name| file_name::of(&name)) else { return Ok(false) };
-    // A later cleanup removes it if there was none.
+    // If this creates the state file, a later cleanup removes it again.
     let Ok(locked) = StateFile::open_or_create(directory, &state_file) else { return Ok(false) };
     match locked.try_lock() {
         Ok(true) if open_if_old(directory, file)?.is_some() => {
@@ -68,7 +68,7 @@ pub(crate) fn remove_if_old(directory: &Directory, file: &str) -> Result<bool> {
 
 /// Opens a record's file if it is old enough to be removed.
 ///
-/// The wall clock says so. If it was set back, the file seems to be from the future, and is kept.
+/// The age comes from the wall clock. If that clock was set back, the file seems to be from the future and is kept.
 fn open_if_old(directory: &Directory, file: &str) -> Result<Option<File>> {
     let Some(opened) = directory.open_file(file, OFlags::RDONLY)? else { return Ok(None) };
     let modified = opened.metadata().and_then(|found| found.modified());

@@ -1,7 +1,7 @@
 //! Records are files beside the state files, such as `orders%2F42.record`.
 //!
-//! The file of a record changes only while the state file of its lock is locked. So it is certain that the
-//! writer holds the lock.
+//! A record's file changes only while its lock's state file is locked, so nobody can take over the lock between the
+//! check of the holder and the write.
 
 use std::io::Write;
 
@@ -18,14 +18,14 @@ use crate::{
     record_file::Stored, state_file::RequestError, store::Store,
 };
 
-/// Text stays readable.
+/// The ASCII characters that are percent-encoded in a value. The set is small so that text stays readable.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
 impl Store {
     pub(crate) fn read_record(&self, name: &Name, key: &str) -> Result<Option<Record>, RequestError> {
         let Some(stored) = self.stored(name, key)? else { return Ok(None) };
-        // Examined after the record was read. Whoever holds the lock now under the record's token held it
-        // then.
+        // Read the holders after the record. A writer that still holds the lock now also held it when the record was
+        // read.
         let writer_holds = self.claims(name)?.holders.iter().any(|holder| holder.lease.token == stored.token);
         let value: Vec<u8> = percent_decode_str(&stored.value).collect();
         Ok(Some(Record::new(value, stored.version(), writer_holds)))
@@ -103,7 +103,7 @@ impl Store {
             write: write.version.write,
             value: percent_encode(&write.value, ESCAPED).to_string(),
         };
-        // No other claim uses this name, and the state file is locked.
+        // The temporary name cannot collide, because the owner is unique and the state file is locked.
         let temporary = format!(".{}{}", claim.owner.to_hex(), file_name::TEMPORARY_SUFFIX);
         self.directory.replace_file(&file_name::of_record(&claim.name, &write.key), &temporary, |file| {
             file.write_all(format::format_line(&stored)?.as_bytes())

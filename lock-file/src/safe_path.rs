@@ -22,7 +22,7 @@ use crate::{
     users::Users,
 };
 
-/// As many as the kernel follows.
+/// The maximum number of symbolic links in a path, which matches the limit of Linux.
 const MAX_LINKS: usize = 40;
 
 /// Who may use the lock directory besides this user.
@@ -40,11 +40,11 @@ struct Problem {
     threat: Threat,
 }
 
-/// Creates the missing directories of a path. Returns an error if another user could write to the last one, or
-/// put another directory in its place.
+/// Creates the missing directories of a path. Returns an error if another user could write to the lock directory or
+/// replace it.
 ///
-/// Nothing is created below such a place, or for a group. New directories are synced, because the fencing tokens
-/// must survive a loss of power.
+/// Nothing is created below an unsafe directory, or if the locks are shared with a group. New directories are synced,
+/// because the fencing tokens must survive a power failure.
 pub(crate) fn create(path: &Path, sharing: Sharing) -> Result<()> {
     let mut current = PathBuf::from("/");
     let root = fs::metadata(&current).and_then(|found| Access::of(&current, &found));
@@ -111,7 +111,7 @@ pub(crate) fn create(path: &Path, sharing: Sharing) -> Result<()> {
     }
 }
 
-/// Refuses a lock directory whose files this user, or this group, could not share with those who use it.
+/// Checks that the lock directory is shared with `group`, or belongs to this user if there is no group.
 fn check_is_ours(path: &Path, found: &Access, group: Option<u32>) -> Result<()> {
     let quoted = advice::quoted(path);
     let problem = match group {
@@ -132,7 +132,7 @@ fn check_is_ours(path: &Path, found: &Access, group: Option<u32>) -> Result<()> 
     Err(Error::invalid_input(format!("the lock directory {} {problem}", path.display())))
 }
 
-/// The components of a path, the last one first.
+/// Returns the components of a path in reverse order.
 fn components(path: &Path) -> Vec<OsString> {
     let components = path.components().filter_map(|component| match component {
         Component::Normal(name) => Some(name),
@@ -156,7 +156,7 @@ fn create_one(path: &Path) -> io::Result<Metadata> {
     fs::symlink_metadata(path)
 }
 
-/// Names the first problem, and how to mend all of them.
+/// Returns an error that names the first problem, and says how to fix all of them.
 fn refused(path: &Path, sharing: Sharing, first: &Problem, all: &[Problem]) -> Error {
     let problem = match first.threat {
         Threat::Owner(user) => format!("belongs to user {user}"),

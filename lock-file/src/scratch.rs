@@ -18,7 +18,8 @@ pub fn scratch(url: &str) -> Result<Scratch> {
     Scratch::new(&crate::DRIVER, url, |url, id| {
         FileOptions::from_url(url.clone())?;
         url.push_path(&format!("polylock-scratch-{id}"));
-        // A shared directory must exist already. The new one is private, but the group can write to its parent.
+        // With `group`, the directory would have to exist already, so create a private one. That needs `trust_users`,
+        // because the group can write to the parent.
         if url.take_option("group").is_some() {
             url.set_option("trust_users", "true");
         }
@@ -36,7 +37,7 @@ impl Namespace for Subdirectory {
 
     async fn remove(&self) -> Result<Option<String>> {
         let path = self.0.clone();
-        // This does not follow symbolic links inside the directory, or in its place.
+        // `remove_dir_all` follows no symbolic links, even if the directory itself has been replaced by one.
         match spawn_blocking(|| fs::remove_dir_all(path)).await.map_err(|_| runtime_shut_down())? {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 Err(Error::new(ErrorKind::Unavailable, error.to_string()))

@@ -10,13 +10,13 @@ use rustix::process::geteuid;
 
 use crate::{advice, cleanup, directory::Directory, erased, file_system::FileSystem, store::Store};
 
-/// systemd-tmpfiles and similar programs remove old files from these directories. The last ones are those of macOS.
+/// systemd-tmpfiles and similar programs remove old files from these directories. `/private` is used on macOS.
 const TEMPORARY: [&str; 5] = ["/tmp", "/var/tmp", "/private/tmp", "/private/var/tmp", "/private/var/folders"];
 
 /// Other programs keep their own files called `NAME.lock` in these directories.
 const SHARED: [&str; 4] = ["/run", "/run/lock", "/var/run", "/var/lock"];
 
-/// Processes that use different directories do not exclude each other.
+/// Precedes any advice to move the locks, because processes that use different directories do not exclude each other.
 const BEFORE_MOVING: &str =
     "stop every process that uses these locks, copy tokens and job results with `polylock copy`, and";
 
@@ -30,7 +30,7 @@ impl Store {
         info.findings.extend(directories.into_iter().filter_map(Directory::missing_rights));
         let better = advice::lasting_directory(geteuid().as_raw(), self.directory.group());
         info.findings.extend(risky_file_system(self.file_system, &better));
-        // A directory above it may be a symbolic link.
+        // One of the parent directories may be a symbolic link.
         let path = self.directory.path().canonicalize().unwrap_or_else(|_| self.directory.path().into());
         info.findings.extend(risky_path(&path, &better));
         info.findings.extend(erased::finding(&self.directory));

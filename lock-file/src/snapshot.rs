@@ -1,8 +1,8 @@
 //! Reads the claims of a lock from its two files, and writes them back.
 //!
-//! The state file alone says whether a lock may be held. While it is shared, its lease covers all holders. So a process
-//! of a release without shared locks, which knows no claims file, sees one exclusive holder. The holders in a claims
-//! file count only while that lease lasts, and while the newest grant is a shared one.
+//! The state file alone says whether a lock may be held. While the lock is shared, the state file has a *common lease*
+//! that covers all holders. An older polylock that does not know claims files therefore sees one exclusive holder. The
+//! holders in a claims file count only while the common lease lasts and the newest grant is a shared one.
 
 use std::collections::HashMap;
 
@@ -27,7 +27,7 @@ const NOBODY: Owner = Owner::from_bytes([0; 16]);
 pub(crate) struct Snapshot {
     pub(crate) state: State,
     pub(crate) claims: Claims,
-    /// After the files were opened and before any write. New leases count from here.
+    /// The time at which new leases begin. It is taken after the state file was read, and before any write.
     pub(crate) now: Moment,
     /// The token of the newest grant.
     token: u64,
@@ -39,9 +39,9 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    /// Completes what was read from a state file.
+    /// Combines the contents of a state file with its claims file, and leaves out the claims that have ended.
     ///
-    /// The claim of `owner` is kept even if its process is dead. If it holds the lock exclusively, the queue is
+    /// The claim of `owner` is kept even if its process is dead. If that claim holds the lock exclusively, the queue is
     /// neither read nor written.
     pub(crate) fn new(
         file: &StateFile<'_>,
@@ -59,7 +59,7 @@ impl Snapshot {
         let has_claims_file = !matches!(contents, Contents::Missing);
         let mut claims = match (holder, contents) {
             (Some(all), Contents::Whole(mut claims)) if is_shared => {
-                // An earlier release evicts by marking the common lease.
+                // An older polylock evicts holders by marking only the common lease.
                 claims.holders.iter_mut().for_each(|holder| holder.lease.evicted |= all.lease.evicted);
                 claims
             }
@@ -81,8 +81,8 @@ impl Snapshot {
         Ok(Self { state, claims, now, token, is_shared, lease, has_claims_file })
     }
 
-    /// Returns `true` if the claims file of a shared lock was missing or damaged. Unless the state file was locked,
-    /// the last holder may just have removed it.
+    /// Returns `true` if the claims file of a shared lock was missing or damaged. If the state file was read without
+    /// locking it, the last holder may simply have removed the claims file in the meantime.
     pub(crate) fn has_unknown_holders(&self) -> bool {
         self.claims.holders.iter().any(|holder| holder.owner == NOBODY)
     }
@@ -101,7 +101,8 @@ impl Snapshot {
             // An exclusive holder is in the state file.
             self.claims.holders.clear();
         }
-        // If the process is killed between two writes, the lease of a shared lock still has its claims file.
+        // This order of writes ensures that a shared lock's lease always has its claims file, even if the process is
+        // killed halfway.
         if lease.is_none() && self.lease.is_some() {
             locked.write_lease(&Lease::released(self.token))?;
         }

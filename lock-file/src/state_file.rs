@@ -41,8 +41,7 @@ pub(crate) enum Condition {
 /// Why a request did not succeed.
 #[derive(Debug)]
 pub(crate) enum RequestError {
-    /// Another process has locked the state file with this name, normally only for as long as a write takes.
-    /// Retry soon.
+    /// Another process has locked the state file with this name. That normally lasts only for one write, so retry soon.
     FileLocked(String),
     /// Any other error.
     Failed(Error),
@@ -75,8 +74,8 @@ impl<'a> StateFile<'a> {
 
     /// Reads the state, and tells an emptied file from a new one where the file system records creation times.
     ///
-    /// A new file is empty too, and stays so if its creator crashes. But polylock never shrinks a file, so one that is
-    /// empty and was modified after its creation has been truncated by another program.
+    /// A new file is empty too, and stays empty if its creator crashes. However, polylock never shrinks a file, so an
+    /// empty file that was modified after its creation must have been truncated by another program.
     pub(crate) fn condition(&self) -> Result<Condition> {
         let bytes = self.bytes()?;
         if bytes.is_empty()
@@ -111,7 +110,7 @@ impl<'a> StateFile<'a> {
         Ok(bytes)
     }
 
-    /// Locks the file. Returns `false` if another file has this name by now.
+    /// Locks the file. Returns `false` if the file has been removed or replaced since it was opened.
     pub(crate) fn try_lock(&self) -> Result<bool, RequestError> {
         match self.file.try_lock() {
             // Another process may have replaced the file, and locked the new one.
@@ -124,14 +123,14 @@ impl<'a> StateFile<'a> {
         }
     }
 
-    /// The error for a file that another process has locked for too long.
+    /// Returns the error for a file that another process has locked for too long.
     pub(crate) fn locked_error(&self) -> Error {
         let holder = system::flock_holder(&self.file).unwrap_or_else(|| "another process".into());
         let text = format!("{} is locked by {holder}", self.path().display());
         Error::new(ErrorKind::Timeout, text)
     }
 
-    /// Gives a new file its full size, and syncs it and its name.
+    /// Gives a new file its full size, and syncs the file and its directory entry.
     pub(crate) fn initialize(&self) -> Result<()> {
         // On a full disk, the write alone would leave the file modified but empty, as if it had been truncated.
         self.file.set_len(SIZE as u64).map_err(|e| failed("create", &self.path(), e))?;
@@ -145,11 +144,11 @@ impl<'a> StateFile<'a> {
         self.file.sync_data().map_err(|e| failed("sync", &self.path(), e))
     }
 
-    /// Writes and syncs a grant while others hold the lock, and gives their lease its token. The file stays locked,
-    /// but cannot be read any more.
+    /// Writes and syncs a grant while other claims hold the lock, together with their common lease, which must carry
+    /// the new token. Afterwards the file is still locked, but is open only for writing.
     ///
-    /// A grant without its lease means that the lock is free, and a process can be killed between two writes. So this
-    /// replaces the whole file.
+    /// This replaces the whole file atomically. With two separate writes, a process that is killed in between would
+    /// leave a grant without a lease, which means that the lock is free.
     pub(crate) fn add_grant(&mut self, previous: &Grant, grant: &Grant, lease: &Lease) -> Result<()> {
         let new = self.directory.replace_file(self.name, &file_name::temporary(self.name), |file| {
             file.try_lock()?;
@@ -163,7 +162,7 @@ impl<'a> StateFile<'a> {
         Ok(())
     }
 
-    /// Syncs the name of the file.
+    /// Syncs the file's directory entry.
     pub(crate) fn sync_name(&self) -> Result<()> {
         self.directory.sync().map_err(|e| failed("sync", &self.path(), e))
     }
@@ -173,16 +172,16 @@ impl<'a> StateFile<'a> {
         self.write(LEASE_PAGE, lease)
     }
 
-    /// Unlocks the file, and notifies all waiters of the release. They watch the file's attributes, which
-    /// only this and a replacement of the file change.
+    /// Unlocks the file, and notifies all waiters of the release by updating the file's timestamps. Waiters watch for
+    /// attribute changes, which only this function and a replacement of the file cause.
     pub(crate) fn unlock_and_notify(self) {
-        // If it fails, the waiters ask again by themselves.
+        // Errors can be ignored, because waiters also retry without a notification.
         let _ = self.file.unlock();
         let now = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
         let _ = rustix::fs::futimens(&self.file, &Timestamps { last_access: now, last_modification: now });
     }
 
-    /// The error for a file that polylock did not write, or that is damaged. `problem` completes "PATH …".
+    /// Returns the error for a file that is damaged, or that polylock did not write. `problem` completes "PATH …".
     pub(crate) fn foreign(&self, problem: &str) -> Error {
         foreign(&self.path(), problem)
     }

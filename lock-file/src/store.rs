@@ -28,7 +28,7 @@ use crate::{
     users,
 };
 
-/// The requests as blocking functions. Each changes the state file of the name while it has locked it.
+/// Implements the requests as blocking functions. Each request locks the state file before it changes anything.
 ///
 /// The optional requests are in the modules `inspection`, `records` and `server_info`.
 #[derive(Debug)]
@@ -96,14 +96,14 @@ impl Store {
         let Some(subscription) = self.watcher.subscribe(&[&file], &first.processes) else {
             return Ok(Attempt::Busy(Busy::new(None, first.retry_within)));
         };
-        // Asks again after it has subscribed, so that no release between the two is missed.
+        // Try again after subscribing, so that a release just before the subscription is not missed.
         let wait = match self.request(claim, &file, caller)? {
             Answer::Held(grant) => return Ok(Attempt::Held(grant)),
             Answer::Busy(wait) => wait,
         };
         if !wait.processes.is_subset(&first.processes) {
-            // The subscription does not watch a process that is in the way now. The claim must ask and subscribe
-            // again.
+            // The claim is now blocked by a process that the subscription does not watch. Wake the waiter, so that it
+            // retries with a new subscription.
             subscription.notify();
         }
         Ok(Attempt::Busy(Busy::new(Some(subscription.into_notification()), wait.retry_within)))
@@ -148,7 +148,7 @@ impl Store {
         Ok(Release::Removed)
     }
 
-    /// The error for a state file that another process has locked for too long.
+    /// Returns the error for a state file that another process has locked for too long.
     pub(crate) fn locked_error(&self, file: &str) -> Error {
         match StateFile::open(&self.directory, file) {
             Ok(Some(file)) => file.locked_error(),
@@ -187,20 +187,22 @@ impl Store {
             }
             return Ok(Answer::Busy(wait));
         };
-        // Syncing the grant may have taken long. A grant without a lease has no effect.
+        // The caller may have given up during the sync. Stopping here is safe, because a grant without a lease has no
+        // effect.
         caller.check_is_waiting()?;
         snapshot.write(&locked)?;
         Ok(Answer::Held(Grant::new(FencingToken::new(token), lease)))
     }
 
-    /// Answers without locking the state file, to leave that to processes that write. Returns `None` if the claim
-    /// needs a write, or after an error, because the state may have been only partly written.
+    /// Checks whether the lock is busy without locking the state file, so that writers are not delayed. Returns `None`
+    /// if the claim needs a write. Errors also give `None`, because the read may have overlapped with a write.
     fn busy_without_write(&self, claim: &Claim, opened: &StateFile<'_>) -> Option<Wait> {
         let state = opened.read().ok()?;
         state.holder(&self.boot, Moment::now()).ok()??;
         let snapshot = self.snapshot(claim, opened, state).ok();
         let mut claims = snapshot.filter(|snapshot| !snapshot.has_unknown_holders())?.claims;
-        // Each release makes all waiters ask. Only those whose place is getting old write.
+        // Every release makes all waiters retry. To save writes, a waiter renews its place in the queue only after a
+        // quarter of its lease has passed.
         let has_place = claims.waiter(claim.owner).is_some_and(|waiter| {
             waiter.lease.process == self.liveness.id && waiter.lease.time_left() > claim.lease / 4 * 3
         });
@@ -208,8 +210,8 @@ impl Store {
         (is_busy && (has_place || !claims.queues(claim))).then(|| Wait::new(claim, &claims))
     }
 
-    /// The claims of the lock, as this claim sees them. If its process is dead, only the claim itself can still use
-    /// its lease.
+    /// Reads the lock's claims on behalf of `claim`, which keeps its own lease even if the process that last renewed it
+    /// is dead.
     pub(crate) fn snapshot(&self, claim: &Claim, opened: &StateFile<'_>, state: State) -> Result<Snapshot> {
         if let Some(other) = state.name().filter(|name| *name != claim.name.as_str()) {
             return Err(opened.foreign(&format!("belongs to the lock {other:?}")));
@@ -226,8 +228,9 @@ impl Store {
         snapshot: &mut Snapshot,
     ) -> Result<u64> {
         let state = &snapshot.state;
-        // Read after the file was opened: a process that removes a state file raises the floor before. A file of
-        // an earlier format may have been created after that, by a process that knows no floor.
+        // Read the floor after opening the state file, because a cleanup raises the floor before it removes a file. A
+        // file in an earlier format needs the floor too, as an older polylock may have recreated it without reading the
+        // floor.
         let floor = if state.name().is_none() || state.outdated_grant().is_some() {
             cleanup::floor(&self.directory)?
         } else {
@@ -255,13 +258,13 @@ impl Store {
             locked.initialize()?;
             self.cleanup.start_if_due();
         } else if state.is_shared() {
-            // The last holder may have been killed after it replaced the file, and before it synced the name.
+            // The last holder may have been killed after it replaced the file, but before it synced the directory.
             locked.sync_name()?;
         }
         locked.write_grant(grant)?;
-        // The new grant and its lease replace the other two pages. This one comes after the new grant, so that a loss of
-        // power cannot damage the only copy of the last token. It comes before the lease, so that an older process
-        // refuses the file before the lock is held.
+        // Convert the previous grant, the only page that the new grant and its lease do not overwrite. Doing so after
+        // the new grant means that a power failure cannot damage the only copy of the last token. Doing so before the
+        // lease means that an older polylock refuses the file before the lock is held.
         state.outdated_grant().map_or(Ok(()), |previous| locked.write_grant(previous))
     }
 

@@ -10,9 +10,8 @@ use std::{
 use lock_core::{Error, ErrorKind, Result, backend::Mutex};
 use tokio::sync::oneshot;
 
-/// The largest number of threads.
 const MAX_THREADS: usize = 64;
-/// How long a thread without work is kept, except the last one.
+/// How long an idle thread waits for work before it exits. The last thread waits indefinitely.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Threads for file operations, which block.

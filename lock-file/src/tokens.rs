@@ -35,7 +35,7 @@ impl Store {
         let Some(next) = next.filter(|next| is_free && *next <= floor.value()) else { return Ok(()) };
         let grant = Grant {
             name: name.as_str().into(),
-            // An even step, so that this grant does not get the page of the last one.
+            // Skip an even number of tokens, so that this grant does not overwrite the page of the last grant.
             token: next + (floor.value() - next).next_multiple_of(2),
             owner: Owner::from_bytes([0; 16]).to_hex(),
             label: String::new(),
@@ -48,7 +48,8 @@ impl Store {
         Ok(locked.write_lease(&Lease::released(grant.token))?)
     }
 
-    /// Makes the tokens of new names larger than `floor`. Returns `false` if it has to be tried again.
+    /// Makes the tokens of new names larger than `floor`. Returns `false` if the directory is locked, so the caller
+    /// should retry.
     pub(crate) fn try_raise_floor(&self, floor: FencingToken) -> Result<bool, RequestError> {
         Ok(cleanup::try_raise_floor(&self.directory, floor.value())?)
     }

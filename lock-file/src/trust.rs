@@ -8,16 +8,16 @@ use crate::{
     users::Users,
 };
 
-/// The users who may be able to replace the lock directory. Everybody else is *another user*.
+/// The users who are trusted with the lock directory. This module calls everybody else *another user*.
 #[derive(Debug)]
 pub(crate) struct Trust {
     /// Root and this user.
     pub(crate) users: Vec<u32>,
     /// The group that shares the lock directory.
     pub(crate) group: Option<u32>,
-    /// A number among `users` that also stands for all users whom this user namespace does not have.
+    /// The overflow user ID, if it is among `users`. That ID also represents every user outside this user namespace.
     pub(crate) unmapped: Option<u32>,
-    /// Most paths need no tables.
+    /// The machine's users and groups. They are loaded lazily, because most paths can be checked without them.
     pub(crate) tables: LazyCell<Users>,
 }
 
@@ -30,16 +30,18 @@ pub(crate) enum Threat {
 }
 
 impl Trust {
-    /// Examines a directory or link on the way to the lock directory. `above` leads from `/` to its parent.
+    /// Examines a directory or link on the way to the lock directory. `above` lists the entry's ancestors, starting at
+    /// `/`.
     pub(crate) fn threat_on_the_way(&self, above: &[Access], entry: &Access) -> Option<Threat> {
         let writer = || self.other(entry, WRITE).filter(|_| !entry.is_link() && !entry.is_sticky());
         let threat = self.threat_of_owner(above, entry).or_else(|| writer().map(Threat::Writable));
         threat.filter(|_| self.is_reachable(above, entry))
     }
 
-    /// Examines the lock directory. The sticky bit does not keep others from creating the files of locks.
+    /// Examines the lock directory itself. The sticky bit does not help here, because others could still create state
+    /// files.
     pub(crate) fn threat_at_the_end(&self, above: &[Access], entry: &Access) -> Option<Threat> {
-        // Whom the ACL of a shared directory names is invited as the members of its group are.
+        // In a shared directory, the users and groups that the ACL names are trusted like the members of the group.
         let is_invited = |writer: &Grantee| self.group.is_some() && *writer != Grantee::Everybody;
         let writer = || self.other(entry, WRITE).filter(|writer| !is_invited(writer));
         let threat = self.threat_of_owner(above, entry).or_else(|| writer().map(Threat::Writable));
@@ -54,21 +56,21 @@ impl Trust {
         if self.users.contains(&entry.owner) {
             return None;
         }
-        // A link cannot be changed, and a shared directory gives its owner no more than each member has. So their
-        // owner matters only if anybody can have put them there.
+        // A link cannot be modified, and the owner of a shared directory can do no more than any member of the group.
+        // In both cases, the owner matters only if another user could have created the entry.
         let is_harmless = entry.is_link() || self.group.is_some_and(|group| entry.is_shared_with(group));
         (!is_harmless || above.last().is_some_and(is_writable)).then_some(Threat::Owner(entry.owner))
     }
 
-    /// Returns `false` if a directory above keeps all other users out, as a home of mode 0700 does.
+    /// Returns `false` if an ancestor keeps all other users out, as a home directory with mode 0700 does.
     fn is_reachable(&self, above: &[Access], entry: &Access) -> bool {
         let mount = above.iter().rposition(|directory| directory.is_mount_point).unwrap_or(0);
         entry.is_mount_point || above[mount..].iter().all(|directory| self.other(directory, SEARCH).is_some())
     }
 
-    /// Finds another user, or a group that may have one, with these permissions.
+    /// Finds an untrusted user with these permissions, or a group that may contain such a user.
     fn other(&self, directory: &Access, wanted: u32) -> Option<Grantee> {
-        // `Everybody` is the last, and needs no tables.
+        // Search backwards, because `Everybody` comes last and can be checked without loading the tables.
         directory.grantees(wanted).into_iter().rfind(|grantee| match *grantee {
             Grantee::User(user) => !self.users.contains(&user),
             Grantee::Group(group) => Some(group) != self.group && !self.tables.has_only(group, &self.users),

@@ -1,6 +1,7 @@
 //! What the files in `/etc` say about users and groups.
 //!
-//! The C library would also ask a directory service, but needs `unsafe`, and cannot list its members reliably.
+//! The C library would also query directory services such as LDAP, but calling it needs `unsafe`, and it cannot
+//! reliably list the members of their groups.
 
 use std::path::Path;
 
@@ -37,7 +38,7 @@ struct Group<'a> {
 }
 
 impl Users {
-    /// Reads the tables. If that fails, they describe no group.
+    /// Reads the tables. If that fails, returns empty tables, so that every group may have unknown members.
     pub(crate) fn of_machine() -> Self {
         let read = || {
             let is_complete = system::are_tables_complete()?;
@@ -62,10 +63,12 @@ impl Users {
         let members: Vec<_> =
             users(&self.users).filter(|user| user.group == group || listed.contains(&user.name)).collect();
         let is_ours = |user: &User<'_>| user.number == self.own_user;
-        // A container's runtime gives out users and groups that no table knows, and gives them to others, too.
+        // A container runtime can assign user and group IDs that the tables do not list, and can give the same IDs to
+        // other containers. Trust the tables only if they describe this process correctly.
         let describes_us = users(&self.users).any(|user| is_ours(&user))
             && (members.iter().any(is_ours) || !self.own_groups.contains(&group));
-        // `useradd` makes such a group for one user. A directory service does not add others to it.
+        // `useradd` creates a private group with the user's name. A directory service does not add other users to such
+        // a group.
         let is_private = members
             .iter()
             .any(|user| user.group == group && entries.iter().any(|entry| entry.name == user.name));

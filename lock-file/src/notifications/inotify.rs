@@ -18,17 +18,18 @@ use tracing::warn;
 
 use crate::{directory::Directory, liveness::Processes, thread_pool::ThreadPool};
 
-/// How many times a closed liveness file is checked. The kernel sends the notification just before it ends the lock.
+/// How many times a closed liveness file is checked. One check is not enough, because the kernel sends the close event
+/// just before it releases the `flock`.
 const MAX_CHECKS: u32 = 50;
 
-/// Notifies waiters when a lock was released, and when a process in their way has ended. Notifies those who
-/// follow a record also when it is written.
+/// Notifies waiters when a lock is released or a blocking process ends, and observers when a record is written.
 ///
-/// All waiters of a process share one inotify instance, which is created when the first of them subscribes.
-/// For each waiter it watches the state file, whose attributes change with a release, and when a further holder of a
-/// shared lock replaces it. It also watches the liveness files of the processes in the waiter's way, which are closed
-/// when those end. So a release costs nothing in processes that wait for other locks. A write replaces the file of a
-/// record, which changes the number of links to the old file, and so its attributes.
+/// All waiters of a process share one inotify instance, which is created at the first subscription. A subscription
+/// watches individual files, so a release does not wake processes that wait for other locks.
+///
+/// The state file's attributes change with a release, and when another holder of a shared lock replaces the file. A
+/// blocking process's liveness file is closed when that process ends. A record's file is replaced by each write, which
+/// changes the old file's link count and therefore its attributes.
 #[derive(Debug)]
 pub(crate) struct Watcher {
     directory: Arc<Directory>,
@@ -53,7 +54,7 @@ pub(crate) struct Subscription {
 #[derive(Debug)]
 struct Inotify {
     instance: AsyncFd<OwnedFd>,
-    /// By watch descriptor.
+    /// The watched files, by watch descriptor.
     watched: Mutex<HashMap<i32, WatchedFile>>,
 }
 
@@ -67,7 +68,7 @@ struct WatchedFile {
 static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 
 impl Watcher {
-    /// The notifications are read on this runtime.
+    /// Creates a watcher that reads its inotify events on `runtime`.
     pub(crate) fn new(
         directory: Arc<Directory>,
         processes: Arc<Processes>,
@@ -92,7 +93,7 @@ impl Watcher {
         }
     }
 
-    /// Says what to do if a waiter would get no subscription. `process` has a liveness file.
+    /// Returns a finding with advice if inotify is unusable. The check subscribes to the liveness file of `process`.
     pub(crate) fn check(&self, process: &str) -> Option<Finding> {
         let error = self.try_subscribe(&[], &BTreeSet::from([process.to_owned()])).err()?;
         Some(Finding::risk(
@@ -123,7 +124,8 @@ impl Watcher {
                 WatchFlags::CLOSE_WRITE,
                 Some(process),
             ) {
-                // The backend of the claim was dropped. Only a release or the end of the lease removes the claim.
+                // A missing liveness file means that the claim's backend was dropped. The claim then ends only with a
+                // release or with its lease, so there is no process to watch.
                 Ok(()) | Err(Errno::NOENT) => {}
                 Err(error) => return Err(error),
             }
@@ -138,8 +140,8 @@ impl Watcher {
         }
         let instance = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC)?;
         let _inside = self.runtime.enter();
-        // The replacement needs `unsafe`, to promise that the descriptor stays open and the same. An
-        // `OwnedFd`'s does.
+        // The successor of the deprecated `AsyncFd::new` is `unsafe`, because the descriptor must stay open and
+        // unchanged. An `OwnedFd` already guarantees that.
         #[allow(deprecated)]
         let instance =
             AsyncFd::new(instance).map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))?;

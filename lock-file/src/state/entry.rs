@@ -19,7 +19,7 @@ pub(crate) struct Entry {
     pub(crate) shares: Shares,
     /// When the claim got the lock or began to wait, in seconds since 1970.
     pub(crate) added_at: Option<u64>,
-    /// Its token is 0 while the claim waits.
+    /// The claim's lease, whose token is 0 while the claim waits.
     pub(crate) lease: Lease,
 }
 
@@ -27,7 +27,7 @@ impl Entry {
     pub(crate) fn new(claim: &Claim, lease: Lease) -> Self {
         Self {
             owner: claim.owner,
-            // polylock's labels are not longer. Any label must fit into a page.
+            // The engine's labels already respect this limit. Truncating ensures that any label fits into a page.
             label: claim.label.chars().take(64).collect(),
             shares: claim.shares,
             added_at: SystemTime::UNIX_EPOCH.elapsed().ok().map(|time| time.as_secs()),

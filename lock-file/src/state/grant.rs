@@ -14,8 +14,8 @@ pub(crate) struct Grant {
     pub(crate) granted_at: Option<u64>,
     /// The boot ID that the owner's process saw. A container may have its own.
     pub(crate) boot: String,
-    /// Whether the holders are in the claims file, and the lease stands for all of them. This is not a field of the
-    /// lease, because an earlier release drops unknown fields when it marks a lease as evicted.
+    /// Whether the holders are in the claims file, and the lease covers all of them. This flag is not part of the
+    /// lease, because an older polylock drops unknown fields when it marks a lease as evicted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) shared: bool,
 }
@@ -33,7 +33,7 @@ impl Grant {
         }
     }
 
-    /// The page of a grant with this token.
+    /// Returns the index of the page that stores this grant.
     pub(crate) fn page(&self) -> usize {
         usize::from(self.token % 2 == 1)
     }

@@ -3,7 +3,7 @@ use std::time::Duration;
 use lock_core::backend::Moment;
 use serde::{Deserialize, Serialize};
 
-/// More than the difference between the clocks of two processors.
+/// An upper bound for the difference between the boot clock's readings on two CPUs.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(1);
 
 /// The lease of a claim, or of all holders of a shared lock. It also ends when its process dies.
@@ -12,8 +12,8 @@ pub(crate) struct Lease {
     pub(crate) token: u64,
     /// The liveness file of the process that sent the last `acquire` or `renew`.
     pub(crate) process: String,
-    /// Beginning and end, in nanoseconds on the boot clock. 0 after a release. The beginning is also 0 if it is
-    /// unknown.
+    /// The beginning and the end of the lease, in nanoseconds on the boot clock. Both are 0 after a release. The
+    /// beginning is also 0 if it is unknown.
     pub(crate) since: u64,
     pub(crate) until: u64,
     /// Whether the holder was told to release the lock.
@@ -37,17 +37,16 @@ impl Lease {
         Self { token, process: String::new(), since: 0, until: 0, evicted: false }
     }
 
-    /// The time until the lease ends.
     pub(crate) fn time_left(&self) -> Duration {
         self.until().saturating_since(Moment::now())
     }
 
-    /// When the lease ends.
     fn until(&self) -> Moment {
         Moment::from_start(Duration::from_nanos(self.until))
     }
 
-    /// A lease that begins in the future is from before a reboot, because that sets the clock back to zero.
+    /// Returns `true` if the lease has ended. A lease that begins in the future has ended too, because it was written
+    /// before a reboot reset the boot clock.
     pub(crate) fn is_over(&self, now: Moment) -> bool {
         self.until() <= now || Moment::from_start(Duration::from_nanos(self.since)) > now + CLOCK_TOLERANCE
     }

@@ -9,9 +9,9 @@
 //! A grant is written and synced before `acquire` returns. The lease is written after the grant, and by each
 //! renewal and release. It is not synced.
 //!
-//! A loss of power can damage only the page that is being written. If that is a grant, `acquire` has not
-//! returned it, and the grant before it is whole in the other page. If it is a lease, it means nothing after
-//! a reboot. A page of zeros was never written.
+//! A power failure can damage only the page that is being written. A damaged grant was never returned by `acquire`, and
+//! the previous grant is intact in the other page. A damaged lease does not matter, because no lease survives a reboot.
+//! A page of zeros has never been written.
 
 mod entry;
 mod grant;
@@ -39,7 +39,7 @@ static ZEROS: [u8; SIZE] = [0; SIZE];
 #[derive(Debug)]
 pub(crate) struct State {
     newest: Option<Grant>,
-    /// Whether the other grant is damaged.
+    /// Whether one of the two grant pages is damaged.
     is_damaged: bool,
     /// Whether a page has an earlier format.
     is_outdated: bool,
@@ -90,41 +90,39 @@ impl State {
         self.newest.as_ref()
     }
 
-    /// Returns `true` if the newest grant was one of a shared lock.
+    /// Returns `true` if the newest grant was for a shared lock.
     pub(crate) fn is_shared(&self) -> bool {
         self.newest.as_ref().is_some_and(|grant| grant.shared)
     }
 
-    /// The newest grant, if a part of the file has an earlier format.
+    /// Returns the newest grant if any page of the file has an earlier format.
     pub(crate) fn outdated_grant(&self) -> Option<&Grant> {
         self.newest.as_ref().filter(|_| self.is_outdated)
     }
 
-    /// The name of the lock. `None` if no grant can be read.
+    /// Returns the name of the lock, or `None` if no grant can be read.
     pub(crate) fn name(&self) -> Option<&str> {
         self.newest.as_ref().map(|grant| &*grant.name)
     }
 
-    /// The token of the next grant. The first one in this format is larger than `floor`. Returns `None` if there is no
-    /// larger number.
+    /// Returns the token of the next grant, or `None` on overflow. In a new or outdated file, the token exceeds
+    /// `floor`.
     ///
-    /// If a grant is damaged, this skips two tokens. The damage may come from a bad disk and not from an
-    /// interrupted write, and then one of these tokens was granted. The next grant overwrites the damaged
-    /// page.
+    /// If a grant is damaged, two tokens are skipped. The cause may have been a bad disk rather than an interrupted
+    /// write, in which case one of those tokens was really granted. The next grant overwrites the damaged page.
     pub(crate) fn next_token(&self, floor: u64) -> Option<u64> {
         let step = if self.is_damaged { 3 } else { 1 };
         let last = self.newest.as_ref().map_or(floor, |grant| grant.token);
-        // An even number, so that the next grant does not get the page of the last one.
+        // Skip an even number of tokens, so that the next grant does not overwrite the page of the last grant.
         let skipped =
             if self.is_outdated { floor.saturating_sub(last).checked_next_multiple_of(2)? } else { 0 };
         last.checked_add(skipped)?.checked_add(step)
     }
 
-    /// The claim that holds the lock now, unless its process is dead. Of a shared lock, one claim that stands for all
-    /// holders.
+    /// Returns the claim that holds the lock, without checking whether its process is alive. For a shared lock, the
+    /// returned claim represents all holders.
     ///
-    /// The boot ID decides only about a lease that is damaged or has no beginning, because a container may have its
-    /// own.
+    /// A container may have its own boot ID, so the ID is compared only if the lease is damaged or has no beginning.
     pub(crate) fn holder(&self, boot: &str, now: Moment) -> Result<Option<Entry>, Corrupt> {
         let newest = self.newest.as_ref();
         if let Page::Whole(lease) = &self.lease
@@ -136,7 +134,7 @@ impl State {
         let Some(grant) = newest else { return Ok(None) };
         let lease = match &self.lease {
             Page::Damaged if grant.boot == boot => return Err("is damaged: its lease cannot be read"),
-            // Damaged by a loss of power, which no holder survives.
+            // The lease was never written, or was damaged by a power failure, which no holder survives.
             Page::Damaged | Page::Empty => return Ok(None),
             // Without a beginning, only the boot ID shows that a lease is from before a reboot.
             Page::Whole(lease) if lease.since == 0 && grant.boot != boot => return Ok(None),

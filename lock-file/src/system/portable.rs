@@ -12,7 +12,7 @@ use lock_core::Result;
 
 use crate::grantee::Grantee;
 
-/// Identifies the start of the machine from which `Moment` counts.
+/// Returns the ID of the current boot, from which `Moment` counts.
 #[cfg(target_os = "macos")]
 pub(crate) fn boot_id() -> Result<String> {
     use lock_core::{Error, ErrorKind};
@@ -24,13 +24,14 @@ pub(crate) fn boot_id() -> Result<String> {
     })
 }
 
-/// In the tests on Linux. It only matters to a lease that a loss of power has damaged, which then stays an error.
+/// Returns a fixed ID, for testing this module on Linux. As a result, a lease that a power failure has damaged remains
+/// an error after the reboot.
 #[cfg(not(target_os = "macos"))]
 pub(crate) fn boot_id() -> Result<String> {
     Ok("unknown".into())
 }
 
-/// The path of an open directory, or an error if that leads somewhere else by now.
+/// Returns the path of an open directory, or an error if the path now leads to another directory.
 pub(crate) fn path_to(directory: &File, opened_as: &Path) -> io::Result<PathBuf> {
     let (open, named) = (directory.metadata()?, opened_as.metadata()?);
     if (open.dev(), open.ino()) != (named.dev(), named.ino()) {
@@ -39,7 +40,8 @@ pub(crate) fn path_to(directory: &File, opened_as: &Path) -> io::Result<PathBuf>
     Ok(opened_as.into())
 }
 
-/// The caller relies on a new file having the same creation and modification time, which is untested on macOS.
+/// Always returns `None`. The caller relies on a new file having equal creation and modification times, which is
+/// untested on macOS.
 pub(crate) fn creation_time(_file: &File) -> Option<SystemTime> {
     None
 }
@@ -60,7 +62,7 @@ pub(crate) fn unmapped_user() -> Option<u32> {
     None
 }
 
-/// The tables in `/etc` have only the users of the system itself.
+/// Returns `Some(false)`, because on macOS the tables in `/etc` list only system accounts.
 pub(crate) fn are_tables_complete() -> Option<bool> {
     Some(false)
 }

@@ -63,7 +63,7 @@ async fn tokens_keep_growing_when_a_refused_state_file_is_removed() {
     }
 }
 
-/// Every release creates an empty file first, and then fills it with zeros.
+/// Every version of polylock first creates an empty file, and then fills it with zeros.
 #[tokio::test]
 async fn a_file_whose_creator_crashed_is_a_new_lock() {
     for written in [0, 4096, 3 * 4096] {

@@ -43,7 +43,7 @@ async fn child_without_rights() {
         return;
     }
     if geteuid().is_root() {
-        // Root has all rights. The threads that are started later inherit this user.
+        // Root ignores permissions, so switch to another user. Threads that start later inherit that user.
         let nobody = Uid::from_raw(65534);
         set_thread_res_uid(nobody, nobody, nobody).unwrap();
     }

@@ -57,8 +57,7 @@ impl Locks {
         connect(&self.path()).await
     }
 
-    /// Changes a state file as if the machine had been rebooted since: the boot ID is another, and the clock
-    /// began at zero.
+    /// Edits a state file as if it were from before a reboot, with another boot ID and a lease in the future.
     pub(crate) fn pretend_reboot(&self, name: &str) {
         self.pretend_container(name);
         self.edit(name, |record| {
@@ -88,7 +87,7 @@ impl Locks {
         });
     }
 
-    /// Evicts as a release without shared locks does.
+    /// Evicts the holders as an older polylock without shared locks does.
     pub(crate) fn pretend_older_eviction(&self, name: &str) {
         self.edit(name, |contents| {
             if let Some(evicted) = contents.get_mut("evicted") {
@@ -163,7 +162,7 @@ pub(crate) async fn until_unlocked<T, F: Future<Output = Result<T>>>(request: im
     }
 }
 
-/// This test program as another process, which runs one of the ignored tests.
+/// Returns a command that runs one of this program's ignored tests in a child process.
 pub(crate) fn program(test: &str, locks: &Locks) -> Command {
     let mut command = Command::new(env::current_exe().unwrap());
     command.args(["--exact", test, "--ignored", "--nocapture"]).env("LOCK_FILE_TEST", locks.path());
@@ -189,7 +188,7 @@ impl Holder {
         Self::start_with(locks, lease, with_child, Shares::ALL)
     }
 
-    /// A process that holds a part of the lock, or is in its queue. Its token is 0 then.
+    /// Starts a process that takes a share of the lock or joins its queue. The token of a queued process is 0.
     pub(crate) fn sharing(locks: &Locks, shares: Shares) -> Self {
         Self::start_with(locks, LONG, false, shares)
     }

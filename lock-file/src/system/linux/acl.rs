@@ -4,7 +4,7 @@ use rustix::{fs::lgetxattr, io::Errno};
 
 use crate::grantee::Grantee;
 
-/// Returns `None` if there is no ACL. One that cannot be read may allow everybody.
+/// Reads a directory's ACL, or returns `None` if it has none. An unreadable ACL is assumed to allow everybody.
 pub(crate) fn acl(path: &Path, group: u32) -> Option<Vec<(Grantee, u32)>> {
     let mut bytes = [0; 4096];
     let entries = match lgetxattr(path, "system.posix_acl_access", &mut bytes[..]) {

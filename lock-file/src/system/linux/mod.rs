@@ -21,7 +21,7 @@ pub(crate) use self::{
     users::{are_tables_complete, unmapped_user},
 };
 
-/// Identifies the start of the machine from which `Moment` counts.
+/// Returns the ID of the current boot, from which `Moment` counts.
 pub(crate) fn boot_id() -> Result<String> {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").map_err(|e| {
         let text = "could not read /proc/sys/kernel/random/boot_id, which is needed to notice a reboot";
@@ -31,7 +31,8 @@ pub(crate) fn boot_id() -> Result<String> {
     Ok(boot.trim_end().into())
 }
 
-/// A path that leads to an open directory even if it was renamed. Only valid in this process, and while that is open.
+/// Returns a path that leads to an open directory even after a rename. The path is valid only in this process, and only
+/// while the directory is open.
 pub(crate) fn path_to(directory: &File, _opened_as: &Path) -> io::Result<PathBuf> {
     Ok(format!("/proc/self/fd/{}", directory.as_raw_fd()).into())
 }
@@ -44,7 +45,7 @@ pub(crate) fn creation_time(file: &File) -> Option<SystemTime> {
     SystemTime::UNIX_EPOCH.checked_add(Duration::new(seconds, status.stx_btime.tv_nsec))
 }
 
-/// Linux tells this since 5.8.
+/// Returns whether the path is a mount point, or `None` if the kernel does not report that (before Linux 5.8).
 pub(crate) fn is_mount_point(path: &Path) -> Option<bool> {
     let status = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty()).ok()?;
     let is_known = status.stx_attributes_mask.contains(StatxAttributes::MOUNT_ROOT);

@@ -5,14 +5,15 @@ use crate::etc::table;
 /// Where systemd keeps users that `/etc/passwd` does not list.
 const SYSTEMD_USERS: [&str; 3] = ["/etc/userdb", "/run/userdb", "/var/lib/systemd/home"];
 
-/// The number that the kernel shows for users without one in this user namespace.
+/// Returns the overflow user ID, which the kernel shows for users that are not mapped into this user namespace.
 pub(crate) fn unmapped_user() -> Option<u32> {
     fs::read_to_string("/proc/sys/kernel/overflowuid").ok()?.trim().parse().ok()
 }
 
-/// Whether the tables in `/etc` are the only source of users and groups. `None` if they do not apply to this process.
+/// Returns whether the tables in `/etc` are the only source of users and groups, or `None` if the tables do not apply
+/// to this process.
 pub(crate) fn are_tables_complete() -> Option<bool> {
-    // In a user namespace, the numbers stand for other groups than in the tables.
+    // In a user namespace, group IDs do not correspond to the IDs in the tables.
     let map = fs::read_to_string("/proc/self/gid_map");
     if map.is_ok_and(|map| !map.split_whitespace().eq(["0", "0", "4294967295"])) {
         return None;
@@ -31,7 +32,7 @@ fn are_local(sources: &str) -> bool {
     lines
         .filter(|(database, _)| ["passwd", "group", "initgroups"].contains(&database.trim()))
         .flat_map(|(_, sources)| sources.split_whitespace())
-        // The last case is an action, such as `[SUCCESS=merge]`.
+        // A word with `=` is not a source but an action, such as `[SUCCESS=merge]`.
         .all(|source| ["files", "compat", "systemd"].contains(&source) || source.contains('='))
 }
 
