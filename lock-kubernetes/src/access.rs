@@ -5,10 +5,11 @@ use std::{
 
 use lock_core::backend::Mutex;
 
-/// What the server's answers have shown about the user's rights and the namespace.
+/// What the server's answers have shown about the user's permissions and the namespace.
 #[derive(Debug, Default)]
 pub(crate) struct Access {
-    /// The verbs that the server has allowed, each with its last Lease. That is empty for a verb that names none.
+    /// Maps each verb that the server has allowed to the Lease for which it was last allowed. The Lease's name is empty
+    /// for verbs such as `list`, which apply to no particular Lease.
     allowed: Mutex<HashMap<&'static str, String>>,
     is_namespace_checked: AtomicBool,
 }
@@ -18,12 +19,12 @@ impl Access {
         lease.clone_into(self.allowed.lock().entry(verb).or_default());
     }
 
-    /// The Lease for which the verb was allowed last. `None` if it never was.
+    /// Returns the Lease for which the verb was last allowed, or `None` if the verb has never been allowed.
     pub(crate) fn last_allowed(&self, verb: &str) -> Option<String> {
         self.allowed.lock().get(verb).cloned()
     }
 
-    /// Marks that the namespace exists, or that the user may not find out.
+    /// Records that the namespace exists, or that the user lacks the permission to check that.
     pub(crate) fn namespace_checked(&self) {
         self.is_namespace_checked.store(true, Relaxed);
     }

@@ -18,14 +18,15 @@ use crate::{
 /// The name of the server in the log.
 const SERVER: &str = "Kubernetes";
 
-/// Sends requests to the API server, and explains those that it refuses.
+/// Sends requests to the API server, and turns its refusals into errors with advice.
 pub(crate) struct Api {
     client: kube::Client,
     /// `None` if the client is the application's.
     pub(crate) pool: Option<Arc<Pool>>,
     pub(crate) namespace: String,
     pub(crate) access: Arc<Access>,
-    /// Each client has its own, because the connections of another one may still have a valid certificate.
+    /// The state of this client's login. Clients do not share it, because another client's connections may still have a
+    /// valid certificate.
     logins: Logins,
 }
 
@@ -35,7 +36,7 @@ pub(crate) struct Answer {
     /// The server's time.
     pub(crate) date: Option<SystemTime>,
     body: Vec<u8>,
-    /// Whether it is a refusal that is certain to come from the user's role.
+    /// Whether this refusal certainly comes from the user's role, and not from a server that has just started.
     is_final: bool,
 }
 
@@ -64,7 +65,7 @@ impl Api {
         Error::new(ErrorKind::Unavailable, text)
     }
 
-    /// The path of the namespace's Leases.
+    /// Returns the API path of the namespace's Leases.
     pub(crate) fn leases(&self) -> String {
         format!("/apis/coordination.k8s.io/v1/namespaces/{}/leases", self.namespace)
     }
@@ -81,7 +82,7 @@ impl Api {
         path: &str,
         body: Option<&Value>,
     ) -> Result<Response<Body>> {
-        // Every request is a login. Shortly after a refusal, its answer is repeated without asking the server.
+        // Every request carries the credentials. Shortly after a 401, repeat that answer without contacting the server.
         if self.logins.admit(SERVER).is_err() {
             let mut refusal = Response::new(Body::empty());
             *refusal.status_mut() = StatusCode::UNAUTHORIZED;
@@ -104,8 +105,8 @@ impl Api {
         Ok(response)
     }
 
-    /// Like [`request`](Self::request), for a request that needs the right `verb` on `lease`. That is empty for a verb
-    /// that names none.
+    /// Like [`request`](Self::request), but also tracks whether the user has the permission `verb` on `lease`. Pass an
+    /// empty `lease` for a verb that applies to no particular Lease.
     pub(crate) async fn request_as(
         &self,
         (verb, lease): (&'static str, &str),
@@ -114,7 +115,8 @@ impl Api {
         body: Option<&Value>,
     ) -> Result<Answer> {
         let mut answer = self.request(method.clone(), path, body).await?;
-        // A role may allow only some Leases. If another one is still allowed, the server has read the roles by now.
+        // A 403 can come from a role that names only some Leases, or from a server that has not loaded the roles yet.
+        // If another Lease is still allowed, the roles are loaded, so a second refusal is final.
         if answer.status == StatusCode::FORBIDDEN
             && let Some(other) = self.access.last_allowed(verb).filter(|other| other != lease)
         {
@@ -130,7 +132,7 @@ impl Api {
         Ok(answer)
     }
 
-    /// Asks whether the user has a right on a Lease, or on all Leases if `lease` is empty.
+    /// Asks whether the user has the permission `verb` on a Lease, or on all Leases if `lease` is empty.
     pub(crate) async fn may(&self, verb: &str, lease: &str) -> Result<bool> {
         let request = json!({
             "group": "coordination.k8s.io", "resource": "leases", "namespace": self.namespace, "name": lease, "verb": verb,
@@ -141,13 +143,14 @@ impl Api {
         Ok(review["status"]["allowed"] == true)
     }
 
-    /// Asks what the server would answer to the creation of a Lease. Nothing is stored.
+    /// Creates a Lease as a dry run, which stores nothing, and returns the server's answer.
     pub(crate) async fn try_creating(&self) -> Result<Answer> {
         let lease = json!({ "metadata": { "generateName": "polylock-check-" } });
         self.request(Method::POST, &format!("{}?dryRun=All", self.leases()), Some(&lease)).await
     }
 
-    /// Returns an error if the namespace does not exist. To a read, such a namespace looks like an empty one.
+    /// Returns an error if the namespace does not exist. Reading Leases cannot tell a missing namespace from an empty
+    /// one.
     pub(crate) async fn check_namespace(&self) -> Result<()> {
         if self.access.is_namespace_checked() {
             return Ok(());
@@ -155,7 +158,8 @@ impl Api {
         round_trip_done();
         // Few users may read a namespace, but most may create a Lease.
         let mut answer = self.try_creating().await?;
-        // An admission webhook that is down fails every write, and must not fail a read.
+        // Fall back to reading the namespace. An admission webhook that is down fails every write, including the dry
+        // run, and that must not fail the caller's read.
         if answer.status == StatusCode::FORBIDDEN || answer.is_outage() {
             round_trip_done();
             answer =
@@ -168,7 +172,7 @@ impl Api {
         Ok(())
     }
 
-    /// Returns the body of a successful answer. `verb` is the right that the request needs.
+    /// Returns the body of a successful answer. `verb` is the permission that the request needs.
     pub(crate) fn parse<T: DeserializeOwned>(&self, answer: &Answer, verb: &str) -> Result<T> {
         if !answer.status.is_success() {
             return Err(self.refusal(answer, verb));
@@ -180,7 +184,7 @@ impl Api {
         })
     }
 
-    /// The error for an answer that is no success.
+    /// Returns the error for an unsuccessful answer.
     pub(crate) fn refusal(&self, answer: &Answer, verb: &str) -> Error {
         let (namespace, said) = (&self.namespace, answer.message());
         // A server that has just started refuses everybody, until it has read the roles.
@@ -229,12 +233,12 @@ impl Answer {
         })
     }
 
-    /// Returns `true` if the server says that an object of this kind does not exist. A 404 of a proxy does not.
+    /// Returns `true` if the API server says that an object of this kind does not exist. A proxy's 404 does not count.
     pub(crate) fn lacks(&self, kind: &str) -> bool {
         self.status == StatusCode::NOT_FOUND && self.details()["details"]["kind"] == kind
     }
 
-    /// Returns `true` if the server says that the user lacks a right on Leases.
+    /// Returns `true` if the server says that the user lacks a permission on Leases.
     pub(crate) fn lacks_right(&self) -> bool {
         self.status == StatusCode::FORBIDDEN && self.message().contains("resource \"leases\"")
     }
@@ -244,12 +248,12 @@ impl Answer {
         matches!(self.status.as_u16(), 408 | 429 | 500..)
     }
 
-    /// The reason that the server gives for a refusal.
+    /// Returns the reason that the server gives for a refusal.
     pub(crate) fn message(&self) -> String {
         self.details()["message"].as_str().map_or_else(|| self.status.to_string(), str::to_owned)
     }
 
-    /// The `Status` object of a refusal.
+    /// Parses the `Status` object in the body of a refusal.
     fn details(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
@@ -261,9 +265,10 @@ impl fmt::Debug for Api {
     }
 }
 
-/// The error of a request without a complete answer.
+/// Converts the error of a request that got no complete answer.
 pub(crate) fn unanswered(error: kube::Error) -> Error {
-    // The error of a failed refresh quotes the arguments, the environment and the output of the plugin.
+    // Do not pass on `kube`'s error for a failed refresh. It quotes the plugin's arguments, environment and output,
+    // which may be secret.
     if let Some(error) = causes(&error).find_map(<dyn StdError>::downcast_ref::<AuthError>) {
         return Error::new(ErrorKind::Unavailable, crate::client::login_failure(error));
     }

@@ -15,7 +15,7 @@ use crate::{
 
 /// A backend that keeps locks in the Leases of a Kubernetes namespace.
 ///
-/// The [crate's documentation](crate) lists the guarantees and the rights that it needs.
+/// `lock-kubernetes/README.md` in the repository lists the backend's guarantees and the permissions that it needs.
 #[derive(Clone, Debug)]
 pub struct KubernetesBackend(DocumentBackend);
 
@@ -55,7 +55,8 @@ impl KubernetesBackend {
             return Ok(Self(DocumentBackend::new(store(api), options.store)));
         }
         let cluster = Cluster::find(&options).await?;
-        // With one login for both, a blocked application could hold the mutex of the token that renewals need.
+        // Each runtime gets its own login. Otherwise a blocked application could hold the mutex around the token that
+        // renewals need.
         let (login, background_login) = (cluster.legacy_login().await?, cluster.legacy_login().await?);
         let open = |login: &LegacyLogin| -> Result<Api> {
             let (client, pool) = cluster.open(login)?;

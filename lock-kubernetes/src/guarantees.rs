@@ -3,8 +3,10 @@ use std::time::Duration;
 use lock_core::guarantees::{Fault, Faults, Guarantees, Scope, Wakeup};
 use lock_document::StoreOptions;
 
-/// What every cluster guarantees. Its etcd replicates Leases and their versions. Leases are measured with the wall
-/// clocks of the API servers, but tokens need no clock.
+/// Returns the default options, with the guarantees of every cluster.
+///
+/// Locks survive a failover because etcd replicates Leases and their versions. A clock step can break exclusion,
+/// because expiry uses the API servers' wall clocks, but it does not affect tokens.
 pub(crate) fn store_options() -> StoreOptions {
     use Fault::{Eviction, Failover, HolderCrash, HolderPause, Partition, ServerClockStep, ServerRestart};
 

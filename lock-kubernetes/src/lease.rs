@@ -16,8 +16,8 @@ const HOLDER: &str = "polylock";
 /// The `fieldManager` of all other writes, which therefore do not extend a lease.
 const ANNOTATOR: &str = "polylock-annotations";
 
-/// Seconds that `leaseDurationSeconds` has beyond the lease. client-go compares `renewTime` in whole seconds, so it
-/// overlooks a renewal in the same second as the previous one.
+/// The seconds that are added to the lease in `leaseDurationSeconds`. client-go compares `renewTime` in whole seconds,
+/// so it misses a second renewal within the same second, and would otherwise take over early.
 const MARGIN: u64 = 1;
 
 /// The parts of a Lease that polylock reads.
@@ -73,7 +73,7 @@ impl Lease {
         &self.metadata.name
     }
 
-    /// `now` is the server's time when it answered.
+    /// Converts the Lease to a snapshot. `now` is the server's time when it answered.
     pub(crate) fn into_snapshot(self, now: Option<SystemTime>) -> Result<Snapshot> {
         let token_floor = self.token_floor()?;
         let Self { metadata, spec } = self;
@@ -101,24 +101,25 @@ impl Lease {
             == write.body["metadata"]["annotations"]["polylock/document"].as_str()
     }
 
-    /// The answer to the write that has returned this Lease.
+    /// Converts the Lease that a successful write has returned into that write's outcome.
     pub(crate) fn into_written(self) -> Outcome {
         let token_floor = self.token_floor().ok();
         Outcome::Written { version: Version::new(self.metadata.resource_version), token_floor }
     }
 
-    /// The lock that has this Lease under the prefix, if one has.
+    /// Returns the name of the lock that maps to this Lease under `prefix`, if there is such a lock.
     pub(crate) fn lock(&self, prefix: &Prefix) -> Option<Name> {
         prefix.lock(&self.metadata.name, self.metadata.annotations.name.as_deref())
     }
 
-    /// Returns the name of a Lease that polylock has written, if the server keeps no times of its writes.
+    /// Returns the Lease's name if polylock has written to the Lease, but the server has recorded no write times.
     pub(crate) fn name_if_untimed(&self) -> Option<&str> {
         let Metadata { name, annotations, managed_fields, .. } = &self.metadata;
         (annotations.document.is_some() && managed_fields.is_empty()).then_some(name)
     }
 
-    /// Versions grow across all Leases, so tokens that follow them grow through a deletion.
+    /// Returns the `resourceVersion` as a number. All Leases share this counter, so tokens keep growing after a Lease
+    /// is deleted.
     fn token_floor(&self) -> Result<u64> {
         let version = &self.metadata.resource_version;
         version.parse::<i64>().ok().and_then(|version| version.try_into().ok()).ok_or_else(|| {
@@ -136,14 +137,14 @@ impl Manager {
 }
 
 impl Write {
-    /// A new Lease without a holder.
+    /// Builds a request that creates a Lease without a holder.
     pub(crate) fn create(lease: &str, document: &Document) -> Self {
         let labels = json!({ "app.kubernetes.io/managed-by": "polylock" });
         let metadata = json!({ "name": lease, "labels": labels, "annotations": annotations(document) });
         Self { manager: ANNOTATOR, body: json!({ "metadata": metadata }) }
     }
 
-    /// A merge patch. Unlike a PUT, it never creates a Lease that was deleted, and keeps what others have added.
+    /// Builds a merge patch. Unlike a PUT, a patch never recreates a deleted Lease, and keeps other programs' fields.
     pub(crate) fn patch(version: &Version, document: &Document, change: Change) -> Self {
         let metadata = json!({ "resourceVersion": version.as_str(), "annotations": annotations(document) });
         let spec = match (change, document.holder()) {
@@ -171,7 +172,7 @@ fn parse_time(text: &str) -> Option<SystemTime> {
     text.parse::<Timestamp>().ok()?.try_into().ok()
 }
 
-/// The server requires exactly six decimals.
+/// Formats a time with exactly six decimals, as the server requires.
 fn format_time(time: SystemTime) -> String {
     format!("{:.6}", Timestamp::try_from(time).unwrap_or_default())
 }

@@ -47,7 +47,7 @@ impl KubernetesOptions {
         }
     }
 
-    /// Parses a `kubernetes:` URL. The [crate documentation](crate#setup) lists its options.
+    /// Parses a `kubernetes:` URL. The other methods of this type name the URL options that correspond to them.
     ///
     /// # Errors
     ///
@@ -72,7 +72,7 @@ impl KubernetesOptions {
         Ok(options)
     }
 
-    /// Sets the namespace of the Leases. URL: `kubernetes:NAMESPACE`. Default: that of the context or the pod.
+    /// Sets the namespace of the Leases. URL: `kubernetes:NAMESPACE`. Default: the context's or the pod's namespace.
     ///
     /// # Errors
     ///
@@ -89,7 +89,7 @@ impl KubernetesOptions {
         self
     }
 
-    /// Uses this context of the kubeconfig. URL: `context`. Default: its current one.
+    /// Uses this context of the kubeconfig. URL: `context`. Default: the current context.
     #[must_use]
     pub fn context(mut self, context: impl Into<String>) -> Self {
         self.context = Some(context.into());
@@ -98,7 +98,8 @@ impl KubernetesOptions {
 
     /// Takes the server and the login from this configuration, and reads no kubeconfig.
     ///
-    /// polylock opens connections of its own, so its renewals go on while the application's runtime is blocked.
+    /// polylock opens its own connections, so renewals continue while the application's runtime is blocked. These
+    /// connections neither need nor change the default `CryptoProvider` of rustls.
     #[must_use]
     pub fn config(mut self, config: kube::Config) -> Self {
         self.given = Some(Given::Config(Box::new(config)));
@@ -107,11 +108,12 @@ impl KubernetesOptions {
 
     /// Sends all requests through this client, and reads no kubeconfig.
     ///
-    /// The client runs on the application's runtime. While that is blocked, no lock is renewed. A lock is then lost
-    /// when its lease ends, and its guard says so. Prefer [`config`](Self::config), unless the client has middleware
-    /// that the requests need.
+    /// The client runs on the application's runtime, so no lock is renewed while that runtime is blocked. If a lease
+    /// ends in the meantime, the guard reports the lock as lost. Prefer [`config`](Self::config), unless the requests
+    /// need your client's middleware.
     ///
-    /// Build it with `Config::default_retry` off. Otherwise it hides an overloaded server behind its own retries.
+    /// Your client also decides how to look up the server, and when to read its files and replace its connections.
+    /// Build it with `Config::default_retry` turned off, or its retries hide an overloaded server from polylock.
     #[must_use]
     pub fn client(mut self, client: kube::Client) -> Self {
         self.given = Some(Given::Client(client));
@@ -122,8 +124,8 @@ impl KubernetesOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if it has more than 100 characters, or no name
-    /// of a Lease can begin with it.
+    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the prefix has more than 100 characters, or
+    /// is not a valid beginning for a Lease's name.
     pub fn prefix(mut self, prefix: impl Into<String>) -> Result<Self> {
         self.prefix = Prefix::new(prefix.into())?;
         Ok(self)
@@ -150,8 +152,8 @@ impl KubernetesOptions {
         self.connect_timeout.unwrap_or(Duration::from_secs(5))
     }
 
-    /// Returns the timeout in the form that `dial` takes. Only a timeout that differs from the one passed to
-    /// `Login::new` limits the DNS lookup.
+    /// Returns the connect timeout in the form that `dial` takes. `dial` applies the timeout to the DNS lookup only if
+    /// the user has set it, which shows as a difference from the default that was passed to `Login::new`.
     pub(crate) fn dial_settings(&self) -> Login {
         let mut settings =
             Login::new(if self.connect_timeout.is_some() { Duration::MAX } else { self.timeout() });
@@ -159,7 +161,7 @@ impl KubernetesOptions {
         settings
     }
 
-    /// The namespace that was set, or else `default`.
+    /// Returns the namespace that was set, or else `default`.
     pub(crate) fn namespace_or(&self, default: &str) -> Result<String> {
         valid_namespace(self.namespace.as_deref().unwrap_or_else(|| default.trim()).into())
     }

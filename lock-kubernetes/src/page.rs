@@ -15,7 +15,7 @@ pub(crate) struct Page {
 
 #[derive(Deserialize)]
 pub(crate) struct PageMetadata {
-    /// Empty on the last page. It consists of characters that a URL can have.
+    /// The continuation token, which is empty on the last page. It needs no escaping in a URL.
     #[serde(default, rename = "continue")]
     pub(crate) next: String,
 }

@@ -1,17 +1,17 @@
 use lock_core::{Error, Name, Result};
 use sha2::{Digest, Sha256};
 
-/// What the name of every Lease begins with. It maps the names of locks to those of Leases.
+/// The prefix of every Lease's name. This type maps lock names to Lease names and back.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Prefix(String);
 
 /// The longest name of a Lease.
 const MAX_NAME: usize = 253;
 
-/// How much of a mapped name is kept for people.
+/// The maximum length of the readable part of a mapped name.
 const MAX_SLUG: usize = 48;
 
-/// What stands between the readable part of a mapped name and its hash.
+/// The separator between the readable part of a mapped name and its hash.
 const MARK: &str = ".x-";
 
 const HASH_DIGITS: usize = 32;
@@ -31,7 +31,8 @@ impl Prefix {
         &self.0
     }
 
-    /// The name of a lock's Lease. A name that Kubernetes accepts stays as it is, so that other programs find it.
+    /// Returns the name of a lock's Lease. A name that Kubernetes accepts is kept, so that other programs can find the
+    /// Lease. Any other name is *mapped* to a readable part and a hash.
     pub(crate) fn lease(&self, name: &Name) -> String {
         let (prefix, name) = (&self.0, name.as_str());
         let plain = format!("{prefix}{name}");
@@ -46,7 +47,8 @@ impl Prefix {
         format!("{prefix}{slug}{MARK}{}", &hash[..HASH_DIGITS])
     }
 
-    /// The lock that has this Lease, if one has. `stored` is the name that polylock has written into it.
+    /// Returns the name of the lock that maps to this Lease, if any. `stored` is the Lease's `polylock/name`
+    /// annotation.
     pub(crate) fn lock(&self, lease: &str, stored: Option<&str>) -> Option<Name> {
         let names = [stored, lease.strip_prefix(&self.0)].into_iter().flatten();
         names.filter_map(|name| Name::new(name).ok()).find(|name| self.lease(name) == lease)
@@ -76,7 +78,7 @@ mod tests {
         Prefix::new(prefix.into()).unwrap().lease(&Name::new(name).unwrap())
     }
 
-    /// Clients of different releases exclude each other only while these stay the same.
+    /// Clients of different releases exclude each other only if they use the same Lease names.
     #[test]
     fn the_names_of_leases_never_change() {
         assert_eq!(lease("", "kube-scheduler"), "kube-scheduler");

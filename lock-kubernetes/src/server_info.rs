@@ -1,4 +1,4 @@
-//! What `polylock check` says about a cluster: its version, missing rights, and what else keeps locks from working.
+//! What `polylock check` reports about a cluster: its version, missing permissions and other problems.
 
 use hyper::Method;
 use lock_core::{
@@ -67,7 +67,7 @@ async fn check_creation(api: &Api) -> Result<Option<Finding>> {
     })
 }
 
-/// Reads only the first page, so that it takes no longer in a large namespace.
+/// Looks for a Lease without write times. Only the first page is read, so that the check is fast in a large namespace.
 async fn check_times(api: &Api) -> Result<Option<Finding>> {
     let answer = api.request(Method::GET, &format!("{}?limit={PAGE}", api.leases()), None).await?;
     let Ok(page) = api.parse::<Page>(&answer, "list") else { return Ok(None) };

@@ -22,7 +22,7 @@ pub(crate) struct Leases {
     pub(crate) prefix: Prefix,
 }
 
-/// After how many seconds the server ends a watch, also that of a client that has vanished.
+/// The number of seconds after which the server ends a watch. This cleans up the watches of clients that have vanished.
 const WATCH_SECONDS: u32 = 300;
 
 impl Leases {
@@ -88,7 +88,7 @@ impl Store for Leases {
     }
 
     async fn watch(&self, name: &Name) -> Result<Option<Box<dyn Watch>>> {
-        // Without a `resourceVersion`, it begins with the present state, and is never too old.
+        // A watch without a `resourceVersion` begins with the current state, and cannot be refused as too old.
         let (leases, lease) = (self.api.leases(), self.prefix.lease(name));
         let path = format!(
             "{leases}?watch=true&timeoutSeconds={WATCH_SECONDS}&fieldSelector=metadata.name%3D{lease}"

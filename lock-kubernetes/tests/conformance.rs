@@ -14,7 +14,7 @@ fn main() -> ExitCode {
     } else {
         DriverFixture::new("kubernetes", DRIVER, Kubernetes::shared).with_offers(Kubernetes::SHARED_OFFERS)
     };
-    // One server has one clock.
+    // A single server has no clock skew.
     let fixture =
         fixture.with_url_suffix("&skew=0").with_guarantees(|g| g.expiry_lag -= Duration::from_secs(1));
     // With the grace, this is a lease of two seconds.

@@ -30,8 +30,10 @@ pub(super) struct Found {
     pub(super) paths: Option<Vec<PathBuf>>,
 }
 
-/// Only a kubeconfig that nobody has named may be missing. `Config::infer` turns to the pod's cluster after any
-/// error, where a process would lock apart from its peers.
+/// Loads the kubeconfig, or falls back to the pod's settings if the default kubeconfig does not exist.
+///
+/// `Config::infer` is not used, because it falls back after any error. A process could then take its locks in a
+/// different cluster from its peers.
 pub(super) fn find(path: Option<PathBuf>, context: Option<String>) -> Result<Found> {
     let is_named =
         path.is_some() || context.is_some() || env::var_os("KUBECONFIG").is_some_and(|v| !v.is_empty());
@@ -60,11 +62,11 @@ fn select(mut kubeconfig: Kubeconfig, paths: &[PathBuf], context: Option<String>
     let own_proxies: Vec<Uri> =
         clusters.filter_map(|cluster| cluster.proxy_url.as_ref()?.parse().ok()).collect();
     let mut config = Config::try_from(kubeconfig).map_err(unusable)?;
-    // With this, a new connection reads the file even if the kubeconfig can no longer be used.
+    // Remember the file, so that a new connection rereads it even if the kubeconfig itself has become unusable.
     if config.root_cert.as_ref().is_some_and(|certificates| !certificates.is_empty()) {
         config.root_cert_file = authority.filter(|path| path.is_file());
     }
-    // `kube` takes `HTTPS_PROXY` for every server.
+    // `kube` applies `HTTPS_PROXY` to every server, including loopback addresses and the hosts in `NO_PROXY`.
     if is_exempt_from_proxies(&config.cluster_url) {
         config.proxy_url.take_if(|proxy| !own_proxies.contains(proxy));
     }
@@ -108,7 +110,7 @@ fn read(path: &Path) -> Result<Kubeconfig, KubeconfigError> {
     kubeconfig.map(without_empty_fields)
 }
 
-/// For client-go, an empty field is the same as a missing one.
+/// Removes empty fields, because client-go treats them as missing.
 fn without_empty_fields(mut kubeconfig: Kubeconfig) -> Kubeconfig {
     let mut texts = vec![&mut kubeconfig.current_context, &mut kubeconfig.kind, &mut kubeconfig.api_version];
     let mut paths = Vec::new();
@@ -130,13 +132,13 @@ fn without_empty_fields(mut kubeconfig: Kubeconfig) -> Kubeconfig {
         text.take_if(|text| text.is_empty());
     }
     for path in paths {
-        // `kube` has made the folder of the kubeconfig out of an empty path.
+        // `kube` resolves an empty path to the kubeconfig's directory, with a trailing separator.
         path.take_if(|path| path.is_empty() || path.ends_with(MAIN_SEPARATOR));
     }
     kubeconfig
 }
 
-/// The file of certificates that `kube` reads for the current context.
+/// Returns the CA file that `kube` reads for the current context.
 fn authority_file(kubeconfig: &Kubeconfig) -> Option<&String> {
     let name = kubeconfig.current_context.as_ref()?;
     let context = kubeconfig.contexts.iter().find(|named| named.name == *name)?.context.as_ref()?;

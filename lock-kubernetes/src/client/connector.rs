@@ -29,7 +29,7 @@ pub(super) type Connection = http1::SendRequest<Body>;
 pub(crate) struct Connector {
     /// The host and the port, as in the header `Host`.
     pub(super) server: String,
-    /// The same with a port, which a proxy needs.
+    /// The server's URI with an explicit port, which a proxy needs.
     address: Uri,
     /// The name that the server's certificate must have.
     tls_name: String,
@@ -152,7 +152,7 @@ impl Connector {
     ) -> Result<Connection> {
         let (connection, driver) =
             http1::handshake(TokioIo::new(stream)).await.map_err(|e| self.failure(e))?;
-        // Its result is not needed: a request on a broken connection returns the error itself.
+        // The task's result can be ignored, because a request on a broken connection returns the error itself.
         tokio::spawn(driver);
         Ok(connection)
     }

@@ -2,7 +2,7 @@ use hyper::header::HeaderValue;
 use jiff::Timestamp;
 use lock_core::{Error, Result};
 
-/// What proves to the server who the user is.
+/// The token or client certificate with which the user authenticates.
 #[derive(Clone, Default)]
 pub(super) struct Credential {
     /// The value of the header `Authorization`.
@@ -18,7 +18,7 @@ pub(super) struct Identity {
     pub(super) key: Vec<u8>,
 }
 
-/// The header for a token, without the white space around it. `what` names the token in the error.
+/// Builds the `Authorization` header for a token, trimming any white space. `what` names the token in the error.
 pub(super) fn bearer(token: &str, what: &str) -> Result<HeaderValue> {
     let mut header = HeaderValue::try_from(format!("Bearer {}", token.trim()))
         .map_err(|_| Error::invalid_input(format!("{what} has a line break or a control character")))?;

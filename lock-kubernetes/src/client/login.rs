@@ -21,22 +21,22 @@ use super::{
     source::Source,
 };
 
-/// A refresh begins this long before the credential expires, or after half of a shorter life.
+/// A refresh begins this long before the credential expires, but not before half of its lifetime has passed.
 const AHEAD: SignedDuration = SignedDuration::from_secs(60);
 
 /// The least time between two refreshes of a credential that has not expired.
 const PAUSE: SignedDuration = SignedDuration::from_secs(1);
 
-/// How long the token of a file is used at most before the file is read again.
+/// The longest time for which a token from a file is used before the file is read again.
 const FILE_LIFE: SignedDuration = SignedDuration::from_secs(60);
 
 /// How long a plugin may take for a refresh, unless `connect_timeout` is longer.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The credential of all connections.
+/// Provides the credential that all connections share, and refreshes it.
 ///
-/// A refresh runs on a thread of its own. So it needs no runtime that may be blocked, and outlasts the request that
-/// began it. Requests wait for it only if the credential has expired.
+/// A refresh runs on its own thread, so it neither depends on a runtime that may be blocked, nor ends when the request
+/// that started it is cancelled. Requests wait for a refresh only if the credential has expired.
 pub(super) struct Login {
     source: Source,
     of_token_file: LastValid<HeaderValue>,
@@ -50,7 +50,7 @@ struct State {
     current: Option<Arc<Credential>>,
     /// When to begin the next refresh; `None` for never.
     due: Option<Timestamp>,
-    /// When the last one ended.
+    /// When the last refresh ended.
     refreshed: Timestamp,
     under_way: Option<Refresh>,
 }
@@ -69,7 +69,8 @@ impl Login {
         login.credential().await.map(|_| login)
     }
 
-    /// Reads the kubeconfig and the token file for a new connection, and returns the current settings. It runs no plugin.
+    /// Rereads the kubeconfig and the token file for a new connection, and returns the current settings. This never
+    /// runs a login plugin.
     pub(super) async fn read_files(self: &Arc<Self>) -> Result<Arc<Config>> {
         let login = self.clone();
         blocking(move || {
@@ -90,7 +91,7 @@ impl Login {
             match valid {
                 Some(valid) => {
                     if state.due.is_some_and(|due| now >= due) {
-                        // Without a thread, the next request tries again.
+                        // If the refresh thread cannot be started, the next request tries again.
                         let _ = self.refresh(&mut state);
                     }
                     return Ok(valid);
@@ -103,8 +104,8 @@ impl Login {
             .unwrap_or_else(|| Err(Error::new(ErrorKind::Internal, "the login to Kubernetes has panicked")))
     }
 
-    /// Has a credential refreshed that the server has refused. It stays in use until then, because a server that has
-    /// just started refuses good ones, too.
+    /// Schedules a refresh because the server has refused `credential`. The credential stays in use until then, because
+    /// a server that has just started refuses valid credentials too.
     pub(super) fn refused(self: &Arc<Self>, credential: &Arc<Credential>) {
         let mut state = self.state.lock();
         if state.current.as_ref().is_some_and(|current| Arc::ptr_eq(current, credential)) {
@@ -116,7 +117,7 @@ impl Login {
         }
     }
 
-    /// Returns the refresh that is under way, or starts one.
+    /// Returns the refresh that is in progress, or starts a new one.
     fn refresh(self: &Arc<Self>, state: &mut State) -> Result<Refresh> {
         if let Some(refresh) = &state.under_way {
             return Ok(refresh.clone());
@@ -150,7 +151,7 @@ impl Login {
                 state.due = Some(now + PAUSE);
                 drop(state);
                 warn!(%error, "could not refresh the login to Kubernetes");
-                // It has worked before.
+                // The login has worked before, so treat the failure as transient.
                 Err(Error::new(ErrorKind::Unavailable, error.to_string()))
             }
         }
@@ -168,7 +169,7 @@ impl Login {
         plugin::run(plugin, timeout)
     }
 
-    /// As in client-go, a token file comes before a token.
+    /// Loads the user's token. As in client-go, `tokenFile` takes precedence over `token`.
     fn load_token(&self, user: &AuthInfo) -> Result<Credential> {
         if is_legacy(user) {
             return Ok(Credential::default());
@@ -187,7 +188,7 @@ impl Login {
     }
 }
 
-/// Returns the plugin to run. As in client-go, a token comes before a plugin.
+/// Returns the plugin to run. As in client-go, a token takes precedence over a plugin.
 fn plugin_of(user: &AuthInfo) -> Option<&ExecConfig> {
     user.exec.as_ref().filter(|_| user.token_file.is_none() && user.token.is_none() && !is_legacy(user))
 }

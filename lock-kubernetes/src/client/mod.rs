@@ -34,7 +34,8 @@ pub(crate) struct Cluster {
     connector: Arc<Connector>,
 }
 
-/// What adds a password, or the token of an `auth-provider`, to each request. Only these are left to `kube`.
+/// The `kube` middleware that adds a password or an `auth-provider` token to each request. polylock handles all other
+/// kinds of login itself.
 pub(crate) struct LegacyLogin(Option<AuthLayer>);
 
 impl Cluster {
@@ -97,14 +98,15 @@ pub(crate) fn login_failure(error: &AuthError) -> String {
     format!("could not log in to Kubernetes: {cause}")
 }
 
-/// An error and all its sources.
+/// Iterates over an error and all its sources.
 pub(crate) fn causes<'a>(
     error: &'a (dyn StdError + 'static),
 ) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
     iter::successors(Some(error), |&error| error.source())
 }
 
-/// Runs what reads files or starts programs. This may be the thread that renews all locks.
+/// Runs work that reads files or starts programs on Tokio's blocking pool, because the caller may be on the thread that
+/// renews all locks.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(|error| {
         if error.is_cancelled() {

@@ -1,4 +1,5 @@
-//! Runs the login plugin of a kubeconfig. `kube` would give it the program's input, and could not end it.
+//! Runs the login plugin of a kubeconfig. `kube` is not used for this, because it would give the plugin the program's
+//! standard input, and could not kill a plugin that hangs.
 
 use std::{
     io::{self, IsTerminal, Read},
@@ -19,7 +20,7 @@ use super::{
     files,
 };
 
-/// How often to look whether a plugin has ended, once it has closed its output.
+/// How often to check whether a plugin has exited, once it has closed its output.
 const POLL: Duration = Duration::from_millis(2);
 
 #[derive(Deserialize)]
@@ -36,14 +37,15 @@ struct Status {
     expiration_timestamp: Option<String>,
 }
 
-/// Returns `true` if the plugin may ask a person at the terminal.
+/// Returns `true` if the plugin may prompt the user on the terminal.
 pub(super) fn may_ask(plugin: &ExecConfig) -> bool {
     plugin.interactive_mode != Some(ExecInteractiveMode::Never) && io::stdin().is_terminal()
 }
 
-/// Blocks until the plugin has ended, or kills it after `timeout`. Without a timeout, it gets the standard input.
+/// Runs the plugin and blocks until it exits, or kills it after `timeout`. Without a timeout, the plugin is interactive
+/// and inherits the standard input.
 ///
-/// No error has the plugin's arguments, environment or output, which may be secret.
+/// Errors never contain the plugin's arguments, environment or output, which may be secret.
 pub(super) fn run(plugin: &ExecConfig, timeout: Option<Duration>) -> Result<Credential> {
     let mut child = command(plugin, timeout.is_none())?.spawn().map_err(|error| {
         let hint = plugin.install_hint.as_ref().map(|hint| format!("; {}", hint.trim())).unwrap_or_default();

@@ -24,7 +24,7 @@ use super::connector::{Connection, Connector};
 
 /// The connections of one runtime. Each carries one request or one watch at a time.
 ///
-/// It opens one connection at a time, so a server that is silent or down gets few.
+/// The pool opens only one connection at a time, so that it does not flood a server that is unresponsive or down.
 pub(crate) struct Pool {
     connector: Arc<Connector>,
     runtime: Handle,
@@ -35,7 +35,7 @@ pub(crate) struct Pool {
 
 #[derive(Default)]
 struct State {
-    /// With the time of their last use, the latest last.
+    /// The idle connections and when each was last used. The most recently used connection comes last.
     idle: Vec<(Connection, Moment)>,
     attempt: Option<SharedAttempt<()>>,
     /// How many attempts in a row have failed.
@@ -44,13 +44,13 @@ struct State {
     is_reachable: bool,
 }
 
-/// Maximum number of requests under way, apart from watches.
+/// The maximum number of requests in flight, not counting watches.
 const MAX_REQUESTS: usize = 32;
 
 /// Maximum idle time of a connection. The API server closes it after 90 s, and a firewall may forget it.
 const MAX_IDLE: Duration = Duration::from_secs(50);
 
-/// A request that is given up after this time casts doubt on the other connections.
+/// If a request is cancelled after waiting this long for its answer, the idle connections are assumed to be dead too.
 const SILENCE: Duration = Duration::from_millis(500);
 
 impl Pool {
@@ -73,7 +73,7 @@ impl Pool {
         mut request: Request<Body>,
     ) -> Result<Response<Either<Full<Bytes>, Incoming>>> {
         let is_watch = request.uri().query().is_some_and(|query| query.starts_with("watch="));
-        // Only a request to a proxy has the server in its first line.
+        // Remove the scheme and the host from the request line. Only requests to a proxy include them.
         *request.uri_mut() = request.uri().path_and_query().cloned().map(Into::into).unwrap_or_default();
         request.headers_mut().extend(self.connector.server.parse().ok().map(|server| (HOST, server)));
 
@@ -81,7 +81,7 @@ impl Pool {
         let broken = |error| self.broken(&format!("{method} {}", uri.path()), error);
         let _permit = if is_watch { None } else { self.requests.acquire().await.ok() };
         let mut connection = self.take().await?;
-        // A new connection has just read the files again, so the token is chosen only now.
+        // Fetch the token only now, because opening a connection rereads the credential files.
         let credential = self.connector.login.credential().await?;
         request.headers_mut().extend(credential.token.clone().map(|token| (AUTHORIZATION, token)));
         let mut exchange = Exchange { pool: &self, since: Some(Instant::now()) };
@@ -103,14 +103,15 @@ impl Pool {
         Ok(Response::from_parts(head, Either::Left(Full::new(body))))
     }
 
-    /// Returns an idle connection, or the first that is returned or opened.
+    /// Returns an idle connection, or waits until another request returns a connection or a new one is open.
     async fn take(self: &Arc<Self>) -> Result<Connection> {
         let began = Instant::now();
         loop {
             let mut returned = pin!(self.returned.notified());
             returned.as_mut().enable();
             if let Some(connection) = self.state.lock().take_idle() {
-                // After a slow handshake, the rest of the timeout would be too short for an equally slow answer.
+                // Restart the request's timeout. After a slow handshake, too little would be left for an equally slow
+                // answer.
                 if began.elapsed() >= SILENCE {
                     round_trip_done();
                 }
@@ -132,7 +133,7 @@ impl Pool {
         self.returned.notify_one();
     }
 
-    /// Returns the attempt to connect that is under way, or starts one.
+    /// Returns the connection attempt that is in progress, or starts a new one.
     fn attempt(self: &Arc<Self>) -> SharedAttempt<()> {
         let mut state = self.state.lock();
         if let Some(attempt) = state.attempt.as_ref().filter(|attempt| attempt.outcome().is_none()) {
@@ -168,7 +169,8 @@ impl Pool {
         Error::new(ErrorKind::Unavailable, text).with_source(error)
     }
 
-    /// What has broken one connection has often broken all, and each would cost a request to find out.
+    /// Closes all idle connections. A fault that breaks one connection often breaks the others too, and discovering
+    /// that would cost one failed request for each.
     pub(crate) fn discard_idle(&self) {
         let mut state = self.state.lock();
         state.idle.clear();
@@ -183,10 +185,10 @@ impl State {
     }
 }
 
-/// Notices a request that is given up.
+/// A drop guard that closes the idle connections if a request is cancelled after a long wait.
 struct Exchange<'a> {
     pool: &'a Pool,
-    /// `None` once it is answered.
+    /// When the request was sent, or `None` once it has been answered.
     since: Option<Instant>,
 }
 

@@ -1,4 +1,4 @@
-//! Follows the credentials and certificates in a kubeconfig, but never follows it to another cluster.
+//! Picks up changed credentials and certificates from a kubeconfig, but never switches to another cluster.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -50,7 +50,7 @@ impl Source {
         let (old, new) = (&*self.original, &found.config);
         let tls = |config: &Config| (config.accept_invalid_certs, config.tls_server_name.clone());
         let changes = [
-            // Clients that moved would not exclude those that have not moved yet.
+            // Clients that have switched to the new location would not exclude clients that still use the old one.
             (new.cluster_url != old.cluster_url, "another server"),
             (
                 self.options.namespace.is_none() && new.default_namespace != old.default_namespace,
@@ -60,7 +60,7 @@ impl Source {
             (new.proxy_url != old.proxy_url, "another proxy"),
             (tls(new) != tls(old), "other TLS settings"),
             (is_legacy(&new.auth_info) != is_legacy(&old.auth_info), "another kind of login"),
-            // The first half of a YAML file is often valid by itself.
+            // These changes suggest a partly written file, because truncated YAML is often still valid.
             (new.root_cert.is_none() && old.root_cert.is_some(), "no certificate authority"),
             (!has_credentials(&new.auth_info) && has_credentials(&old.auth_info), "no credentials"),
         ];

@@ -13,7 +13,8 @@ use secrecy::ExposeSecret;
 
 use super::{blocking, credential::Identity, files};
 
-/// Reads the files. The certificate of a login plugin comes before that of the kubeconfig.
+/// Reads the certificates and builds a TLS connector. A login plugin's client certificate takes precedence over the
+/// kubeconfig's.
 pub(super) async fn load(config: Arc<Config>, of_plugin: Option<Identity>) -> Result<lock_tls::Connector> {
     let connector = match (&config.root_cert_file, &config.root_cert) {
         _ if config.accept_invalid_certs => lock_tls::Connector::trusting(TlsMode::Encrypt, None).await?,
@@ -46,7 +47,7 @@ async fn trusting(authorities: Vec<CertificateDer<'static>>) -> Result<lock_tls:
     lock_tls::Connector::trusting(TlsMode::Verify, Some(authorities)).await
 }
 
-/// The client certificate of the kubeconfig, and its key.
+/// Reads the kubeconfig's client certificate and its key.
 fn identity(user: &AuthInfo) -> Result<Option<Identity>> {
     let chain = pem(
         "client-certificate",

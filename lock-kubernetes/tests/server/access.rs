@@ -1,4 +1,4 @@
-//! Rights, and what is said when one is missing.
+//! Permissions, and the errors that report a missing permission.
 
 use std::{fs, path::Path};
 

@@ -30,7 +30,7 @@ fn config(server: &Kubernetes) -> Config {
 
 #[tokio::test]
 async fn a_further_pair_takes_two_requests_through_the_applications_client() {
-    // As an application does that has two providers. Another test may have been faster.
+    // An application with two providers must choose one. This fails harmlessly if another test has already done so.
     #[allow(deprecated, reason = "rustls prefers aws-lc-rs, but polylock uses ring")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let (server, methods) = (namespace(), Arc::new(Mutex::new(Vec::new())));

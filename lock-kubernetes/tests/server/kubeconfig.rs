@@ -59,8 +59,8 @@ fn plugin(status: &Value, code: u8) -> Value {
     json!({ "exec": { "apiVersion": version, "command": "sh", "args": arguments, "interactiveMode": "Never" } })
 }
 
-/// A user whose login plugin runs a script in a folder, and then prints a token that expires in the year `$year`. By
-/// default it has expired, so each request runs the plugin.
+/// Returns a user whose login plugin runs a script in a folder, and then prints a token that expires in the year
+/// `$year`. By default the token has already expired, so each request runs the plugin.
 fn scripted_plugin(folder: &Path, script: &str) -> Value {
     let status = json!({ "token": Kubernetes::ADMIN_TOKEN, "expirationTimestamp": "YEAR-01-01T00:00:00Z" });
     let mut user = plugin(&status, 0);

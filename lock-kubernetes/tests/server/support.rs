@@ -79,7 +79,7 @@ pub(crate) async fn until_allowed(server: &Kubernetes, user: &str, verb: &str) {
     .await;
 }
 
-/// Polls, and gives a program that starts on a busy machine the time for it.
+/// Polls until the condition holds. The timeout allows for a program that starts slowly on a busy machine.
 pub(crate) async fn eventually(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
     let poll = async {
         while !is_true().await {
