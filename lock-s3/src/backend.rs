@@ -15,8 +15,8 @@ use crate::{
 
 /// A backend that keeps locks in an S3 bucket.
 ///
-/// A lock is an object that is replaced with conditional writes. The [crate's documentation](crate) lists the guarantees
-/// and the cost.
+/// Each lock is an object that is replaced with conditional writes. `lock-s3/README.md` in the repository lists the
+/// guarantees and the cost.
 #[derive(Debug)]
 pub struct S3Backend(DocumentBackend);
 
@@ -26,7 +26,7 @@ impl S3Backend {
     /// # Errors
     ///
     /// - [`InvalidInput`](lock_core::ErrorKind::InvalidInput): a setting is not valid, or the bucket does not exist.
-    /// - [`Denied`](lock_core::ErrorKind::Denied): the keys or a certificate are refused, or a right is missing.
+    /// - [`Denied`](lock_core::ErrorKind::Denied): the keys or a certificate are refused, or a permission is missing.
     /// - [`Unsupported`](lock_core::ErrorKind::Unsupported): the store has no conditional writes, or ignores them.
     /// - [`Unavailable`](lock_core::ErrorKind::Unavailable): the store cannot be reached.
     /// - [`NoRuntime`](lock_core::ErrorKind::NoRuntime): there is no Tokio runtime here.
@@ -65,10 +65,10 @@ impl S3Backend {
                 let probed = open()?;
                 let server = Server::connect(&probed, keys.clone(), Some(endpoint)).await?;
                 if server.has_several_drives() {
-                    // Only a read notices that the quorum is missing, without which any write succeeds.
+                    // Never skip the read. Without a quorum, MinIO accepts any write, and only a read detects that.
                     protocol.reuse_for = Duration::ZERO;
                 }
-                // The application's requests go on with the credentials that the probe has fetched.
+                // The application's runtime reuses the probe's client, which has already fetched credentials.
                 let mut probed = Some(probed);
                 let store = || {
                     Ok(S3Store { objects: probed.take().map_or_else(open, Ok)?, server: Arc::clone(&server) })

@@ -40,7 +40,7 @@ pub(crate) struct Endpoint {
     pub(crate) url: String,
     pub(crate) tls: TlsMode,
     pub(crate) is_from_variable: bool,
-    /// For requests that are not signed.
+    /// An HTTP client for unsigned requests.
     pub(crate) http: HttpClient,
 }
 
@@ -52,7 +52,8 @@ impl Environment {
         Self::of(env::vars_os().filter_map(as_text))
     }
 
-    /// Unlike object_store's own reader, this takes an empty variable for one that is not set, as the AWS CLI does.
+    /// Reads the settings from these variables. Empty variables count as unset, as in the AWS CLI but not in
+    /// object_store.
     fn of(variables: impl Iterator<Item = (String, String)>) -> Self {
         let (mut settings, mut ca_bundle) = (AmazonS3Builder::new(), None);
         for (name, value) in variables.filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty()) {
@@ -76,7 +77,7 @@ impl Client {
                 builder = builder.with_config(key, value);
             }
         }
-        // object_store panics on a text that cannot be part of a request.
+        // Validate the settings here, because object_store panics on a value that is not valid in an HTTP request.
         let setting = |key| builder.get_config_value(&key);
         let region = setting(Key::Region).unwrap_or_else(|| "us-east-1".into());
         if !is_plain_name(bucket) || !is_plain_name(&region) {
@@ -134,21 +135,22 @@ impl Client {
 
 /// Returns `true` if the bucket is left out of the path of requests.
 ///
-/// With an endpoint, `variable` would move the locks of one machine. It cannot be ignored either, because polylock
-/// 0.1.2 obeys it, and has its locks there.
+/// `variable` is the value of `AWS_VIRTUAL_HOSTED_STYLE_REQUEST`. With a custom endpoint, obeying it would make one
+/// machine keep its locks in a different place from the others. Ignoring it is unsafe too, because polylock 0.1.2 obeys
+/// it. An ambiguous combination is therefore an error.
 fn is_virtual_hosted(
     bucket: &str,
     endpoint: Option<&str>,
     options: &S3Options,
     variable: Option<&str>,
 ) -> Result<bool> {
-    // object_store takes these for `true`.
+    // object_store parses these values as `true`.
     let is_set =
         variable.is_some_and(|text| ["1", "true", "on", "yes", "y"].contains(&&*text.to_lowercase()));
     match (endpoint, options.bucket_in_endpoint) {
         (Some(_), Some(is_included)) => Ok(is_included),
         (Some(_), None) if !is_set => Ok(false),
-        // The variables belong together, and name the same bucket as the URL.
+        // The endpoint also comes from the environment, and its host names the URL's bucket, so the intent is clear.
         (Some(endpoint), None)
             if options.endpoint.is_none() && endpoint.contains(&format!("://{bucket}.")) =>
         {
@@ -166,7 +168,7 @@ fn is_virtual_hosted(
     }
 }
 
-/// The service that object_store asks for keys if it has none, unless that is the metadata service of EC2.
+/// Returns the service from which object_store fetches keys if it has none, or `None` for EC2's metadata service.
 fn key_service(setting: impl Fn(Key) -> Option<String>, region: &str) -> Option<KeyService> {
     if let [Some(_), Some(role)] = [Key::WebIdentityTokenFile, Key::RoleArn].map(&setting) {
         let url = setting(Key::StsEndpoint).unwrap_or_else(|| format!("https://sts.{region}.amazonaws.com"));

@@ -8,31 +8,31 @@ use object_store::{PutMode, path::Path};
 
 use crate::objects::Objects;
 
-/// For how long one reading is used.
+/// How long a reading of the server's time is used before a new reading is taken.
 const VALID: Duration = Duration::from_secs(60);
 
-/// The server's clock runs at least this fast, compared with ours.
+/// The lowest assumed rate of the server's clock, relative to this machine's clock.
 const SLOWEST: f64 = 0.99;
 
-/// The server's time for a store that does not pass on the header `Date`, as that of an application.
+/// Estimates the server's time when the `Date` header is unavailable, as with an application's own `ObjectStore`.
 ///
-/// It writes an object and reads its modification time, and then counts on with this machine's monotonic clock. The
-/// result may be late, so that a lock stays taken a little longer, but it is never early.
+/// The clock writes an object, reads its modification time, and extrapolates with this machine's monotonic clock. The
+/// estimate may lag behind, which keeps a lock taken a little longer, but it is never ahead of the server.
 #[derive(Debug, Default)]
 pub(crate) struct ServerClock {
-    /// A time that the server had reached before that moment.
+    /// A server timestamp, and a local moment by which the server's clock had reached that timestamp.
     reading: Mutex<Option<(SystemTime, Moment)>>,
 }
 
 impl ServerClock {
-    /// By how much more the result can be late than a `Date`, rounded up.
+    /// How much further than a `Date` header the estimate can lag behind the server's clock, rounded up.
     pub(crate) const LAG: Duration = Duration::from_secs(1);
 
     pub(crate) async fn now(&self, objects: &Objects, key: &Path) -> Result<SystemTime> {
         if let Some(now) = self.estimate(Moment::now()) {
             return Ok(now);
         }
-        // If this loses against the write of another client, the time of that one is as good.
+        // A conflict can be ignored, because the timestamp of the other client's write is just as good.
         objects.put(key, "{}".into(), PutMode::Overwrite).await?;
         let object = objects.get(key).await?.ok_or_else(|| {
             Error::new(ErrorKind::Unavailable, format!("the object {key} in {objects:?} was deleted at once"))

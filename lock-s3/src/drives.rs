@@ -1,8 +1,9 @@
 //! Protection against a MinIO with several drives.
 //!
-//! If too few drives agree on an object, MinIO calls it missing and lets any write replace it. That needs only one
-//! drive that has missed the last write, and another that is away. A *marker* beside the object is written once, so
-//! the drives keep agreeing on it, and it shows that the object must exist.
+//! If too few drives agree on an object, MinIO reports the object as missing and lets any write replace it. One drive
+//! that missed the last write and another that is offline are enough for that. polylock therefore stores a *marker*
+//! beside each lock's object, as proof that the object exists. The marker never changes, so the drives keep agreeing on
+//! it.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -25,14 +26,14 @@ use crate::{
     timeout::timeout_except_lookups,
 };
 
-/// For how long an object that this process has seen counts as existing. Its marker may have been written while a
-/// drive was away, too. Not for ever, because people may delete both.
+/// How long this process assumes that an object still exists after seeing it. This helps if the marker is unreadable
+/// too, because it was written while a drive was offline. The time is limited because an operator may delete both.
 const MEMORY: Duration = Duration::from_secs(10 * 60);
 
-/// How often the number of drives is asked for.
+/// How many times the request for the write quorum is tried.
 const TRIES: usize = 3;
 
-/// A store whose "missing" cannot be trusted.
+/// Guards the reads from a store that may report an existing object as missing.
 #[derive(Debug)]
 pub(crate) struct SeveralDrives {
     pub(crate) hazard: Hazard,
@@ -46,7 +47,8 @@ struct Seen {
 }
 
 impl SeveralDrives {
-    /// Returns `None` for any other store. A proxy may hide that the server is MinIO, so all but Amazon's are asked.
+    /// Asks the store whether it is a MinIO with several drives, and returns `None` if it is not. Every store except
+    /// Amazon S3 is asked, because a proxy may hide that the server is MinIO.
     pub(crate) async fn detect(endpoint: &Endpoint, product: Product, limit: Duration) -> Option<Self> {
         if product == Product::Amazon {
             return None;
@@ -63,18 +65,19 @@ impl SeveralDrives {
         let hazard = match timeout_except_lookups(limit, ask).await.flatten() {
             Some(Some(drives)) => (drives > 1).then_some(Hazard::SeveralDrives),
             Some(None) => (product == Product::Minio).then_some(Hazard::UnknownDrives),
-            // Markers do no harm on another store.
+            // Without an answer, assume the worst. Markers do no harm on other stores.
             None => Some(Hazard::UnknownDrives),
         };
         hazard.map(|hazard| Self { hazard, seen: Mutex::default() })
     }
 
-    /// Reads the object of a lock. It is an error if that is missing although there is a sign of it.
+    /// Reads a lock's object. Fails if the store reports the object as missing although there is evidence that it
+    /// exists.
     pub(crate) async fn get(&self, objects: &Objects, keys: &Keys, key: &Path) -> Result<Option<Object>> {
         let object = match objects.get(key).await? {
             Some(object) => object,
             None if !self.was_seen(key) && !is_listed(objects, keys, key).await? => return Ok(None),
-            // Another client may just have created it.
+            // Read again, because another client may just have created the object.
             None => objects.get(key).await?.ok_or_else(|| unreadable(objects, key))?,
         };
         self.note(key, false);
@@ -104,7 +107,7 @@ impl SeveralDrives {
         let (mut all, at) = (self.seen.lock(), Moment::now());
         if all.len() == all.capacity() {
             all.retain(|_, seen| seen.is_recent());
-            // So many more entries come before the next sweep that it costs little.
+            // Leave room for as many entries again, which keeps the amortised cost of the sweeps constant.
             let left = all.len();
             all.reserve(left);
         }
@@ -119,8 +122,8 @@ impl Seen {
     }
 }
 
-/// Returns `true` if the list has the object or its marker. A list needs fewer drives than a read, so it may even show
-/// an object without a marker, such as one of polylock 0.1.2.
+/// Returns `true` if a listing shows the object or its marker. Listing needs fewer drives than reading, so this may
+/// even find an object without a marker, as written by polylock 0.1.2.
 async fn is_listed(objects: &Objects, keys: &Keys, key: &Path) -> Result<bool> {
     round_trip_done();
     let is_listed = match objects.list(&keys.prefix, key.filename().unwrap_or_default(), None).await {
@@ -141,9 +144,9 @@ fn unreadable(objects: &Objects, key: &Path) -> Error {
     Error::new(ErrorKind::Unavailable, text)
 }
 
-/// Asks MinIO how many drives must take a write. The request needs no keys.
+/// Asks MinIO how many drives must accept a write. The request needs no keys.
 ///
-/// Returns `None` if the request has failed, and `Some(None)` if the store does not know the question.
+/// Returns `None` if the request failed, and `Some(None)` if the store answered without reporting a quorum.
 async fn write_quorum(endpoint: &Endpoint) -> Option<Option<u32>> {
     let url = reqwest::Url::parse(&endpoint.url).ok()?.join("/minio/health/cluster").ok()?;
     let mut request = HttpRequest::new(HttpRequestBody::empty());

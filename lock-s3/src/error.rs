@@ -1,7 +1,7 @@
 //! Turns the errors of object_store into ours.
 //!
-//! Their text has the whole body of the answer, in which a server may repeat the headers of the request, and so a
-//! session token. Only the code and the message of the answer are passed on.
+//! object_store's messages contain the whole response body, in which a server may echo the request's headers, including
+//! a session token. Only the response's error code and message are therefore passed on.
 
 use std::{error::Error as StdError, io, iter, sync::Arc};
 
@@ -36,7 +36,7 @@ pub(crate) enum Action {
 }
 
 impl Action {
-    /// The name of the request in the S3 API.
+    /// Returns the name of the request in the S3 API.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Read => "GetObject",
@@ -47,10 +47,10 @@ impl Action {
     }
 }
 
-/// What errors say about the store, and whether it accepts the login. All requests of a backend share it.
+/// The details that error messages need, and the state of the login. All requests of a backend share one context.
 #[derive(Debug)]
 pub(crate) struct Context {
-    /// Such as `the bucket "locks" at https://minio.internal`.
+    /// Describes the store in messages, as in `the bucket "locks" at https://minio.internal`.
     pub(crate) place: String,
     pub(crate) prefix: String,
     pub(crate) login: Login,
@@ -59,14 +59,14 @@ pub(crate) struct Context {
     pub(crate) logins: Logins,
 }
 
-/// A service that gives out temporary keys. object_store reports its errors like those of the store.
+/// A service that issues temporary keys. object_store does not distinguish this service's errors from the store's.
 #[derive(Debug)]
 pub(crate) enum KeyService {
     Sts {
         url: String,
         role: String,
     },
-    /// That of an ECS task, or the agent of EKS Pod Identity.
+    /// The credentials service of an ECS task, or the agent of EKS Pod Identity.
     Container {
         url: String,
     },
@@ -88,7 +88,8 @@ impl Context {
             || code_of(&text).is_some_and(|code| REFUSED_LOGIN.contains(&code))
             || self.key_service.as_ref().is_some_and(|service| service.has_caused(&text))
             || Problem::of(cause).is_some();
-        // A refused connection is already marked, and must not hold up the requests on other connections.
+        // `Route` has already recorded a refused handshake. Recording it here would also hold up the requests on
+        // connections that still work.
         if is_login && !is_worth_retrying(&error) { self.logins.failed(&self.place, error) } else { error }
     }
 
@@ -139,7 +140,7 @@ impl Context {
                 ),
                 None => return self.unanswered(action, error, &answer),
             },
-            // A proxy that has lost its route, for example. It may find it again.
+            // A 404 without an S3 error code can come from a proxy that has temporarily lost its route.
             (None, Some(404)) => (
                 ErrorKind::Unavailable,
                 format!("{place} answered 404, but not as S3 does; is the endpoint right?"),
@@ -186,7 +187,7 @@ impl Context {
             (code, Some(300..=407 | 410..=428)) if code != Some("RequestTimeout") => {
                 (ErrorKind::InvalidInput, format!("{place} refused the request ({answer})"))
             }
-            // A write may still take effect.
+            // Any other error must be transient, because a write may still take effect.
             _ => (
                 ErrorKind::Unavailable,
                 format!("a request to {place} failed ({answer}) during {}", action.name()),
@@ -195,7 +196,7 @@ impl Context {
         Error::new(kind, text)
     }
 
-    /// Tells a connection that could not be opened from one that was closed during a request.
+    /// Returns the error for a request without an answer, saying whether the connection was closed during the request.
     fn unanswered(&self, action: Action, error: &object_store::Error, cause: &str) -> Error {
         let (place, request) = (&self.place, action.name());
         if has_broken(error) {
@@ -207,7 +208,8 @@ impl Context {
         }
         let unanswered =
             Error::new(ErrorKind::Unavailable, format!("no answer from {place} to {request}: {cause}"));
-        // `Error::is_unreachable` needs the operating system's error. The others are left out, as they may contain secrets.
+        // `Error::is_unreachable` needs the operating system's error. Other causes are dropped, as they may contain
+        // secrets.
         match causes(error).find_map(|cause| cause.downcast_ref().and_then(io::Error::raw_os_error)) {
             Some(code) => unanswered.with_source(io::Error::from_raw_os_error(code)),
             None => unanswered,
@@ -232,7 +234,7 @@ impl Context {
 impl KeyService {
     fn has_caused(&self, error: &str) -> bool {
         match self {
-            // object_store hides the URL of this request alone, because it has the token.
+            // The request to STS is the only one whose URL object_store redacts, because that URL contains the token.
             Self::Sts { .. } => {
                 ["POST REDACTED", "Failed to read token file", "Invalid AssumeRoleWithWebIdentity"]
                     .iter()
@@ -258,14 +260,14 @@ impl KeyService {
     }
 }
 
-/// Returns `true` if the store or STS has turned the request away, because it gets too many.
+/// Returns `true` if the store or STS has rejected the request because of a rate limit.
 pub(crate) fn is_throttled(error: &object_store::Error) -> bool {
     let text = error.to_string();
     status_of(&text) == Some(429)
         || matches!(code_of(&text), Some("Throttling" | "ThrottlingException" | "RequestLimitExceeded"))
 }
 
-/// Returns `true` if a server was reached, and may well answer the same request in a moment.
+/// Returns `true` if a server was reached, and a retry of the request is likely to succeed soon.
 pub(crate) fn is_passing(error: &object_store::Error) -> bool {
     let text = error.to_string();
     is_throttled(error)
@@ -281,8 +283,8 @@ fn has_broken(error: &object_store::Error) -> bool {
         .any(|kind| matches!(kind, HttpErrorKind::Request | HttpErrorKind::Interrupted))
 }
 
-/// object_store reports every 404 like a missing object, and for a conditional write like a conflict. But the bucket
-/// may be missing, or the route of a proxy.
+/// Returns `true` for a 404 that is not about the object, for example because the bucket or a proxy's route is missing.
+/// object_store reports every 404 as a missing object, or as a conflict for a conditional write.
 pub(crate) fn lacks_more_than_the_object(error: &object_store::Error) -> bool {
     let text = error.to_string();
     status_of(&text) == Some(404) && !matches!(code_of(&text), Some("NoSuchKey" | "BlobNotFound"))

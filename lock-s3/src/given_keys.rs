@@ -32,7 +32,7 @@ impl GivenKeys {
         })
     }
 
-    /// Returns `true` if the files now have other keys than the last request had.
+    /// Returns `true` if the keys in the files differ from the keys that the last request used.
     pub(crate) async fn have_changed(&self) -> bool {
         self.load().await.is_ok_and(|keys| Some(keys) != self.last.get())
     }
@@ -59,13 +59,13 @@ impl CredentialProvider for GivenKeys {
     }
 }
 
-/// Lets [`Credentials`] follow the session token as it follows a password.
+/// Presents the session token as a password, so that [`Credentials`] reloads the token when its file changes.
 fn token_as_password(mut options: S3Options) -> Login {
     options.login.password = options.session_token;
     options.login
 }
 
-/// Checks the parts of credentials that are sent as they are.
+/// Checks that the parts of the credentials that are sent verbatim are valid in an HTTP header.
 pub(crate) fn check_header<const N: usize>(texts: [Option<String>; N]) -> Result<()> {
     if texts.iter().flatten().all(|text| text.bytes().all(|byte| byte.is_ascii_graphic())) {
         return Ok(());

@@ -1,4 +1,4 @@
-//! What endangers locks in a bucket, as far as a client can see it without further rights.
+//! The risks to locks that a client can detect in a bucket without extra permissions.
 
 use lock_core::backend::Finding;
 use reqwest::header::HeaderMap;
@@ -15,7 +15,7 @@ pub(crate) enum Hazard {
 }
 
 impl Hazard {
-    /// What the headers of an object show.
+    /// Returns the hazards that an object's response headers reveal.
     pub(crate) fn in_answer(headers: &HeaderMap) -> Vec<Self> {
         let text = |name| headers.get(name)?.to_str().ok();
         let is_hit = |name| text(name).is_some_and(|status| status.to_ascii_lowercase().contains("hit"));

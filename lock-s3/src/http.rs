@@ -29,7 +29,7 @@ use self::{
 };
 use crate::{hazards::Hazard, pool::Pool};
 
-/// What the headers of an answer say about the server. object_store passes it on as an extension.
+/// The information about the server in a response's headers. object_store passes it through as an HTTP extension.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Origin {
     pub(crate) date: Option<SystemTime>,
@@ -47,7 +47,7 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    /// Without TLS settings, it reads no certificate and trusts no server.
+    /// Creates a connector and loads its certificates. If `tls` is `None`, the connector cannot open TLS connections.
     pub(crate) async fn new(login: Login, tls: Option<Tls>) -> Result<Self> {
         let tls = tls.map(|tls| Arc::new(Reloading::new(tls, &[])));
         if let Some(tls) = &tls {
@@ -126,7 +126,7 @@ impl Service {
 #[async_trait]
 impl HttpService for Service {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        // object_store has signed the URL in the form that this parser gives it.
+        // Normalise the URL with the parser that object_store used for the signature.
         let url = reqwest::Url::parse(&request.uri().to_string())
             .map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
         if url.scheme() != "https" && (self.https_only || url.scheme() != "http") {

@@ -2,7 +2,7 @@ use lock_core::{Error, Name, Result};
 use object_store::path::Path;
 use sha2::{Digest, Sha256};
 
-/// How many characters of a name its key shows.
+/// The maximum number of characters of a lock's name that appear in its key.
 const SHOWN: usize = 64;
 
 /// The longest prefix in bytes. A key may have 1024, and MinIO allows 255 between two slashes.
@@ -15,7 +15,7 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
-    /// A slash at either end makes no difference. An empty prefix is the default one.
+    /// Parses a prefix, ignoring a leading or trailing slash. An empty prefix selects the default.
     pub(crate) fn new(prefix: &str) -> Result<Self> {
         match Path::parse(prefix) {
             Ok(path) if path.as_ref().is_empty() => Ok(Self::default()),
@@ -26,12 +26,12 @@ impl Keys {
         }
     }
 
-    /// The beginning of the name for people, and its hash, which tells all names apart.
+    /// Returns a lock's key, which consists of the readable beginning of its name and a hash that makes the key unique.
     pub(crate) fn lock(&self, name: &Name) -> Path {
         self.object(&format!("{}.{:x}", Self::shown(name.as_str()), Sha256::digest(name.as_str())))
     }
 
-    /// Returns `true` if `key` may be that of a lock whose name begins with `start`.
+    /// Returns `true` if `key` may belong to a lock whose name begins with `start`.
     pub(crate) fn may_be_lock(key: &Path, start: &str) -> bool {
         let Some((name, hash)) = key.filename().and_then(|file| file.split_once('.')) else { return false };
         name.starts_with(&Self::shown(start))
@@ -39,22 +39,22 @@ impl Keys {
             && hash.bytes().all(|byte| byte.is_ascii_hexdigit())
     }
 
-    /// The object that shows that the object of a lock must exist. Its key begins with that of the lock.
+    /// Returns the key of a lock's marker. It begins with the lock's key, so that one listing finds both objects.
     pub(crate) fn marker(lock: &Path) -> Path {
         Path::parse(format!("{lock}.used")).expect("the key of a lock is valid, and so is a longer one")
     }
 
-    /// The object on which conditional writes are tried.
+    /// Returns the key of the object on which conditional writes are tested.
     pub(crate) fn probe(&self) -> Path {
         self.object("polylock-probe")
     }
 
-    /// The object that is written to learn the server's time.
+    /// Returns the key of the object that is written to learn the server's time.
     pub(crate) fn clock(&self) -> Path {
         self.object("polylock-clock")
     }
 
-    /// How the keys of locks begin whose names begin with `name`.
+    /// Returns the readable part of a key. The keys of all locks whose names begin with `name` begin with this text.
     pub(crate) fn shown(name: &str) -> String {
         name.chars()
             .take(SHOWN)
@@ -81,7 +81,7 @@ mod tests {
         Keys::default().lock(&Name::new(name).unwrap())
     }
 
-    /// Clients of all releases must agree on it.
+    /// Clients of different releases exclude each other only if they use the same keys.
     #[test]
     fn the_key_of_a_lock_stays_as_it_is() {
         assert_eq!(

@@ -30,25 +30,26 @@ use crate::{
 /// A larger object is not polylock's, and is not downloaded.
 const MAX_SIZE: u64 = 1 << 20;
 
-/// How many requests of the application's tasks may be under way. A store works on all that it gets at once, so more
-/// would delay the renewals.
+/// The maximum number of requests that the application's tasks have in flight. A store processes all of its requests
+/// concurrently, so more requests would slow down the renewals.
 const MAX_REQUESTS: usize = 16;
 
 /// The pause before a request is repeated for the first time. It doubles after that.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 
-/// How often a throttled request is repeated. That takes more than the second in which R2 allows one write of a key.
+/// How many times a throttled request is retried. The retries span more than a second, because Cloudflare R2 allows
+/// only one write per key per second.
 const AFTER_THROTTLING: u32 = 4;
 
-/// How often [`Objects::retrying`] repeats a request, within about three seconds.
+/// How many times [`Objects::retrying`] retries a request. The retries span about three seconds.
 const AFTER_FAILURE: u32 = 5;
 
 /// The requests that polylock sends to a store.
 #[derive(Clone)]
 pub(crate) struct Objects {
     store: Arc<dyn ObjectStore>,
-    /// The same store, if polylock has built it. The requests to a store of the application run on the background
-    /// thread, because a connection belongs to the runtime that has opened it.
+    /// The same store as `store`, or `None` if the application supplied it. Requests to a supplied store run on the
+    /// background thread, so that its connections do not belong to a runtime that the application may block.
     built: Option<Arc<AmazonS3>>,
     pub(crate) context: Arc<Context>,
     thread: Arc<BackgroundThread>,
@@ -65,10 +66,10 @@ pub(crate) struct Object {
     pub(crate) body: Vec<u8>,
 }
 
-/// A part of a list.
+/// One page of a listing.
 pub(crate) struct Page {
     pub(crate) keys: Vec<Path>,
-    /// Asks for the next part, if there is one.
+    /// The token for the next page, if there is one.
     pub(crate) next: Option<String>,
 }
 
@@ -91,12 +92,13 @@ impl Objects {
         })
     }
 
-    /// For requests that the engine does not repeat, and that do no harm if they take effect twice.
+    /// Returns a handle that retries temporary failures. Use it only for idempotent requests that the engine does not
+    /// retry.
     pub(crate) fn retrying(&self) -> Self {
         Self { is_retrying: true, ..self.clone() }
     }
 
-    /// Gives each try the time of the option `connect_timeout`.
+    /// Like [`retrying`](Self::retrying), but also limits each try to `connect_timeout`.
     pub(crate) fn connecting(&self) -> Self {
         Self { timeout: Some(self.context.login.connect_timeout), ..self.retrying() }
     }
@@ -130,7 +132,7 @@ impl Objects {
         Ok(object)
     }
 
-    /// Returns `None` if the condition does not hold (412), or another write is under way (409).
+    /// Writes an object. Returns `None` if the condition does not hold (412), or another write is in progress (409).
     pub(crate) async fn put(&self, key: &Path, json: String, mode: PutMode) -> Result<Option<PutResult>> {
         let payload = PutPayload::from(json);
         let request = || {
@@ -150,8 +152,8 @@ impl Objects {
         self.send(Action::Write, request).await
     }
 
-    /// Lists the keys directly in a folder whose names begin with `start`. A store of the application returns all
-    /// keys in the folder, on one page.
+    /// Lists the keys directly inside `folder` that begin with `start`. If the application supplied the store, this
+    /// returns all keys in the folder on one page.
     pub(crate) async fn list(&self, folder: &Path, start: &str, page: Option<String>) -> Result<Page> {
         let request = || {
             let (store, built, folder) = (Arc::clone(&self.store), self.built.clone(), folder.clone());
@@ -210,16 +212,16 @@ impl Objects {
         }
     }
 
-    /// How long to wait before a request is sent again after a transient error. `None` leaves that to the caller.
+    /// Returns how long to wait before retrying after a transient error, or `None` if the caller should get the error.
     fn pause(&self, action: Action, cause: &StoreError, repeated: u32) -> Option<Duration> {
         let most = if self.is_retrying && is_passing(cause) {
             AFTER_FAILURE
         } else if is_throttled(cause) {
-            // The request had no effect, so this may be the write of a lock.
+            // A throttled request had no effect, so even a write to a lock is safe to retry.
             AFTER_THROTTLING
         } else {
-            // MinIO closes a connection after a conflict without saying so, and the HTTP client of an application
-            // sends its next request there.
+            // MinIO silently closes the connection after a conflict. An application's own HTTP client still sends its
+            // next request on that connection, so retry immediately where that is safe.
             let may_repeat = self.is_retrying || action != Action::Write;
             return (self.built.is_none() && may_repeat && repeated < 2).then_some(Duration::ZERO);
         };
@@ -253,7 +255,7 @@ impl Objects {
     }
 }
 
-/// The `Debug` of a store may show its keys.
+/// Prints only the location, because the store's own `Debug` output may contain credentials.
 impl fmt::Debug for Objects {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.context.place)

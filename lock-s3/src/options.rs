@@ -11,7 +11,8 @@ use crate::{guarantees, keys::Keys, syntax::is_plain_name};
 
 /// Options for connecting to an S3 bucket.
 ///
-/// What is not set here comes from the variables `AWS_*`, when the backend connects. `Debug` shows no secret.
+/// Settings that you leave out are read from the `AWS_*` environment variables when the backend connects. The `Debug`
+/// output contains no secrets.
 #[derive(Clone, Debug)]
 pub struct S3Options {
     pub(crate) source: Source,
@@ -50,7 +51,7 @@ impl S3Options {
         Self::of(Source::Store(store))
     }
 
-    /// Parses an `s3://` URL. The [crate documentation](crate#urls) lists its options.
+    /// Parses an `s3://` URL. The other methods of this type name the URL options that correspond to them.
     ///
     /// # Errors
     ///
@@ -145,8 +146,8 @@ impl S3Options {
         self
     }
 
-    /// Trusts the root certificates in this PEM file, and no others. URL: `ca`. Default: `AWS_CA_BUNDLE`, or else those
-    /// of the system.
+    /// Trusts only the root certificates in this PEM file. URL: `ca`. Default: `AWS_CA_BUNDLE`, or else the system's
+    /// certificates.
     #[must_use]
     pub fn root_certificates(mut self, pem_file: impl AsRef<Path>) -> Self {
         self.login.tls.ca = Some(pem_file.as_ref().into());
@@ -198,7 +199,7 @@ impl S3Options {
     }
 }
 
-/// The `Debug` of a store may show its keys.
+/// Uses the store's `Display` output, because its `Debug` output may contain credentials.
 impl fmt::Debug for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

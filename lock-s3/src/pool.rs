@@ -6,13 +6,13 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// How many connections may be opened without a pause while the server answers none.
+/// How many connections may be opened to an unresponsive server before the backoff begins.
 const BURST: u32 = 4;
 
 /// Decides which connection a request uses, and when a new one may be opened.
 ///
-/// In HTTP/1, a request that is given up takes its connection with it. Without a limit, a silent server would get a
-/// new one for each try.
+/// In HTTP/1, cancelling a request closes its connection. Without a limit, every retry would open another connection to
+/// an unresponsive server.
 #[derive(Debug)]
 pub(crate) struct Pool<C> {
     state: Mutex<State<C>>,
@@ -27,8 +27,8 @@ struct State<C> {
     next_opening: Instant,
 }
 
-/// One request. If it is dropped without an answer, the idle connections are closed: they may be dead too, and each
-/// would cost a timeout.
+/// A guard for one request. Dropping it without an answer closes the idle connections, because they may be dead too,
+/// and trying each of them would cost a timeout.
 pub(crate) struct Turn<'a, C> {
     pool: &'a Pool<C>,
     is_answered: bool,
@@ -68,7 +68,8 @@ impl<C> Default for Pool<C> {
 }
 
 impl<C> State<C> {
-    /// The error says when to try again.
+    /// Returns an idle connection, `None` if the caller may open a new one, or `Err` with the time at which to try
+    /// again.
     fn take(&mut self, is_usable: impl Fn(&C) -> bool) -> Result<Option<C>, Instant> {
         self.idle.retain(is_usable);
         let (idle, now) = (self.idle.pop(), Instant::now());
@@ -84,13 +85,14 @@ impl<C> State<C> {
 }
 
 impl<C> Turn<'_, C> {
-    /// The server has answered. `connection` can be used again.
+    /// Records that the server has answered, and returns `connection` to the pool.
     pub(crate) fn answered(mut self, connection: Option<C>) {
         self.is_answered = true;
         self.pool.note_response(connection);
     }
 
-    /// The connection was refused or has broken. Other requests need not wait to find out the same.
+    /// Records that the connection was refused or broke. This resets the backoff, so that other requests fail quickly
+    /// too.
     pub(crate) fn failed(self) {
         self.pool.note_response(None);
     }

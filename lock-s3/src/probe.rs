@@ -7,8 +7,8 @@ use object_store::{PutMode, UpdateVersion, path::Path};
 
 use crate::objects::{Object, Objects};
 
-/// For how long one client's write with a true condition spares the others theirs. All clients use the same key,
-/// which R2 lets them write once a second, and of which a bucket may keep every version.
+/// For how long other clients rely on one client's successful conditional write instead of repeating it. All clients
+/// probe the same key, which R2 lets them write only once a second, and a versioned bucket keeps every write.
 const PROOF_LASTS: Duration = Duration::from_secs(60);
 
 /// What the probe has learnt.
@@ -18,7 +18,7 @@ pub(crate) struct Dialect {
     pub(crate) quoting: Quoting,
 }
 
-/// What the header `Server` says. A proxy may replace it.
+/// The product according to the `Server` header, which a proxy may replace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Product {
     Amazon,
@@ -29,9 +29,9 @@ pub(crate) enum Product {
 /// How the store wants an ETag in `If-Match`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Quoting {
-    /// As it has sent it.
+    /// Exactly as the store sent it.
     Kept,
-    /// Without its quotes, as some versions of Ceph do.
+    /// Without its quotes, as some versions of Ceph require.
     Removed,
 }
 
@@ -54,7 +54,7 @@ pub(crate) async fn probe(objects: &Objects, key: &Path) -> Result<Dialect> {
 }
 
 async fn try_true_condition(objects: &Objects, key: &Path) -> Result<Dialect> {
-    // Each is tried twice, because the write may meet that of another client.
+    // Each form is tried twice, because the write may conflict with another client's probe.
     for quoting in [Quoting::Kept, Quoting::Kept, Quoting::Removed, Quoting::Removed] {
         let object = objects.get(key).await?.ok_or_else(|| {
             let text = format!("{objects:?} says that the object {key} exists, but does not return it");
@@ -102,7 +102,8 @@ impl Quoting {
         PutMode::Update(UpdateVersion { e_tag: Some(e_tag.into()), version: None })
     }
 
-    /// The body of the write with a true condition. The object has it only if the store has accepted that write.
+    /// Returns the body for the write whose condition holds. A client that later reads this body knows that the store
+    /// accepts this form of quoting.
     fn proof(self) -> &'static str {
         match self {
             Self::Kept => r#"{"quotes":"kept"}"#,

@@ -25,7 +25,7 @@ pub fn scratch(url: &str) -> Result<Scratch> {
     Scratch::new(&crate::DRIVER, url, |url, id| {
         let (prefix, authority) =
             (S3Options::from_url(url.clone())?.keys.prefix, url.authority_after_last_at()?);
-        // The user's permissions may end at the default prefix.
+        // Stay below the default prefix, because the user's permissions may be limited to it.
         if authority.path.trim_matches('/').is_empty() {
             url.push_path(prefix.as_ref());
         }
@@ -49,7 +49,7 @@ impl Namespace for Folder {
         let (objects, folder, mut next) = (self.open().await?, &self.options.keys.prefix, None);
         loop {
             let mut page = objects.list(folder, "", next).await?;
-            // The store may be one under test, so its list is not trusted.
+            // The store under test may be faulty, so never delete a listed key that lies outside the folder.
             page.keys.retain(|key| key.prefix_matches(folder));
             objects.delete(&page.keys).await?;
             locks_examined(page.keys.len());
@@ -62,7 +62,7 @@ impl Namespace for Folder {
 }
 
 impl Folder {
-    /// Unlike the backend, this writes no probe, and accepts a store that ignores the conditions of writes.
+    /// Opens the bucket without the probe, so that cleaning up also works on a store that ignores conditions.
     async fn open(&self) -> Result<Objects> {
         let Self { bucket, options } = self;
         let Client { builder, endpoint, key_service, given_keys } =

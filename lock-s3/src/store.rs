@@ -24,7 +24,7 @@ use crate::{
 /// How many objects a list of locks reads at once.
 const READS_AT_ONCE: usize = 16;
 
-/// Keeps the document of each lock in an object. Its version is the ETag.
+/// Keeps the document of each lock in an object, and uses the ETag as the document's version.
 #[derive(Clone, Debug)]
 pub(crate) struct S3Store {
     pub(crate) objects: Objects,
@@ -35,12 +35,13 @@ pub(crate) struct S3Store {
 #[derive(Debug)]
 pub(crate) struct Server {
     keys: Keys,
-    /// `None` for a store of the application.
+    /// `None` if the application supplied the store.
     endpoint: Option<Endpoint>,
     dialect: Dialect,
     drives: Option<SeveralDrives>,
     clock: ServerClock,
-    /// What the last read of a lock has shown. The probe's object may be older than the settings of the bucket.
+    /// The hazards that the last read of a lock revealed. The probe's object is not enough to detect them, because it
+    /// may have been written before the bucket's settings changed.
     hazards: Mutex<Vec<Hazard>>,
 }
 
@@ -92,7 +93,7 @@ impl S3Store {
         Ok(Outcome::Written { version: self.version(result.e_tag)?, token_floor })
     }
 
-    /// The error is transient, because a write has taken effect.
+    /// Converts an ETag to a version. A missing ETag is a transient error, because a write may have taken effect.
     fn version(&self, e_tag: Option<String>) -> Result<Version> {
         e_tag.map(Version::new).ok_or_else(|| {
             Error::new(ErrorKind::Unavailable, format!("{:?} has answered without an ETag", self.objects))
@@ -102,7 +103,7 @@ impl S3Store {
 
 #[async_trait]
 impl Store for S3Store {
-    /// There is no lasting connection, so after a failure a read must show that the store is back.
+    /// After a failure, checks with a read that the store is back. There is no persistent connection to wait for.
     async fn ready(&self) -> Result<()> {
         if self.objects.is_failing() {
             self.objects.get(&self.server.keys.probe()).await?;
@@ -160,7 +161,7 @@ impl Store for S3Store {
         }
     }
 
-    /// The probe has shown the rights to read and to write.
+    /// Reports the hazards, and checks the permission to list. The probe has already tested reading and writing.
     async fn server_info(&self) -> Result<ServerInfo> {
         let (objects, key, endpoint) =
             (self.objects.retrying(), self.server.keys.probe(), &self.server.endpoint);
@@ -185,7 +186,8 @@ impl Store for S3Store {
     }
 }
 
-/// The server's time in microseconds. With it, tokens grow after an object was deleted, from the next second on.
+/// Returns the server's time in microseconds. With this floor, tokens grow again within a second after an object was
+/// deleted.
 fn token_floor(now: SystemTime) -> u64 {
     let micros = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_micros();
     u64::try_from(micros).unwrap_or_default()

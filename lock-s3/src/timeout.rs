@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 const STEP: Duration = Duration::from_millis(100);
 
-/// The most time that is added for lookups, because the slow ones may be those of another client.
+/// The maximum extra time for slow DNS lookups. A limit is needed because those lookups may belong to another client.
 const FOR_LOOKUPS: Duration = Duration::from_secs(60);
 
 /// Returns `None` if the request takes longer than `limit`, not counting slow DNS lookups, which have their own timeout.

@@ -1,4 +1,4 @@
-//! The errors of STS, through object_store's own client for it. No request leaves the process.
+//! Tests the errors of STS with object_store's own STS client. No request leaves the process.
 
 use std::{
     sync::{

@@ -1,7 +1,7 @@
 //! One HTTP/1 connection.
 //!
-//! An answer of S3 does not name its request. A connection therefore carries one request at a time, and is closed if
-//! that request is given up, or if the server sends more than the answer.
+//! An S3 response does not identify its request. A connection therefore carries one request at a time, and is closed if
+//! that request is cancelled, or if the server sends extra data after the response.
 
 use std::{io, time::Duration};
 
@@ -18,11 +18,11 @@ use tokio::{
     time::timeout,
 };
 
-/// How long an idle connection may be reused: longer than the pause between two renewals with the default ttl, but too
-/// short for a firewall to forget it.
+/// How long an idle connection may be reused. This exceeds the interval between renewals with the default ttl, but is
+/// short enough that firewalls do not forget the connection.
 const IDLE: Duration = Duration::from_secs(15);
 
-/// An idle connection is closed a little later, so that this cannot interrupt a request that has just begun.
+/// When an idle connection is closed. This is later than [`IDLE`], so that closing cannot interrupt a new request.
 const CLOSE_AFTER: Duration = Duration::from_secs(16);
 
 /// A body that announces more bytes than this is downloaded only if the caller reads it.
@@ -39,7 +39,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 #[derive(Debug)]
 pub(super) struct Connection {
     sender: http1::SendRequest<HttpRequestBody>,
-    /// `None` until the answer has arrived completely.
+    /// When the last response was complete. `None` on a new connection and during a request.
     idle_since: watch::Sender<Option<Moment>>,
 }
 
@@ -71,7 +71,7 @@ impl Connection {
 
     pub(super) async fn send(&mut self, request: HttpRequest) -> Result<HttpResponse, Failure> {
         if self.idle_since.send_replace(None).is_some() {
-            // If the connection has been closed, the next call returns the request.
+            // Ignore the error. If the connection is closed, `try_send_request` hands back the unsent request.
             let _ = self.sender.ready().await;
         }
         let response = self.sender.try_send_request(request).await.map_err(|mut error| Failure {
@@ -90,7 +90,8 @@ impl Connection {
     }
 }
 
-/// Waits until the connection has been idle for too long. Returns `None` if it is dropped first, which hyper notices.
+/// Waits until the connection has been idle for too long. Returns `None` if the [`Connection`] is dropped first, in
+/// which case hyper closes the socket by itself.
 async fn until_unused(mut idle_since: watch::Receiver<Option<Moment>>) -> Option<()> {
     loop {
         idle_since.wait_for(Option::is_some).await.ok()?;

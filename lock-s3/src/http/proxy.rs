@@ -16,7 +16,7 @@ use tower::{ServiceExt, service_fn};
 
 use super::connection::Stream;
 
-/// Turns a connection to the proxy into one to the server.
+/// Asks the proxy at the other end of `stream` for a tunnel to the server.
 pub(super) fn tunnel<S: Stream + 'static>(
     stream: S,
     proxy: &Intercept,

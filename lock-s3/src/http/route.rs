@@ -70,7 +70,8 @@ impl Route {
         Ok(())
     }
 
-    /// Returns a new connection, and the position of its address. Each step after the lookup may take `limit`.
+    /// Returns a new connection, and the index of the address that accepted it. `limit` is the timeout for each step
+    /// after the DNS lookup.
     pub(super) async fn open(&self, limit: Duration) -> Result<(Connection, usize), HttpError> {
         let open = async {
             self.handshakes.admit(&self.name)?;
@@ -99,7 +100,8 @@ impl Route {
         HttpError::new(HttpErrorKind::Interrupted, cause)
     }
 
-    /// The attempt ends with its request, so it cannot wait for one handshake to time out before it begins the next.
+    /// Races connections to the addresses with staggered starts. Trying them in turn would not work, because the
+    /// request could time out and cancel the attempt while the first handshake still hangs.
     async fn open_any(&self, addresses: &[SocketAddr], limit: Duration) -> Result<(Connection, usize)> {
         let tls = match &self.tls {
             Some(tls) if has_tls(&self.server) || has_tls(self.peer()) => Some(tls.current().await?),
@@ -118,11 +120,11 @@ impl Route {
                 errors.into_iter().min_by_key(|error| (error.is_transient(), error.is_unreachable()));
             most_telling.unwrap_or_else(|| Error::new(ErrorKind::Unavailable, "the server has no address"))
         })?;
-        // After a slow handshake, the rest of the timeout would be too short for an equally slow answer.
+        // Restart the request's timeout. After a slow handshake, too little would be left for an equally slow answer.
         if began.elapsed() >= ATTEMPT_DELAY {
             round_trip_done();
         }
-        // An address may accept connections and never answer, so it comes last until it has answered.
+        // An address may accept connections and never answer, so try this address last until it has answered.
         self.first.store(position + 1, Relaxed);
         Ok((connection, position))
     }
@@ -175,7 +177,7 @@ impl Route {
         self.proxy.as_ref().map_or(&self.server, Intercept::uri)
     }
 
-    /// An HTTP proxy forwards requests without TLS by itself.
+    /// Returns `false` for plain HTTP through an HTTP proxy, which forwards such requests without a tunnel.
     fn needs_tunnel(&self, proxy: &Intercept) -> bool {
         has_tls(&self.server) || !matches!(proxy.uri().scheme_str(), Some("http" | "https"))
     }

@@ -18,7 +18,7 @@ async fn assert_risks(backend: &S3Backend, expected: &[&str]) {
     assert!(is_named && found.len() == expected.len(), "{expected:?}: {found:?}");
 }
 
-/// Five drives, because the list of three or four may still show the object itself.
+/// The test needs five drives, because with three or four, a listing may still show the object itself.
 #[tokio::test]
 async fn an_object_without_a_read_quorum_is_not_taken_for_missing() {
     let server = Minio::start_with_drives(5).unwrap();
@@ -31,7 +31,7 @@ async fn an_object_without_a_read_quorum_is_not_taken_for_missing() {
     }
     assert!(try_acquire(&waiter, &claim("young", LONG)).await.is_none());
 
-    // Two drives go away. MinIO would make a missing folder again.
+    // Take two drives offline. Files replace their folders, because MinIO would recreate a missing folder.
     for drive in [server.drive(3), server.drive(4)] {
         fs::rename(&drive, drive.with_extension("away")).unwrap();
         fs::write(drive, "").unwrap();

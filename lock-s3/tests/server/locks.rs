@@ -36,7 +36,7 @@ async fn each_step_costs_the_requests_that_the_readme_lists() {
     };
     assert_eq!(pair().await.1, ["PUT PUT PUT GET PUT GET", "GET PUT PUT PUT"]);
     let (backend, again) = pair().await;
-    // The second has the write with a true condition, which is due after a minute.
+    // The second sequence includes the probe's successful write, which is repeated after a minute.
     assert!(
         ["PUT PUT GET GET", "PUT PUT GET PUT GET"].contains(&&*again[0]) && again[1] == "GET PUT PUT",
         "{again:?}"

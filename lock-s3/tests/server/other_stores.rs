@@ -1,4 +1,4 @@
-//! A relay in front of MinIO plays what other stores do.
+//! A relay in front of MinIO imitates the behaviour of other stores.
 
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
@@ -13,7 +13,7 @@ async fn locks_work_on_a_store_that_refuses_an_etag_in_quotes() {
     let server = Minio::start().unwrap();
     let rule = |request: &str| request.contains("\nif-match: \"").then(|| refusal(412, "PreconditionFailed"));
     let url = server.url(Some(relay(server.wire().unwrap(), rule)));
-    // The second client learns it from the object that the first has written.
+    // The second client learns the quoting from the probe object that the first client has written.
     let clients = [connect(&url).await.unwrap(), connect(&url).await.unwrap()];
     for (holder, other) in [(&clients[0], &clients[1]), (&clients[1], &clients[0])] {
         let held = claim("a", LONG);

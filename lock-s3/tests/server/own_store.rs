@@ -19,7 +19,7 @@ use rustls::{ClientConfig, RootCertStore, crypto::ring};
 
 use crate::support::{LONG, claim, connect, try_acquire};
 
-/// An ordinary client, which knows nothing of `Date`. The default one would need a default provider of rustls.
+/// An ordinary HTTP client, which does not pass on `Date`. object_store's own would need a default rustls provider.
 #[derive(Debug)]
 struct Plain;
 

@@ -75,7 +75,7 @@ pub(crate) fn probed(request: &str) -> Option<(u16, String)> {
     request.contains("/polylock-probe ").then_some(answer)
 }
 
-/// Passes each request on to a server, unless `rule` has an answer of its own. That gets the request in lower case.
+/// Forwards each request to a server, unless `rule` answers it. `rule` receives the request in lower case.
 pub(crate) fn relay(
     server: SocketAddr,
     rule: impl Fn(&str) -> Option<(u16, String)> + Send + Sync + 'static,
