@@ -14,7 +14,7 @@ pub(crate) fn up_to(length: Duration) -> Duration {
     length.mul_f64(fastrand::f64())
 }
 
-/// A number from `-limit` to `limit`, and often one of the two.
+/// Returns a number from `-limit` to `limit`, with a bias towards the two extremes.
 pub(crate) fn within(limit: f64) -> f64 {
     limit * one_of(&[-1.0, 1.0, 2.0 * fastrand::f64() - 1.0])
 }

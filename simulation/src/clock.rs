@@ -23,12 +23,12 @@ struct State {
     uptime: Duration,
     /// What the wall clock showed at the start.
     date: SystemTime,
-    /// By how many seconds somebody has set the wall clock since.
+    /// The offset in seconds that a fault has added to the wall clock, if any.
     step: Mutex<Option<f64>>,
     paused_until: Mutex<Option<Instant>>,
 }
 
-/// By how many seconds a wall clock is wrong at the start.
+/// The maximum error of a wall clock at the start, in seconds.
 const OFFSET: f64 = 1.0;
 
 impl MachineClock {
@@ -43,7 +43,7 @@ impl MachineClock {
         }))
     }
 
-    /// Makes the wall clock this many seconds more wrong than it was at the start.
+    /// Offsets the wall clock by this many seconds, replacing any earlier step.
     pub(crate) fn set_step(&self, seconds: f64) {
         *self.0.step.lock() = Some(seconds);
     }

@@ -18,7 +18,7 @@ pub(crate) struct Faults {
     runner: Arc<JobRunner>,
     /// The replica of each machine, if it has one.
     replicas: Vec<Option<Arc<Process>>>,
-    /// The faults of this run. With all of them in every run, a client would rarely have a fair chance for long.
+    /// The kinds of fault in this run. If every run had all kinds, failures would nearly always be excused.
     kinds: Vec<Fault>,
     /// By how much the server's clock was set back. Leases last that much longer.
     pub(crate) server_set_back: Duration,
@@ -28,12 +28,13 @@ pub(crate) struct Faults {
 enum Fault {
     /// Changes how long the answers of a machine take, up to just below the timeout.
     Latency,
-    /// Hits the next request of a machine.
+    /// Makes a machine's next request fail, arrive late or arrive twice.
     Mishap,
     Outage,
     Pause,
     ClockStep,
-    /// Forward is not survived: see `docs/guarantees.md`.
+    /// Sets the server's clock back. There is no step forward, because that breaks exclusion (see
+    /// `docs/guarantees.md`).
     ServerClockBack,
     Crash,
     /// Closes a replica, or starts one where there is none.
@@ -64,7 +65,8 @@ impl Faults {
         }
     }
 
-    /// Ends all faults. Returns the replicas, one on each machine and with the present schedules.
+    /// Ends all faults, makes sure that each machine runs a replica with the current schedules, and returns the
+    /// replicas.
     pub(crate) async fn end(&mut self) -> Vec<Arc<Process>> {
         let world = self.world.clone();
         world.log(ALL, || "the faults end".into());
@@ -139,7 +141,7 @@ impl Faults {
         }
     }
 
-    /// The new replica starts while the old one ends, as in a rolling update.
+    /// Starts a new replica while the old one shuts down, as in a rolling update.
     fn restart(&mut self, number: usize) {
         self.stop(number);
         let replica = work::start_replica(&self.runner, &self.world.machines[number]);

@@ -5,13 +5,14 @@ use tokio::time::Instant;
 
 use crate::chance::{one_in, one_of, up_to};
 
-/// The network between a machine and the server: its faults, and whether its client has had a fair chance.
+/// The network between a machine and the server. The link remembers its faults, so that the checks can tell whether
+/// they excuse a client's failure.
 #[derive(Debug)]
 pub(crate) struct Link {
     lease: Duration,
     /// The longest round trip.
     pub(crate) latency: Duration,
-    /// What happens to the next request alone.
+    /// A *mishap*: a fault that affects only the next request.
     pub(crate) mishap: Option<Fate>,
     /// What happens to all requests, and until when.
     outage: Option<(Outage, Instant)>,
@@ -21,14 +22,14 @@ pub(crate) struct Link {
     mishaps: [Option<Instant>; 2],
     /// The latency at the last mishap.
     latency_at_mishap: Duration,
-    /// When a request was last refused for good.
+    /// When a request was last refused with the permanent error `Denied`.
     denied: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Outage {
     All(Fate),
-    /// Half of the requests meet a random fate.
+    /// Half of the requests suffer a random fault.
     Lossy,
 }
 
@@ -36,20 +37,20 @@ pub(crate) enum Outage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Answered,
-    /// It has no effect, and the client gets an error.
+    /// The request has no effect, and the client gets an error.
     Refused(ErrorKind),
     Lost,
-    /// It has its effect, and the client hears nothing.
+    /// The request takes effect, but the client gets no answer.
     AnswerLost,
-    /// It has its effect, and the client gets an error.
+    /// The request takes effect, but the client gets an error.
     ConnectionBroken,
-    /// It arrives twice, and the client gets the second answer.
+    /// The request arrives twice, and the client gets the second answer.
     Repeated,
-    /// It arrives up to two leases late, usually after its caller has gone.
+    /// The request arrives up to two leases late, usually after its caller has given up.
     Late,
 }
 
-/// The way of one request.
+/// The fate of one request, and its travel time in each direction.
 pub(crate) struct Trip {
     pub(crate) fate: Fate,
     pub(crate) there: Duration,
@@ -100,19 +101,21 @@ impl Link {
         (self.latency, self.mishap, self.outage) = (QUICK, None, None);
     }
 
-    /// Returns `true` if the client has had a fair chance from two leases before `time` until now: its answers were at
-    /// worst slow, and at most one request has met a mishap.
+    /// Returns `true` if the client has had a *fair chance* from two leases before `time` until now. That means that at
+    /// most one request suffered a mishap, and the others were at worst slow.
     pub(crate) fn is_fair_since(&self, time: Instant) -> bool {
         let is_past = |trouble: Option<Instant>| trouble.is_none_or(|end| end + 2 * self.lease < time);
         is_past(self.troubled_until) && is_past(self.mishaps[0])
     }
 
-    /// As [`is_fair_since`](Self::is_fair_since), for what a refusal ends: only its caller can try that again.
+    /// Like [`is_fair_since`](Self::is_fair_since), but also requires that no request was denied. Use this for
+    /// operations that a `Denied` error ends without a retry.
     pub(crate) fn is_flawless_since(&self, time: Instant) -> bool {
         self.is_fair_since(time) && self.denied.is_none_or(|denied| denied < time)
     }
 
-    /// Returns `true` if a request has met a mishap since a lease before `time`, while answers were slower than `latency`.
+    /// Returns `true` if the last mishap happened no earlier than one lease before `time`, and while answers were
+    /// slower than `latency`.
     pub(crate) fn had_a_slow_mishap_since(&self, time: Instant, latency: Duration) -> bool {
         self.latency_at_mishap > latency && self.mishaps[1].is_some_and(|at| at + self.lease >= time)
     }

@@ -1,7 +1,7 @@
-//! Runs the real engine, the recipes, `Batches` and the protocol of documents under random faults.
+//! Runs the real engine, the recipes, `Batches` and the `lock-document` protocol under random faults.
 //!
-//! A run has one thread, paused time and one seed, from which all chance comes. So a seed replays exactly.
-//! `docs/faults.md` describes the method, and [`run`] is the place to start reading.
+//! A run uses one thread and Tokio's paused clock, and takes all randomness from one seed, so it can be replayed
+//! exactly. `docs/faults.md` describes the method, and [`run`] is the place to start reading.
 #![allow(clippy::print_stdout, reason = "the report is this program's output")]
 
 mod backends;
@@ -30,10 +30,10 @@ use clap::Parser;
 
 use self::{plan::ALLOWED_DRIFT, run::Run, search::Search};
 
-/// The seeds of every change.
+/// The seeds that run by default, and therefore test every change.
 const FIXED_SEEDS: Range<u64> = 0..250;
 
-/// How many of them the simulation uses to test itself.
+/// The seeds with which the simulation checks that replays are deterministic.
 const SELF_TEST_SEEDS: Range<u64> = 0..20;
 
 /// Runs polylock under random faults. Without options: the fixed seeds, and the tests of the simulation itself.
@@ -89,7 +89,7 @@ fn search(seeds: Range<u64>, end: Option<Instant>, keep_going: bool) -> bool {
     let (seconds, counts) = (start.elapsed().as_secs_f64(), counts.by_name());
     let list: Vec<_> = counts.iter().map(|(what, count)| format!("{count} {what}")).collect();
     println!("{played} seeds from {first} in {seconds:.0} s: {}", list.join(", "));
-    // A simulation that idles would pass, too.
+    // Require some activity, because a simulation that did nothing would find no violation either.
     let is_idle = end.is_none() && failed.is_empty() && counts.iter().any(|(_, count)| *count < played);
     if is_idle {
         println!("too little has happened: each of these should come once in a seed, on average");
@@ -113,9 +113,9 @@ fn seeds_replay() -> bool {
     })
 }
 
-/// Clocks that drift by more than `drift` and the grace allow must lead to two holders.
+/// Tests the checks themselves, which must find two holders if clocks drift more than `drift` and the grace allow.
 fn the_checks_see_too_much_drift() -> bool {
-    // Most seeds end with another violation before that.
+    // Many seeds are needed, because most runs end earlier with a different violation.
     let is_found = FIXED_SEEDS
         .filter_map(|seed| Run::play(seed, 0.2, false).violation)
         .any(|violation| violation.text.starts_with("too many holders"));

@@ -2,8 +2,8 @@ use std::time::{Duration, SystemTime};
 
 use crate::chance::{one_in, one_of, up_to};
 
-/// What stays the same through a run. Each kind of work is left out of many runs, so that it cannot hide the faults
-/// of the others.
+/// The fixed parameters of a run. Each kind of work is left out of many runs, so that it cannot mask bugs that the
+/// other kinds would reveal.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) server: ServerKind,
@@ -20,9 +20,9 @@ pub(crate) struct Plan {
     pub(crate) time_zone: &'static str,
     /// How many names all processes compete for.
     pub(crate) names: usize,
-    /// How many tasks of each process do that.
+    /// How many tasks of each process compete for those names.
     pub(crate) tasks: usize,
-    /// How long they usually hold a lock at most.
+    /// The longest time for which those tasks normally hold a lock.
     pub(crate) hold: Duration,
     pub(crate) shares: bool,
     pub(crate) sets: bool,
@@ -48,7 +48,7 @@ pub(crate) enum ServerKind {
     WatchedDocuments,
 }
 
-/// With this on both sides, two clocks differ by a little less than the default of the option `drift`.
+/// The maximum drift of each clock. Two clocks that drift in opposite directions stay just within the default `drift`.
 pub(crate) const ALLOWED_DRIFT: f64 = 0.0049;
 
 /// The largest step by which a fault moves a client's wall clock.
@@ -57,7 +57,7 @@ pub(crate) const LONGEST_STEP: Duration = Duration::from_secs(40);
 /// The name of the election's lock.
 pub(crate) const ELECTION: &str = "election";
 
-/// When the clocks of Berlin are set forward and back, in seconds since 1970.
+/// The start and the end of daylight saving time in Berlin, in seconds since 1970.
 const CLOCK_CHANGES: [u64; 2] = [1_806_195_600, 1_824_944_400];
 
 impl Plan {
@@ -90,12 +90,13 @@ impl Plan {
         }
     }
 
-    /// The longest time for which a server keeps a claim: the ttl, the grace, and what a store of documents adds.
+    /// Returns the longest time for which a server keeps a claim: the ttl, the grace, and a document store's expiry
+    /// lag.
     pub(crate) fn lease(&self) -> Duration {
         self.ttl + self.ttl / 10 + Duration::from_secs(3)
     }
 
-    /// The default of the option `request_timeout`.
+    /// Returns the default of the option `request_timeout`.
     pub(crate) fn request_timeout(&self) -> Duration {
         (self.ttl / 6).min(Duration::from_secs(2))
     }

@@ -10,7 +10,7 @@ pub(crate) fn poll_once<T>(future: impl Future<Output = T>) -> Poll<T> {
     pin!(future).poll(&mut Context::from_waker(Waker::noop()))
 }
 
-/// The answer to a request on the server's own machine.
+/// Returns the result of a request on the server's own machine, and panics if the request would have to wait.
 pub(crate) fn immediately<T>(request: impl Future<Output = T>) -> T {
     match poll_once(request) {
         Poll::Ready(answer) => answer,

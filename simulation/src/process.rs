@@ -11,17 +11,17 @@ use crate::{
     world::{ALL, World},
 };
 
-/// A program with `Locks` of its own.
+/// A simulated process with its own `Locks` client.
 #[derive(Debug)]
 pub(crate) struct Process {
     pub(crate) locks: Locks,
     pub(crate) world: Arc<World>,
     pub(crate) machine: Arc<Machine>,
-    /// Cancelled when its tasks must begin nothing new.
+    /// Cancelled when the process's tasks must stop starting new work.
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
     pub(crate) wire: Arc<Wire>,
-    /// Cancelled when it is killed, or closed while its tasks may be at work.
+    /// Cancelled when the process is killed, or is closed while its tasks may still be working.
     interrupted: CancellationToken,
 }
 
@@ -73,7 +73,7 @@ impl Process {
         self.machine.clock.running().await;
     }
 
-    /// Returns `true` if nothing excuses a failure of what the process has done since `time`.
+    /// Returns `true` if no fault since `time` would excuse a failure of this process.
     pub(crate) fn had_a_fair_chance_since(&self, time: Instant) -> bool {
         self.machine.is_fair_since(time) && !self.was_interrupted()
     }
@@ -82,13 +82,13 @@ impl Process {
         self.interrupted.is_cancelled()
     }
 
-    /// Cuts the wire first, so that nothing is released.
+    /// Kills the process. The wire is cut first, so that dropped guards cannot release their locks.
     pub(crate) fn kill(&self) {
         self.wire.cut.cancel();
         self.interrupted.cancel();
     }
 
-    /// Closes the locks under the tasks that are still at work.
+    /// Closes the client without waiting for the tasks that are still working.
     pub(crate) async fn interrupt(&self) {
         self.interrupted.cancel();
         self.close().await;
@@ -105,7 +105,7 @@ impl Process {
         self.wire.cut.cancel();
     }
 
-    /// Checks that no release is given up without a cause, until the process is closed.
+    /// Checks, until the process is closed, that the engine abandons a release only if a fault excuses that.
     pub(crate) async fn check_releases(self: Arc<Self>) {
         let mut given_up = 0;
         while !self.wire.cut.is_cancelled() {
@@ -113,7 +113,7 @@ impl Process {
             sleep(self.world.plan.ttl).await;
             let new = self.locks.statistics().abandoned - given_up;
             given_up += new;
-            // In a burst, a release waits for up to half a lease. The rest may be too short for two slow tries.
+            // In a burst, a release can be queued for half a lease. The other half may be too short for two slow tries.
             let slow = self.world.plan.request_timeout() / 2;
             let is_excused =
                 self.world.plan.burst > 0 && new == 1 && self.machine.had_a_slow_mishap_since(began, slow);

@@ -4,10 +4,10 @@ use lock_core::recipes::Schedule;
 
 use crate::chance::{one_in, one_of};
 
-/// A schedule whose times the checks can tell without polylock's help.
+/// A schedule that is simple enough for the checks to compute its times without using polylock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rule {
-    /// In seconds, and a divisor of a minute.
+    /// The period in seconds, which divides a minute evenly.
     period: u64,
     /// The first second in each minute of a cron expression. `None` for a plain period.
     first: Option<u64>,
@@ -21,7 +21,7 @@ impl Rule {
         Self { period, first: (!one_in(4)).then(|| fastrand::u64(..period)) }
     }
 
-    /// Returns `true` if this second since 1970 is one of its times.
+    /// Returns `true` if the schedule fires at this second since 1970.
     pub(crate) fn has(self, second: u64) -> bool {
         second % self.period == self.first.unwrap_or(0)
     }

@@ -23,7 +23,7 @@ use crate::{
     world::{ALL, Counts, Event, World},
 };
 
-/// What one seed has led to.
+/// The result of simulating one seed.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Run {
     seed: u64,
@@ -57,7 +57,7 @@ impl Run {
 fn runtime(seed: u64) -> Runtime {
     use tokio::runtime::{Builder, RngSeed, UnhandledPanic};
     let mut builder = Builder::new_current_thread();
-    // `select!` and `watch` choose at random.
+    // Seed Tokio too, because `select!` and `watch` make random choices.
     builder
         .rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()))
         .unhandled_panic(UnhandledPanic::ShutdownRuntime);
@@ -85,7 +85,7 @@ async fn play(world: &Arc<World>) {
     }
     let replicas = faults.end().await;
 
-    // Late requests arrive, long work ends, and then the leases of the dead.
+    // Wait until delayed requests have arrived, long work has finished, and the leases of dead processes have expired.
     sleep(plan.lease() * 5 + faults.server_set_back).await;
     if plan.scheduled_jobs > 0 {
         every_due_job_runs(&runner).await;
@@ -111,7 +111,7 @@ async fn play(world: &Arc<World>) {
 
 async fn every_due_job_runs(runner: &JobRunner) {
     let world = &runner.world;
-    // A clock that was ahead has marked slots before their time.
+    // A machine whose clock was ahead may have completed future slots, so wait until those slots have passed.
     sleep(LONGEST_STEP).await;
     let first = since_1970(world.machines[0].clock.wall_time()).as_secs();
     sleep(Rule::LONGEST_PERIOD + Duration::from_secs(20)).await;
@@ -123,7 +123,7 @@ async fn every_due_job_runs(runner: &JobRunner) {
     }
 }
 
-/// Lets no task begin anything new, so each that waits must get its turn.
+/// Tells all tasks to start no new work, and checks that every waiting task finishes.
 async fn every_waiter_is_served(world: &World, processes: &[Arc<Process>]) {
     world.log(ALL, || "all processes stop".into());
     processes.iter().for_each(|process| process.stop.cancel());
@@ -135,7 +135,7 @@ async fn every_waiter_is_served(world: &World, processes: &[Arc<Process>]) {
 }
 
 impl fmt::Display for Run {
-    /// The seed, the plan, and what led to the violation.
+    /// Prints the seed, the plan, and the events that led to the violation.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { seed, plan, .. } = self;
         let Some(violation) = &self.violation else { return write!(f, "seed {seed} has no violation") };

@@ -23,12 +23,13 @@ pub(crate) struct Search {
 /// A seed that takes this much real time is in a loop that lets no simulated time pass.
 const HANGS: Duration = Duration::from_mins(5);
 
-/// With this much CPU time during [`HANGS`], the process is merely starved, as it can be when `cargo xtask test` runs it
-/// at the lowest priority. A deadlock uses less, and an endless loop uses more once the other tests have ended.
+/// If the process used this much CPU time during [`HANGS`], it is starved rather than hung. That can happen when
+/// `cargo xtask test` runs it at the lowest priority. A deadlock uses less CPU time, and an endless loop uses more once
+/// the other tests have ended.
 const STARVED: Range<Duration> = Duration::from_millis(10)..Duration::from_mins(1);
 
 impl Search {
-    /// Ends with the seeds, at `end`, or after `most_failures`.
+    /// Plays seeds until none are left, the time `end` is reached, or `most_failures` seeds have failed.
     pub(crate) fn run(seeds: Range<u64>, end: Option<Instant>, most_failures: usize) -> Self {
         let (seeds, search) = (Mutex::new(seeds), Mutex::new(Self::default()));
         let next = || {

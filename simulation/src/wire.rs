@@ -31,13 +31,13 @@ pub(crate) struct Wire {
     pub(crate) label: String,
     /// Cancelled when the process has ended.
     pub(crate) cut: CancellationToken,
-    /// When the last request arrives that a claim has given up.
+    /// For each claim, the time at which its last abandoned request reaches the server.
     given_up: Mutex<HashMap<Owner, Instant>>,
     /// The names whose latest request was denied.
     denied: Mutex<HashSet<Name>>,
 }
 
-/// Keeps later requests of its claims behind a request, unless that is answered.
+/// A drop guard for a request. If the request is abandoned, later requests of the same claims arrive after it.
 struct Unanswered<'a> {
     wire: &'a Wire,
     claims: &'a [Owner],
@@ -50,7 +50,7 @@ impl Wire {
         Arc::new(Self { world, machine, label, cut: CancellationToken::new(), given_up, denied })
     }
 
-    /// Returns `true` if the latest request for the pause of this job was denied.
+    /// Returns `true` if the latest request for the lock that stores this job's pause was denied.
     pub(crate) fn was_denied_the_pause_of(&self, job: &Name) -> bool {
         self.denied
             .lock()
@@ -58,8 +58,8 @@ impl Wire {
             .any(|name| name.as_str().strip_suffix(".polylock-pause") == Some(job.as_str()))
     }
 
-    /// Runs `request` at the server, or not, or twice. It arrives after all requests that these `claims` have given
-    /// up, as law 7 demands of a backend.
+    /// Runs `request` on the server, unless a fault drops or duplicates it. The request arrives after all abandoned
+    /// requests of `claims`, as law 7 requires of a backend.
     pub(crate) async fn send<T: Send + 'static>(
         &self,
         name: &Name,

@@ -44,7 +44,7 @@ pub(super) fn backend(wire: &Arc<Wire>) -> DocumentBackend {
     DocumentBackend::with_clock(RemoteStore(wire.clone()), options, clock)
 }
 
-/// The time of one of the servers, which differ by as much as `skew` allows by default.
+/// Returns the time of a random server. The servers' clocks differ by as much as the default `skew` allows.
 fn server_time(world: &World) -> SystemTime {
     let exact = since_1970(world.server.machine.clock.wall_time()) + Duration::from_secs(one_of(&[0, 1]));
     SystemTime::UNIX_EPOCH + Duration::from_secs(exact.as_secs())
@@ -110,7 +110,7 @@ impl Store for RemoteStore {
         Ok(Some(Box::new(RemoteWatch { wire: self.0.clone(), name: name.clone(), changed })))
     }
 
-    /// Only the checks ask for it, on the server's own machine.
+    /// Bypasses the network, because only the checks call this, on the server's own machine.
     async fn list(&self, _prefix: &str) -> Result<Vec<Snapshot>> {
         let world = &self.0.world;
         let names: Vec<_> = world.server.documents.0.lock().keys().cloned().collect();

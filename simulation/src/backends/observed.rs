@@ -13,7 +13,7 @@ use lock_core::{
 
 use crate::wire::Wire;
 
-/// Shows the requests of the engine to the timeline and to the checks.
+/// Wraps a backend, and reports the engine's requests to the event log and to the checks.
 #[derive(Debug)]
 pub(super) struct Observed {
     pub(super) backend: Box<dyn Backend>,

@@ -9,7 +9,7 @@ use crate::{
     process::Process,
 };
 
-/// Leads for a while, again and again. Once the faults have ended, a leader stays.
+/// Repeatedly campaigns and leads for a while. Once the faults have ended, a leader no longer resigns.
 pub(super) async fn campaign(process: Arc<Process>) {
     let (world, lock) = (&process.world, process.lock(ELECTION));
     let election = Election::new(lock.clone());

@@ -8,7 +8,7 @@ use crate::{
     process::Process,
 };
 
-/// Waits for `acquire`, which has no time limit and so must not fail without a cause.
+/// Waits for an acquire without a time limit, and checks that it fails only if a fault excuses that.
 pub(super) async fn served<T>(
     process: &Process,
     name: &Name,
@@ -46,7 +46,7 @@ pub(super) async fn hold(
     world.check(is_evicted || !process.had_a_fair_chance_since(now), name, || {
         format!("{} has lost the lock although its renewals had a fair chance: {loss}", process.label())
     });
-    // A holder that hears of its loss in time has the grace to stop.
+    // A holder that learns of its loss in time may keep working during the grace, so it still counts as a holder.
     if matches!(loss, Loss::Expired | Loss::Evicted)
         && !process.machine.clock.was_paused_within(world.plan.lease())
     {
@@ -56,7 +56,7 @@ pub(super) async fn hold(
     }
 }
 
-/// Sends a write with the guard's token, which may arrive long after the lock has passed on.
+/// Sends a fenced write with the guard's token. The write may arrive long after another holder has taken over.
 fn write_to_register(process: &Process, guard: &Guard, grant: u64) {
     let (world, name, token) = (process.world.clone(), guard.name().clone(), guard.fencing_token().value());
     tokio::spawn(async move {
@@ -80,7 +80,7 @@ pub(super) async fn update_record(process: &Process, guard: &Guard) {
     }
 }
 
-/// Releases a guard, drops it, or gives up its release.
+/// Ends a guard in a random way: by releasing it, by dropping it, or by cancelling its release.
 pub(super) async fn end(process: &Process, guard: Guard) {
     match fastrand::u8(..4) {
         0 => drop(guard),

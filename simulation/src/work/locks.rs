@@ -31,7 +31,7 @@ pub(super) async fn keep(process: Arc<Process>) {
     }
 }
 
-/// Takes one of the locks that all want, again and again.
+/// Repeatedly takes one of the contended locks.
 pub(super) async fn compete(process: Arc<Process>) {
     let plan = &process.world.plan;
     while !process.stop.is_cancelled() {
@@ -63,7 +63,7 @@ fn part_of(process: &Process, lock: Lock) -> (Lock, Shares) {
     }
 }
 
-/// Asks for a lock in one of the ways that callers have.
+/// Acquires a lock with a random method, which may time out or be cancelled.
 async fn ask(process: &Process, lock: &Lock) -> Option<Guard> {
     let timeout = up_to(one_of(&[Duration::from_millis(10), process.world.plan.ttl]));
     match fastrand::u8(..6) {
@@ -77,7 +77,7 @@ async fn ask(process: &Process, lock: &Lock) -> Option<Guard> {
     }
 }
 
-/// Takes several of the locks that all want, named in any order.
+/// Repeatedly takes a set of contended locks, which are named in a random order.
 pub(super) async fn take_sets(process: Arc<Process>) {
     let plan = &process.world.plan;
     while !process.stop.is_cancelled() {
@@ -105,7 +105,7 @@ pub(super) async fn take_sets(process: Arc<Process>) {
     }
 }
 
-/// Takes any one of two locks, or of one of them and a lock that all want.
+/// Repeatedly takes either of two locks with `lock_any`. Sometimes one of the two is a contended lock.
 pub(super) async fn take_any(process: Arc<Process>) {
     let plan = &process.world.plan;
     while !process.stop.is_cancelled() {
@@ -137,7 +137,7 @@ pub(super) async fn evict(process: Arc<Process>) {
     }
 }
 
-/// Takes hundreds of locks at once. Each ends by itself, or all are dropped together.
+/// Repeatedly takes up to hundreds of locks at once. The locks are either released individually or dropped together.
 pub(super) async fn take_bursts(process: Arc<Process>) {
     let plan = &process.world.plan;
     while !process.stop.is_cancelled() {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 pub(crate) use self::jobs::{JobRunner, ScheduledJob};
 use crate::{machine::Machine, process::Process};
 
-/// Starts a replica of the service, with the work that the plan has chosen and these schedules.
+/// Starts a replica of the service, with the work that the plan has chosen and the runner's current schedules.
 pub(crate) fn start_replica(runner: &Arc<JobRunner>, machine: &Arc<Machine>) -> Arc<Process> {
     let process = Process::start(&runner.world, machine);
     let plan = &runner.world.plan;

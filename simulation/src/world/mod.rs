@@ -19,7 +19,7 @@ use self::{
 };
 use crate::{machine::Machine, plan::Plan};
 
-/// Everything of one run that its processes share.
+/// The state that all processes of a run share.
 pub(crate) struct World {
     pub(crate) plan: Plan,
     pub(crate) server: Server,
@@ -32,7 +32,7 @@ pub(crate) struct World {
     pub(crate) leaders: Leaders,
     start: Instant,
     counts: Mutex<Counts>,
-    /// `None` unless the run is traced, because most of its time would go into texts.
+    /// The event log. `None` unless the run is traced, because formatting events would dominate the running time.
     events: Option<Mutex<Vec<Event>>>,
     violation: OnceLock<Event>,
     pub(crate) violated: CancellationToken,
@@ -83,7 +83,7 @@ impl World {
         })
     }
 
-    /// `text` must have no effect, because only a traced run calls it.
+    /// Logs an event. `text` must have no side effects, because only a traced run calls it.
     pub(crate) fn log(&self, subject: impl fmt::Display, text: impl FnOnce() -> String) {
         if let Some(events) = &self.events {
             let event = self.event(subject, text());
@@ -91,7 +91,7 @@ impl World {
         }
     }
 
-    /// Ends the run unless `holds`.
+    /// Records a violation and ends the run if `holds` is false.
     pub(crate) fn check(&self, holds: bool, subject: impl fmt::Display, violation: impl FnOnce() -> String) {
         if !holds {
             self.violation.get_or_init(|| self.event(subject, violation()));

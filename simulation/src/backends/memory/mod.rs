@@ -16,7 +16,7 @@ use lock_core::{
 use self::batched::{Answer, Request, Requests};
 use crate::{poll::immediately, wire::Wire, world::World};
 
-/// A backend for a `Memory` on another machine, which stands for the servers that have a queue.
+/// A backend that reaches a `Memory` over the simulated network. It represents the servers that queue their waiters.
 #[derive(Debug)]
 pub(super) struct RemoteMemory<const IN_HALVES: bool> {
     pub(super) wire: Arc<Wire>,
@@ -44,7 +44,7 @@ impl<const IN_HALVES: bool> RemoteMemory<IN_HALVES> {
         self.wire.send(&claim.name, &[claim.owner], move |world| request(world, &sent)).await?
     }
 
-    /// Returns `None` if there are no batches for this request.
+    /// Offers the request to the batches. Returns `None` if batching is off, or if the request is a retried acquire.
     async fn join(&self, request: Request) -> Result<Option<Batched<Requests<IN_HALVES>>>> {
         let (Some(batches), claim) = (&self.batches, request.claim().clone()) else { return Ok(None) };
         if matches!(request, Request::Acquire(_)) && !claim.fresh {
@@ -64,7 +64,7 @@ fn release(world: &World, claim: &Claim) -> Result<Release> {
     immediately(world.server.memory.release(claim))
 }
 
-/// `Memory` counts a lease by its own clock. A client knows only when it has sent the request.
+/// Makes the lease begin when the request was sent. `Memory` reports the server's time, which a client cannot know.
 fn counted_from(sent: Moment, mut grant: Grant) -> Grant {
     grant.lease.since = sent;
     grant
@@ -149,7 +149,7 @@ impl<const IN_HALVES: bool> Backend for RemoteMemory<IN_HALVES> {
         self.ask(name, |world, name| immediately(world.server.memory.status(name))).await
     }
 
-    /// Only the checks ask for it, on the server's own machine.
+    /// Bypasses the network, because only the checks call this, on the server's own machine.
     async fn names(&self, prefix: &str) -> Result<Vec<Name>> {
         self.wire.world.server.memory.names(prefix).await
     }

@@ -29,7 +29,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct JobRunner {
     pub(crate) world: Arc<World>,
-    /// On the server's own machine, to see marks as they are.
+    /// A process on the server's own machine, through which the checks read marks without faults or delays.
     pub(crate) inspector: Arc<Process>,
     jobs: Mutex<Vec<ScheduledJob>>,
     /// The processes that were started for one run, and may still live.
@@ -40,12 +40,12 @@ pub(crate) struct JobRunner {
 pub(crate) struct ScheduledJob {
     pub(crate) name: Name,
     pub(crate) rule: Rule,
-    /// Whether the replicas repeat it. Otherwise cron starts it.
+    /// Whether the replicas run the job with `repeat`. Otherwise the simulated cron starts it.
     pub(crate) repeats: bool,
-    /// With retries, the first attempt always fails.
+    /// The delay before a retry. If this is set, the first attempt always fails, so that retries are exercised.
     retry_after: Option<Duration>,
     catch_up: Option<Duration>,
-    /// Whether the replicas detach its runs from the lock.
+    /// Whether the replicas detach the job's runs from its lock, so that the runs can overlap.
     overlaps: bool,
 }
 
@@ -56,14 +56,14 @@ struct Run {
     slot: Slot,
     rule: Option<Rule>,
     retry_after: Option<Duration>,
-    /// Whether it is for a time, and not for a period or a key.
+    /// Whether the slot is a scheduled time, rather than a period or a key.
     is_a_time: bool,
 }
 
-/// How long a process that ends after its job may be expected to wait for the list of jobs.
+/// How long a one-off process is expected to keep trying to add its job to the list of jobs.
 const WAIT_FOR_LIST: Duration = Duration::from_secs(50);
 
-/// How long the list of jobs may delay a start that has been decided.
+/// How long adding a job to the list of jobs may delay the start of a run.
 const LISTING: Duration = Duration::from_secs(5);
 
 impl JobRunner {
@@ -110,7 +110,7 @@ impl JobRunner {
             } else {
                 lock.repeat(&schedule, process.stop.cancelled(), work).await
             };
-            // Like a supervisor, this starts it again after a refusal.
+            // Restart the job after a refusal, as a supervisor would.
             match ended {
                 Err(error) if error.kind() == ErrorKind::Denied => {
                     process.sleep(Duration::from_secs(1)).await
@@ -177,7 +177,8 @@ impl JobRunner {
         let job = match process.lock(name).once(&run.slot).await {
             Ok(Once::Due(job)) => job,
             Ok(Once::Done(_)) => return,
-            // A slot of time can pass, or meet the mark of a wrong clock.
+            // A scheduled run is excused, because its slot may have passed, or a machine with a wrong clock may have
+            // marked a later slot.
             other => {
                 let is_excused = run.rule.is_some() || !process.machine.is_flawless_since(began);
                 return world
@@ -195,7 +196,7 @@ impl JobRunner {
             Ok(Err(_)) => drop(job.fail(Outcome::Failed(None)).await),
             Err(_) => drop(job.fail(Outcome::Lost).await),
         }
-        // A later slot of a schedule lists the job, too.
+        // Only keyed jobs must be listed now. A scheduled job gets another chance in its next slot.
         if run.rule.is_none()
             && process.machine.is_flawless_since(began)
             && work_ended.elapsed() < WAIT_FOR_LIST
@@ -204,7 +205,7 @@ impl JobRunner {
         }
     }
 
-    /// The job itself. Until the faults end, it sometimes fails or takes long.
+    /// Does the job's work. Until the faults end, the work sometimes fails or takes a long time.
     async fn work(
         self: &Arc<Self>,
         process: &Arc<Process>,
@@ -263,7 +264,7 @@ impl JobRunner {
         }
     }
 
-    /// Checks that an attempt has waited for as long as the one before it asks for.
+    /// Checks that a retry has waited for the backoff after the previous attempt.
     fn check_delay(&self, process: &Process, run: &Run, attempt: u32) {
         let Ok(history) = immediately(self.inspector.lock(&run.name).history()) else { return };
         let (Some(delay), [this, before, ..]) = (run.retry_after, &history.runs[..]) else { return };
@@ -281,7 +282,7 @@ impl JobRunner {
         sleep(up_to(self.world.plan.length / 2)).await;
         let Some(ScheduledJob { name, .. }) = fastrand::choice(self.jobs()) else { return };
         let (world, lock) = (&self.world, self.inspector.lock(&name));
-        // Tokens tell which runs have begun in between.
+        // Tokens taken at both ends of the pause reveal which runs began during the pause.
         let token = async || Some(lock.acquire_within(world.plan.ttl).await.ok()??.fencing_token().value());
         world.check(lock.pause(None).await.is_ok(), &name, || "it cannot be paused".into());
         world.log(&name, || "it is paused".into());
@@ -297,7 +298,7 @@ impl JobRunner {
         world.log(&name, || "it is resumed".into());
     }
 
-    /// Forgets a job that machines still have. It must repeat nothing, go on running, and be listed again.
+    /// Forgets a job that machines are still running. The job must repeat no slot, keep running, and be listed again.
     pub(crate) async fn forget(self: Arc<Self>) {
         sleep(up_to(self.world.plan.length / 2)).await;
         let Some(ScheduledJob { name, .. }) = fastrand::choice(self.jobs()) else { return };
@@ -319,7 +320,7 @@ impl JobRunner {
         });
     }
 
-    /// Returns `None` if the job has a mark that is ahead of the server's clock.
+    /// Returns whether the run's slot is marked as done, or `None` if the job's mark is ahead of the server's clock.
     fn look_for_mark(&self, run: &Run) -> Option<bool> {
         let is_marked = immediately(self.inspector.lock(&run.name).completion(&run.slot)).ok()?.is_some();
         if is_marked {
@@ -343,7 +344,7 @@ impl Run {
     }
 }
 
-/// Checks that work is dropped only if its lock is lost with a cause.
+/// A drop guard which checks that work is cancelled only if a fault excuses the loss of its lock.
 struct Unfinished<'a> {
     process: Option<&'a Process>,
     name: &'a Name,

@@ -7,7 +7,7 @@ use lock_core::{
 
 use crate::world::World;
 
-/// What became of claims, also of those that no caller has seen.
+/// Tracks which claims were released or evicted, including claims that never produced a guard.
 #[derive(Default)]
 pub(crate) struct Claims {
     released: Mutex<HashSet<Owner>>,
@@ -15,12 +15,12 @@ pub(crate) struct Claims {
 }
 
 impl Claims {
-    /// The server has confirmed the release of the claim.
+    /// Records that the server has confirmed the release of the claim.
     pub(crate) fn released(&self, owner: Owner) {
         self.released.lock().insert(owner);
     }
 
-    /// A request puts the claim on the server, or keeps it there.
+    /// Checks that a request which creates or keeps a claim does not arrive after the claim's confirmed release.
     pub(crate) fn arrives(&self, world: &World, name: &Name, owner: Owner) {
         let is_released = self.released.lock().contains(&owner);
         world.check(!is_released, name, || {

@@ -17,7 +17,7 @@ struct Lock {
     holders: Vec<Holder>,
     grants: u64,
     largest_token: u64,
-    /// Those who share a lock may learn of their grants in any order, but after this one.
+    /// The lower bound for the tokens of shared holders, which may learn of their own grants in any order.
     largest_exclusive_token: u64,
     /// The token and the number of the grant whose write the register has accepted last.
     register: (u64, u64),
@@ -29,9 +29,9 @@ struct Holder {
     grant: u64,
     token: u64,
     shares: Shares,
-    /// A poll asks the holder's own clock. `None` once the guard has ended.
+    /// The guard's `ended` future, which consults the holder's own clock when polled. `None` once the guard has ended.
     ended: Option<Pin<Box<dyn Future<Output = Ended> + Send>>>,
-    /// Until when it uses its grace to stop.
+    /// Until when the holder keeps working during its grace.
     stops_until: Option<Instant>,
 }
 
@@ -39,12 +39,12 @@ struct Holder {
 pub(crate) struct Hold<'a> {
     world: &'a World,
     name: Name,
-    /// Counts the grants of the lock in true order.
+    /// The sequence number of this grant among the lock's grants, in true time.
     pub(crate) grant: u64,
 }
 
 impl Holds {
-    /// Checks that a new guard has room beside the others, and a larger token.
+    /// Checks that a new guard's shares fit beside the other holders, and that its token has grown.
     pub(crate) fn granted<'a>(&self, world: &'a World, guard: &Guard, shares: Shares) -> Hold<'a> {
         let (name, token) = (guard.name(), guard.fencing_token().value());
         world.log(name, || format!("{} holds {:?} with token {token}", guard.label(), guard.owner()));
@@ -52,7 +52,7 @@ impl Holds {
         let mut locks = self.0.lock();
         let lock = locks.entry(name.clone()).or_default();
         lock.grants += 1;
-        // A grant may reach its caller late, but it is not valid then.
+        // A grant that reaches its caller too late is already lost, and does not count.
         if guard.is_held() {
             let others: Vec<_> = lock.holders.iter_mut().filter_map(Holder::at_work).collect();
             world.check(Shares::fit(others.iter().map(|(_, shares)| *shares).chain([shares])), name, || {
@@ -72,7 +72,7 @@ impl Holds {
         Hold { world, name: name.clone(), grant: lock.grants }
     }
 
-    /// A write arrives at a register that refuses smaller tokens, as a database with fencing does.
+    /// Applies a write to a register that refuses smaller tokens, as a database with fencing does.
     pub(crate) fn write(&self, world: &World, name: &Name, token: u64, grant: u64) {
         let mut locks = self.0.lock();
         let register = &mut locks.entry(name.clone()).or_default().register;
@@ -85,7 +85,7 @@ impl Holds {
         *register = (token, grant);
     }
 
-    /// The token that the lock's record must have at least.
+    /// Returns the smallest token that the lock's record may have.
     pub(crate) fn record(&self, name: &Name) -> u64 {
         self.0.lock().get(name).map_or(0, |lock| lock.record)
     }
@@ -98,7 +98,7 @@ impl Holds {
 }
 
 impl Holder {
-    /// Its token and shares, if it may do what the lock protects.
+    /// Returns the holder's token and shares if it may still be doing the protected work.
     fn at_work(&mut self) -> Option<(u64, Shares)> {
         self.ended.take_if(|ended| poll_once(ended).is_ready());
         let is_stopping = self.stops_until.is_some_and(|end| Instant::now() < end);
@@ -107,7 +107,7 @@ impl Holder {
 }
 
 impl Hold<'_> {
-    /// Goes on counting as a holder after a loss.
+    /// Keeps counting the guard as a holder until `end`, although its lock is lost.
     pub(crate) fn stop_until(&self, end: Instant) {
         self.change(|holders| {
             for holder in holders.iter_mut().filter(|holder| holder.grant == self.grant) {

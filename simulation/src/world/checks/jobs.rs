@@ -21,9 +21,9 @@ struct Job {
     marked: Option<u64>,
     succeeded: BTreeSet<u64>,
     must_be_listed: bool,
-    /// A token that was granted after the job was paused, until it is resumed.
+    /// While the job is paused, a token that was granted just after the pause began.
     paused_from: Option<u64>,
-    /// A token that was granted in the pause, and times that were in it.
+    /// After a resume, a token that was granted just before the resume, and the seconds that the pause covered.
     resumed: Option<(u64, Range<u64>)>,
 }
 
@@ -35,7 +35,7 @@ impl Jobs {
         });
     }
 
-    /// A run begins, in a process that follows `rule`.
+    /// Checks the token and the slot of a run that begins in a process with the schedule `rule`.
     pub(crate) fn starts(&self, world: &World, name: &Name, slot: u64, rule: Option<Rule>, token: u64) {
         world.count(|counts| counts.runs += 1);
         self.change(name, |job| {
@@ -47,7 +47,7 @@ impl Jobs {
                 format!("slot {slot} starts after the mark of {marked:?}")
             });
             if let Some(rule) = rule {
-                // A time that an earlier schedule had, too, is still due.
+                // A time stays due after a change of the schedule if the earlier schedule contained that time too.
                 let with_it = job.rules.iter().filter(|(earlier, _)| earlier.has(slot));
                 let since = with_it.map(|(_, since)| since.as_secs()).min().unwrap_or(u64::MAX);
                 world.check(rule.has(slot) && slot >= since, name, || {
@@ -66,7 +66,8 @@ impl Jobs {
         self.change(name, |job| (job.paused_from, job.resumed) = (None, token.map(|token| (token, times))));
     }
 
-    /// A run begins. It has a `time` if it is the first attempt for one.
+    /// Checks that a run neither begins during a pause nor catches up a paused slot. `time` is set only for the first
+    /// attempt at a scheduled time.
     pub(crate) fn obeys_pauses(&self, world: &World, name: &Name, token: u64, time: Option<u64>) {
         let (paused_from, resumed) = self.change(name, |job| (job.paused_from, job.resumed.clone()));
         world.check(paused_from.is_none_or(|first| token < first), name, || "a run begins in a pause".into());
@@ -77,7 +78,7 @@ impl Jobs {
         }
     }
 
-    /// A run does a part of its work.
+    /// Checks that no later run has started while the run with this token is still working.
     pub(crate) fn works(&self, world: &World, name: &Name, token: u64) {
         let latest = self.change(name, |job| job.latest_token);
         world.check(token == latest, name, || format!("the run with token {token} goes on beside {latest}"));

@@ -8,12 +8,12 @@ use crate::{plan::ELECTION, world::World};
 #[derive(Default)]
 pub(crate) struct Leaders {
     addresses: Mutex<BTreeMap<u64, String>>,
-    /// By the label of the observer: the largest token that it has seen, and that of the present leader.
+    /// For each observer's label, the largest token that the observer has seen, and the token of its current leader.
     observed: Mutex<BTreeMap<String, (u64, Option<u64>)>>,
 }
 
 impl Leaders {
-    /// The leader or an observer tells the address of a token. Either may be the first.
+    /// Checks that the leader and all observers agree on the address for a token. They may report it in any order.
     pub(crate) fn has_address(&self, world: &World, token: u64, address: &str) {
         let mut addresses = self.addresses.lock();
         let known = addresses.entry(token).or_insert_with(|| address.into());

@@ -1,4 +1,4 @@
-//! What must be true. The checks know true time and see all machines at once.
+//! The invariants of a run. Unlike the clients, the checks know the true time and see all machines at once.
 
 mod claims;
 mod holds;
