@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_is_shared_by_those_who_fit_into_it_together() {
+    fn holds_may_overlap_if_their_shares_fit() {
         let shared = |holds: &[(Option<u32>, u64, u64, u64)]| {
             let history = History::default();
             for &(permits, token, from, to) in holds {
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_is_told_before_the_next_grant() {
+    fn a_loss_must_be_reported_before_the_next_grant() {
         let losses = history(&[("a", 1, 0, 10, None), ("a", 2, 12, 20, None), ("b", 1, 11, 20, None)]);
         losses.lost(HoldId(0), at(11));
         assert_eq!(losses.check(), Ok(()));
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_settled_is_forgotten_and_still_judged() {
+    fn settling_forgets_old_holds_but_still_finds_violations() {
         let long = History::default();
         let hold = |number: u64, token| {
             let (from, to) = (at(number * 10), at(number * 10 + 5));

@@ -21,7 +21,7 @@ pub(crate) fn start() {
     let shown = EnvFilter::try_from_env("POLYLOCK_LOG").unwrap_or_else(|_| EnvFilter::new("off"));
     let shown = fmt::layer().with_writer(io::stderr).with_filter(shown);
     let captured = dynamic_filter_fn(|_, _| READERS.load(Ordering::Relaxed) > 0);
-    let captured = fmt::layer().with_ansi(false).with_writer(|| Pages).with_filter(captured);
+    let captured = fmt::layer().with_ansi(false).with_writer(|| CaptureWriter).with_filter(captured);
     // A second start, in a test of the harness itself, changes nothing.
     let _ = tracing_subscriber::registry().with(shown).with(captured).try_init();
 }
@@ -52,9 +52,9 @@ impl Drop for Capture {
 static READERS: AtomicUsize = AtomicUsize::new(0);
 static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
-struct Pages;
+struct CaptureWriter;
 
-impl Write for Pages {
+impl Write for CaptureWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         LOG.lock().write(bytes)
     }

@@ -39,7 +39,7 @@ pub(crate) fn play(case: &Case, test: Test, stop: &CancellationToken) -> Verdict
         Err(error) => return Verdict::Failed(format!("cannot start a runtime: {error}")),
     };
     let (history, pool) = (test.history().clone(), test.pool());
-    let running = stop.run_until_cancelled(while_it_gets_on((case.run)(test), &history, STUCK));
+    let running = stop.run_until_cancelled(fail_if_stuck((case.run)(test), &history, STUCK));
     let ended = catch_unwind(AssertUnwindSafe(|| runtime.block_on(running)));
     if let Some(pool) = pool {
         runtime.block_on(pool.close());
@@ -64,7 +64,7 @@ pub(crate) fn explain(law: Law, failure: &str) -> String {
 /// A case fails if it makes no progress for this long. There is no total limit, so slow machines can finish.
 const STUCK: Duration = Duration::from_secs(60);
 
-async fn while_it_gets_on(mut case: Running, history: &History, stuck: Duration) -> Outcome {
+async fn fail_if_stuck(mut case: Running, history: &History, stuck: Duration) -> Outcome {
     let mut steps = None;
     loop {
         match tokio::time::timeout(stuck, &mut case).await {
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_case_that_gets_on_may_take_long() {
+    async fn a_case_may_take_long_only_if_it_makes_progress() {
         let history = Arc::new(History::default());
         let busy = history.clone();
         let slow: Running = Box::pin(async move {
@@ -96,8 +96,8 @@ mod tests {
             }
             Ok(())
         });
-        assert!(while_it_gets_on(slow, &history, STUCK).await.is_ok());
+        assert!(fail_if_stuck(slow, &history, STUCK).await.is_ok());
         let hanging: Running = Box::pin(std::future::pending());
-        assert!(while_it_gets_on(hanging, &history, STUCK).await.is_err());
+        assert!(fail_if_stuck(hanging, &history, STUCK).await.is_err());
     }
 }

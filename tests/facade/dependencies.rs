@@ -71,7 +71,7 @@ fn only_zookeeper_tls_brings_a_second_provider_of_rustls() {
 
 /// `k8s-openapi` builds only with exactly one version feature, which is the choice of the application.
 #[test]
-fn all_needs_no_version_of_kubernetes_and_the_library_chooses_none() {
+fn the_feature_all_omits_kubernetes_and_only_the_command_selects_its_version() {
     let all = tree(&["--package", "polylock", "--features", "all"]);
     assert!(all.contains("lock-s3") && !all.contains("k8s-openapi"), "{all:?}");
     let features_with = |package| {
@@ -91,7 +91,7 @@ fn without_features_there_is_only_the_core() {
 }
 
 #[test]
-fn no_crate_but_a_backends_own_names_its_client_library() {
+fn only_a_backends_crate_depends_on_its_client_library() {
     let libraries = [
         ("lock-redis", "redis"),
         ("lock-etcd", "etcd-client"),

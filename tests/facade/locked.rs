@@ -68,7 +68,7 @@ async fn impatient(locks: &Locks) -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs a server: run `cargo xtask test`"]
-async fn a_busy_lock_is_told_from_a_server_that_does_not_answer() {
+async fn is_busy_distinguishes_a_busy_lock_from_a_silent_server() {
     let locks = polylock::connect("memory:?request_timeout=1m").await.unwrap();
     let _guard = locks.lock("stock").unwrap().acquire().await.unwrap();
     let error = impatient(&locks).await.unwrap_err();

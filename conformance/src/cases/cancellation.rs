@@ -138,7 +138,7 @@ async fn an_acquire_dropped_while_its_reply_is_lost_leaves_nothing(test: Test) -
         client.link.blackhole(Direction::ToClient);
     }
     let replies = client.link.requests().replies;
-    let support = client.waiting(&name).await;
+    let acquiring = client.waiting(&name).await;
     // Others must not try before: the request would find the lock busy, and the client would not learn that.
     let replied = client.link.sent(|requests| requests.replies > replies);
     test.within(8.0, "a reply that is lost", replied).await?;
@@ -159,7 +159,7 @@ async fn an_acquire_dropped_while_its_reply_is_lost_leaves_nothing(test: Test) -
         }
     };
     test.within(8.0, "the grant whose reply is lost", busy).await??;
-    drop(support);
+    drop(acquiring);
     client.link.cut();
     client.link.heal();
     let next = test.within(12.0, "the lock after a dropped acquire", other.acquire(&name)).await??;

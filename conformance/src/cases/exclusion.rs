@@ -244,15 +244,15 @@ async fn two_names_are_held_at_once(test: Test) -> Outcome {
 async fn a_killed_process_keeps_the_lock_for_its_lease(test: Test) -> Outcome {
     let name = test.name();
     let (mut holder, client) = (test.holder().await?, test.client().await?);
-    let grip = holder.acquire(&name).await?;
+    let hold = holder.acquire(&name).await?;
     let stalls = Stalls::start();
     holder.kill()?;
     let killed = Moment::now();
     let next = client.acquire(&name).await?;
-    expect!(Moment::now() >= grip.at + grip.remaining, "taken over within the dead holder's validity");
+    expect!(Moment::now() >= hold.at + hold.remaining, "taken over within the dead holder's validity");
     let took = Moment::now().saturating_since(killed);
     expect!(took <= test.takeover() + stalls.worst(), "the take-over took {took:?}");
-    expect_above!(next.fencing_token(), grip.token);
+    expect_above!(next.fencing_token(), hold.token);
     next.release().await?;
     Ok(())
 }
@@ -260,12 +260,12 @@ async fn a_killed_process_keeps_the_lock_for_its_lease(test: Test) -> Outcome {
 async fn a_killed_process_gives_the_lock_up_at_once(test: Test) -> Outcome {
     let name = test.name();
     let (mut holder, bare) = (test.holder().await?, test.raw_client().await?);
-    let grip = holder.acquire(&name).await?;
+    let hold = holder.acquire(&name).await?;
     holder.kill()?;
     let Attempt::Held(grant) = bare.backend.acquire(&test.claim(&name)).await? else {
         return Err("the lock of a process that is gone is still busy".into());
     };
-    expect_above!(grant.token, grip.token);
+    expect_above!(grant.token, hold.token);
     Ok(())
 }
 
@@ -274,11 +274,11 @@ async fn a_killed_process_gives_the_lock_up_at_once(test: Test) -> Outcome {
 async fn a_stopped_process_does_not_hold_when_it_goes_on(test: Test) -> Outcome {
     let name = test.name();
     let (mut holder, client) = (test.holder().await?, test.patient_client().await?);
-    let grip = holder.acquire(&name).await?;
+    let hold = holder.acquire(&name).await?;
     holder.stop()?;
     let next = test.within(8.0, "the take-over", client.acquire(&name)).await??;
-    expect!(Moment::now() >= grip.at + grip.remaining, "taken over within the stopped holder's validity");
-    expect_above!(next.fencing_token(), grip.token);
+    expect!(Moment::now() >= hold.at + hold.remaining, "taken over within the stopped holder's validity");
+    expect_above!(next.fencing_token(), hold.token);
 
     holder.look()?;
     holder.resume()?;

@@ -157,10 +157,10 @@ async fn tokens_grow_through_a_crash(test: Test) -> Outcome {
     let mut last = FencingToken::new(0);
     for _ in 0..test.rounds(2, 20) {
         let mut holder = test.holder().await?;
-        let grip = test.within(8.0, "the child's grant", holder.acquire(&name)).await??;
+        let hold = test.within(8.0, "the child's grant", holder.acquire(&name)).await??;
         holder.kill()?;
         let next = test.within(8.0, "the take-over", client.acquire(&name)).await??;
-        expect!(last < grip.token && grip.token < next.fencing_token());
+        expect!(last < hold.token && hold.token < next.fencing_token());
         last = next.fencing_token();
         next.release().await?;
     }

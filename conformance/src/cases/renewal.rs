@@ -65,7 +65,7 @@ async fn race(test: Arc<Test>) -> Outcome {
         let renewals = || client.locks.statistics().renew.requests;
         let (held, before) = (client.acquire(&name).await?, renewals());
         // The link delays it. A request on the link would prove nothing: it may open a second connection.
-        until(&test, "a renewal that is under way", || renewals() > before).await?;
+        until(&test, "a renewal that is in flight", || renewals() > before).await?;
         if round % 2 == 0 {
             expect_eq!(held.release().await?, Ended::Released);
         } else {

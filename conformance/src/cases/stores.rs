@@ -21,7 +21,7 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 /// Takes the lock `times` times without waiting, and frees it by dropping or releasing the guard.
-async fn snatch(client: &Client, name: &Name, inside: &AtomicUsize, times: u32) -> Outcome {
+async fn acquire_repeatedly(client: &Client, name: &Name, inside: &AtomicUsize, times: u32) -> Outcome {
     let mut taken = 0;
     while taken < times {
         let Some(held) = answered(client.try_acquire(name).await)?.flatten() else {
@@ -58,7 +58,7 @@ async fn locks_that_are_held_for_no_time_never_overlap(test: Test) -> Outcome {
     for _ in 0..3 {
         let client = test.steady_client().await?;
         let (name, inside) = (name.clone(), inside.clone());
-        clients.spawn(async move { snatch(&client, &name, &inside, times).await });
+        clients.spawn(async move { acquire_repeatedly(&client, &name, &inside, times).await });
     }
     while let Some(ended) = clients.join_next().await {
         ended??;

@@ -36,13 +36,13 @@ async fn a_killed_process_wakes_its_waiters_at_once(test: Test) -> Outcome {
     for _ in 0..test.rounds(2, 20) {
         let name = test.name();
         let mut holder = lasting_holder(&test).await?;
-        let grip = holder.acquire(&name).await?;
+        let hold = holder.acquire(&name).await?;
         let waiting = client.waiting(&name).await;
         // Give the waiter time to stop polling. The holder's lease is many times longer.
         test.pass(1.0).await;
         holder.kill()?;
         let next = test.within(4.0, "the lock of a process that is gone", waiting).await???;
-        expect!(Moment::now() < grip.at + grip.remaining);
+        expect!(Moment::now() < hold.at + hold.remaining);
         drop(next);
     }
     Ok(())
@@ -52,11 +52,11 @@ async fn a_killed_process_wakes_its_waiters_at_once(test: Test) -> Outcome {
 async fn a_killed_process_passes_its_lock_on_at_once(test: Test) -> Outcome {
     let (client, name) = (test.patient_client().await?, test.name());
     let (mut one, mut two) = (lasting_holder(&test).await?, lasting_holder(&test).await?);
-    let grip = one.acquire(&name).await?;
+    let hold = one.acquire(&name).await?;
     two.ask(&name)?;
     one.kill()?;
     let next = test.within(8.0, "the waiting process", two.granted()).await??;
-    expect!(next.at < grip.at + grip.remaining && next.token > grip.token);
+    expect!(next.at < hold.at + hold.remaining && next.token > hold.token);
     expect!(client.try_acquire(&name).await?.is_none());
     two.kill()?;
     let last = client.try_acquire(&name).await?.ok_or("the lock of a process that is gone is busy")?;
@@ -69,14 +69,14 @@ async fn a_killed_process_passes_its_lock_on_at_once(test: Test) -> Outcome {
 async fn a_stopped_process_is_passed_over_when_its_lease_ends(test: Test) -> Outcome {
     let (mut holder, client) = (test.holder().await?, test.client().await?);
     let name = test.name();
-    let grip = holder.acquire(&name).await?;
+    let hold = holder.acquire(&name).await?;
     let stalls = Stalls::start();
     holder.stop()?;
     let stopped = Moment::now();
     let patience = test.limit(4.0);
     let _next =
         client.acquire_within(&name, patience).await?.ok_or("it still waits for a stopped process")?;
-    let (now, until) = (Moment::now(), grip.at + grip.remaining);
+    let (now, until) = (Moment::now(), hold.at + hold.remaining);
     expect!(now >= until, "{:?} before the stopped process stops holding", until.saturating_since(now));
     let took = now.saturating_since(stopped);
     expect!(took <= test.takeover() + stalls.worst(), "the take-over took {took:?}");

@@ -50,19 +50,19 @@ async fn serve(fixture: &dyn Fixture, setting: Setting) -> Result<(), Error> {
     });
     let mut guard = None;
     while let Some(line) = orders.recv().await {
-        let answer = obey(&locks, &mut guard, serde_json::from_str(&line)?).await;
+        let answer = execute(&locks, &mut guard, serde_json::from_str(&line)?).await;
         say(&answer.unwrap_or_else(|error| Answer::Failed { error: error.to_string() }))?;
     }
     Ok(())
 }
 
-async fn obey(locks: &Locks, guard: &mut Option<Guard>, order: Instruction) -> Result<Answer, Error> {
+async fn execute(locks: &Locks, guard: &mut Option<Guard>, order: Instruction) -> Result<Answer, Error> {
     match order {
         Instruction::Acquire { name } => {
             *guard = Some(locks.lock(name)?.acquire().await?);
-            grip(guard.as_ref(), true)
+            guard_state(guard.as_ref(), true)
         }
-        Instruction::Look => grip(guard.as_ref(), false),
+        Instruction::Look => guard_state(guard.as_ref(), false),
         Instruction::Release => {
             let guard = guard.take().ok_or("there is no guard to release")?;
             let called = Moment::now().since_start();
@@ -81,7 +81,7 @@ async fn obey(locks: &Locks, guard: &mut Option<Guard>, order: Instruction) -> R
     }
 }
 
-fn grip(guard: Option<&Guard>, new: bool) -> Result<Answer, Error> {
+fn guard_state(guard: Option<&Guard>, new: bool) -> Result<Answer, Error> {
     let guard = guard.ok_or("there is no guard to look at")?;
     let at = Moment::now().since_start();
     let (held, remaining) = (guard.is_held(), guard.remaining());

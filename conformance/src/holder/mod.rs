@@ -97,7 +97,7 @@ impl Holder {
 
     /// Waits until the child holds the lock requested with [`ask`](Self::ask).
     pub(crate) async fn granted(&mut self) -> Result<RemoteHold, Failure> {
-        self.grip().await
+        self.receive_hold().await
     }
 
     /// Waits for the lock.
@@ -158,7 +158,7 @@ impl Holder {
         Ok(process::signal(&self.child, Signal::CONT)?)
     }
 
-    async fn grip(&mut self) -> Result<RemoteHold, Failure> {
+    async fn receive_hold(&mut self) -> Result<RemoteHold, Failure> {
         match self.answer().await? {
             Answer::RemoteHold { held, remaining, token, at, new } => {
                 let (token, at) = (FencingToken::new(token), Moment::from_start(at));

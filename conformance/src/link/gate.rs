@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_down_does_nothing() {
+    async fn no_request_reaches_the_backend_while_the_link_is_down() {
         let (link, gate, memory, claim) = gated();
         link.down();
         assert!(gate.acquire(&claim).await.is_err());
@@ -248,7 +248,7 @@ mod tests {
 
     /// Timers that end in the same millisecond wake their tasks in any order.
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-    async fn what_is_delayed_alike_arrives_in_order() {
+    async fn requests_with_the_same_delay_arrive_in_order() {
         for _ in 0..300 {
             let (link, gate, memory, claim) = gated();
             link.delay(Direction::ToServer, Duration::from_millis(1));
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_sent_arrives_in_order_though_its_caller_gave_up() {
+    async fn an_abandoned_request_still_arrives_in_order() {
         let (link, gate, memory, claim) = gated();
         link.blackhole(Direction::ToServer);
         let given_up = tokio::time::timeout(Duration::from_millis(10), gate.acquire(&claim)).await;

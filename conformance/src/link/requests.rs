@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn only_data_is_a_request_of_http_2() {
+    fn only_data_frames_count_as_http_2_requests() {
         let data = b"\x00\x00\x02\x00\x00\x00\x00\x00\x01hi";
         let end = b"\x00\x00\x00\x00\x01\x00\x00\x00\x01";
         let ping = b"\x00\x00\x08\x06\x01\x00\x00\x00\x0012345678";
@@ -154,8 +154,8 @@ mod tests {
         for size in PREFACE.len()..stream.len() {
             let mut splitter = Splitter::default();
             let requests: Vec<_> = stream.chunks(size).flat_map(|chunk| splitter.push(chunk)).collect();
-            let support: Vec<_> = requests.iter().map(|request| !request.is_ping()).collect();
-            assert_eq!(support, [false, true, false, false, true]);
+            let is_request: Vec<_> = requests.iter().map(|request| !request.is_ping()).collect();
+            assert_eq!(is_request, [false, true, false, false, true]);
             let bytes: Vec<_> = requests.into_iter().flat_map(|request| request.bytes).collect();
             assert_eq!(bytes, stream);
         }

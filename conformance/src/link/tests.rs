@@ -54,7 +54,7 @@ async fn is_silent(stream: &mut TcpStream) -> bool {
 }
 
 #[tokio::test]
-async fn it_passes_and_counts() {
+async fn a_link_forwards_and_counts_requests() {
     let link = echo();
     let mut stream = connect(&link).await;
     for _ in 0..3 {
@@ -102,7 +102,7 @@ async fn a_blackhole_holds_everything_until_it_heals() {
 }
 
 #[tokio::test]
-async fn what_was_held_is_lost_by_a_cut() {
+async fn a_cut_discards_data_that_was_held_back() {
     let link = echo();
     let mut stream = connect(&link).await;
     link.blackhole(Direction::ToClient);
@@ -115,7 +115,7 @@ async fn what_was_held_is_lost_by_a_cut() {
 /// Whoever writes to a closed connection gets a reset. That must not lose what the client sent before it
 /// closed the connection.
 #[tokio::test]
-async fn what_was_held_arrives_although_the_server_wrote_to_the_closed_connection() {
+async fn held_back_data_arrives_although_the_server_wrote_to_the_closed_connection() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let link = Link::to(listener.local_addr().unwrap()).unwrap();
     let mut client = connect(&link).await;
@@ -136,7 +136,7 @@ async fn what_was_held_arrives_although_the_server_wrote_to_the_closed_connectio
 }
 
 #[tokio::test]
-async fn a_delay_delays_each_request_by_no_more_than_itself() {
+async fn the_delays_of_pipelined_requests_do_not_add_up() {
     let link = echo();
     let mut stream = connect(&link).await;
     link.delay(Direction::Both, SOON);
@@ -162,7 +162,7 @@ async fn one_reply_is_lost_and_the_link_cut() {
 }
 
 #[tokio::test]
-async fn so_many_requests_pass_before_the_cut() {
+async fn the_link_is_cut_after_the_given_number_of_requests() {
     let link = echo();
     let mut stream = connect(&link).await;
     link.cut_after_requests(3);
@@ -174,7 +174,7 @@ async fn so_many_requests_pass_before_the_cut() {
 }
 
 #[tokio::test]
-async fn from_one_word_on_nothing_passes() {
+async fn requests_are_held_back_starting_with_the_given_command() {
     let link = echo();
     let mut stream = connect(&link).await;
     link.hold_from("STOP");

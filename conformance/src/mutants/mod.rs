@@ -68,7 +68,7 @@ pub const LAW_MUTANTS: &[LawMutant] = mutants! {
     "claims-remembered-by-the-client"      ReleasesOwnOnly     "laws::named_by_the_caller"
     "request-that-waits-for-the-lock"      Waits               "laws::never_waits_for_another_owner"
     "dropped-request-that-lives-on"        DropLivesOn         "laws::droppable"
-    "word-of-the-server-for-an-error"      WordForError        "laws::honest"
+    "word-of-the-server-for-an-error"      AnswerForError      "laws::honest"
     "record-of-any-claim"                  WritesForAnyone     "records::only_the_holder_writes_a_record"
     "record-write-refused-when-repeated"   RefusesRepeatedWrite "records::a_write_can_be_repeated_but_replaces_nothing_newer"
     "write-that-notifies-nobody"           ForgetsFollowers    "records::a_write_notifies_those_who_watch_the_record"

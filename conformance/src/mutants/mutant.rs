@@ -57,7 +57,7 @@ pub(super) enum Fault {
     TokenRepeats,
     TryStays,
     Waits,
-    WordForError,
+    AnswerForError,
     WriteExtends,
     WriteReleases,
     WritesForAnyone,
@@ -125,7 +125,7 @@ impl Mutant {
 
     fn granted(&self, claim: &Claim, mut grant: Grant) -> Attempt {
         self.own().insert(claim.owner);
-        let first = self.first_token(claim, grant.token);
+        let first = self.record_grant(claim, grant.token);
         match self.fault {
             Fault::SinceReply => grant.lease.since = late(claim),
             Fault::OverstatesLease => grant.lease.length *= 10,
@@ -142,7 +142,7 @@ impl Mutant {
 
     /// Records a grant, and returns the token of the name's previous grant. With `TokenInflates`, only a
     /// grant to the same owner counts.
-    fn first_token(&self, claim: &Claim, token: FencingToken) -> Option<FencingToken> {
+    fn record_grant(&self, claim: &Claim, token: FencingToken) -> Option<FencingToken> {
         let mut server = server();
         let last = server.granted.get(&claim.name).cloned();
         let repeated = last.as_ref().is_some_and(|(last, _)| last.owner == claim.owner);
@@ -287,7 +287,7 @@ impl Backend for Mutant {
                 Ok(self.granted(claim, grant))
             }
             Ok(Attempt::Busy(busy)) => self.busy(claim, busy).await,
-            Err(_) if self.fault == Fault::WordForError => Ok(Attempt::Busy(Busy::new(None, claim.lease))),
+            Err(_) if self.fault == Fault::AnswerForError => Ok(Attempt::Busy(Busy::new(None, claim.lease))),
             other => other,
         }
     }
@@ -337,7 +337,7 @@ impl Backend for Mutant {
             Ok(Renewal::Evicted) if self.fault == Fault::HidesEviction => {
                 Ok(Renewal::Kept(Lease::new(joining, claim.lease)))
             }
-            Err(_) if self.fault == Fault::WordForError => Ok(Renewal::Lost),
+            Err(_) if self.fault == Fault::AnswerForError => Ok(Renewal::Lost),
             other => other,
         }
     }
@@ -362,7 +362,7 @@ impl Backend for Mutant {
                 Some(holder) => self.backend.release(&holder).await,
                 None => Ok(Release::Absent),
             },
-            Err(_) if self.fault == Fault::WordForError => Ok(Release::Absent),
+            Err(_) if self.fault == Fault::AnswerForError => Ok(Release::Absent),
             other => other,
         }
     }

@@ -27,7 +27,7 @@ impl WallClock {
     }
 
     /// Makes `command` use this clock.
-    pub(super) fn rule(&self, command: &mut Command) {
+    pub(super) fn apply_to(&self, command: &mut Command) {
         command.env("LD_PRELOAD", &self.library).env("SUITE_CLOCK", &self.offset);
     }
 

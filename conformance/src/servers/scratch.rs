@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_nobody_uses_any_more_is_left_over() {
+    fn only_an_old_unlocked_directory_counts_as_left_over() {
         let own = scratch().unwrap();
         let age = |path: &Path| File::open(path)?.set_modified(SystemTime::now() - SETTLED * 2);
         age(own.path()).unwrap();
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shared_outlives_the_programs_for_a_while() {
+    fn a_shared_directory_is_kept_for_a_while_after_its_last_use() {
         let name = format!("{}-test", std::process::id());
         let path = shared(&name).unwrap();
         let used = |ago: Duration| File::open(&path).unwrap().set_modified(SystemTime::now() - ago).unwrap();

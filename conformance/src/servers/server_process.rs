@@ -59,7 +59,7 @@ impl ServerProcess {
     pub(super) fn spawn(&self, mut command: Command) -> io::Result<()> {
         self.kill()?;
         if let Some(clock) = &*self.clock.lock() {
-            clock.rule(&mut command);
+            clock.apply_to(&mut command);
         }
         let log = File::create(self.folder().join("log"))?;
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);

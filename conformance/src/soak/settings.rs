@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_line_says_how_long_and_which() {
+    fn the_length_seed_and_history_path_are_parsed() {
         let length = Duration::from_secs(1800);
         assert_eq!(
             read("program --soak 30m --seed 7"),

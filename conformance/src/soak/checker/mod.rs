@@ -212,7 +212,7 @@ impl Checker {
             Event::Fails { name, why, at, delayed, transient } => {
                 let waited = state.left(key);
                 let at = Moment::from_start(at);
-                let since = waited.as_ref().map_or(at, |stand| stand.since);
+                let since = waited.as_ref().map_or(at, |attempt| attempt.since);
                 let (cut_off, waited) = (state.outages.length(client, since, at), at.saturating_since(since));
                 let text = format!(
                     "{who} was refused {name:?} after {waited:?}, of which it was cut off for {cut_off:?}: {why}"
@@ -445,9 +445,10 @@ impl Checker {
 
     fn time_line(&self, state: &State, name: &str) -> String {
         let mut events = self.history.of(name);
-        let waiting = state.attempts.iter().filter(|(_, stand)| stand.name == name && stand.hold.is_none());
+        let waiting =
+            state.attempts.iter().filter(|(_, attempt)| attempt.name == name && attempt.hold.is_none());
         events.extend(
-            waiting.map(|((client, _), stand)| (stand.since, format!("client {client} begins to wait"))),
+            waiting.map(|((client, _), attempt)| (attempt.since, format!("client {client} begins to wait"))),
         );
         events.sort();
         let skipped = events.len().saturating_sub(40);

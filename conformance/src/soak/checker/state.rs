@@ -69,15 +69,15 @@ const FAULTS_KEPT: usize = 100;
 impl State {
     /// Removes an attempt that has ended, and returns its last state.
     pub(super) fn left(&mut self, attempt: Attempt) -> Option<AttemptState> {
-        let stand = self.attempts.remove(&attempt)?;
-        if let Some(demand) = self.names.get_mut(&stand.name) {
-            let count = if stand.hold.is_some() { &mut demand.holding } else { &mut demand.waiting };
+        let last = self.attempts.remove(&attempt)?;
+        if let Some(demand) = self.names.get_mut(&last.name) {
+            let count = if last.hold.is_some() { &mut demand.holding } else { &mut demand.waiting };
             *count -= 1;
             if demand.waiting + demand.holding == 0 {
-                self.names.remove(&stand.name);
+                self.names.remove(&last.name);
             }
         }
-        Some(stand)
+        Some(last)
     }
 
     /// Whether the client was cut off for so long that it may have lost a lock then.

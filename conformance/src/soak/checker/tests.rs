@@ -224,7 +224,7 @@ fn a_free_lock_is_granted_soon() {
 }
 
 #[test]
-fn a_slow_answer_to_others_does_not_start_the_count_again() {
+fn a_slow_probe_pauses_the_waiting_time_without_resetting_it() {
     let game = Judged::new();
     game.waits(1, "a", 0);
     game.passes(TIMEOUT - TICK * 2);
@@ -238,7 +238,7 @@ fn a_slow_answer_to_others_does_not_start_the_count_again() {
 }
 
 #[test]
-fn who_leaves_waits_no_more_and_silence_is_a_mistake() {
+fn a_waiter_that_leaves_is_forgotten_and_long_inactivity_is_a_violation() {
     let game = Judged::new();
     game.waits(1, "a", 0);
     game.checker.told(1, 0, Leaves);
