@@ -229,7 +229,7 @@ async fn guards_outlive_their_locks() {
 #[derive(Debug)]
 struct HangingRenewals {
     store: Memory,
-    under_way: AtomicUsize,
+    in_flight: AtomicUsize,
     overlaps: Arc<AtomicUsize>,
 }
 
@@ -244,19 +244,19 @@ impl Backend for HangingRenewals {
     }
 
     async fn renew(&self, _: &Claim) -> Result<Renewal> {
-        struct UnderWay<'a>(&'a AtomicUsize);
-        impl Drop for UnderWay<'_> {
+        struct InFlight<'a>(&'a AtomicUsize);
+        impl Drop for InFlight<'_> {
             fn drop(&mut self) {
                 self.0.fetch_sub(1, SeqCst);
             }
         }
-        self.under_way.fetch_add(1, SeqCst);
-        let _under_way = UnderWay(&self.under_way);
+        self.in_flight.fetch_add(1, SeqCst);
+        let _in_flight = InFlight(&self.in_flight);
         std::future::pending().await
     }
 
     async fn release(&self, claim: &Claim) -> Result<Release> {
-        self.overlaps.fetch_add(self.under_way.load(SeqCst), SeqCst);
+        self.overlaps.fetch_add(self.in_flight.load(SeqCst), SeqCst);
         self.store.release(claim).await
     }
 }
@@ -265,7 +265,7 @@ impl Backend for HangingRenewals {
 async fn a_backend_gets_one_request_of_a_claim_at_a_time() {
     let clock = Arc::new(PausedClock::new());
     let (store, overlaps) = (Memory::with_clock(clock.clone()), Arc::<AtomicUsize>::default());
-    let backend = HangingRenewals { store, under_way: AtomicUsize::new(0), overlaps: overlaps.clone() };
+    let backend = HangingRenewals { store, in_flight: AtomicUsize::new(0), overlaps: overlaps.clone() };
     let locks = Locks::with_clock(backend, Options::default().with_ttl(TTL), clock).unwrap();
     let lock = locks.lock("x").unwrap();
     for _ in 0..2 {
@@ -277,7 +277,7 @@ async fn a_backend_gets_one_request_of_a_claim_at_a_time() {
         drop(dropped);
     }
     lock.acquire().await.unwrap().release().await.unwrap();
-    assert!(locks.statistics().renew.requests > 2, "no renewal was under way");
+    assert!(locks.statistics().renew.requests > 2, "no renewal was in flight");
     assert_eq!(overlaps.load(SeqCst), 0);
 }
 

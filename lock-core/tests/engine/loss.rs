@@ -63,7 +63,7 @@ async fn a_grant_that_comes_too_late_is_asked_for_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn loss_is_told_at_the_deadline_though_the_renewal_hangs() {
+async fn a_loss_is_reported_at_the_deadline_although_the_renewal_hangs() {
     let world = World::new();
     let (locks, script) = world.client();
     let acquired = Instant::now();

@@ -67,7 +67,7 @@ async fn the_holder_itself_waits_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_that_does_not_answer_is_an_error_soon_after_the_patience() {
+async fn a_server_that_does_not_answer_is_an_error_soon_after_the_timeout() {
     let world = World::new();
     let (locks, script) = world.client();
     script.always(RequestKind::Acquire, Injection::HangBefore);
@@ -158,8 +158,8 @@ async fn none_means_that_the_queue_was_left() {
     let (rival, _) = world.client();
     let held = rival.lock("x").unwrap().acquire().await.unwrap();
     let lock = locks.lock("x").unwrap();
-    for patience in [secs(0), secs(1)] {
-        assert!(lock.acquire_within(patience).await.unwrap().is_none());
+    for wait in [secs(0), secs(1)] {
+        assert!(lock.acquire_within(wait).await.unwrap().is_none());
     }
     held.release().await.unwrap();
     // Nothing has run since that could have cleaned up.
