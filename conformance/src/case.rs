@@ -10,7 +10,7 @@ pub(crate) struct Case {
     pub(crate) name: &'static str,
     pub(crate) needs: &'static [Need],
     pub(crate) run: fn(Test) -> Running,
-    /// The law that the case checks, unless it is that of its group.
+    /// The law that the case checks, or `None` for the default law of its group.
     pub(crate) law: Option<Law>,
 }
 
@@ -26,7 +26,7 @@ pub(crate) type Running = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 /// The result of a case. Failed expectations unwind, and unexpected errors are returned with `?`.
 pub(crate) type Outcome = Result<(), Failure>;
 
-/// A case from an `async fn(Test) -> Outcome` and its needs: `case!(name)`, `case!(name, Need::Wire)`.
+/// Creates a case from an `async fn(Test) -> Outcome` and its needs, as in `case!(name, Need::Wire)`.
 macro_rules! case {
     ($run:ident $(, $need:expr)* $(,)?) => {
         $crate::case::Case {

@@ -5,7 +5,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::{held::Held, history::History, link::Link};
 
-/// A client: locks through a link of their own.
+/// A [`Locks`] client that reaches the server through its own [`Link`].
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) locks: Locks,
@@ -14,18 +14,17 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// The lock of a name.
     pub(crate) fn lock(&self, name: &Name) -> Lock {
         self.locks.lock(name.as_str()).unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// Waits for the lock; what happens to it is written into the history.
+    /// Waits for the lock, and records the hold in the history.
     pub(crate) async fn acquire(&self, name: &Name) -> lock_core::Result<Held> {
         let guard = self.lock(name).acquire().await?;
         Ok(Held::new(guard, &self.history))
     }
 
-    /// Waits for the lock in a task of its own; dropping the handle drops the wait.
+    /// Spawns a task that waits for the lock. Dropping the handle cancels the wait.
     pub(crate) fn start_waiting(self: &Arc<Self>, name: &Name) -> Waiting {
         let (client, name) = (self.clone(), name.clone());
         AbortOnDropHandle::new(tokio::spawn(async move { client.acquire(&name).await }))
@@ -40,7 +39,7 @@ impl Client {
         waiting
     }
 
-    /// Tries once; `None` if it is busy.
+    /// Tries to acquire the lock once. Returns `None` if the lock is busy.
     pub(crate) async fn try_acquire(&self, name: &Name) -> lock_core::Result<Option<Held>> {
         let guard = self.lock(name).try_acquire().await?;
         Ok(guard.map(|guard| Held::new(guard, &self.history)))
@@ -57,5 +56,5 @@ impl Client {
     }
 }
 
-/// A wait for a lock in a task of its own.
+/// The handle of a task that waits for a lock.
 pub(crate) type Waiting = AbortOnDropHandle<lock_core::Result<Held>>;

@@ -10,11 +10,11 @@ pub struct Distance {
 }
 
 impl Distance {
-    /// Starts a proxy through which a round trip to `server` takes this much longer.
+    /// Starts a proxy that adds `round_trip` to each round trip to `server`.
     ///
     /// # Errors
     ///
-    /// No port is available.
+    /// Returns an error if no port is available.
     pub fn to(server: SocketAddr, round_trip: Duration) -> io::Result<Self> {
         let link = Link::to(server)?;
         let distance = Self { address: link.address().unwrap_or(server), link };
@@ -22,7 +22,7 @@ impl Distance {
         Ok(distance)
     }
 
-    /// The address that clients connect to.
+    /// Returns the address that clients connect to.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address

@@ -53,7 +53,7 @@ impl DriverFixture {
         }
     }
 
-    /// Changes [`Fixture::guarantees`] to those of this server.
+    /// Adjusts [`Fixture::guarantees`], for a server whose guarantees differ from the driver's defaults.
     #[must_use]
     pub fn with_guarantees(mut self, change: impl FnOnce(&mut Guarantees)) -> Self {
         change(&mut self.guarantees);

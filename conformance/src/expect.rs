@@ -12,14 +12,14 @@ macro_rules! expect {
     }};
 }
 
-/// Fails the case unless the first value, which was seen, equals the second.
+/// Fails the case unless the observed value, which comes first, equals the expected value.
 macro_rules! expect_eq {
     ($seen:expr, $expected:expr $(, $($message:tt)*)?) => {
         compare!($seen, PartialEq::eq, "", $expected, $($($message)*)?)
     };
 }
 
-/// Fails the case unless the first value, which was seen, is greater than the second.
+/// Fails the case unless the observed value, which comes first, is greater than the bound.
 macro_rules! expect_above {
     ($seen:expr, $bound:expr $(, $($message:tt)*)?) => {
         compare!($seen, PartialOrd::gt, "more than ", $bound, $($($message)*)?)
@@ -58,7 +58,8 @@ macro_rules! context {
     ($($message:tt)+) => { &format!("{}: ", format_args!($($message)+)) };
 }
 
-/// Unwinds without calling the panic hook, because the failure belongs in the report and is no crash.
+/// Fails the case by unwinding. This bypasses the panic hook, because the failure belongs in the report and should not
+/// be printed as a crash.
 #[track_caller]
 pub(crate) fn fail(expected: &str, seen: &str, context: &str) -> ! {
     let text = format!("{context}expected {expected}, but saw {seen} (at {})", Location::caller());

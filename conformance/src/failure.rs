@@ -2,7 +2,7 @@ use std::{any::Any, error::Error, fmt, panic::Location};
 
 use tokio::task::JoinError;
 
-/// An error that a case did not expect, and the line that passed it on.
+/// An error that a case did not expect, and the source location at which the case returned it.
 pub(crate) struct Failure {
     text: String,
     at: &'static Location<'static>,
@@ -16,7 +16,7 @@ impl Failure {
         Self { text: text.into(), at: Location::caller(), is_untested: false }
     }
 
-    /// Ends a case that cannot be decided. It is reported as not tested, with this reason.
+    /// Creates the result of a case that cannot reach a verdict. The case is reported as not tested, with this reason.
     #[track_caller]
     pub(crate) fn untested(reason: &str) -> Self {
         Self { is_untested: true, ..Self::new(reason) }
@@ -26,7 +26,7 @@ impl Failure {
         self.is_untested.then_some(&self.text)
     }
 
-    /// Adds the value that was found instead to the message.
+    /// Appends the observed value to the message.
     pub(crate) fn but(mut self, found: &dyn fmt::Debug) -> Self {
         self.text = format!("{}, but saw {found:?}", self.text);
         self

@@ -48,25 +48,26 @@ const BUILT_IN: &[&str] =
 /// ```
 #[async_trait]
 pub trait Fixture: fmt::Debug + Send + Sync + 'static {
-    /// The name of the backend in the output.
+    /// Returns the name under which the backend appears in the output.
     fn name(&self) -> &'static str;
 
-    /// What the backend guarantees on the server that [`serve`](Self::serve) starts. It decides which tests
-    /// run. One of them compares it with the answer of the backend.
+    /// Returns the backend's guarantees on the server that [`serve`](Self::serve) starts. They decide which cases run,
+    /// and one case checks that the backend reports the same guarantees.
     fn guarantees(&self) -> Guarantees;
 
-    /// The actions that [`Server::act`] supports, and other things that tests need.
+    /// Returns the needs that this fixture meets, such as the actions that [`Server::act`] supports.
     fn offers(&self) -> &'static [Need] {
         &[]
     }
 
-    /// The groups of tests that run unless the full tier is chosen: all by default. Choose some of them for a second
-    /// configuration of a server, if the others would test the same again.
+    /// Returns the groups of cases to run, or `None` for all groups. The full tier always runs all groups.
+    ///
+    /// Override this for a second configuration of a server, to skip the groups that would test nothing new.
     fn groups(&self) -> Option<&'static [&'static str]> {
         None
     }
 
-    /// The ttl that tests use. It should be short, but long enough for a busy machine with two cores.
+    /// Returns the ttl that the cases use. It should be short, but long enough for a busy machine with two cores.
     fn ttl(&self) -> Duration {
         TTL
     }
@@ -75,7 +76,7 @@ pub trait Fixture: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// The server cannot be started. The error says what to install if a program is missing.
+    /// Returns an error if the server cannot be started. The error says what to install if a program is missing.
     fn serve(&self) -> io::Result<Box<dyn Server>>;
 
     /// Connects a new client. The URL comes from [`Server::url`].
@@ -95,7 +96,7 @@ pub trait Fixture: fmt::Debug + Send + Sync + 'static {
         self.record(url, name)
     }
 
-    /// The same as [`key`](Self::key), which calls this by default.
+    /// Returns the key of a lock. The default implementation of [`key`](Self::key) calls this method.
     ///
     /// # Errors
     ///
@@ -105,13 +106,12 @@ pub trait Fixture: fmt::Debug + Send + Sync + 'static {
         Ok(name.as_str().into())
     }
 
-    /// Lists what is left on the server after all clients have ended, such as locks, queue entries and
-    /// leases. It does not list what may stay there according to the backend's documentation. A soak calls it
-    /// after each round.
+    /// Lists the locks, queue entries and leases that remain on the server after all clients have ended. Leave out any
+    /// data that the backend is documented to keep. A soak test calls this method after each round.
     ///
     /// # Errors
     ///
-    /// The server does not answer.
+    /// Returns an error if the server does not answer.
     fn leftovers(&self, _server: &dyn Server) -> io::Result<Vec<String>> {
         Ok(Vec::new())
     }
@@ -119,15 +119,17 @@ pub trait Fixture: fmt::Debug + Send + Sync + 'static {
 
 /// A running server, started for the suite.
 pub trait Server: fmt::Debug + Send + Sync {
-    /// The URL for clients. With `link`, it has this address instead of that of [`wire`](Self::wire).
+    /// Returns the URL for clients. If `link` is given, the URL must use that proxy's address instead of the [server's
+    /// own](Self::wire).
     fn url(&self, link: Option<SocketAddr>) -> String;
 
-    /// The TCP address of the server. Without one, network faults happen between polylock and the backend.
+    /// Returns the TCP address of the server. If this returns `None`, the suite injects network faults into the calls
+    /// to the backend instead of using a proxy.
     fn wire(&self) -> Option<SocketAddr> {
         None
     }
 
-    /// The version of the server, for the summary of a soak.
+    /// Returns the version of the server, for the summary of a soak.
     fn version(&self) -> Option<String> {
         None
     }
@@ -165,7 +167,7 @@ pub trait Server: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     ///
-    /// The server refuses the command, does not answer, or has no commands.
+    /// Returns an error if the server refuses the command, does not answer, or has no commands.
     fn command(&self, words: &[&str]) -> io::Result<String> {
         Err(io::Error::new(io::ErrorKind::Unsupported, format!("this server has no command {words:?}")))
     }
@@ -181,9 +183,9 @@ pub enum ServerAction<'a> {
     Continue,
     /// Kills the process (SIGKILL).
     Kill,
-    /// Starts it again after a kill, at the same address and with its data.
+    /// Restarts a killed server at the same address, with its data.
     Start,
-    /// Starts it again after a kill, at the same address, without data.
+    /// Restarts a killed server at the same address, without its data.
     StartEmpty,
     /// Deletes the key, node, row or file of a lock. See [`Fixture::key`]. It has nothing to do with the
     /// [records](lock_core::state::Record) that holders write.
@@ -207,17 +209,17 @@ pub enum Need {
     /// The server is a process, with the actions [`ServerAction::Stop`], `Continue`, `Kill`, `Start` and
     /// `StartEmpty`.
     ServerProcess,
-    /// [`ServerAction::DeleteRecord`].
+    /// The server supports [`ServerAction::DeleteRecord`].
     DeleteRecord,
-    /// [`ServerAction::LoseData`].
+    /// The server supports [`ServerAction::LoseData`].
     LoseData,
-    /// [`ServerAction::KillClients`].
+    /// The server supports [`ServerAction::KillClients`].
     KillClients,
-    /// [`Server::move_locks`].
+    /// The server implements [`Server::move_locks`].
     MoveLocks,
-    /// [`Server::change_password`].
+    /// The server implements [`Server::change_password`].
     ChangePassword,
-    /// [`ServerAction::StepClock`].
+    /// The server supports [`ServerAction::StepClock`].
     StepClock,
     /// [`Server::command`] takes Redis commands.
     Commands,
@@ -229,10 +231,10 @@ pub enum Need {
     Absent(Promise),
     /// The fixture has this name.
     Fixture(&'static str),
-    /// A process in which no other test runs: they would share its log, its descriptors and its background thread.
-    /// It has a server of its own, too.
+    /// The test runs in its own process and with its own server, so that no other test shares its log, file descriptors
+    /// or background thread.
     OwnProcess,
-    /// The backend reads a lock before it sends the request that acquires it, as those of `lock-document` do.
+    /// The backend reads a lock before it sends the request to acquire it, as all backends built on `lock-document` do.
     ReadsFirst,
     /// The server ignores the condition of a write if the key is missing, as MinIO does. So the backend reads before each
     /// renewal, and a release does not notice that its lock was deleted.
@@ -245,7 +247,7 @@ pub enum Need {
 }
 
 impl Need {
-    /// Returns `true` if the fixture meets it.
+    /// Returns `true` if the fixture meets this need.
     pub(crate) fn met_by(self, fixture: &dyn Fixture) -> bool {
         let guarantees = fixture.guarantees();
         match self {
@@ -259,7 +261,7 @@ impl Need {
         }
     }
 
-    /// Returns `true` if it would disturb other tests on the same server.
+    /// Returns `true` if a case with this need would disturb other cases on the same server.
     pub(crate) fn disturbs_others(self) -> bool {
         use Need::{ChangePassword, KillClients, LoseData, MoveLocks, OwnServer, ServerProcess, StepClock};
         matches!(

@@ -23,11 +23,11 @@ use crate::{
 /// The environment variable that chooses the full tier, as `--full` does.
 pub(crate) const FULL: &str = "POLYLOCK_FULL";
 
-/// The groups whose cases run a second time, at a distance, and those that do so in the full tier.
+/// The groups whose cases run a second time with added latency. The full tier adds the groups in `FAR_IN_FULL`.
 const FAR: &[&str] = &["exclusion", "laws"];
 const FAR_IN_FULL: &[&str] = &["inspection", "records", "shares"];
 
-/// The distance, as between two data centres. The names of these cases begin with `at_20_ms::`.
+/// The added latency, which is typical between two data centres. Cases that run with it are named `at_20_ms::…`.
 const ROUND_TRIP: Duration = Duration::from_millis(20);
 
 /// Lists or runs the cases that apply to the fixture, as the command line says.
@@ -72,7 +72,7 @@ pub(crate) fn run(fixture: Arc<dyn Fixture>, default_threads: Option<usize>) -> 
     libtest_mimic::run(&arguments, trials).exit_code()
 }
 
-/// Whether the fixture wants the case, and every need of the case is met.
+/// Returns `true` if the fixture selects the case's group and meets all of the case's needs.
 fn applies(group: &str, case: &Case, fixture: &dyn Fixture, full: bool) -> bool {
     let wanted = full || fixture.groups().is_none_or(|groups| cases::is_among(group, groups));
     wanted && case.needs.iter().all(|need| need.met_by(fixture) || full && *need == Need::FullTier)
@@ -116,7 +116,8 @@ struct Harness {
 }
 
 impl Harness {
-    /// Distance adds nothing to what a case finds out about a server's faults, or about a second kind of server.
+    /// Returns `true` if the case runs a second time with added latency. That would reveal nothing new about server
+    /// faults, or about a second configuration of a server.
     fn runs_far(&self, group: &str, case: &Case) -> bool {
         let has_link = Need::Wire.met_by(&*self.fixture) && self.fixture.groups().is_none();
         let is_chosen = FAR.contains(&group) || self.full && FAR_IN_FULL.contains(&group);
@@ -128,7 +129,8 @@ impl Harness {
         let distance = if round_trip.is_zero() { "" } else { "at_20_ms::" };
         let (name, law) = (format!("{distance}{group}::{}", case.name), cases::law_of(group, &case));
         Trial::ignorable_test(name.clone(), move || {
-            // A case that has a server to itself may keep that busy, and with it the threads of links and renewals.
+            // A case with its own server may generate enough load to delay the proxy and renewal threads, which all
+            // cases in a process share.
             let is_apart = case.needs.iter().any(|need| matches!(need, Need::OwnProcess | Need::OwnServer));
             if is_apart && !harness.exact {
                 return harness.play_in_child(&name);

@@ -25,7 +25,7 @@ struct Holds {
     known: BTreeMap<HoldId, Hold>,
     /// The holds of each name.
     names: BTreeMap<String, BTreeSet<HoldId>>,
-    /// The names whose holds have changed since they were settled.
+    /// The names whose holds have changed since the last call to [`History::settle`].
     changed: BTreeSet<String>,
     count: usize,
     steps: u64,
@@ -74,7 +74,7 @@ impl Hold {
 pub(crate) struct HoldId(usize);
 
 impl History {
-    /// An acquire returned at `at`.
+    /// Records that an exclusive acquire returned at `at`.
     pub(crate) fn acquired(
         &self,
         of: (&str, &str),
@@ -85,7 +85,7 @@ impl History {
         self.acquired_part(of, Shares::ALL, token, at, valid_until)
     }
 
-    /// An acquire of a part of the lock returned at `at`.
+    /// Records that an acquire of `shares` returned at `at`.
     pub(crate) fn acquired_part(
         &self,
         (name, who): (&str, &str),
@@ -111,7 +111,7 @@ impl History {
         self.change(hold, |hold| hold.valid_until = hold.valid_until.max(valid_until));
     }
 
-    /// The holder called release, saw its loss, or was killed, at that moment.
+    /// Records that the holder called release, saw its loss or was killed at `at`.
     pub(crate) fn ended(&self, hold: HoldId, at: Moment) {
         self.change(hold, |hold| hold.ended = Some(hold.ended.map_or(at, |ended| ended.min(at))));
     }
@@ -153,7 +153,7 @@ impl History {
     ///
     /// # Errors
     ///
-    /// As [`check`](Self::check).
+    /// Returns the same errors as [`check`](Self::check).
     pub(crate) fn settle(&self) -> Result<(), String> {
         let Holds { known, names, changed, .. } = &mut *self.holds();
         for name in std::mem::take(changed) {
@@ -164,7 +164,7 @@ impl History {
             check(&ended)?;
             let settled = holds.iter().take_while(|(_, hold)| hold.ended.is_some()).count();
             let open_since = holds.get(settled).map(|(_, hold)| hold.acquired);
-            // Every later token must be larger than these.
+            // Keep the holds with the largest tokens, because later tokens are compared with them.
             let largest = |alone: bool| {
                 let holds = holds[..settled].iter().filter(|(_, hold)| !alone || hold.shares == Shares::ALL);
                 holds.max_by_key(|(_, hold)| hold.token).map(|(id, _)| *id)
@@ -222,7 +222,7 @@ impl History {
 
 type Known<'a> = (HoldId, &'a Hold);
 
-/// The holds of one name, in the order of their grants.
+/// Returns the holds with these IDs, in the order of their grants.
 fn in_order<'a>(known: &'a BTreeMap<HoldId, Hold>, ids: &BTreeSet<HoldId>) -> Vec<Known<'a>> {
     let mut holds: Vec<_> = ids.iter().filter_map(|id| Some((*id, known.get(id)?))).collect();
     holds.sort_by_key(|(_, hold)| hold.acquired);
@@ -245,9 +245,9 @@ fn check(holds: &[Known<'_>]) -> Result<(), String> {
         present.push(hold);
 
         let is_alone = hold.shares == Shares::ALL;
-        // Those who share the lock may learn of their grants in any order.
+        // Holders that share the lock may learn of their grants in any order.
         let before = if is_alone { newest } else { newest_alone };
-        // A grant may reach its caller late, but it is not valid then.
+        // A grant that had already expired when it reached its caller may appear out of order.
         let valid = hold.acquired < hold.valid_until;
         if let Some(newest) = before.filter(|newest| valid && hold.token <= newest.token) {
             return Err(format!("a later grant's token is not larger:\n{newest}\n{hold}"));
@@ -276,7 +276,7 @@ mod tests {
         Moment::from_start(Duration::from_millis(millis))
     }
 
-    /// Holds as (name, token, acquired, valid until, ended).
+    /// Builds a history from tuples of (name, token, acquired, valid until, ended).
     fn history(holds: &[(&str, u64, u64, u64, Option<u64>)]) -> History {
         let history = History::default();
         for &(name, token, acquired, valid_until, ended) in holds {
@@ -294,7 +294,7 @@ mod tests {
         let good: [&[_]; 5] = [
             &[],
             &[("a", 1, 0, 10, None), ("b", 1, 0, 10, None)],
-            // Released early, lost early, ran out.
+            // The holds end by an early release, by an early loss and by expiry.
             &[
                 ("a", 1, 0, 10, Some(5)),
                 ("a", 2, 5, 15, Some(7)),
@@ -314,10 +314,10 @@ mod tests {
     #[test]
     fn bad_histories_are_found() {
         let bad: [&[_]; 7] = [
-            // Valid at the same time, by one millisecond, and for long.
+            // Two holds overlap by one millisecond.
             &[("a", 1, 0, 10, None), ("a", 2, 9, 20, None)],
             &[("a", 1, 0, 10, Some(9)), ("a", 2, 8, 20, None)],
-            // One inside another, and one after it that overlaps the first only.
+            // The second hold lies within the first, or begins halfway through it.
             &[("a", 1, 0, 100, None), ("a", 2, 10, 20, None)],
             &[("b", 1, 0, 5, None), ("a", 1, 0, 100, None), ("a", 2, 50, 200, None)],
             // Tokens repeat, or go back.

@@ -51,12 +51,12 @@ use test::Test;
 
 /// Runs the suite against a backend. Use it as the whole `main` of the backend's conformance test.
 ///
-/// The test has `harness = false` in its `Cargo.toml`. The program takes libtest's arguments (a filter,
-/// `--list`, `--exact`, `--test-threads`, …), so `cargo test` lists and chooses cases by name.
-/// Besides: `--full` or `POLYLOCK_FULL=1` for the full tier, `POLYLOCK_LOG=debug` for the log,
-/// `--list-law-mutants` and `POLYLOCK_LAW_MUTANT=<name>` for [mutants](LAW_MUTANTS).
+/// Set `harness = false` for the test in `Cargo.toml`. The program accepts libtest's arguments, such as a filter,
+/// `--list` and `--test-threads`, so `cargo test` can select cases by name. In addition, `--full` or `POLYLOCK_FULL=1`
+/// runs all cases at full length, and `POLYLOCK_LOG=debug` shows the log. `--list-law-mutants` and
+/// `POLYLOCK_LAW_MUTANT=<name>` list and select [mutants](LAW_MUTANTS).
 ///
-/// The program starts itself again for child processes; therefore nothing may run before this.
+/// Do nothing else before this call, because the suite runs the same program again for each child process.
 pub fn main(fixture: impl Fixture) -> ExitCode {
     Suite::new(fixture).run()
 }

@@ -16,17 +16,17 @@ use tracing::{
 };
 use tracing_subscriber::{EnvFilter, Layer, filter::dynamic_filter_fn, fmt, prelude::*};
 
-/// Sets the log up: `POLYLOCK_LOG=debug` shows it, and cases can read it.
+/// Installs the global subscriber, which prints the events that `POLYLOCK_LOG` selects and feeds [`Capture`].
 pub(crate) fn start() {
     let shown = EnvFilter::try_from_env("POLYLOCK_LOG").unwrap_or_else(|_| EnvFilter::new("off"));
     let shown = fmt::layer().with_writer(io::stderr).with_filter(shown);
     let captured = dynamic_filter_fn(|_, _| READERS.load(Ordering::Relaxed) > 0);
     let captured = fmt::layer().with_ansi(false).with_writer(|| CaptureWriter).with_filter(captured);
-    // A second start, in a test of the harness itself, changes nothing.
+    // The harness's own tests may call this twice, in which case the first subscriber stays.
     let _ = tracing_subscriber::registry().with(shown).with(captured).try_init();
 }
 
-/// Everything that is logged, at every level and by every case, while the value lives.
+/// Captures the log output of the whole process, at every level, until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Capture(());
 
@@ -36,7 +36,7 @@ impl Capture {
         Self(())
     }
 
-    /// What was logged so far.
+    /// Returns the output captured so far.
     pub(crate) fn text(&self) -> String {
         String::from_utf8_lossy(&LOG.lock()).into_owned()
     }
@@ -88,11 +88,11 @@ impl Log {
         (log, tracing::subscriber::set_default(subscriber))
     }
 
-    /// What was logged so far.
+    /// Returns the output captured so far.
     ///
     /// # Panics
     ///
-    /// If it is not UTF-8.
+    /// Panics if the output is not UTF-8.
     #[must_use]
     pub fn text(&self) -> String {
         let bytes = self.0.lock().clone();

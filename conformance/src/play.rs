@@ -56,7 +56,7 @@ pub(crate) fn play(case: &Case, test: Test, stop: &CancellationToken) -> Verdict
     }
 }
 
-/// Puts the law in front of the text of a failure.
+/// Prefixes a failure message with the law that was broken.
 pub(crate) fn explain(law: Law, failure: &str) -> String {
     format!("{}: {}\n{failure}", law.title(), law.statement())
 }

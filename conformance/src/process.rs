@@ -15,14 +15,14 @@ use std::{
 use rustix::process::{Pid, Signal};
 use serde::Serialize;
 
-/// The environment variable that makes this program a holder's process.
+/// The environment variable that makes this program act as the child process of a `Holder`.
 pub(crate) const ROLE: &str = "POLYLOCK_CONFORMANCE_ROLE";
 const PARENT: &str = "POLYLOCK_CONFORMANCE_PARENT";
 
-/// A command that runs `program` in a process group of its own and does not outlive this process.
+/// Returns a command that runs `program` in its own process group, and that is killed when this process ends.
 ///
-/// `setpriv` of util-linux asks the kernel for the death signal and then becomes `program`. Where there is no
-/// `setpriv`, a program outlives a test that is killed.
+/// util-linux's `setpriv` sets the parent-death signal and then executes `program`. If `setpriv` is not installed, the
+/// program keeps running after the test is killed.
 pub(crate) fn guarded(program: impl AsRef<OsStr>) -> Command {
     static HAS_SETPRIV: LazyLock<bool> = LazyLock::new(|| {
         Command::new("setpriv").args(["--pdeathsig=KILL", "true"]).output().is_ok_and(|o| o.status.success())
@@ -48,7 +48,7 @@ pub(crate) fn this_program(variable: &str, setting: &impl Serialize) -> io::Resu
     Ok(command)
 }
 
-/// Ends this process when the one that started it ends.
+/// Arranges for this process to be killed when its parent exits.
 pub(crate) fn die_with_parent() {
     #[cfg(any(target_os = "linux", target_os = "android"))]
     if let Err(error) = rustix::process::set_parent_process_death_signal(Some(Signal::KILL)) {
@@ -113,7 +113,7 @@ pub(crate) fn wait_until_stopped(process: u32) {
     }
 }
 
-/// Kills a child's group and takes its exit status.
+/// Kills a child's process group, and reaps the child.
 pub(crate) fn kill(child: &mut Child) -> io::Result<()> {
     if child.try_wait()?.is_none() {
         signal(child, Signal::KILL)?;

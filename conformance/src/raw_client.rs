@@ -13,7 +13,8 @@ use crate::{Fixture, failure::Failure, history::History, link::Link};
 /// How much longer than expected anything may take on a busy machine.
 pub(crate) const SLACK: Duration = Duration::from_secs(30);
 
-/// A backend without the core, behind a link of its own, with helpers that check for expected answers.
+/// A client that calls a backend directly, bypassing the engine. It has its own link, and helpers that check for
+/// expected answers.
 #[derive(Debug)]
 pub(crate) struct RawClient {
     pub(crate) backend: Arc<dyn Backend>,
@@ -27,12 +28,13 @@ impl RawClient {
         Self { backend: self.backend.clone(), link: self.link.handle(), history: self.history.clone() }
     }
 
-    /// Reads a lock if the backend can. On a store without times, a lease only ends for a client that has seen it.
+    /// Reads the lock's status, if the backend supports that. On a store without timestamps, a client starts to count
+    /// down a lease only when it first reads the lock.
     pub(crate) async fn look_at(&self, name: &Name) {
         let _ = self.backend.status(name).await;
     }
 
-    /// Retries until the server answers, as core does. A connection may time out on a loaded machine.
+    /// Retries a request until the server answers, as the engine does. A connection may time out on a loaded machine.
     pub(crate) async fn answer<T, F>(&self, request: impl Fn() -> F) -> Result<T, Failure>
     where
         F: Future<Output = lock_core::Result<T>>,
@@ -65,7 +67,7 @@ impl RawClient {
         }
     }
 
-    /// Asks for a claim that must find the lock busy.
+    /// Sends an acquire, and fails unless the lock is busy.
     #[track_caller]
     pub(crate) fn busy<'a>(&'a self, claim: &Claim) -> impl Future<Output = Result<Busy, Failure>> + use<'a> {
         let (claim, unexpected) = (claim.clone(), Failure::new("expected Busy from `acquire`"));
@@ -79,8 +81,8 @@ impl RawClient {
         }
     }
 
-    /// Asks again and again until the claim is granted: each millisecond, or less often if that would keep the
-    /// server busy, which other cases share.
+    /// Repeats an acquire until the claim is granted. The pause between attempts grows with the server's response time,
+    /// because other cases share the server.
     pub(crate) fn held_eventually<'a>(
         &'a self,
         claim: &Claim,
@@ -98,14 +100,14 @@ impl RawClient {
         }
     }
 
-    /// Renews.
+    /// Renews the claim, and retries after transient errors.
     pub(crate) async fn renew(&self, claim: &Claim) -> Result<Renewal, Failure> {
         let answer = self.answer(|| self.backend.renew(claim)).await?;
         self.history.step();
         Ok(answer)
     }
 
-    /// Releases.
+    /// Releases the claim without retrying, because a retry could turn `Removed` into `Absent`.
     pub(crate) async fn release(&self, claim: &Claim) -> Result<Release, Failure> {
         let answer = self.backend.release(claim).await?;
         self.history.step();

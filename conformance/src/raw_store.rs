@@ -41,7 +41,7 @@ impl RawStore {
         )))
     }
 
-    /// Replaces `version`, or creates the document if there is none.
+    /// Replaces the given version of the document, or creates the document if `version` is `None`.
     pub(crate) async fn write(
         &self,
         version: Option<&Version>,

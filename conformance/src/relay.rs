@@ -24,7 +24,7 @@ impl Relay {
     ///
     /// # Panics
     ///
-    /// If no port is available.
+    /// Panics if no port is available.
     pub async fn to(server: String) -> Self {
         Self::through(server, |mut client, mut server| async move {
             tokio::io::copy(&mut client, &mut server).await.map(drop)
@@ -37,7 +37,7 @@ impl Relay {
     ///
     /// # Panics
     ///
-    /// As [`to`](Self::to).
+    /// Panics if no port is available.
     pub async fn through<F>(
         server: String,
         requests: impl Fn(OwnedReadHalf, OwnedWriteHalf) -> F + Send + 'static,

@@ -12,8 +12,8 @@ const SERVER: &str = "POLYLOCK_SERVER";
 
 /// The suite for a backend that is tested on several kinds of servers, each with a [`Fixture`].
 ///
-/// One run tests one of them: the one that `POLYLOCK_SERVER` names, or else the first. `--list-servers` prints
-/// their names, with `<TAB>full` after those that were added with [`in_full`](Self::in_full).
+/// Each run tests the fixture that `POLYLOCK_SERVER` names, or the first fixture by default. `--list-servers` prints
+/// the names, followed by `<TAB>full` for fixtures that were added with [`in_full`](Self::in_full).
 #[derive(Debug)]
 pub struct Suite {
     always: Vec<Arc<dyn Fixture>>,
@@ -49,7 +49,7 @@ impl Suite {
         Self { default_threads: Some(24), ..self }
     }
 
-    /// Does what [`main`](crate::main) does, with the chosen fixture.
+    /// Runs the suite with the selected fixture. See [`main`](crate::main) for the command-line arguments.
     #[must_use]
     pub fn run(self) -> ExitCode {
         if env::args().any(|argument| argument == "--list-servers") {

@@ -1,4 +1,5 @@
-//! Functions for the other tests of a backend. They panic if something does not happen in time.
+//! Helpers for a backend's tests outside the conformance suite. They panic if an expected event does not happen in
+//! time.
 
 use std::{
     env,
@@ -28,18 +29,19 @@ const PAUSE: Duration = Duration::from_millis(10);
 ///
 /// # Panics
 ///
-/// If this machine has no address 127.0.0.1.
+/// Panics if this machine has no address 127.0.0.1.
 pub fn free_port() -> u16 {
     free_address().unwrap_or_else(|error| panic!("no free port: {error}")).port()
 }
 
-/// Runs the current test in a process of its own, unless it has one. Returns `true` if it has passed there.
+/// Reruns the current test in a child process, and returns `true` once it has passed there. Returns `false` if the test
+/// already runs alone.
 ///
-/// A test that counts or disturbs what all threads share begins with `if passed_alone() { return; }`.
+/// Begin a test with `if passed_alone() { return; }` if it measures or changes process-wide state.
 ///
 /// # Panics
 ///
-/// If the test fails.
+/// Panics if the test fails in the child process.
 #[must_use]
 pub fn passed_alone() -> bool {
     // libtest names a thread after its test, unless it runs one test at a time.
@@ -59,7 +61,7 @@ pub fn passed_alone() -> bool {
 ///
 /// # Panics
 ///
-/// For any other answer.
+/// Panics on any other answer.
 pub async fn held(backend: &impl Backend, claim: &Claim) -> Grant {
     match backend.acquire(claim).await {
         Ok(Attempt::Held(grant)) => grant,
@@ -71,7 +73,7 @@ pub async fn held(backend: &impl Backend, claim: &Claim) -> Grant {
 ///
 /// # Panics
 ///
-/// For any other answer.
+/// Panics on any other answer.
 pub async fn busy(backend: &impl Backend, claim: &Claim) -> Busy {
     match backend.acquire(claim).await {
         Ok(Attempt::Busy(busy)) => busy,
@@ -99,7 +101,7 @@ pub async fn held_eventually(backend: &impl Backend, claim: &Claim) -> Grant {
 ///
 /// # Panics
 ///
-/// As [`held_eventually`].
+/// Panics on a permanent error, or if the server has not answered after [`TIMEOUT`].
 pub async fn until_answered<T, F: Future<Output = Result<T>>>(mut request: impl FnMut() -> F) -> T {
     let since = Instant::now();
     loop {
@@ -122,7 +124,7 @@ pub fn abandon<T>(request: impl Future<Output = T>) {
 ///
 /// # Panics
 ///
-/// If the process has ended.
+/// Panics if the process has ended.
 pub fn pause(process: &Child) {
     tell(process, Signal::STOP);
     wait_until_stopped(process.id());
@@ -132,7 +134,7 @@ pub fn pause(process: &Child) {
 ///
 /// # Panics
 ///
-/// If the process has ended.
+/// Panics if the process has ended.
 pub fn resume(process: &Child) {
     tell(process, Signal::CONT);
 }
@@ -145,7 +147,7 @@ fn tell(process: &Child, signal: Signal) {
 ///
 /// # Panics
 ///
-/// After [`TIMEOUT`].
+/// Panics if the condition is still false after [`TIMEOUT`].
 pub async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let since = Instant::now();
     while !condition() {

@@ -26,7 +26,7 @@ use crate::{
     raw_store::RawStore,
 };
 
-/// What a case uses: a server, clients with links of their own, and names that no other case uses.
+/// The context of a case. It provides the server, clients that each have their own link, and unique lock names.
 ///
 /// All durations in cases are fractions of [`ttl`](Self::ttl). After the case, its [`history`](Self::history)
 /// is checked.
@@ -68,7 +68,7 @@ impl Test {
         }
     }
 
-    /// Puts all clients with a link at a distance from the server.
+    /// Adds this latency to each round trip through the clients' proxies.
     pub(crate) fn at_distance(self, round_trip: Duration) -> Self {
         Self { round_trip, ..self }
     }
@@ -82,22 +82,23 @@ impl Test {
         self.pool.clone()
     }
 
-    /// A lease that does not end within a case. A waiter that polls at a third of it does not poll either.
+    /// Returns a lease that outlasts the case. Even a third of it, the interval at which waiters poll, is longer than
+    /// the case's timeouts.
     pub(crate) fn long(&self) -> Duration {
         self.long
     }
 
-    /// The ttl of every client and claim that does not say otherwise.
+    /// Returns the default ttl of this case's clients and claims.
     pub(crate) fn ttl(&self) -> Duration {
         self.fixture.ttl()
     }
 
-    /// A part, or a multiple, of the ttl.
+    /// Returns `of_ttl` times the ttl.
     pub(crate) fn part(&self, of_ttl: f64) -> Duration {
         self.ttl().mul_f64(of_ttl)
     }
 
-    /// How much longer than the ttl the server keeps a lock: core's default for this ttl.
+    /// Returns the engine's default grace period for this ttl.
     pub(crate) fn grace(&self) -> Duration {
         (self.ttl() / 10).max(Duration::from_millis(100))
     }
@@ -119,39 +120,39 @@ impl Test {
         if self.full { full } else { few }
     }
 
-    /// A name that no other case uses, and no earlier call gave.
+    /// Returns a new lock name that is unique among all cases.
     pub(crate) fn name(&self) -> Name {
         let number = self.names.fetch_add(1, Ordering::Relaxed);
         Name::new(format!("{}/{}{number}", self.case, if self.round_trip.is_zero() { "" } else { "far" }))
             .unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// A new client, through a link of its own.
+    /// Connects a new client through its own link.
     pub(crate) async fn client(&self) -> Result<Client, Failure> {
         self.client_with(self.options()).await
     }
 
-    /// A new client whose leases never expire within a case, so only a release frees its locks. Its request
-    /// timeout allows for a slow server.
+    /// Connects a client whose leases outlast the case, so that only a release frees its locks. Its request timeout
+    /// allows for a slow server.
     pub(crate) async fn patient_client(&self) -> Result<Client, Failure> {
         let options = self.options().with_ttl(self.long).with_request_timeout(Duration::from_secs(5));
         self.client_with(options).await
     }
 
-    /// A new client with options; start from [`options`](Self::options).
+    /// Connects a client with custom options, which are usually derived from [`options`](Self::options).
     pub(crate) async fn client_with(&self, options: Options) -> Result<Client, Failure> {
         let RawClient { backend, link, .. } = self.raw_client().await?;
         let locks = Locks::with_options(backend, options)?;
         Ok(Client { locks, link, history: self.history.clone() })
     }
 
-    /// The options of [`client`](Self::client). The request timeout is a whole ttl, because the default of a
+    /// Returns the options of [`client`](Self::client). The request timeout is a whole ttl, because the default of a
     /// sixth is too short on a loaded machine.
     pub(crate) fn options(&self) -> Options {
         Options::default().with_ttl(self.ttl()).with_request_timeout(self.ttl())
     }
 
-    /// A new client that calls the backend directly, without the core, through a link of its own.
+    /// Connects a client that calls the backend directly, bypassing the engine.
     pub(crate) async fn raw_client(&self) -> Result<RawClient, Failure> {
         let link = self.server.wire().map_or_else(|| Ok(Link::without_wire()), Link::to)?;
         link.set_round_trip(self.round_trip);
@@ -165,7 +166,7 @@ impl Test {
         Ok(RawClient { backend: mutants::wrap(backend), link, history: self.history.clone() })
     }
 
-    /// The store behind a new client. If the backend has none, the case ends as not tested.
+    /// Connects a client and returns its store. If the backend has no store, the case ends as not tested.
     pub(crate) async fn store(&self) -> Result<RawStore, Failure> {
         let store = RawStore::behind(self.raw_client().await?, &self.claim(&self.name())).await?;
         store.ok_or_else(|| Failure::untested("the backend is not built on a `Store`"))
@@ -176,48 +177,46 @@ impl Test {
         Ok(self.fixture.connect(url).await?.into())
     }
 
-    /// A new client whose leases are long enough to survive a short stall of the machine.
+    /// Connects a client whose leases are long enough to survive a short stall of the machine.
     pub(crate) async fn steady_client(&self) -> Result<Client, Failure> {
         let ttl = self.part(6.0).max(Duration::from_secs(4));
         self.client_with(Options::default().with_ttl(ttl).with_request_timeout(ttl)).await
     }
 
-    /// A new claim on a name, by a new owner; it asks for ttl and grace, as a client does.
+    /// Returns a claim with a new owner and the default [lease](Self::lease).
     pub(crate) fn claim(&self, name: &Name) -> Claim {
         let owner = Owner::random().unwrap_or_else(|error| panic!("{error}"));
         Claim::new(name.clone(), owner, self.lease())
     }
 
-    /// A new claim with a lease of `of_ttl` times the ttl.
+    /// Returns a new claim with a lease of `of_ttl` times the ttl.
     pub(crate) fn claim_for(&self, name: &Name, of_ttl: f64) -> Claim {
         let mut claim = self.claim(name);
         claim.lease = self.part(of_ttl).min(self.long);
         claim
     }
 
-    /// A new claim that only a release ends.
+    /// Returns a new claim whose lease outlasts the case.
     pub(crate) fn long_claim(&self, name: &Name) -> Claim {
         let mut claim = self.claim(name);
         claim.lease = self.long;
         claim
     }
 
-    /// A client in a process of its own.
+    /// Starts a client in a child process.
     pub(crate) async fn holder(&self) -> Result<Holder, Failure> {
         Holder::start(&self.server.url(None), self.ttl(), self.history.clone()).await
     }
 
-    /// The same, with leases as long as a [`patient_client`](Self::patient_client)'s.
+    /// Starts a client in a child process, with leases that outlast the case.
     pub(crate) async fn patient_holder(&self) -> Result<Holder, Failure> {
         Holder::start(&self.server.url(None), self.long, self.history.clone()).await
     }
 
-    /// The server.
     pub(crate) fn server(&self) -> &dyn Server {
         &*self.server
     }
 
-    /// The fixture.
     pub(crate) fn fixture(&self) -> &dyn Fixture {
         &*self.fixture
     }
@@ -238,12 +237,12 @@ impl Test {
         Ok(self.act(ServerAction::DeleteRecord(&key))?)
     }
 
-    /// The key, node, row or file that stands for the name.
+    /// Returns the key, node, row or file in which the server stores the lock.
     pub(crate) fn key(&self, name: &Name) -> Result<String, Failure> {
         Ok(self.fixture.key(&self.server.url(None), name)?)
     }
 
-    /// Who held what so far. [`Client::acquire`] and [`Holder`] write into it.
+    /// Returns the history in which [`Client::acquire`] and [`Holder`] record their holds.
     pub(crate) fn history(&self) -> &Arc<History> {
         &self.history
     }
@@ -258,7 +257,7 @@ impl Test {
         self.part(of_ttl) + SLACK
     }
 
-    /// The future's output, or a failure if it takes longer than the [`limit`](Self::limit).
+    /// Awaits the future, and fails if that takes longer than the [`limit`](Self::limit).
     #[track_caller]
     pub(crate) fn within<F: Future>(
         &self,

@@ -43,7 +43,7 @@ fn a_holder_writes_records() {
     assert!(guard.blocking_replace_record(first, "2").unwrap().is_some());
     assert!(guard.blocking_replace_record(first, "3").unwrap().is_none());
     assert_eq!(lock.read_record().unwrap().unwrap().value, b"2");
-    // The async form is still reached through the guard.
+    // The blocking guard still gives access to the async method.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(guard.write_record("4")).unwrap();
 }

@@ -9,7 +9,7 @@ use std::{
 const URL: &str = "POLYLOCK_TEST_URL";
 const FOLDER: &str = "POLYLOCK_TEST_FOLDER";
 
-/// Starts the test with this name. It finds the URL and the folder with [`task`].
+/// Runs the named test in a child process, which gets the URL and the folder from [`task`].
 pub(crate) fn start(test: &str, url: &str, folder: &Path) -> Child {
     let mut command = Command::new(env::current_exe().unwrap());
     command.args(["--include-ignored", "--exact", test, "--nocapture"]).env(URL, url).env(FOLDER, folder);

@@ -1,4 +1,4 @@
-//! What a user of polylock compiles, and no more.
+//! Users of polylock compile only the dependencies that they need.
 
 use std::{collections::BTreeSet, process::Command};
 
@@ -11,7 +11,7 @@ fn cargo(arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).expect("cargo writes UTF-8")
 }
 
-/// The packages that `cargo tree` lists, by name.
+/// Returns the packages that `cargo tree` lists, by name.
 fn tree(arguments: &[&str]) -> BTreeSet<String> {
     let list = ["tree", "--edges", "normal", "--prefix", "none", "--format", "{p}"];
     let text = cargo(&[&list, arguments].concat());

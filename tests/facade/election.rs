@@ -1,4 +1,4 @@
-//! Three replicas elect a leader again and again, because somebody kills the one that leads.
+//! Three replicas keep electing a leader while the test repeatedly kills the current one.
 
 use std::{
     env, fs,
@@ -18,8 +18,8 @@ async fn election(url: &str) -> Election {
     Election::new(polylock::connect(&format!("{url}?ttl=1s")).await.unwrap().lock("scheduler").unwrap())
 }
 
-/// Leads with its process ID as its address. While it leads, it writes to a database that knows the largest
-/// fencing token: a smaller one means that there are two leaders.
+/// Campaigns with the process ID as its address. A leader creates a file named after its fencing token. If it finds a
+/// larger token while it still holds the lock, there are two leaders.
 async fn replica(url: &str, folder: &Path) {
     let election = election(url).await;
     loop {
@@ -30,7 +30,7 @@ async fn replica(url: &str, folder: &Path) {
                 .unwrap()
                 .flatten()
                 .filter_map(|entry| entry.file_name().to_str()?.parse::<u64>().ok());
-            // Whoever leads has announced itself here first, so a larger token was there before this check.
+            // Check the lock after reading the tokens, to prove that both leaders held it at the same time.
             if newest.max() > Some(token.value()) && leadership.is_held() {
                 fs::write(folder.join("two-leaders"), token.to_string()).unwrap();
             }
@@ -97,7 +97,7 @@ async fn a_leader_publishes_its_address_again_if_the_server_has_lost_it() {
     assert_eq!(tokio::time::timeout(Duration::from_secs(30), leader).await.unwrap().address, "moved");
 }
 
-/// The next leader that the observer learns of, within a generous time for a busy machine.
+/// Waits for the observer to report the next leader, allowing enough time for a busy machine.
 fn next_leader(runtime: &Runtime, observer: &mut Observer) -> Leader {
     let began = Instant::now();
     while began.elapsed() < Duration::from_secs(60) {

@@ -1,4 +1,4 @@
-//! One application that is told its backend by URL alone, on every one of them: the example `guarded_job`.
+//! The example `guarded_job` runs on every backend, with nothing changed but the URL.
 
 use std::{path::PathBuf, process::Command};
 
@@ -55,7 +55,7 @@ fn runs_on(url: &str) {
     );
 }
 
-/// Cargo builds examples along with tests, beside their folder.
+/// Returns the path of the example, which Cargo builds along with the tests.
 fn application() -> PathBuf {
     let test = std::env::current_exe().unwrap();
     test.ancestors().nth(2).unwrap().join("examples/guarded_job")

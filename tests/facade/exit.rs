@@ -8,7 +8,7 @@ use tokio::{runtime::Builder, sync::oneshot};
 
 type Outcome = Result<(), Box<dyn Error>>;
 
-/// A way to end, and the program that gets the URL.
+/// The name of a program, and its `main` function, which takes the server's URL.
 type Program = (&'static str, fn(&str) -> Outcome);
 
 const PROGRAMS: [Program; 6] = [
@@ -43,7 +43,7 @@ async fn job(locks: &Locks) -> Outcome {
     Ok(())
 }
 
-/// Returns while a task leads.
+/// Spawns a task that wins an election, and returns while that task is still the leader.
 async fn lead(url: &str) -> Outcome {
     let (election, (elected, leads)) =
         (Election::new(polylock::connect(url).await?.lock("job")?), oneshot::channel());
@@ -61,11 +61,11 @@ fn a_program_that_ends_leaves_no_lock() {
     if let (Ok(url), Ok(name)) = (env::var("POLYLOCK_TEST_URL"), env::var("POLYLOCK_TEST_PROGRAM")) {
         let (_, program) = PROGRAMS.iter().find(|(program, _)| *program == name).unwrap();
         program(&url).unwrap();
-        // As after `main`, without the time that the test harness takes.
+        // Exit immediately, as after `main`, so that the test harness gives the releases no extra time.
         std::process::exit(0);
     }
     let server = Redis::start(&[]).unwrap();
-    // A release that nobody waits for must not win the race against the exit.
+    // Add latency, so that a release arrives before the exit only if the program waits for it.
     let distance = Distance::to(server.address(), Duration::from_millis(20)).unwrap();
     let mut left = Vec::new();
     for (name, _) in PROGRAMS {

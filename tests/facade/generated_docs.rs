@@ -25,7 +25,7 @@ fn check(path: &str, wanted: &str) {
     }
 }
 
-/// One column for each backend.
+/// Returns the overview table, which has a column for each backend.
 fn overview() -> String {
     let mut out = head("");
     row(&mut out, "URL", |driver, _| format!("`{}:`", driver.schemes[0]));
@@ -59,7 +59,7 @@ fn fault_rows(out: &mut String, promise: fn(Fault) -> Promise) {
     }
 }
 
-/// The mark of a promise, with its footnotes.
+/// Returns the mark of a promise, with its footnotes.
 fn tick(driver: &Driver, promise: Promise) -> String {
     let is_given = (driver.guarantees)().meets(promise);
     if !is_given && !BY_SETTINGS.contains(&(driver.name, promise)) {

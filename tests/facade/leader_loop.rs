@@ -45,7 +45,7 @@ async fn it_survives_an_outage_that_makes_a_campaign_fail() {
         pending()
     }));
     tokio::task::yield_now().await;
-    // This campaign waits behind that of the loop, so the loop's has failed when it returns.
+    // This campaign queues behind the loop's campaign, which must therefore have failed by the time this one returns.
     assert!(election.campaign("there").await.unwrap_err().is_transient());
     server.act(ServerAction::Start).unwrap();
     assert!(timeout(MINUTE, terms.recv()).await.unwrap().is_some());

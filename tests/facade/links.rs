@@ -35,7 +35,7 @@ fn the_summary_lists_every_page() {
     assert!(missing.is_empty(), "add these pages to docs/SUMMARY.md: {missing:#?}");
 }
 
-/// The Markdown files in and below a folder, without hidden folders and those that cargo has built.
+/// Returns all Markdown files under a folder, skipping hidden folders and build output.
 fn pages(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let found = entries.flat_map(|path| match path.file_name().unwrap().to_str().unwrap() {
@@ -47,18 +47,18 @@ fn pages(folder: &Path) -> Vec<PathBuf> {
     found.collect()
 }
 
-/// The text of a page without its blocks of code.
+/// Returns the text of a page without its blocks of code.
 fn prose(page: &Path) -> String {
     fs::read_to_string(page).unwrap().split("```").step_by(2).collect()
 }
 
-/// The targets of links, without those to other sites and to items of the API.
+/// Returns the targets of all links, except for links to other sites and to API items.
 fn links(text: &str) -> impl Iterator<Item = &str> {
     let targets = text.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
     targets.filter(|target| !target.contains(':') && !target.starts_with("crate"))
 }
 
-/// The anchors of the headings, as GitHub makes them.
+/// Returns the anchors of the headings, as GitHub makes them.
 fn anchors(text: &str) -> impl Iterator<Item = String> {
     text.lines().filter(|line| line.starts_with('#')).map(|line| {
         let heading = line.trim_start_matches('#').trim().to_lowercase();

@@ -17,7 +17,7 @@ async fn charge(locks: &Locks, id: u64, amounts: Vec<u64>) -> Result<(u64, u64)>
     Ok((amounts.into_iter().sum(), order.fencing_token().value()))
 }
 
-/// The parameters are the function's own, whatever the attribute calls its variables.
+/// The variables that the attribute generates must not shadow parameters with the same names.
 #[polylock::locked("a")]
 async fn own_names(locks: &Locks, lock: &str, guard: u8, held: u8, output: u8, work: u8) -> Result<String> {
     Ok(format!("{lock} {guard} {held} {output} {work}"))
@@ -28,7 +28,7 @@ struct Shop {
 }
 
 impl Shop {
-    /// With an error of its own.
+    /// The attribute must also work with an application's own error type.
     #[polylock::locked("stock", wait = "20ms", locks = self.locks)]
     async fn count(&mut self) -> std::result::Result<u32, Box<dyn std::error::Error + Send + Sync>> {
         Ok("7".parse()?)

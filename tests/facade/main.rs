@@ -10,7 +10,7 @@ mod dependencies;
 mod election;
 mod every_backend;
 mod exit;
-// The tables have every backend.
+// The generated tables list every backend, so this module needs all of them.
 #[cfg(all(feature = "etcd", feature = "kubernetes"))]
 mod generated_docs;
 mod lazy;

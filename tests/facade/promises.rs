@@ -13,7 +13,7 @@ use polylock::{
     },
 };
 
-/// What a server guarantees only if it is configured for it. `polylock guarantees URL` reads the settings.
+/// The guarantees that depend on the server's settings, which `polylock guarantees URL` reads.
 pub(crate) const BY_SETTINGS: &[(&str, Promise)] = &[
     ("file", Fencing(ServerRestart)),
     ("redis", Exclusion(ServerRestart)),
@@ -32,7 +32,7 @@ pub(crate) const BY_SETTINGS: &[(&str, Promise)] = &[
 pub(crate) struct ByDesign {
     pub(crate) backend: &'static str,
     pub(crate) fault: Fault,
-    /// Why they hold, and why there is no test. `docs/guarantees.md` shows it.
+    /// Why the promises hold and why no test shows it. This text appears in `docs/guarantees.md`.
     pub(crate) reason: &'static str,
 }
 
@@ -150,7 +150,7 @@ fn fault_of(promise: Promise) -> Option<Fault> {
     }
 }
 
-/// What the backend promises with the best settings.
+/// Returns the promises that the backend makes with the best server settings.
 fn promises(driver: &Driver) -> impl Iterator<Item = Promise> {
     let best = best_guarantees(driver);
     let faults = Fault::ALL.iter().filter(move |fault| best.scope.can_suffer(**fault));
@@ -185,7 +185,7 @@ fn is_tested(driver: &Driver, promise: Promise) -> bool {
         })
 }
 
-/// The faults that the conformance suite can cause on the backend's server.
+/// Returns the faults that the conformance suite can cause on the backend's server.
 fn offers(backend: &str) -> &'static [Need] {
     match backend {
         "redis" => servers::Redis::OFFERS,

@@ -126,7 +126,7 @@ mod etcd {
         let server = servers::Etcd::start().unwrap();
         let ask = |words: &[&str]| server.command(words).unwrap();
         leaves_no_trace(&server.url(None), || {
-            // The leases of claims come and go. Those of records are granted for about 8,640,000 s.
+            // Count only the leases of records, which last about 8,640,000 s, because the leases of claims come and go.
             let leases = ask(&["lease", "list"]);
             let long =
                 leases.lines().skip(1).filter(|id| ask(&["lease", "timetolive", id]).contains("TTL(86"));

@@ -58,7 +58,8 @@ async fn workers(url: &str, folder: &Path) {
     workers.join_all().await;
 }
 
-/// Works again and again. While it does, its file exists, and contains until when it may work at least.
+/// Repeatedly takes a permit and works. During the work, `file` contains the time until which the permit is known to be
+/// valid.
 async fn work(locks: Locks, file: PathBuf) {
     let converters = locks.semaphore("converters", PERMITS as u32).unwrap();
     loop {
@@ -74,9 +75,9 @@ async fn work(locks: Locks, file: PathBuf) {
     }
 }
 
-/// How many workers have a permit. One that a busy machine has stopped may have lost it, and left its file.
+/// Counts the workers whose permits are still valid. A stalled worker's file can outlive its permit.
 fn at_work(folder: &Path) -> usize {
-    // All are listed before any is read. Otherwise a holder that leaves and its successor could both count.
+    // List all files before reading any. Otherwise, a holder that leaves and its successor could both be counted.
     let files: Vec<_> = fs::read_dir(folder).unwrap().flatten().collect();
     let deadlines = files.iter().filter_map(|file| fs::read_to_string(file.path()).ok());
     // An empty file is just being written.
@@ -95,7 +96,8 @@ fn now() -> Duration {
 struct Workers(Child, PathBuf);
 
 impl Drop for Workers {
-    /// Nobody else gets their permits before a lease has ended, so their files are removed in time.
+    /// Kills the process and removes its workers' files. Their permits stay taken for a lease, so the files are gone
+    /// before any successor starts.
     fn drop(&mut self) {
         let Self(process, folder) = self;
         process.kill().unwrap();
@@ -136,7 +138,7 @@ fn kill_and_replace_processes<S: Server>(name: &str, start_server: fn() -> S) {
     );
 }
 
-/// Returns how long it took until all permits were used.
+/// Waits until all permits are in use, and returns how long that took.
 fn until_all_work(folder: &Path) -> Duration {
     let began = Instant::now();
     while at_work(folder) < PERMITS {

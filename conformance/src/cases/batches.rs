@@ -1,5 +1,5 @@
-//! Many tasks ask at once, each for a lock of its own. A backend may send their requests in batches, and no task may
-//! notice that.
+//! Many tasks acquire different locks at once. A backend may batch their requests, but that must not change the
+//! results.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,20 +25,20 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_batch_whose_reply_is_lost_is_repeated).checks(Law::Idempotent),
 ];
 
-/// More than a backend sends alone, and fewer than a new client lets be under way.
+/// Enough tasks to make a backend batch its requests, but fewer than a new client's limit on requests in flight.
 const TASKS: usize = 24;
 
 /// The fixtures whose clients send batches through a proxy.
 const BATCHING: &[&str] = &["redis", "etcd", "zookeeper", "mariadb", "postgres"];
 
-/// How long to look for a batch. On a loaded machine none may form, and a case then takes another round.
+/// How long to wait for a batch. On a loaded machine no batch may form, in which case the round is repeated.
 const FORMING: Duration = Duration::from_millis(250);
 
-/// After how many rounds without a batch a case fails.
+/// The number of rounds without a batch after which a case fails.
 const ROUNDS: usize = 20;
 
-/// A client with leases that only a release ends, and another one. Each lock was held before, because a backend may
-/// treat new locks one by one.
+/// Two clients with long leases, and a lock name for each task. Each lock has been held before, because a backend may
+/// leave new locks out of its batches.
 struct Scene {
     client: Arc<Client>,
     other: Client,
@@ -57,7 +57,7 @@ impl Scene {
         self.names.iter().map(|name| self.client.start_waiting(name)).collect()
     }
 
-    /// Checks that the server has these locks for their holders.
+    /// Checks that the other client finds each of these locks busy.
     async fn excludes(&self, held: &[Held]) -> Outcome {
         for held in held {
             expect!(self.other.try_acquire(held.name()).await?.is_none(), "{} is held twice", held.name());
@@ -72,7 +72,7 @@ impl Scene {
         Ok(())
     }
 
-    /// Holds back all data in this direction, and waits until what `begin` starts is on its way.
+    /// Holds back all data in this direction, calls `begin`, and waits until the resulting requests have been sent.
     async fn held_back<T: Send>(
         &self,
         test: &Test,
@@ -80,7 +80,8 @@ impl Scene {
         begin: impl FnOnce() -> T + Send,
     ) -> Result<Sent<T>, Failure> {
         let link = &self.client.link;
-        // Leaves connections open, for single requests and a batch. On a new one, an SQL client first has to log in.
+        // Open enough connections for single requests and a batch in advance, because a SQL client cannot log in while
+        // data is held back.
         link.delay(Direction::Both, Duration::from_millis(10));
         let others = names(test, "other")?.iter().map(|name| self.client.start_waiting(name)).collect();
         release(granted(test, others).await?).await?;
@@ -107,7 +108,8 @@ impl Scene {
         Ok(Sent { begun, lacks_batch: replies.is_none(), replies: replies.unwrap_or(before.replies) })
     }
 
-    /// Lets the server answer what `begin` sends, and then breaks the connections in place of the replies.
+    /// Lets the server answer the requests that `begin` starts, and then cuts the link instead of delivering the
+    /// replies.
     async fn without_replies<T: Send>(
         &self,
         test: &Test,
@@ -122,16 +124,16 @@ impl Scene {
     }
 }
 
-/// Requests that are on their way.
+/// Describes the requests that were sent while the link held data back.
 struct Sent<T> {
     begun: T,
-    /// The backend sends batches, but none was among them.
+    /// Whether no batch was sent, although the backend supports batching.
     lacks_batch: bool,
-    /// How often the server had answered before the batch, or else before the first request.
+    /// The number of replies before the batch was sent, or before the first request if there was no batch.
     replies: u64,
 }
 
-/// A name for each task. It ends with this word and the task's number.
+/// Returns a lock name for each task, ending with `word` and the task's number.
 fn names(test: &Test, word: &str) -> lock_core::Result<Vec<Name>> {
     (0..TASKS).map(|task| Name::new(format!("{}_{word}{task:02}", test.name().as_str()))).collect()
 }
@@ -188,7 +190,7 @@ async fn busy_locks_in_a_batch_harm_no_free_one(test: Test) -> Outcome {
     let mut held = granted(&test, free).await?;
     scene.excludes(&held).await?;
     expect!(busy.iter().all(|task| !task.is_finished()), "the wait for a busy lock has ended");
-    // These releases have a queue to serve.
+    // Each of these releases must hand its lock to a waiter.
     release(taken).await?;
     held.extend(granted(&test, busy).await?);
     scene.excludes(&held).await?;
@@ -196,7 +198,7 @@ async fn busy_locks_in_a_batch_harm_no_free_one(test: Test) -> Outcome {
     scene.all_free(&test).await
 }
 
-/// They are dropped while they wait for the batch, while it travels, and while its reply travels.
+/// Tasks are cancelled at different stages: before the batch is sent, while it is in flight, and during its reply.
 async fn tasks_that_leave_a_batch_leave_nothing_and_harm_nobody(test: Test) -> Outcome {
     let scene = Scene::new(&test).await?;
     for _ in 0..test.rounds(1, 20) {
@@ -240,7 +242,8 @@ async fn a_batch_whose_reply_is_lost_is_repeated(test: Test) -> Outcome {
         let acquires = scene.without_replies(&test, || scene.start()).await?;
         let held = granted(&test, acquires.begun).await?;
         scene.excludes(&held).await?;
-        // A release may go alone if its acquire had no answer.
+        // Acquire the locks again without a fault, because a backend may not batch the release of a claim whose acquire
+        // went unanswered.
         release(held).await?;
         let held = granted(&test, scene.start()).await?;
         let releases = scene.without_replies(&test, || release(held)).await?;

@@ -57,7 +57,7 @@ async fn an_acquire_dropped_at_any_poll_leaves_nothing(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Dropped after up to a hundredth of the ttl, on a link that is about as slow.
+/// Drops the acquire after a varying time of up to two round trips on a slow link.
 async fn an_acquire_dropped_at_any_time_leaves_nothing(test: Test) -> Outcome {
     let (client, other) = (test.patient_client().await?, test.patient_client().await?);
     client.link.delay(Direction::Both, test.part(0.004));
@@ -129,7 +129,7 @@ async fn an_acquire_dropped_while_its_reply_is_lost_leaves_nothing(test: Test) -
     let waiting = client.waiting(&name).await;
     held.release().await?;
     waiting.await??.release().await?;
-    // A client that has the lock to itself may skip its read.
+    // Let another client use the lock, because a client that is the lock's only user may skip its read.
     other.acquire(&name).await?.release().await?;
     client.acquire(&name).await?.release().await?;
     if Need::ReadsFirst.met_by(test.fixture()) {
@@ -139,11 +139,12 @@ async fn an_acquire_dropped_while_its_reply_is_lost_leaves_nothing(test: Test) -
     }
     let replies = client.link.requests().replies;
     let acquiring = client.waiting(&name).await;
-    // Others must not try before: the request would find the lock busy, and the client would not learn that.
+    // The other client must not try the lock yet. Otherwise the pending request could find the lock busy, and there
+    // would be no grant to clean up.
     let replied = client.link.sent(|requests| requests.replies > replies);
     test.within(8.0, "a reply that is lost", replied).await?;
-    // That reply may belong to another connection that is being opened. So this reads the status if the backend has one,
-    // because a try could still get in the way of the request.
+    // That reply may belong to another connection that is being opened, so wait until the lock is really taken. Prefer
+    // reading the status, because `try_acquire` could still interfere with the pending request.
     let busy = async {
         loop {
             let is_free = match other.lock(&name).status().await {
@@ -167,8 +168,8 @@ async fn an_acquire_dropped_while_its_reply_is_lost_leaves_nothing(test: Test) -
     Ok(())
 }
 
-/// The server has something left of a lock that was used before, such as a row, so the first request may grant it. Its
-/// release must arrive although all answers stay late, and no new connection opens in time.
+/// A lock that was used before may already have a row on the server, so the first round trip can grant it. The release
+/// must reach the server even though all replies remain late and no new connection opens in time.
 async fn a_late_grant_of_a_lock_that_was_used_before_is_released(test: Test) -> Outcome {
     const DELAY: Duration = Duration::from_secs(3);
     let (other, test) = (Arc::new(test.patient_client().await?), Arc::new(test));

@@ -1,4 +1,4 @@
-//! Any one of several locks.
+//! Acquiring any one of several locks with `lock_any`.
 
 use lock_core::{Name, guarantees::Promise};
 use tokio::task::JoinSet;

@@ -1,4 +1,4 @@
-//! Which requests move the end of a lease, by how much, and what remains of a claim afterwards.
+//! Checks which requests extend a lease, by how much, and what remains of a claim after it has expired.
 //!
 //! A lease has ended too early if a rival's grant *arrives* before its end, and too late if requests that were *sent* after
 //! its end find the lock busy. A slow client can cause neither.
@@ -42,7 +42,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(an_owner_whose_lease_has_ended_is_not_shown, INSPECTION).checks(Law::Inspection),
 ];
 
-/// If so many requests each added a lease, the sum would exceed the expiry lag of any server.
+/// If each of this many requests wrongly added a lease, the sum would exceed the expiry lag of any server.
 const REPEATS: u32 = 10;
 
 /// Returns a claim whose lease outlasts a few requests, and is not a whole number of seconds.
@@ -52,7 +52,8 @@ fn short_claim(test: &Test, name: &Name) -> Claim {
     claim
 }
 
-/// Returns how long a lock may stay taken after its lease. A server that ends leases with a timer is later under load.
+/// Returns how long a lock may stay taken after its lease has ended. This includes a margin, because a server's expiry
+/// timer fires late under load.
 fn allowance(test: &Test) -> Duration {
     let lag = test.fixture().guarantees().expiry_lag;
     lag + (3 * lag).min(Duration::from_secs(3)) + Duration::from_millis(200)
@@ -86,14 +87,14 @@ struct Scene {
     claim: Claim,
     token: FencingToken,
     lease: Lease,
-    /// When the request that began the lease had been answered.
+    /// When the reply to the request that started the lease arrived.
     answered: Moment,
 }
 
 impl Scene {
     async fn new(test: Test) -> Result<Self, Failure> {
         let (holder, rival) = (test.raw_client().await?, test.raw_client().await?);
-        // The lock was used before, and both clients have opened their connections.
+        // Use the lock once, so that it exists on the server and both clients have opened their connections.
         let earlier = test.long_claim(&test.name());
         for client in [&rival, &holder] {
             client.held(&earlier).await?;
@@ -113,7 +114,7 @@ impl Scene {
         sleep((self.lease.since + self.lease.length / 3).saturating_since(Moment::now())).await;
     }
 
-    /// Returns `true` for a store without times. Its leases count from when a client first sees the document.
+    /// Returns `true` for a store without timestamps, whose leases count from when a client first reads the document.
     async fn counts_from_first_look(&self) -> Result<bool, Failure> {
         let unused = self.test.claim(&self.claim.name);
         let Some(store) = RawStore::behind(self.rival.handle(), &unused).await? else { return Ok(false) };
@@ -170,7 +171,7 @@ impl Scene {
         Ok(())
     }
 
-    /// Checks that the record has this value, and that its writer is not said to hold the lock.
+    /// Checks that the record has this value, and reports that its writer no longer holds the lock.
     async fn has_left_record(&self, value: &str) -> Outcome {
         let record = self.holder.answer(|| self.holder.backend.read_record(&self.claim.name, "")).await?;
         let record = record.ok_or("expected the record to outlive the lease, but saw none")?;
@@ -228,7 +229,8 @@ async fn a_reply_that_is_read_late_adds_nothing_to_the_lease(test: Test) -> Outc
     scene.ends_on_time().await
 }
 
-/// The first waiter asks for longer than its lease, and is still ahead of the second and of a single try.
+/// The first waiter keeps polling for longer than its lease. It must stay ahead of the second waiter, and of a newcomer
+/// that does not queue.
 async fn a_waiter_that_asks_again_keeps_its_place(test: Test) -> Outcome {
     let (client, name) = (test.raw_client().await?, test.name());
     let [holder, second, newcomer] = [false, true, false].map(|queue| test.long_claim(&name).queued(queue));

@@ -18,9 +18,9 @@ pub(crate) const CASES: &[Case] = &[
     case!(an_acquire_whose_answer_is_too_late_leaves_no_lock, Need::Wire),
 ];
 
-/// A time limit is for one step, so a login with many round trips does not exceed it.
+/// Timeouts apply to each step, so a login that needs many round trips must not time out.
 async fn the_defaults_work_on_another_continent(test: Test) -> Outcome {
-    // The first client of a server prepares it, from nearby.
+    // Let a client without latency do the server's one-time setup.
     let near = test.patient_client().await?;
     drop(near.acquire(&test.name()).await?);
     let wire = test.server().wire().ok_or("the server has no address")?;
@@ -34,15 +34,15 @@ async fn the_defaults_work_on_another_continent(test: Test) -> Outcome {
     Ok(())
 }
 
-/// A request may need several round trips. Two of them take longer than the timeout, which is for each.
+/// The timeout applies to each round trip, so a request must succeed even if its round trips together take longer.
 async fn a_server_that_takes_most_of_the_timeout_for_each_answer_works(test: Test) -> Outcome {
     const TIMEOUT: Duration = Duration::from_secs(2);
-    // A renewal has a sixth of the ttl.
+    // The timeout of a renewal is a sixth of the ttl.
     let client =
         test.client_with(Options::default().with_ttl(6 * TIMEOUT).with_request_timeout(TIMEOUT)).await?;
-    // Opens the connections, also that of renewals, and creates what the server needs for records.
+    // Warm up: open all connections, including the one for renewals, and set up the server's storage for records.
     hold_once(&test, &client, &test.name()).await?;
-    // MySQL may have replaced its connection for that, and its driver prepares each statement on first use.
+    // The MySQL backend may have replaced its connection during the setup, and must then prepare its statements again.
     client.try_acquire(&test.name()).await?.ok_or("a free lock is busy")?.release().await?;
     client.link.delay(Direction::ToClient, TIMEOUT.mul_f64(0.6));
     let name = test.name();
@@ -52,7 +52,7 @@ async fn a_server_that_takes_most_of_the_timeout_for_each_answer_works(test: Tes
     Ok(())
 }
 
-/// Acquires a free lock, keeps it through a record and a renewal, and releases it.
+/// Acquires a free lock, writes a record, waits for a renewal, and releases the lock.
 async fn hold_once(test: &Test, client: &Client, name: &Name) -> Outcome {
     let renewals = client.locks.statistics().renewals;
     let held = client.try_acquire(name).await?.ok_or("a free lock is busy")?;
@@ -68,7 +68,7 @@ async fn hold_once(test: &Test, client: &Client, name: &Name) -> Outcome {
 async fn an_acquire_whose_answer_is_too_late_leaves_no_lock(test: Test) -> Outcome {
     let client = test.client_with(Options::default().with_ttl(test.long())).await?;
     let (other, name) = (test.patient_client().await?, test.name());
-    // What is sent only once, such as a script, must not be the request that is given up.
+    // Warm up, so that the request that times out is the acquire itself rather than the upload of a script.
     client.acquire(&test.name()).await?.release().await?;
     client.link.delay(Direction::ToClient, Duration::from_secs(3));
     let given_up = client.try_acquire(&name).await;

@@ -99,7 +99,7 @@ async fn one_of_many_clients_holds_at_a_time(test: Test) -> Outcome {
     contend(&test, 5, 2, rounds).await
 }
 
-/// Every other round is for a lock that never existed.
+/// The rounds alternate between a new lock and a lock that has been used before.
 async fn one_of_twenty_clients_that_start_together_wins(test: Test) -> Outcome {
     let mut clients = Vec::new();
     for _ in 0..20 {
@@ -137,7 +137,7 @@ async fn tasks_of_one_client_hold_one_after_the_other(test: Test) -> Outcome {
     contend(&test, 1, 20, rounds).await
 }
 
-/// Three processes add to one number in a file, each addition a read and a write.
+/// Three processes increment a number in a file, each time with a separate read and write.
 async fn processes_lose_no_update(test: Test) -> Outcome {
     let name = test.name();
     let root = crate::servers::scratch()?;
@@ -152,7 +152,7 @@ async fn processes_lose_no_update(test: Test) -> Outcome {
     let mut last = String::new();
     for holder in &mut holders {
         let mut done = std::pin::pin!(holder.done());
-        // Each increment is progress, however many there are.
+        // Report progress whenever the number has changed, so that a long run does not count as stuck.
         while tokio::time::timeout(Duration::from_secs(5), &mut done).await.ok().transpose()?.is_none() {
             let number = std::fs::read_to_string(&file)?;
             if std::mem::replace(&mut last, number) != last {
@@ -210,7 +210,7 @@ async fn a_release_takes_nothing_from_another_owner(test: Test) -> Outcome {
     Ok(())
 }
 
-/// After tries that found it busy, a released lock is free, and stays so.
+/// Failed attempts must leave no claim that could get the lock after its release.
 async fn a_busy_try_leaves_nothing_behind(test: Test) -> Outcome {
     let (holder, rival) = (test.raw_client().await?, test.raw_client().await?);
     let name = test.name();

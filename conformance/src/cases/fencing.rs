@@ -71,7 +71,7 @@ async fn tokens_grow_with_every_grant(test: Test) -> Outcome {
     Ok(())
 }
 
-/// The next owner's token is larger, and so is the same owner's when it is granted anew.
+/// After an expiry, the next grant has a larger token, even if it goes to an earlier owner.
 async fn tokens_grow_through_expiry(test: Test) -> Outcome {
     let bare = test.raw_client().await?;
     let name = test.name();
@@ -116,7 +116,7 @@ async fn the_guard_has_the_servers_token(test: Test) -> Outcome {
     let (client, bare) = (test.client_with(patient(&test)).await?, test.raw_client().await?);
     let name = test.name();
     let held = client.acquire(&name).await?;
-    // This sets the lease anew, so it must be as long as that of the client.
+    // Repeating the acquire restarts the lease, so this claim must ask for the same lease as the client.
     let claim = Claim::new(name.clone(), held.owner(), patient_ttl(&test) + test.grace());
     expect_eq!(bare.held(&claim).await?.token, held.fencing_token());
     let before = held.fencing_token();
@@ -127,7 +127,7 @@ async fn the_guard_has_the_servers_token(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Holders are cut off past their lease, and write when they are back: the register refuses them all.
+/// Each holder is cut off until its lease has expired, and then tries to write. The register must refuse the write.
 async fn a_stale_holders_write_is_refused(test: Test) -> Outcome {
     let clients = [test.client().await?, test.client().await?, test.client().await?];
     let name = test.name();
@@ -202,7 +202,7 @@ async fn tokens_start_again_when_all_data_is_lost(test: Test) -> Outcome {
     Ok(())
 }
 
-/// memcached evicts an item only for one of about the same size.
+/// Fills the server with items of the lock's size, because memcached evicts an item only for one of a similar size.
 async fn tokens_grow_through_eviction_from_memcached(test: Test) -> Outcome {
     let (bare, name) = (test.raw_client().await?, test.name());
     let (first, key) = (bare.held(&test.long_claim(&name)).await?, test.key(&name)?);
@@ -234,7 +234,7 @@ async fn restarted(test: &Test, start: ServerAction<'_>) -> Outcome {
     let name = test.name();
     let bare = test.raw_client().await?;
     let last = grow(&bare, test, &name, 10).await?;
-    // A crash may lose a release, but not one that a grant has followed.
+    // A crash may undo the last release, unless a later grant has flushed it to disk.
     bare.held(&test.claim(&test.name())).await?;
     drop(bare);
     test.act(ServerAction::Kill)?;

@@ -1,4 +1,4 @@
-//! What people can see and do: who holds a lock, which locks there are, and eviction.
+//! Operations for administrators: showing a lock's holders, listing locks, and evicting a holder.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -42,7 +42,7 @@ async fn the_status_names_the_holder(test: Test) -> Outcome {
         expect!(remaining > claim.lease / 2 && remaining <= most, "{remaining:?} of {:?}", claim.lease);
     }
     if let Some(since) = holder.since {
-        // Both clocks are this machine's.
+        // This assumes that the clocks of client and server roughly agree.
         let held = since.elapsed().unwrap_or_else(|early| early.duration());
         expect!(held < claim.lease, "held for {held:?}");
     }
@@ -59,7 +59,7 @@ async fn the_status_lists_the_queue_in_order(test: Test) -> Outcome {
         .map(|number| test.claim_for(&name, 60.0).queued(true).labelled(format!("waiter:{number}")))
         .collect();
     client.held(&claims[0]).await?;
-    // The claims of a dropped notification stay in the queue.
+    // Keep the notifications alive, as real waiters would.
     let mut waiting = Vec::new();
     for claim in &claims[1..] {
         waiting.push(client.busy(claim).await?);
@@ -94,7 +94,7 @@ async fn the_names_of_taken_locks_are_listed(test: Test) -> Outcome {
     Ok(())
 }
 
-/// The lock does not pass on because of the eviction, only when the guard is dropped.
+/// An eviction only tells the holder to stop. The lock passes on when the guard is dropped.
 async fn an_evicted_holder_stops_before_the_next_one_starts(test: Test) -> Outcome {
     let options = Options::default().with_ttl(test.part(40.0)).with_label("evicted");
     let (holder, other) = (test.client_with(options).await?, Arc::new(test.patient_client().await?));
@@ -103,13 +103,13 @@ async fn an_evicted_holder_stops_before_the_next_one_starts(test: Test) -> Outco
     let evicted: Vec<_> = lock.evict().await?.into_iter().map(|holder| holder.label).collect();
     expect_eq!(evicted, ["evicted"]);
     expect!(lock.status().await?.holders[0].evicted);
-    // At the next renewal, after a third of the ttl.
+    // The holder notices the eviction at its next renewal, after a third of the ttl.
     let ended = test.within(40.0, "the end of the evicted guard", held.ended()).await?;
     expect_eq!(ended, Ended::Lost(Loss::Evicted));
     expect!(other.try_acquire(held.name()).await?.is_none(), "it passed on while its guard lives");
     let waiting = other.start_waiting(held.name());
     drop(held);
-    // Well before the lease ends.
+    // Dropping the guard releases the lock, so the waiter need not wait for the lease to end.
     let next = test.within(15.0, "the lock, after the evicted guard was dropped", waiting).await???;
     expect!(!lock.status().await?.holders[0].evicted);
     next.release().await?;

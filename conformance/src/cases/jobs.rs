@@ -1,4 +1,4 @@
-//! Jobs in a year of use: many keys, many jobs, a pause, and the move to another server.
+//! Long-term use of jobs: many keys, many jobs, pausing a job, and moving it to another server.
 
 use std::{
     collections::BTreeSet,
@@ -35,29 +35,30 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_lock_with_many_records_still_works, RECORDS),
     case!(a_high_floor_is_kept_or_refused, RECORDS, Need::FullTier, Need::OwnServer),
     case!(a_job_has_a_key_for_each_day_of_a_year, RECORDS, Need::FullTier, Need::OwnServer),
-    // It takes many minutes on slower servers. All that a backend needs for it is a lock with many records.
+    // This case would take many minutes on slower servers. It only requires a backend to support a lock with many
+    // records, which another case checks.
     case!(five_thousand_jobs_are_listed, RECORDS, Need::FullTier, Need::OwnServer, Need::Fixture("redis")),
 ];
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// Returns `true` if the backend is known to raise its tokens. Others may refuse.
+/// Returns `true` if the backend is known to support `raise_token`. Other backends may refuse it.
 fn raises_tokens(test: &Test) -> bool {
     ["memory", "file", "Redis", "PostgreSQL", "MySQL, MariaDB", "Kubernetes", "S3"]
         .contains(&test.fixture().guarantees().backend)
 }
 
-/// The token of a server whose clock is so far ahead.
+/// Returns the clock-based token of a server whose clock is `ahead` of this machine's.
 fn token_in(ahead: Duration) -> Result<u64, Failure> {
     Ok((SystemTime::UNIX_EPOCH.elapsed()? + ahead).as_micros().try_into()?)
 }
 
-/// A name of the greatest length that ends like this.
+/// Pads `name` to the maximum length, with `end` as its last character.
 fn longest(name: &Name, end: char) -> Result<Name, Failure> {
     Ok(Name::new(format!("{:x<254}{end}", name.as_str()))?)
 }
 
-/// Does the job if it is due, and returns whether it was.
+/// Completes the job if it is due. Returns `false` if the job was already done.
 async fn run(lock: &Lock, slot: &Slot) -> Result<bool, Failure> {
     match lock.once(slot).await? {
         Once::Due(job) => Ok(job.complete().await.map(|()| true)?),
@@ -75,7 +76,7 @@ async fn next_token(test: &Test, client: &RawClient, name: &Name, shares: Shares
     Ok(token.value())
 }
 
-/// Returns `false` if the backend refuses.
+/// Raises the lock's tokens above `floor`. Returns `false` if the backend does not support that.
 async fn raise(client: &RawClient, name: &Name, floor: u64) -> Result<bool, Failure> {
     let request = || async move {
         match client.backend.raise_token(name, FencingToken::new(floor)).await {
@@ -86,7 +87,7 @@ async fn raise(client: &RawClient, name: &Name, floor: u64) -> Result<bool, Fail
     client.answer(request).await
 }
 
-/// Each lock has other keys, so that a key in the list of another lock is noticed.
+/// Each lock has different keys, so that the case notices a key that is listed under the wrong lock.
 async fn the_keys_of_a_lock_are_listed(test: Test) -> Outcome {
     let (client, first) = (test.raw_client().await?, test.name());
     let mut names = vec![first.clone(), longest(&first, 'a')?, longest(&first, 'b')?];
@@ -160,7 +161,7 @@ async fn a_high_floor_is_kept_or_refused(test: Test) -> Outcome {
     for floor in floors {
         let is_raised = raise(&client, &name, floor).await?;
         if raises_tokens(&test) {
-            // The counter of Redis would expire before its clock has passed the floor.
+            // Redis refuses these floors, because its token counter would expire before its clock has passed them.
             expect_eq!(is_raised, floor < 1 << 62 && guarantees.backend != "Redis", "{floor}");
         }
         last = last.max(if is_raised { floor } else { 0 });
@@ -174,7 +175,7 @@ async fn a_high_floor_is_kept_or_refused(test: Test) -> Outcome {
     Ok(())
 }
 
-/// The job moves from memory to the server, goes on there, and moves on to another memory.
+/// The job is copied from a memory backend to the server, runs there, and is then copied to another memory backend.
 async fn a_copied_job_repeats_no_run(test: Test) -> Outcome {
     let (client, name, memory) = (test.patient_client().await?, test.name(), Memory::new());
     memory.raise_token(&name, FencingToken::new(token_in(DAY)?)).await?;
@@ -224,7 +225,7 @@ async fn a_copier_misses_no_run_that_follows_its_scan(test: Test) -> Outcome {
     Ok(())
 }
 
-/// The pause is kept under a second lock, whose name must fit too.
+/// The pause is stored under a second lock, whose derived name must not exceed the maximum length either.
 async fn a_job_is_paused_while_it_runs(test: Test) -> Outcome {
     let (worker, operator) = (test.patient_client().await?, test.patient_client().await?);
     let name = test.name();
@@ -245,12 +246,12 @@ async fn a_job_is_paused_while_it_runs(test: Test) -> Outcome {
     Ok(())
 }
 
-/// A backend that has a limit refuses a record itself, before its server would refuse the lock.
+/// A backend with a size limit must refuse further records before the lock becomes too large for its server.
 async fn a_lock_with_many_records_still_works(test: Test) -> Outcome {
     let (client, name) = (test.raw_client().await?, longest(&test.name(), 'a')?);
     let claim = test.long_claim(&name);
     let version = RecordVersion::new(client.held(&claim).await?.token, 1);
-    // Together they are more than the 256 KiB of Kubernetes.
+    // Together, these records exceed Kubernetes's limit of 256 KiB.
     for number in 0..65 {
         let write = &RecordWrite::new(number.to_string(), &[b'x'; Record::MAX_LEN][..], version);
         let request = || async {
@@ -268,7 +269,7 @@ async fn a_lock_with_many_records_still_works(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Keys, label and name have the greatest lengths.
+/// The keys, the label and the lock name all have their maximum length.
 async fn a_job_has_a_key_for_each_day_of_a_year(test: Test) -> Outcome {
     let options = test.options().with_ttl(test.long()).with_request_timeout(Duration::from_secs(10));
     let client = test.client_with(options.with_label("l".repeat(64))).await?;
@@ -283,7 +284,7 @@ async fn a_job_has_a_key_for_each_day_of_a_year(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Each has a name of 100 bytes.
+/// Each job has a name of 100 bytes.
 async fn five_thousand_jobs_are_listed(test: Test) -> Outcome {
     let client = Arc::new(test.patient_client().await?);
     let names = (0..5000).map(|number| Name::new(format!("{number:0100}"))).collect::<Result<Vec<_>, _>>()?;

@@ -196,7 +196,7 @@ async fn droppable(test: Test) -> Outcome {
         }
     }
     let stalls = Stalls::start();
-    // Whatever is still under way has arrived by then.
+    // Give the dropped requests time to reach the server.
     test.pass(0.2).await;
     for (dropped, claim) in abandoned {
         let asked = Moment::now().saturating_since(dropped);
@@ -276,12 +276,12 @@ async fn says_nothing<T: std::fmt::Debug>(
     }
 }
 
-/// Acquire and renew keep the claim for a further lease; without them it ends.
+/// An acquire or a renewal keeps the claim for another lease. Without either, the claim expires.
 async fn alive(test: Test) -> Outcome {
     let (bare, other) = (test.raw_client().await?, test.raw_client().await?);
     let name = test.name();
     let lag = test.fixture().guarantees().expiry_lag;
-    // A busy machine may be late by seconds.
+    // Use a lease of several seconds, because a busy machine can delay a request that long.
     let parts = (5.0 + 2.0 * lag.as_secs_f64()) / test.ttl().as_secs_f64();
     let (claim, rival) = (test.claim_for(&name, parts), test.claim_for(&name, parts));
     let lease = bare.held(&claim).await?.lease.length;

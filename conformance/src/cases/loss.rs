@@ -41,8 +41,8 @@ fn deadline(held: &Held) -> Moment {
     Moment::now() + held.remaining()
 }
 
-/// Checks a lease whose reply has just come, and was held back for `delay`. A take-over alone does not show a lease that
-/// begins too late, if the server keeps every lock a little longer.
+/// Checks that a lease began before its reply, which has just arrived after being held back for `delay`. Timing a
+/// takeover would not reveal a late start if the server keeps every lock a little longer than its lease.
 fn assert_began_before_its_reply(lease: Lease, delay: Duration) {
     let too_late = (lease.since + delay).saturating_since(Moment::now());
     expect!(too_late.is_zero(), "the lease begins at least {too_late:?} after the server has answered");
@@ -160,7 +160,7 @@ async fn the_loss_is_told_before_a_waiter_holds(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Every renewal hangs: the loss does not wait for any of them.
+/// The loss must be reported without waiting for a renewal that hangs.
 async fn the_loss_is_told_at_the_deadline_though_the_renewal_hangs(test: Test) -> Outcome {
     for way in [Direction::ToServer, Direction::ToClient, Direction::Both] {
         let client = test.client().await?;
@@ -184,7 +184,7 @@ async fn the_loss_is_told_though_the_server_is_stopped(test: Test) -> Outcome {
 async fn told_in_time(test: &Test, held: &Held) -> Outcome {
     let deadline = deadline(held);
     let told = async { (held.ended().await, Moment::now()) };
-    // Every timer fires late on a busy machine.
+    // Compare with a timer for the same deadline, because all timers fire late on a busy machine.
     let timer = async {
         tokio::time::sleep(deadline.saturating_since(Moment::now())).await;
         Moment::now()
@@ -203,14 +203,14 @@ async fn told_in_time(test: &Test, held: &Held) -> Outcome {
     Ok(())
 }
 
-/// The reply to the acquire takes long: the guard counts from before the request.
+/// The guard must count its lease from before the request, however long the reply takes.
 async fn a_grant_whose_reply_is_late_is_no_longer_than_its_lease(test: Test) -> Outcome {
     let client = test.client_with(test.options().with_request_timeout(test.part(2.0))).await?;
     client.acquire(&test.name()).await?.release().await?;
     let late = test.part(0.4);
     client.link.delay(Direction::ToClient, late);
     let held = client.acquire(&test.name()).await?;
-    // A renewal is due already. Its reply must not arrive before this.
+    // A renewal is already due, so read the remaining time before healing the link.
     let (left, ttl) = (held.remaining(), test.ttl());
     client.link.heal();
     expect!(left <= ttl - late, "{left:?} left after a reply that was {late:?} late, of {ttl:?}");
@@ -223,7 +223,7 @@ async fn a_late_renewal_revives_nothing(test: Test) -> Outcome {
         let client = test.client().await?;
         let held = client.acquire(&test.name()).await?;
         client.link.blackhole(Direction::ToClient);
-        // The reply to a renewal may have passed the link just before.
+        // A renewal's reply may have passed the link just before the fault, so let it take effect first.
         test.pass(0.3).await;
         let deadline = deadline(&held);
         tokio::time::sleep((deadline + test.part(after)).saturating_since(Moment::now())).await;
@@ -263,7 +263,7 @@ async fn after_a_stall_nobody_holds_before_deadline_and_grace(test: Test) -> Out
     Ok(())
 }
 
-/// A dropped guard says that the work has stopped: nobody has to wait for the grace.
+/// Dropping the guard shows that the work has stopped, so the next holder need not wait for the grace period.
 async fn after_a_stall_a_dropped_guard_frees_the_lock_before_that(test: Test) -> Outcome {
     let grace = test.long();
     let holder = test.client_with(test.options().with_grace(grace)).await?;
@@ -282,7 +282,8 @@ async fn after_a_stall_a_dropped_guard_frees_the_lock_before_that(test: Test) ->
     Ok(())
 }
 
-/// The holder is cut off past its lease; another holds and releases; what the holder sent arrives late.
+/// While the holder is cut off, its lease expires and another client acquires and releases the lock. Then the first
+/// holder's delayed renewals arrive.
 async fn a_lock_that_passed_on_does_not_come_back(test: Test) -> Outcome {
     let (holder, other) = (test.client().await?, test.steady_client().await?);
     let name = test.name();
@@ -329,7 +330,7 @@ async fn work_is_stopped_before_another_holds(test: Test) -> Outcome {
     Ok(())
 }
 
-/// `max_hold` ends a lock whose renewals work, and the next one gets it when the guard is dropped.
+/// `max_hold` ends a lock even though its renewals succeed. A waiter gets the lock when the guard is dropped.
 async fn a_hung_task_holds_no_longer_than_allowed(test: Test) -> Outcome {
     let longest = test.part(1.5);
     let options = test.options().with_ttl(test.long()).with_max_hold(longest);

@@ -1,5 +1,5 @@
-//! The tests, one file for each group. The list `CASES` of a file has its tests. In the output, a test is
-//! called `group::case`.
+//! The cases of the suite. Each group is a module that lists its cases in `CASES`. In the output, a case is called
+//! `group::case`.
 
 mod batches;
 mod cancellation;
@@ -69,7 +69,7 @@ pub(crate) const GROUPS: &[(&str, &[Case])] = &[
     ("guarantees", guarantees::CASES),
 ];
 
-/// Every case with its group's name.
+/// Returns every case with its group's name.
 pub(crate) fn all() -> impl Iterator<Item = (&'static str, Case)> {
     GROUPS.iter().flat_map(|(group, cases)| cases.iter().map(|case| (*group, *case)))
 }

@@ -119,7 +119,7 @@ fn names() -> Vec<Name> {
         "\u{feff}",
         "\u{feff}a",
         "😀",
-        // Equal in CRC-32.
+        // These two names have the same CRC-32.
         "plumless",
         "buckeroo",
     ]

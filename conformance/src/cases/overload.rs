@@ -1,4 +1,4 @@
-//! A process wants more than the server can do: its new claims wait, and nothing else suffers.
+//! When a process asks for more than the server can handle, its new claims must wait and its held locks must survive.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(dropped_waits_do_not_pile_up, Need::OwnProcess),
 ];
 
-/// Each lock that is granted needs renewals from then on. A server that cannot renew them all grants fewer.
+/// Every granted lock adds renewals to the load, so the client must acquire fewer locks if the server cannot keep up.
 async fn a_burst_of_locks_that_are_kept_loses_none(test: Test) -> Outcome {
     let ttl = Duration::from_secs(4);
     // With a longer timeout than the default, a grant could arrive when its lease is nearly over.
@@ -46,12 +46,12 @@ async fn a_burst_of_locks_that_are_kept_loses_none(test: Test) -> Outcome {
     Ok(())
 }
 
-/// A wait is dropped sooner than the server can answer its release.
+/// Waits are cancelled faster than the server can answer the releases that clean up after them.
 async fn dropped_waits_do_not_pile_up(test: Test) -> Outcome {
     const NAMES: usize = 4;
     let (holder, client) = (test.patient_client().await?, test.patient_client().await?);
     let (mut held, mut tasks) = (Vec::new(), JoinSet::new());
-    // It opens the connections.
+    // Open the connections before adding latency.
     client.acquire(&test.name()).await?.release().await?;
     client.link.set_round_trip(Duration::from_millis(40));
     for _ in 0..NAMES {

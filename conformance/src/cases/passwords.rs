@@ -18,7 +18,7 @@ async fn a_changed_password_file_is_used_without_a_restart(test: Test) -> Outcom
     let held = client.acquire(&test.name()).await?;
     test.server().change_password()?;
     test.act(ServerAction::KillClients)?;
-    // One renewal may have been answered before.
+    // Wait for two renewals, because the first may have been answered before the connections were closed.
     renewals_reach(&test, &client, client.locks.statistics().renewals + 2).await?;
     let other = client.acquire_within(&test.name(), test.limit(12.0)).await?;
     drop(other.ok_or("busy, although nobody has ever held it")?);

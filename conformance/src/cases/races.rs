@@ -109,7 +109,7 @@ async fn a_paused_acquire_gets_a_token_above_those_granted_meanwhile(test: Test)
     Ok(())
 }
 
-/// The renewal asks for a short lease, so the next holder loses its lock if the renewal reaches it.
+/// The paused renewal asks for a short lease. If the server applies it to the next holder, that holder loses its lock.
 async fn a_paused_renewal_leaves_the_next_holder_alone(test: Test) -> Outcome {
     let (first, second) = (test.raw_client().await?, test.raw_client().await?);
     let mut successors = Vec::new();
@@ -154,14 +154,15 @@ async fn a_paused_release_leaves_the_next_holder_alone(test: Test) -> Outcome {
     Ok(())
 }
 
-/// A backend may send these in batches, which use other statements than single requests.
+/// A backend may batch these requests, and batches use different statements than single requests.
 async fn simultaneous_requests_for_many_locks_get_their_own_answers(test: Test) -> Outcome {
     let (client, mut locks) = (Arc::new(test.raw_client().await?), JoinSet::new());
     for _ in 0..12 {
         let (client, name) = (client.clone(), test.name());
         let [claim, rival] = [(); 2].map(|()| test.long_claim(&name));
         locks.spawn(async move {
-            // Only the first request of a claim is fresh. The next one decides if this one has failed.
+            // Only a claim's first request may be marked as fresh, so it is not retried. If it fails, the next request
+            // acquires the lock.
             let _ = client.backend.acquire(&claim.clone().fresh(true)).await;
             let token = client.held(&claim).await?.token;
             expect_match!(

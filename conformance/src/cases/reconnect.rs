@@ -35,7 +35,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(attempts_are_few_while_nothing_can_be_reached),
 ];
 
-/// What fails, for one client or for all.
+/// A fault of either one client's link or the whole server.
 #[derive(Clone, Copy)]
 enum Outage {
     SilentLink,
@@ -115,7 +115,7 @@ async fn every_step_ends_in_time(test: &Test, outage: Outage) -> Outcome {
     in_time("the try", tried_too.1, 0.0);
     expect_eq!(loss, Ended::Lost(Loss::Expired));
     in_time("the loss", lost, 1.0);
-    // On a busy machine its lease may be over already, which the client knows by itself.
+    // On a busy machine the lease may already have expired, which the client can report without the server.
     expect!(!matches!(given_back.0, Ok(Ended::Released)), "released, without a reply from the server");
     in_time("the release", given_back.1, 0.0);
     let (waiting, took) = waiting?;
@@ -178,7 +178,7 @@ async fn a_waiter_goes_on_after_its_own_link_was_silent(test: Test) -> Outcome {
     Ok(())
 }
 
-/// A client whose leases outlast a restart of the server, even on a slow machine.
+/// Returns a client whose leases outlast a restart of the server, even on a slow machine.
 async fn outlasting_a_restart(test: &Test) -> Result<Client, Failure> {
     test.client_with(test.options().with_ttl(Duration::from_secs(30))).await
 }
@@ -220,9 +220,10 @@ async fn a_server_that_comes_back_empty_tells_its_holders(test: Test) -> Outcome
     Ok(())
 }
 
-/// A renewal's reply is lost, the link is down for a moment, and so on; a rival never gets in.
+/// The faults alternate between cutting the link during a renewal and taking it down briefly. A rival must never get
+/// the lock.
 async fn short_breaks_of_the_link_cost_no_lock(test: Test) -> Outcome {
-    // The case lasts for longer than one of these leases.
+    // The case lasts longer than this ttl, so the lock survives only if renewals succeed.
     let ttl = test.part(3.0).max(Duration::from_secs(3));
     let options = test.options().with_ttl(ttl).with_request_timeout(Duration::from_secs(2));
     let holder = test.client_with(options).await?;

@@ -44,7 +44,7 @@ async fn read(client: &RawClient, name: &Name) -> Result<Option<(String, bool)>,
     Ok(record.map(|record| (String::from_utf8_lossy(&record.value).into_owned(), record.writer_holds)))
 }
 
-/// Law 9. The server checks it, whatever the client remembers.
+/// The server must check who holds the lock, regardless of what the client remembers.
 async fn only_the_holder_writes_a_record(test: Test) -> Outcome {
     let (first, second) = (test.raw_client().await?, test.raw_client().await?);
     let name = test.name();
@@ -83,7 +83,6 @@ async fn only_the_holder_writes_a_record(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Law 10.
 async fn a_write_can_be_repeated_but_replaces_nothing_newer(test: Test) -> Outcome {
     let client = test.raw_client().await?;
     let claim = test.claim_for(&test.name(), 60.0);
@@ -91,7 +90,7 @@ async fn a_write_can_be_repeated_but_replaces_nothing_newer(test: Test) -> Outco
     // As text, these two versions would have the opposite order.
     let (first, second) = (write(token, 9, "first"), write(token, 10, "second"));
     client.link.lose_next_reply();
-    // It may have been repeated by the driver.
+    // Ignore the result, because the write may succeed if the driver retries it.
     let _ = client.backend.write_record(&claim, &first).await;
     expect_eq!(written(&client, &claim, &first).await?, Written::Written);
     expect_eq!(
@@ -104,7 +103,7 @@ async fn a_write_can_be_repeated_but_replaces_nothing_newer(test: Test) -> Outco
     Ok(())
 }
 
-/// The answer to a write, as soon as the client has a connection again.
+/// Retries a write until the client has reconnected, and returns the answer.
 async fn written(client: &RawClient, claim: &Claim, write: &RecordWrite) -> Result<Written, Failure> {
     loop {
         match client.backend.write_record(claim, write).await {
@@ -134,7 +133,7 @@ async fn a_write_can_require_a_version(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Law 11. A record is not a claim: the lock stays free, and the queue keeps its order.
+/// A record must not count as a claim, so it neither keeps the lock taken nor changes the order of the queue.
 async fn a_record_does_not_disturb_the_lock_or_its_queue(test: Test) -> Outcome {
     let client = test.raw_client().await?;
     let name = test.name();
@@ -190,7 +189,6 @@ async fn records_of_names_and_keys_that_look_alike_are_separate(test: Test) -> O
     Ok(())
 }
 
-/// Law 12.
 async fn a_write_notifies_those_who_watch_the_record(test: Test) -> Outcome {
     let (leader, follower) = (test.raw_client().await?, test.raw_client().await?);
     let claim = test.long_claim(&test.name());
@@ -198,7 +196,7 @@ async fn a_write_notifies_those_who_watch_the_record(test: Test) -> Outcome {
     for number in 1..=3 {
         let written = leader.backend.write_record(&claim, &write(token, 2 * number, "")).await?;
         expect_eq!(written, Written::Written);
-        // Two followers in one process, of which one is dropped.
+        // Dropping one of a client's two watches must not cancel the other.
         let watch = async || follower.backend.watch_record(&claim.name, "").await;
         let (first, second) = (watch().await?, watch().await?);
         drop(first);
@@ -218,7 +216,7 @@ async fn a_backend_that_cannot_notify_says_so(test: Test) -> Outcome {
     Ok(())
 }
 
-/// The leases are so long that a follower who relies on notifications does not ask again within the limit.
+/// The leases are so long that a follower that relies on notifications would not poll before the case times out.
 async fn followers_learn_who_leads(test: Test) -> Outcome {
     let [first, second, follower] =
         [test.patient_client().await?, test.patient_client().await?, test.patient_client().await?];
@@ -228,7 +226,7 @@ async fn followers_learn_who_leads(test: Test) -> Outcome {
     let mut last = None;
     for (client, address) in [(&first, "first"), (&second, "second"), (&first, "third")] {
         let campaign = async {
-            // The follower probably waits by now. If not, it reads the record in time.
+            // Give the follower time to start waiting. If it is slower, it finds the leader when it reads the record.
             test.pass(0.2).await;
             Election::new(client.lock(&name)).campaign(address).await
         };
@@ -277,7 +275,7 @@ async fn a_record_survives_a_server_restart(test: Test) -> Outcome {
     let token = client.held(&claim).await?.token;
     client.backend.write_record(&claim, &write(token, 1, "kept")).await?;
     client.release(&claim).await?;
-    // A crash may lose a release, but not one that a grant has followed.
+    // A crash may undo the last release, unless a later grant has flushed it to disk.
     client.held(&test.claim(&test.name())).await?;
     test.act(ServerAction::Kill)?;
     test.act(ServerAction::Start)?;

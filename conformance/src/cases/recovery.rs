@@ -46,14 +46,15 @@ fn all_held(held: &[Held], client: &Client, when: &str) {
     expect_eq!(left, HELD, "held {when}; {:?}", client.locks.statistics());
 }
 
-/// Thousands of tasks want a lock each. They get it, and the locks that the process holds are renewed
-/// meanwhile.
+/// Up to thousands of tasks each acquire a different lock. All must succeed, and the locks that the client already
+/// holds must be renewed meanwhile.
 async fn a_burst_of_acquires_costs_no_lock(test: Test) -> Outcome {
     // The leases are short compared to the burst. The requests of the burst get a long timeout.
     let options = test.options().with_ttl(test.part(4.0)).with_request_timeout(test.part(20.0));
     let client = test.client_with(options).await?;
     let held = hold(&test, &client).await?;
-    // The last task waits for all others. With a document for each lock, each of them makes three durable writes.
+    // The last task waits for all others. Backends built on a `Store` get fewer tasks and more time, because each task
+    // makes three durable writes there.
     let (tasks, limit) = if Need::ReadsFirst.met_by(test.fixture()) {
         (test.rounds(600, 3_000), test.limit(20.0) * test.rounds(10, 20))
     } else {
@@ -85,7 +86,7 @@ async fn a_burst_of_acquires_costs_no_lock(test: Test) -> Outcome {
 async fn an_outage_shorter_than_the_lease_costs_no_lock(test: Test) -> Outcome {
     let client = Arc::new(test.client_with(test.options().with_ttl(test.part(14.0))).await?);
     let held = hold(&test, &client).await?;
-    // So each lock has the same time left after the outage, on a busy machine, too.
+    // Start the outage right after the renewals, so that each lock has the same time left even on a busy machine.
     let renewed = || client.locks.statistics().renewals >= HELD as u64;
     until(&test, "a renewal of each lock", renewed).await?;
     let (over, served) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
@@ -106,7 +107,7 @@ async fn an_outage_shorter_than_the_lease_costs_no_lock(test: Test) -> Outcome {
     client.link.heal();
     over.store(true, SeqCst);
     let back = Moment::now();
-    // A lease that was renewed since then ends later than all that were renewed before the outage.
+    // A lease that was renewed after the outage ends later than any lease that was renewed before it.
     let renewed = |held: &Held| Moment::now() + held.remaining() > back + held.ttl().mul_f64(0.9);
     while !held.iter().all(renewed) {
         all_held(&held, &client, "after the outage");
@@ -153,7 +154,7 @@ async fn tries_during_an_outage_need_no_release(test: Test) -> Outcome {
 async fn tries_on_a_silent_server_open_few_connections(test: Test) -> Outcome {
     const TRIES: u64 = 200;
     let client = test.patient_client().await?;
-    // Each quick answer allows the client one more request at the same time.
+    // Raise the client's limit on concurrent requests, which grows by one with each quick answer.
     let lock = client.lock(&test.name());
     for _ in 0..TRIES {
         lock.acquire().await?.release().await?;
@@ -162,7 +163,7 @@ async fn tries_on_a_silent_server_open_few_connections(test: Test) -> Outcome {
     client.link.blackhole(Direction::ToServer);
     let mut tries = JoinSet::new();
     for number in 0..TRIES {
-        // They are given up one after another.
+        // Stagger the timeouts, so that the attempts are cancelled one after another.
         let (lock, limit) = (client.lock(&test.name()), Duration::from_millis(200 + 3 * number));
         tries.spawn(async move { drop(timeout(limit, lock.try_acquire()).await) });
     }

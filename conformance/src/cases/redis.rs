@@ -1,5 +1,4 @@
-//! What Redis servers do to their clients: scripts flushed, memory full, users restricted, connections
-//! closed.
+//! Faults that are specific to Redis: flushed scripts, full memory, restricted users and closed connections.
 
 use std::{error::Error as _, io, time::Duration};
 
@@ -248,7 +247,7 @@ async fn a_password_that_changes_is_denied_and_not_tried_again_and_again(test: T
     let denied = async {
         loop {
             match lock.acquire_within(test.part(20.0)).await {
-                // The request that was on its way when the link was cut.
+                // A request that was in flight when the link was cut fails with a transient error.
                 Err(error) if error.is_transient() => {}
                 other => return other,
             }

@@ -1,4 +1,4 @@
-//! Releases: their results, and that each frees only its own lock, once, from wherever it is called.
+//! A release reports what happened to the lock, frees only that lock, is sent once, and works from any thread.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_guard_can_end_on_any_thread),
 ];
 
-/// Options whose lease is so long that only a release can free the lock within a case.
+/// Returns options whose lease is so long that only a release can free the lock within a case.
 fn long(test: &Test) -> Options {
     patient(test).with_ttl(test.long())
 }
@@ -92,7 +92,7 @@ async fn verbs_on_a_claim_that_is_gone_say_so(test: Test) -> Outcome {
     test.within(6.0, "the take-over", other.held_eventually(&owner)).await??;
     test.within(6.0, "the take-over", other.held_eventually(&guest)).await??;
     expect_eq!(other.release(&guest).await?, Release::Removed);
-    // Its lease began before the two that are over now.
+    // The lease of `expired` began before the two that have just ended, so only the expiry lag can remain.
     tokio::time::sleep(test.fixture().guarantees().expiry_lag).await;
     gone.push(("expired", expired));
     if test.fixture().offers().contains(&Need::DeleteRecord) {
@@ -285,7 +285,7 @@ async fn one_lock_value_serves_many_tasks(test: Test) -> Outcome {
     Ok(())
 }
 
-/// It is renewed while a thread without a runtime holds it, and freed from there.
+/// A thread without a runtime can hold a guard, which is still renewed, and can then drop or release it.
 async fn a_guard_can_end_on_any_thread(test: Test) -> Outcome {
     let ends: [fn(Guard) -> Outcome; 2] = [
         |guard| {

@@ -64,7 +64,8 @@ async fn race(test: Arc<Test>) -> Outcome {
     for round in 0..test.rounds(5, 200) {
         let renewals = || client.locks.statistics().renew.requests;
         let (held, before) = (client.acquire(&name).await?, renewals());
-        // The link delays it. A request on the link would prove nothing: it may open a second connection.
+        // The link's delay keeps the renewal in flight. Watch the statistics rather than the link, where a request
+        // could also belong to the handshake of a second connection.
         until(&test, "a renewal that is in flight", || renewals() > before).await?;
         if round % 2 == 0 {
             expect_eq!(held.release().await?, Ended::Released);
@@ -107,7 +108,7 @@ async fn a_lock_taken_again_after_a_loss_is_renewed(test: Test) -> Outcome {
 async fn one_renewal_is_under_way_at_a_time(test: Test) -> Outcome {
     let client = test.client_with(patient(&test).with_ttl(test.part(6.0))).await?;
     let held = client.acquire(&test.name()).await?;
-    // The connection for renewals may be opened only now, and to open it takes several round trips.
+    // Add the delay only after the first renewal, which may need several round trips to open its connection.
     renewals_reach(&test, &client, 1).await?;
     let round_trips = if Need::RecreatesKeys.met_by(test.fixture()) { 2.0 } else { 1.0 };
     client.link.delay(Direction::Both, test.part(0.3 / round_trips));
@@ -141,7 +142,7 @@ async fn a_link_cut_time_and_again_is_no_loss(test: Test) -> Outcome {
 async fn cut(test: &Test, rounds: u64, times: u64) -> Outcome {
     let client = test.client_with(patient(test)).await?;
     let held = client.acquire(&test.name()).await?;
-    // The connection for renewals may be opened only now.
+    // Wait for the first renewal, which may have to open its connection.
     renewals_reach(test, &client, 1).await?;
     for _ in 0..rounds {
         // Cut the renewal and its retries.
@@ -150,7 +151,7 @@ async fn cut(test: &Test, rounds: u64, times: u64) -> Outcome {
             client.link.cut_after_requests(1);
             test.within(4.0, "a request", client.link.cut_more_than(cuts)).await?;
         }
-        // At least one renewal has come through by then, or the lease would be over.
+        // The lock survives a whole ttl only if at least one renewal succeeds.
         held_throughout(test, &held, 1.0).await?;
     }
     let statistics = client.locks.statistics();
@@ -197,7 +198,7 @@ async fn the_loss_of_one_lock_leaves_the_others_renewed(test: Test) -> Outcome {
     Ok(())
 }
 
-/// This holds no matter how many renewals there are and how quickly they follow each other.
+/// Each renewal must give a full lease, no matter how many renewals there are or how quickly they follow each other.
 async fn every_renewal_gives_a_whole_lease(test: Test) -> Outcome {
     let (bare, rival) = (test.raw_client().await?, test.raw_client().await?);
     let claim = test.claim_for(&test.name(), 4.0);

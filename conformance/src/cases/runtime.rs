@@ -1,4 +1,4 @@
-//! Runtimes, threads and panics: guards are dropped anywhere, runtimes end, nothing piles up.
+//! Guards must work across threads, panics and runtime shutdowns, and clients must not leak resources.
 
 use std::{
     fs, io,
@@ -54,7 +54,7 @@ fn acquire_on(runtime: &Runtime, test: &Test, name: &Name) -> Result<(Client, Gu
 /// A function that drops a guard in some context, and returns an error if the drop panics.
 type Place = fn(Guard) -> thread::Result<()>;
 
-/// In a thread without a runtime, on a blocking thread, inside another runtime.
+/// Drops guards on a thread without a runtime, on a blocking thread, and inside another runtime.
 async fn a_guard_may_be_dropped_anywhere(test: Test) -> Outcome {
     let (client, other) = (test.patient_client().await?, test.patient_client().await?);
     let places: [(&str, Place); 3] = [
@@ -78,7 +78,7 @@ async fn a_guard_may_be_dropped_anywhere(test: Test) -> Outcome {
     Ok(())
 }
 
-/// In a thread, in a task, and inside `catch_unwind` on the runtime itself.
+/// Panics in a thread, in a task, and inside `catch_unwind` on the runtime itself.
 async fn a_panic_that_drops_the_guard_frees_the_lock(test: Test) -> Outcome {
     let (client, other) = (test.patient_client().await?, test.patient_client().await?);
     // Unwinds as a panic does, without a message on stderr.
@@ -100,7 +100,7 @@ async fn a_panic_that_drops_the_guard_frees_the_lock(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Runtimes to shut down: one that has run nothing but the acquire, and one with a thread of its own.
+/// The kinds of runtime to shut down: a current-thread runtime, and a runtime with a worker thread.
 const RUNTIMES: [fn() -> io::Result<Runtime>; 2] =
     [current_thread, || Builder::new_multi_thread().worker_threads(1).enable_all().build()];
 
@@ -124,7 +124,7 @@ async fn a_guard_outlives_its_runtime(test: Test) -> Outcome {
         renewals_reach(&test, &client, before + 1).await?;
         expect!(guard.is_held(), "{:?}", client.locks.statistics());
         if release {
-            // Without the connection of that runtime it may be unknown whether this released it.
+            // Ignore the result. The connection ended with its runtime, so the outcome of the release may be unknown.
             _ = test.within(4.0, "an answer without a runtime", guard.release()).await?;
         } else {
             drop(guard);
@@ -134,7 +134,7 @@ async fn a_guard_outlives_its_runtime(test: Test) -> Outcome {
     Ok(())
 }
 
-/// A computation that blocks the only thread of its runtime does not cost it the lock.
+/// A computation that blocks the only thread of its runtime must not lose its lock.
 async fn a_blocked_runtime_keeps_its_locks(test: Test) -> Outcome {
     let other = test.patient_client().await?;
     let name = test.name();
@@ -149,8 +149,8 @@ async fn a_blocked_runtime_keeps_its_locks(test: Test) -> Outcome {
     Ok(())
 }
 
-/// The answer to the first request for a lock was lost. When its guard is dropped, the lock is free all the
-/// same, though nobody drives the runtime that asked for it.
+/// The reply to the first acquire is lost. Dropping the guard must still free the lock, even though the runtime that
+/// sent the acquire is blocked.
 async fn a_blocked_runtime_frees_what_it_got_after_a_fault(test: Test) -> Outcome {
     let other = test.patient_client().await?;
     let (runtime, name) = (current_thread()?, test.name());

@@ -91,7 +91,7 @@ async fn a_waiting_writer_is_not_overtaken(test: Test) -> Outcome {
     drop(waits);
     client.busy(&late[0]).await?;
     client.release(&writer).await?;
-    // All readers get it with this one release.
+    // That single release must grant the lock to all waiting readers.
     for claim in &late {
         expect_above!(client.held_eventually(claim).await?.token, token);
     }

@@ -23,7 +23,7 @@ pub(super) async fn a_stale_read_repeats_no_job(test: Test) -> Outcome {
     job.complete().await?;
     let history = lock.history().await?;
 
-    // The replica lacks either all records, or only the mark.
+    // The replica lacks either all records, or only the record which says that the job is done.
     for missing in ["", "once"] {
         let primary = test.raw_client().await?;
         let options = test.options().with_ttl(test.long()).with_request_timeout(test.long() / 8);

@@ -20,7 +20,8 @@ use crate::{
     raw_store::{RawStore, decided},
 };
 
-/// Only a connection shows whether a backend has a store, but its guarantees rule out most backends beforehand.
+/// Defines a case for backends that may be built on a `Store`. That is only known after connecting, but the guarantees
+/// rule out most other backends in advance.
 macro_rules! store_case {
     ($run:ident $(, $need:expr)?) => {
         case!($run, Need::Promised(Promise::Records), Need::Absent(Promise::Shares), Need::Absent(Promise::Fifo) $(, $need)?)
@@ -205,7 +206,7 @@ async fn without_replies(test: &Test, store: &RawStore) -> Result<Vec<lock_core:
     let ((existing, version), mut answers) = (created(test, store).await?, Vec::new());
     let new = test.long_claim(&test.name());
     for (claim, version, change) in [(new, None, Change::Release), (existing, Some(version), Change::Grant)] {
-        // This opens a connection, so that the next reply is that of the write.
+        // Open a connection first, so that the lost reply belongs to the write.
         store.read(&claim.name).await?;
         store.client.link.lose_next_reply();
         answers.push(store.write(version.as_ref(), &after(change, &claim)?, change).await);
@@ -213,7 +214,7 @@ async fn without_replies(test: &Test, store: &RawStore) -> Result<Vec<lock_core:
     Ok(answers)
 }
 
-/// A repeated write conflicts with its own first attempt.
+/// If the store retried the write, the retry would conflict with the first attempt.
 async fn a_write_whose_reply_is_lost_is_not_sent_again(test: Test) -> Outcome {
     for write in without_replies(&test, &test.store().await?).await? {
         expect_match!(

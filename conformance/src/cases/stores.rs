@@ -1,4 +1,4 @@
-//! The entries of locks in a store: made and removed at full speed, and kept apart from those of other stores.
+//! Locks stay exclusive when they are created and removed at full speed, and different stores do not share locks.
 
 use std::sync::{
     Arc,

@@ -1,4 +1,4 @@
-//! What the cases of several groups need.
+//! Helpers that several groups of cases share.
 
 use std::{io, panic::resume_unwind, pin::pin, thread, time::Duration};
 
@@ -45,8 +45,7 @@ pub(super) fn patient_ttl(test: &Test) -> Duration {
     test.part(2.0).max(Duration::from_secs(3))
 }
 
-/// Options for a loaded machine: for holds that must not end, and acquires and releases that may take
-/// their time.
+/// Returns options whose ttl and request timeout are long enough for a loaded machine.
 pub(super) fn patient(test: &Test) -> Options {
     let ttl = patient_ttl(test);
     test.options().with_ttl(ttl).with_request_timeout(2 * ttl)
@@ -64,7 +63,7 @@ pub(super) async fn held_throughout(test: &Test, held: &Held, of_ttl: f64) -> Ou
     Ok(())
 }
 
-/// A client whose leases outlast a short fault.
+/// Returns a client whose leases outlast a short fault.
 pub(super) async fn lasting_client(test: &Test) -> Result<Client, Failure> {
     test.client_with(test.options().with_ttl(test.part(10.0))).await
 }
@@ -87,21 +86,21 @@ pub(super) fn current_thread() -> io::Result<Runtime> {
     Builder::new_current_thread().enable_all().build()
 }
 
-/// How long this thread has been running on a processor.
+/// Returns the CPU time that the current thread has used.
 pub(super) fn cpu_time() -> io::Result<Duration> {
     clock_gettime(ClockId::ThreadCPUTime).try_into().map_err(io::Error::other)
 }
 
-/// A write as the guard with this token sends it.
+/// Builds the record write with this sequence number, as a guard with this token would send it.
 pub(super) fn write(token: FencingToken, write: u32, value: &str) -> RecordWrite {
     RecordWrite::new("", value.as_bytes(), RecordVersion::new(token, write))
 }
 
-/// At how many of its `await`s a request is paused or dropped.
+/// The maximum number of `await` points at which a case pauses or drops a request.
 pub(super) const MOST_POLLS: usize = 12;
 
-/// Polls `paused` so many times, runs `between`, and then completes both. Returns `None`, without running `between`, if
-/// `paused` needs no more polls than that.
+/// Polls `paused` `polls` times, runs `between`, and then completes both. If `paused` finishes within those polls,
+/// returns `None` without running `between`.
 pub(super) async fn interleave<A: Send, B: Send>(
     paused: impl Future<Output = A> + Send,
     polls: usize,

@@ -26,7 +26,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_stopped_process_is_passed_over_when_its_lease_ends, Need::Processes),
 ];
 
-/// A holder whose lease would last far longer than the case.
+/// Returns a holder whose lease would last far longer than the case.
 async fn lasting_holder(test: &Test) -> Result<Holder, crate::case::Failure> {
     Holder::start(&test.server().url(None), test.long(), test.history().clone()).await
 }

@@ -137,7 +137,7 @@ async fn every_key_has_an_expiry(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Leases of several lengths at once, each watched by a client that asks all the time.
+/// Takes leases of several lengths at once, while a rival polls each lock to see when it becomes free.
 async fn a_lease_ends_no_sooner_than_it_says_and_soon_after(test: Test) -> Outcome {
     let test = Arc::new(test);
     let mut leases = JoinSet::new();
@@ -153,7 +153,7 @@ async fn a_lease_ends_no_sooner_than_it_says_and_soon_after(test: Test) -> Outco
             rival.held_eventually(&next).await?;
             let taken = Moment::now();
             expect!(taken >= lease.end(), "taken {:?} too soon", lease.end().saturating_since(taken));
-            // The server may count from when it granted.
+            // The server may count the lease from the grant rather than from when the request was sent.
             let lag = test.fixture().guarantees().expiry_lag + stalls.worst();
             let latest = granted + lease.length + lag + test.part(2.0);
             expect!(taken <= latest, "taken {:?} too late", taken.saturating_since(latest));
@@ -197,7 +197,7 @@ async fn renewals_are_timed_by_the_effective_ttl(test: Test) -> Outcome {
     held_throughout(&test, &held, 3.0).await?;
     expect!(held.remaining() <= held.ttl());
     let statistics = client.locks.statistics();
-    // One that failed is repeated at once.
+    // Leave out failed renewals, because they are retried immediately.
     let renewals = statistics.renew.requests - statistics.renewal_failures;
     let thirds = Moment::now().saturating_since(begun).as_secs_f64() / held.ttl().as_secs_f64() * 3.0;
     // A renewal is at most 10% early, and one more may be in flight. A loaded machine only delays them.

@@ -65,7 +65,7 @@ async fn wait(test: &Test, client: &Arc<Client>, name: &Name, waiting: &mut Join
     until(test, "the reply that the lock is busy", || successful_answers(client) > before).await
 }
 
-/// How many requests to acquire were answered without an error.
+/// Returns the number of acquire requests that were answered without an error.
 fn successful_answers(client: &Client) -> u64 {
     let acquire = client.locks.statistics().acquire;
     acquire.answers - acquire.errors
@@ -194,7 +194,7 @@ async fn waiters_that_gave_up_do_not_wake_later_ones(test: Test) -> Outcome {
     for round in 0..test.rounds(100, 300) {
         let claim = test.long_claim(&name);
         test.within(4.0, "a free lock", holder.held_eventually(&claim)).await??;
-        // From well before the release to well after it.
+        // The timeouts range from well before the release to well after it.
         let patience = moment * (round % 9) / 4;
         let release = async {
             tokio::time::sleep(moment).await;
@@ -219,7 +219,7 @@ async fn waiters_that_gave_up_do_not_wake_later_ones(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Fewer than two requests a second, the holder's renewals among them, at the default ttl of 30 s.
+/// The holder and all waiters together must send fewer than two requests per second.
 async fn a_hundred_waiters_cost_what_one_costs(test: Test) -> Outcome {
     let (holder, waiter) = (test.client_with(long(&test)).await?, test.client_with(long(&test)).await?);
     let (name, waiter, mut waiting) = (test.name(), Arc::new(waiter), JoinSet::new());
@@ -231,7 +231,7 @@ async fn a_hundred_waiters_cost_what_one_costs(test: Test) -> Outcome {
     }
     until(&test, "a hundred waiters", || waiter.locks.statistics().waiting == 100).await?;
 
-    // The rate is that of the steady state. A backend may open more connections soon after the first.
+    // Measure only the steady state, because a backend may open more connections soon after the first.
     test.pass(1.0).await;
     let sent = || holder.link.requests().total + waiter.link.requests().total;
     let (sent_before, ran_before) = (sent(), commands(&test)?);
@@ -251,7 +251,7 @@ async fn a_hundred_waiters_cost_what_one_costs(test: Test) -> Outcome {
     Ok(())
 }
 
-/// It must ask to keep its place in the queue, but the renewals of the holder cost it nothing.
+/// A waiter must poll to keep its place in the queue, but the holder's renewals must not cause further requests.
 async fn a_waiting_client_asks_three_times_in_a_ttl(test: Test) -> Outcome {
     let (ttl, name, mut waiting) = (Duration::from_secs(6), test.name(), JoinSet::new());
     let options = || patient(&test).with_ttl(ttl);
@@ -315,7 +315,7 @@ async fn tasks_of_one_client_are_served_in_order(test: Test) -> Outcome {
     Ok(())
 }
 
-/// The first in line, one in the middle, and the only one of another client are aborted.
+/// Aborts one client's first and third waiters, and another client's only waiter.
 async fn an_aborted_waiter_does_not_hold_up_the_others(test: Test) -> Outcome {
     let holder = test.raw_client().await?;
     let (client, other) =

@@ -10,7 +10,7 @@ pub(crate) struct Setting {
     pub(crate) ttl: Option<Duration>,
 }
 
-/// One line to a child.
+/// An instruction for a child, which is sent as one line of JSON.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "order", rename_all = "snake_case")]
 pub(crate) enum Instruction {

@@ -31,7 +31,7 @@ pub(crate) struct Holder {
     orders: ChildStdin,
     answers: mpsc::UnboundedReceiver<Answer>,
     history: Arc<History>,
-    /// The name that was asked for last, and its hold if it was granted.
+    /// The lock that was requested last. Once it is granted, `hold` identifies it in the history.
     asked: Option<Name>,
     hold: Option<HoldId>,
 }
@@ -53,7 +53,7 @@ impl Holder {
             .await
     }
 
-    /// Starts a process that has the default options of users, and these environment variables.
+    /// Starts a process with the library's default options and these environment variables.
     pub(crate) async fn with_defaults(
         url: &str,
         environment: &[(&str, PathBuf)],

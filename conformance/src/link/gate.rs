@@ -62,7 +62,7 @@ impl Gate {
         Box::pin(async move { arriving.await.flatten() })
     }
 
-    /// A notification as it arrives through the link. `None` if the link is cut before.
+    /// Delivers a notification through the link. Resolves to `None` if the link is cut first.
     fn arriving<F: Future>(&self, notification: F) -> impl Future<Output = Option<F::Output>> + use<F> {
         let link = self.link.clone();
         let cuts = link.state.borrow().cuts;
@@ -88,7 +88,7 @@ async fn through<T>(
 ) -> Result<T> {
     let way = async {
         tokio::time::sleep(state.to_server.delay).await;
-        // As on one connection: what was sent first arrives first.
+        // Requests arrive in the order in which they were sent, as on a TCP connection.
         place.turn().await;
         link.before_request(word);
         link.open(Direction::ToServer).await;

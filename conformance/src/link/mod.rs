@@ -31,13 +31,13 @@ pub(crate) enum Direction {
 #[derive(Debug)]
 pub(crate) struct Link {
     shared: Arc<Shared>,
-    /// Where the client connects to; `None` for a gate.
+    /// The proxy's address, or `None` if the link uses a [`Gate`].
     address: Option<SocketAddr>,
     _proxy: Option<AbortOnDropHandle<()>>,
 }
 
 impl Link {
-    /// A proxy in front of the server at this address.
+    /// Starts a proxy in front of the server at this address.
     pub(crate) fn to(server: SocketAddr) -> io::Result<Self> {
         let shared = Arc::new(Shared::default());
         let (address, proxy) = wire::listen(server, shared.clone())?;
@@ -80,12 +80,12 @@ impl Link {
         self.shared.change(|state| state.flows(way, |flow| flow.delay = delay));
     }
 
-    /// Sets the time of a round trip through a proxy. It is no fault, so it stays when the link heals.
+    /// Sets the latency that the proxy adds to each round trip. Unlike a fault, the latency stays when the link heals.
     pub(crate) fn set_round_trip(&self, round_trip: Duration) {
         self.shared.change(|state| state.one_way = round_trip / 2);
     }
 
-    /// Breaks every connection, and every new one, until it heals.
+    /// Resets all existing and new connections until the link heals.
     pub(crate) fn down(&self) {
         self.shared.change(|state| {
             state.refusing = true;
@@ -93,7 +93,7 @@ impl Link {
         });
     }
 
-    /// Lets the next request pass and cuts the link in place of its reply.
+    /// Forwards the next request, and then cuts the link instead of delivering the reply.
     pub(crate) fn lose_next_reply(&self) {
         self.shared.change(|state| state.lose_reply = true);
     }
@@ -108,7 +108,7 @@ impl Link {
         self.shared.change(|state| state.hold_from = Some(word));
     }
 
-    /// Lets the replies to `requests` more requests pass, and holds back all from the next request on.
+    /// Delivers the replies to `requests` more requests, and then holds back all further replies.
     pub(crate) fn blackhole_replies_after(&self, requests: u64) {
         self.shared.change(|state| state.answered = Some(requests));
     }
@@ -127,7 +127,7 @@ impl Link {
         });
     }
 
-    /// What the client has sent so far.
+    /// Returns the counts of the client's traffic so far.
     pub(crate) fn requests(&self) -> Requests {
         self.shared.requests.borrow().clone()
     }
@@ -141,7 +141,7 @@ impl Link {
 
     /// Waits until the client's requests satisfy `condition`.
     pub(crate) async fn sent(&self, condition: impl FnMut(&Requests) -> bool) {
-        // The sender lives in `self`.
+        // This cannot fail, because `self` owns the sender.
         let _ = self.shared.requests.subscribe().wait_for(condition).await;
     }
 

@@ -1,9 +1,9 @@
 use std::collections::BTreeMap;
 
-/// What a client has sent so far.
+/// Counts of the traffic on a client's link.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Requests {
-    /// How many requests.
+    /// The number of requests that the client has sent.
     pub(crate) total: u64,
     /// How many connections were opened.
     pub(crate) connections: u64,
@@ -29,7 +29,7 @@ impl Requests {
 #[derive(Debug)]
 pub(crate) struct Tapped {
     pub(crate) bytes: Vec<u8>,
-    /// The number of [`Requests::replies`] when it was sent.
+    /// The value of [`Requests::replies`] when the request was sent.
     pub(crate) replies: u64,
 }
 
@@ -88,7 +88,7 @@ impl Splitter {
     }
 }
 
-/// The word of an HTTP/2 frame, and where it ends; `None` if it is not whole yet.
+/// Returns the placeholder word and the length of the first HTTP/2 frame, or `None` if the frame is incomplete.
 fn frame(bytes: &[u8]) -> Option<(String, usize)> {
     let [a, b, c, kind, ..] = *bytes else { return None };
     let length = u32::from_be_bytes([0, a, b, c]) as usize;
@@ -104,7 +104,7 @@ fn is_array(bytes: &[u8]) -> bool {
     bytes[0] == b'*' && bytes.get(1).is_none_or(u8::is_ascii_digit)
 }
 
-/// The first word of an array, and where the array ends; `None` if it is not whole yet.
+/// Returns the command name and the length in bytes of the first Redis array, or `None` if the array is incomplete.
 fn array(bytes: &[u8]) -> Option<(String, usize)> {
     let (count, mut at) = header(bytes, 0)?;
     let mut word = None;
@@ -117,7 +117,7 @@ fn array(bytes: &[u8]) -> Option<(String, usize)> {
     Some((word.unwrap_or_default(), at))
 }
 
-/// The number in a line such as `*3\r\n`, and where the next line starts.
+/// Parses a line such as `*3\r\n`, and returns its number and the offset of the next line.
 fn header(bytes: &[u8], at: usize) -> Option<(usize, usize)> {
     let line = bytes.get(at + 1..)?;
     let end = line.iter().position(|&byte| byte == b'\r')?;

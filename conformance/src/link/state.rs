@@ -36,7 +36,7 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// Waits until all that were sent before have passed, or were lost.
+    /// Waits until all earlier requests for the lock have passed or were lost.
     pub(super) async fn turn(&mut self) {
         if let Some(before) = self.before.take() {
             // The sender never sends; it signals by being dropped.
@@ -78,7 +78,7 @@ impl State {
         if way == Direction::ToServer { self.to_server } else { self.to_client }
     }
 
-    /// How long data takes in this direction.
+    /// Returns how long data takes in this direction.
     pub(super) fn delay(&self, way: Direction) -> Duration {
         self.one_way + self.flow(way).delay
     }
@@ -101,7 +101,7 @@ impl State {
         *self = Self { one_way: self.one_way, cuts: self.cuts, heals: self.heals + 1, ..Self::default() };
     }
 
-    /// Whether everything passes as if there were no link.
+    /// Returns `true` if no fault is active or scheduled.
     pub(super) fn is_clear(&self) -> bool {
         let flow = |flow: Flow| !flow.held && flow.delay.is_zero();
         let idle = !self.lose_reply && !self.losing && self.cut_after.is_none() && self.hold_from.is_none();
@@ -118,7 +118,7 @@ impl Default for Shared {
 }
 
 impl Shared {
-    /// The place of a request for this lock that is sent now.
+    /// Queues a new request behind the earlier requests for this lock.
     pub(super) fn place(&self, name: &Name) -> Place {
         let (passed, last) = oneshot::channel();
         let before = self.last.lock().insert(name.clone(), last);
@@ -130,16 +130,16 @@ impl Shared {
         let mut all = self.last.lock();
         let passed = all.get_mut(name).is_none_or(|last| last.try_recv() == Err(TryRecvError::Closed));
         if passed {
-            // The next request must not wait for it: a receiver that has answered once panics.
+            // Remove the receiver, because it has completed and would panic if the next request awaited it.
             all.remove(name);
         }
         passed
     }
 
-    /// To be called when the client has sent a request on the wire.
+    /// Sends a copy of a request to the tap, if a case has installed one.
     pub(super) fn copy_to_tap(&self, request: &[u8]) {
         if let Some(tap) = &*self.tap.lock() {
-            // The case may have seen enough.
+            // The case may already have dropped the receiver.
             let _ = tap.send(Tapped { bytes: request.into(), replies: self.requests.borrow().replies });
         }
     }
@@ -157,7 +157,7 @@ impl Shared {
         let _ = self.state.subscribe().wait_for(|state| state.cuts > cuts).await;
     }
 
-    /// To be called before a request is passed on.
+    /// Starts to hold back traffic if a fault is scheduled for this request. Call this before forwarding the request.
     pub(super) fn before_request(&self, word: &str) {
         self.state.send_if_modified(|state| {
             let held = state.hold_from == Some(word);
@@ -172,7 +172,7 @@ impl Shared {
         });
     }
 
-    /// To be called when a request was passed on.
+    /// Advances the faults that wait for a request. Call this after forwarding the request.
     pub(super) fn after_request(&self) {
         self.state.send_if_modified(|state| {
             if state.lose_reply {
@@ -187,7 +187,7 @@ impl Shared {
         });
     }
 
-    /// To be called before a reply is passed on: cuts the link if this is the one to lose.
+    /// Cuts the link if the next reply is meant to be lost. Call this before forwarding a reply.
     pub(super) fn before_reply(&self) {
         self.state.send_if_modified(|state| {
             let losing = state.losing;

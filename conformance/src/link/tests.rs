@@ -112,8 +112,8 @@ async fn a_cut_discards_data_that_was_held_back() {
     assert!(stream.read_u8().await.is_err());
 }
 
-/// Whoever writes to a closed connection gets a reset. That must not lose what the client sent before it
-/// closed the connection.
+/// The proxy gets a reset when it forwards a reply to a client that has closed its connection. The proxy must still
+/// deliver the data that the client sent before closing.
 #[tokio::test]
 async fn held_back_data_arrives_although_the_server_wrote_to_the_closed_connection() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

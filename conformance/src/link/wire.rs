@@ -160,8 +160,8 @@ async fn down(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, shared: &Shared) ->
                 return Err(io::ErrorKind::ConnectionReset.into());
             }
             if to.write_all(&bytes).await.is_err() {
-                // The client has gone. What it sent before is still under way: only `up` knows whether the
-                // client has reset the connection.
+                // The client is gone, but its earlier requests may still be in flight. Leave it to `up` to detect
+                // whether the client has reset the connection.
                 return Ok(());
             }
         }

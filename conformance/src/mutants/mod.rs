@@ -13,7 +13,7 @@ use store::{StoreFault, StoreMutant};
 /// The environment variable that wraps every backend of the program in a law mutant.
 const CHOSEN: &str = "POLYLOCK_LAW_MUTANT";
 
-/// A wrapper that breaks one law of the backend under it, and the case that must fail then.
+/// A wrapper that makes a backend break one law, together with the case that must catch it.
 ///
 /// `POLYLOCK_LAW_MUTANT=<name>` wraps every client of a conformance program in it, without a rebuild.
 /// `--list-law-mutants` prints the mutants that apply to the program's fixture.
@@ -109,7 +109,7 @@ pub const LAW_MUTANTS: &[LawMutant] = mutants! {
     "stamp-that-a-read-moves"              ReadMovesStamp      "store_rules::the_times_give_the_age_of_a_lease"
 };
 
-/// Deprecated names of mutants, each with its present one.
+/// Deprecated names of mutants, each with its current name.
 const ALIASES: [(&str, &str); 3] = [
     ("busy-from-an-unarmed-look", "subscription-after-busy"),
     ("verb-that-waits-for-the-lock", "request-that-waits-for-the-lock"),

@@ -78,9 +78,9 @@ pub(super) struct Mutant {
 struct Server {
     /// The last claim that was granted, by name.
     granted: HashMap<Name, (Claim, FencingToken)>,
-    /// The last lease that was proved, by owner.
+    /// The last lease that the real server confirmed, by owner.
     leases: HashMap<Owner, Lease>,
-    /// Until when a lock is said to be busy, whatever the real server says, and for whom.
+    /// The owner and the extended deadline of each lock that is reported as busy regardless of the real server.
     overdue: HashMap<Name, (Owner, Moment)>,
 }
 
@@ -94,7 +94,7 @@ fn last_holder(name: &Name) -> Option<Claim> {
     server().granted.get(name).map(|(holder, _)| holder.clone())
 }
 
-/// Moves the deadline of a claim back by `time`. Not every backend could be asked for a longer lease instead.
+/// Simulates extending a claim's deadline by `time`, because not every backend can be asked for a longer lease.
 fn prolong(claim: &Claim, time: Duration) {
     let mut server = server();
     let (_, deadline) =
@@ -109,7 +109,7 @@ fn is_kept_from(claim: &Claim) -> bool {
         .is_some_and(|(owner, deadline)| *owner != claim.owner && Moment::now() < *deadline)
 }
 
-/// When a slow reply would come.
+/// Returns the time at which a slow reply would arrive.
 fn late(claim: &Claim) -> Moment {
     Moment::now() + claim.lease / 6
 }
@@ -308,7 +308,7 @@ impl Backend for Mutant {
         if matches!(self.fault, Fault::RenewExtendsNothing | Fault::SinceJoining)
             && let Some(proved) = self.pretended(claim)
         {
-            // A batch is on its way for half a lease; whoever asks meanwhile joins it.
+            // Imitate a batch that is in flight for half a lease, and that later renewals wrongly join.
             let batch = server().leases.get(&claim.owner).map_or(joining, |lease| lease.since);
             let young = joining.saturating_since(batch) < claim.lease / 2;
             if young || self.fault == Fault::RenewExtendsNothing {

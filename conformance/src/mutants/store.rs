@@ -27,7 +27,7 @@ pub(super) enum StoreFault {
     SameVersion,
 }
 
-/// A correct store with one added fault. It has only the methods that the cases of stores call.
+/// A correct store with one added fault. It implements only the methods that the group `store_rules` calls.
 #[derive(Debug)]
 pub(super) struct StoreMutant {
     fault: StoreFault,

@@ -23,7 +23,8 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    /// `free` is what the server reports, and `chosen` is the user's limit.
+    /// Computes the budget from the number of `free` connections that the server reports, and the user's `chosen`
+    /// limit.
     pub(super) fn new(driver: &Driver, free: Option<u32>, chosen: Option<u32>) -> Result<Self> {
         // An SQL client has three pools with a spare connection each, and up to two connections for notifications. Other
         // clients have two connections, and a few more for sessions or simultaneous HTTP requests.

@@ -1,4 +1,4 @@
-//! Tells a user's missing permission from a fault of the server.
+//! Distinguishes a missing permission from a fault of the server.
 
 use std::sync::{Arc, OnceLock};
 
@@ -38,8 +38,8 @@ impl Denial {
     }
 }
 
-/// Returns the backend's findings about the user's permissions. Redis 7.0 does not say which command of a script it
-/// has denied, so only these findings have the name.
+/// Returns the backend's findings about the user's permissions. Redis 7.0 does not say which command of a script it has
+/// denied, so only these findings name the command.
 pub(super) fn missing_permissions(info: &ServerInfo) -> Vec<String> {
     let problems = info.findings.iter().map(|finding| finding.problem.clone());
     problems.filter(|problem| problem.starts_with("the user ")).collect()

@@ -1,4 +1,4 @@
-//! Lets the runs in a test program clean up before SIGINT or SIGTERM ends it.
+//! Lets the suite clean up before SIGINT or SIGTERM ends the test program.
 
 use std::{
     io, process,

@@ -68,7 +68,7 @@ impl Report {
     }
 }
 
-/// `result` is the element and the text for a case that has not passed.
+/// Writes a `testcase` element. If the case did not pass, `result` has the name and the text of the child element.
 fn write_case(
     xml: &mut Writer<Vec<u8>>,
     class: &str,

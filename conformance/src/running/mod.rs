@@ -133,7 +133,7 @@ impl RunningServer {
         let unused = (self.scratch)(&self.url)?;
         let budget =
             Budget::new(unused.driver(), runtime.block_on(unused.free_connections())?, self.connections)?;
-        // Nothing is written to a server from which it could not be removed.
+        // Try the cleanup first, so that the suite writes nothing that it cannot remove.
         runtime.block_on(unused.remove()).map_err(namespaces::failed_trial)?;
 
         let namespaces = Namespaces::new(&self.url, self.scratch, progress);

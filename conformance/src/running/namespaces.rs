@@ -38,7 +38,8 @@ impl<'a> Namespaces<'a> {
         Ok(namespace)
     }
 
-    /// Returns notes on what this kind of server cannot remove, and the errors of the removals that have failed.
+    /// Removes all namespaces. Returns notes about data that this kind of server cannot remove, and the errors of
+    /// failed removals.
     pub(super) async fn remove_all(&self) -> (Vec<String>, Vec<String>) {
         let created = std::mem::take(&mut *self.created.lock());
         let (mut notes, mut errors) = (Vec::new(), Vec::new());
@@ -53,7 +54,7 @@ impl<'a> Namespaces<'a> {
     }
 }
 
-/// To a case, a namespace is a server that supports no action and no command.
+/// A scratch namespace, which cases see as a server that supports no actions or commands.
 #[derive(Clone, Debug)]
 pub(super) struct Namespace(Scratch);
 
@@ -62,8 +63,8 @@ impl Namespace {
         self.0.driver()
     }
 
-    /// Tests the permission to delete, on the servers that check it only if there is something to delete. Call this
-    /// after the first lock, so that little stays behind if it fails.
+    /// Tests the permission to delete, which some servers check only if there is something to delete. Call this right
+    /// after the first lock, so that little data remains if the permission is missing.
     pub(super) async fn try_removal(&self) -> Result<()> {
         let permission = match self.driver().name {
             "kubernetes" => "the verb `delete`",

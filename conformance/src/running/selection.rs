@@ -10,7 +10,7 @@ const LOAD: &str = "would put the server under heavy load";
 
 /// The groups and cases that cannot run although their needs are met. The first match counts.
 const LEFT_OUT: &[(&str, &str)] = &[
-    // Without a proxy, the faults of these would never reach the backend, so a pass would mean nothing.
+    // Without a proxy, these cases' faults would never reach the backend, so a pass would mean nothing.
     ("laws::honest", NETWORK),
     ("batches::", NETWORK),
     ("recovery::", NETWORK),

@@ -24,7 +24,7 @@ use crate::{Fixture, Need, Server, Test, raw_client::SLACK};
 /// The ttls with which the cases work.
 pub(super) const TTLS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(5);
 
-/// With the grace, this is a lease of one second, the shortest that several servers have.
+/// Together with the grace, this gives a lease of one second, which is the minimum on several servers.
 const TTL: Duration = Duration::from_millis(900);
 
 /// With the grace, this fits the default `max_lease` of a Redis quorum.
@@ -36,7 +36,7 @@ const QUORUM: &str = "redis-quorum";
 pub(super) struct Target {
     /// The product and its version.
     pub(super) title: String,
-    /// The namespace of all cases that need none of their own.
+    /// The namespace of all cases that do not need their own.
     pub(super) shared: Namespace,
     pub(super) ttl: Duration,
     pub(super) long_lease: Duration,

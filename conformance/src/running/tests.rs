@@ -11,7 +11,7 @@ use super::*;
 /// Imitates a proxy that sends each client to a different server.
 const SPLIT: Driver = Driver { connect: |_| connecting(async { Ok(Memory::new()) }), ..memory::DRIVER };
 
-/// Only the first of these can be removed, which is the one for the trial of the cleanup.
+/// A namespace that cannot be removed, except for the first instance, which the suite uses to try its cleanup.
 struct Stuck {
     id: String,
     is_first: bool,

@@ -9,7 +9,7 @@ use std::{
 use super::{PATIENCE, ServerProcess, exchange, free_addresses, on_free_ports, output_of, owned, version_of};
 use crate::{Need, Server, ServerAction, process::guarded};
 
-/// etcd on free ports of this machine, its data in memory: one member, or a cluster of three.
+/// A single etcd member or a cluster, running on free local ports with its data in memory.
 ///
 /// A client behind a link connects only to the first member. Other clients get the addresses of all members.
 /// Actions that stop, continue, kill or start the server apply to all members.
@@ -92,7 +92,7 @@ impl Etcd {
     ///
     /// # Errors
     ///
-    /// The variable is not set.
+    /// Returns an error if the variable is not set.
     pub fn newer() -> io::Result<String> {
         env::var("POLYLOCK_ETCD").map_err(|_| io::Error::other("set POLYLOCK_ETCD to the path of etcd 3.5"))
     }
@@ -128,12 +128,12 @@ impl Etcd {
     ///
     /// # Errors
     ///
-    /// The member does not answer.
+    /// Returns an error if the member does not answer.
     pub fn metrics(&self) -> io::Result<String> {
         exchange(self.address(), "GET /metrics HTTP/1.0\r\n\r\n", PATIENCE)
     }
 
-    /// Starts all before waiting for any: a member without others is not healthy.
+    /// Starts all members before waiting for any, because a member is not healthy without a quorum.
     fn run(&self) -> io::Result<()> {
         for member in &self.members {
             let mut command = guarded(&member.program);
@@ -170,7 +170,7 @@ impl Member {
         Ok(Self { clients, program: program.to_owned(), arguments, process })
     }
 
-    /// With TLS, checks only that the port is open.
+    /// Returns `true` if the member reports that it is healthy. With TLS, this checks only that the port is open.
     fn is_healthy(&self) -> bool {
         if has_tls(&self.arguments) {
             return TcpStream::connect(self.clients).is_ok();

@@ -1,4 +1,5 @@
-//! Signals to all processes of a server. Those of PostgreSQL have a process group each.
+//! Sends signals to all processes of a server. Signalling the process group is not enough, because each PostgreSQL
+//! process has its own group.
 
 use std::{
     fs, io,
@@ -11,7 +12,8 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::process::wait_until_stopped;
 
-/// Stops a server, its first process first, so that it starts no others meanwhile. Returns all its processes.
+/// Stops all processes of a server, and returns their IDs. The main process is stopped first, so that it cannot start
+/// new children.
 pub(super) fn stop(server: &Child) -> io::Result<Vec<Pid>> {
     signal(Pid::from_child(server), Signal::STOP)?;
     wait_until_stopped(server.id());
@@ -27,8 +29,7 @@ pub(super) fn resume(server: &Child) -> io::Result<()> {
     family(server).into_iter().try_for_each(|pid| signal(pid, Signal::CONT))
 }
 
-/// Kills all processes of a server, and waits until they are gone: none of them may write any more when it is
-/// started again.
+/// Kills all processes of a server and waits for them to exit, so that none can still write after a restart.
 pub(super) fn kill(server: &mut Child) -> io::Result<()> {
     if server.try_wait()?.is_some() {
         return Ok(());
@@ -44,7 +45,7 @@ pub(super) fn kill(server: &mut Child) -> io::Result<()> {
     Ok(())
 }
 
-/// Asks a server to shut down at once, and gives it a moment.
+/// Sends SIGQUIT to a server, and waits up to two seconds for it to exit.
 pub(super) fn quit(server: &Child) -> io::Result<()> {
     resume(server)?;
     signal(Pid::from_child(server), Signal::QUIT)?;
@@ -61,7 +62,7 @@ fn wait_for_end(process: Pid, limit: Duration) {
     }
 }
 
-/// The first process of a server, and its children.
+/// Returns the server's main process and its children.
 fn family(server: &Child) -> Vec<Pid> {
     let first = Pid::from_child(server);
     let children = fs::read_to_string(format!("/proc/{first}/task/{first}/children")).unwrap_or_default();

@@ -21,7 +21,7 @@ impl Garage {
     ///
     /// # Errors
     ///
-    /// If it cannot be started.
+    /// Returns an error if the server cannot be started.
     pub fn start() -> io::Result<Self> {
         let server = on_free_ports(|| {
             let (addresses, process) = (free_addresses(2)?, ServerProcess::new("garage")?);
@@ -64,7 +64,7 @@ impl Server for Garage {
         format!("s3://{ACCESS_KEY}:{SECRET}@locks/suite?endpoint=http://{address}&region=us-east-1")
     }
 
-    /// The words are arguments of `garage`.
+    /// Runs `garage` with these arguments.
     fn command(&self, words: &[&str]) -> io::Result<String> {
         output_of(Command::new(&self.program).arg("--config").arg(self.settings()).args(words))
     }

@@ -44,11 +44,11 @@ struct Cluster {
 }
 
 impl Kubernetes {
-    /// What a fixture with [`start`](Self::start) can offer.
+    /// The faults and features that a server from [`start`](Self::start) supports.
     pub const OFFERS: &'static [Need] =
         &[Need::Wire, Need::ServerProcess, Need::DeleteRecord, Need::ReadsFirst];
 
-    /// What a fixture with [`shared`](Self::shared) can offer.
+    /// The faults and features that a server from [`shared`](Self::shared) supports.
     pub const SHARED_OFFERS: &'static [Need] = &[Need::Wire, Need::DeleteRecord, Need::ReadsFirst];
 
     /// The token of the user `admin`, who may do everything.
@@ -118,12 +118,12 @@ impl Kubernetes {
         self.endpoint.folder.join(file)
     }
 
-    /// Writes a kubeconfig for this namespace and token, and returns its path. With `link`, it has that address
-    /// instead of the server's.
+    /// Writes a kubeconfig for this namespace and token, and returns its path. If `link` is given, the kubeconfig uses
+    /// that address instead of the server's.
     ///
     /// # Errors
     ///
-    /// The file cannot be written.
+    /// Returns an error if the file cannot be written.
     pub fn kubeconfig(&self, token: &str, link: Option<SocketAddr>) -> io::Result<PathBuf> {
         let cluster = json!({
             "server": format!("https://{}", link.unwrap_or(self.endpoint.address)),
@@ -197,7 +197,7 @@ impl Server for Kubernetes {
     }
 }
 
-/// Succeeds when the server has started all its parts.
+/// The health endpoint that succeeds once the server has started all its components.
 const READY: &str = "/readyz";
 
 impl Cluster {
@@ -239,7 +239,7 @@ impl Cluster {
             "--service-account-signing-key-file=server.key",
         ]);
         self.process.start(command, || {
-            // Each look starts a program, which must not take the processor from the server.
+            // Poll slowly, because each check starts `curl`, which competes with the server for the CPU.
             thread::sleep(Duration::from_millis(200));
             TcpStream::connect(self.endpoint.address).is_ok()
                 && self.endpoint.request("GET", path, None).is_ok()
@@ -269,7 +269,8 @@ impl Endpoint {
     }
 }
 
-/// Returns the server of the parent process. If that has none, starts one and announces it to the children.
+/// Returns the parent process's server if there is one. Otherwise, starts a server and announces it to this process's
+/// children.
 fn inherit_or_start() -> io::Result<(Endpoint, Option<Cluster>)> {
     if let Ok(announced) = template(&announcement(parent_id()), |_| Err(io::ErrorKind::NotFound.into())) {
         return Ok((serde_json::from_slice(&fs::read(announced.join("endpoint"))?)?, None));
@@ -284,7 +285,8 @@ fn inherit_or_start() -> io::Result<(Endpoint, Option<Cluster>)> {
     Ok((cluster.endpoint.clone(), Some(cluster)))
 }
 
-/// The name under which a process announces its server. It has the time of the start, because IDs are reused.
+/// Returns the name under which a process announces its server. The name includes the process's start time, because
+/// process IDs are reused.
 fn announcement(process: u32) -> String {
     let status = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
     let started = status.rsplit_once(") ").and_then(|(_, fields)| fields.split(' ').nth(19));

@@ -26,7 +26,7 @@ impl Memcached {
     ///
     /// # Errors
     ///
-    /// If it cannot be started.
+    /// Returns an error if the server cannot be started.
     pub fn start() -> io::Result<Self> {
         Self::start_with(&[])
     }
@@ -35,7 +35,7 @@ impl Memcached {
     ///
     /// # Errors
     ///
-    /// If it cannot be started.
+    /// Returns an error if the server cannot be started.
     pub fn start_with(options: &[&str]) -> io::Result<Self> {
         on_free_ports(|| {
             let (address, process) = (free_address()?, ServerProcess::new(PROGRAM)?);
@@ -49,7 +49,7 @@ impl Memcached {
     ///
     /// # Errors
     ///
-    /// If it cannot be started.
+    /// Returns an error if the server cannot be started.
     pub fn start_with_tls(files: &Certificates) -> io::Result<Self> {
         let [certificate, key, ca] = ["server.pem", "server.key", "ca.pem"].map(|name| files.file(name));
         let files = format!("ssl_chain_cert={certificate},ssl_key={key},ssl_ca_cert={ca},ssl_verify_mode=2");
@@ -84,7 +84,7 @@ impl Server for Memcached {
 
     fn act(&self, action: ServerAction<'_>) -> io::Result<()> {
         match action {
-            // It keeps no data.
+            // memcached always restarts empty.
             ServerAction::Start | ServerAction::StartEmpty => self.run(),
             ServerAction::DeleteRecord(key) => self.command(&["delete", key]).map(drop),
             ServerAction::LoseData => self.command(&["flush_all"]).map(drop),

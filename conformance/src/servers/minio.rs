@@ -17,8 +17,8 @@ pub struct Minio {
 }
 
 impl Minio {
-    /// The faults and features that this server supports. Without [`Need::LoseData`], because whether tokens grow after that
-    /// depends on whether a new second has begun.
+    /// The faults and features that this server supports. [`Need::LoseData`] is left out, because tokens grow after
+    /// data loss only if the clock has reached a new second.
     pub const OFFERS: &'static [Need] =
         &[Need::Wire, Need::ServerProcess, Need::DeleteRecord, Need::ReadsFirst, Need::RecreatesKeys];
     /// The bucket that exists from the start.
@@ -32,7 +32,7 @@ impl Minio {
     ///
     /// # Errors
     ///
-    /// If it cannot be started.
+    /// Returns an error if the server cannot be started.
     pub fn start() -> io::Result<Self> {
         Self::start_with(None, 1)
     }
@@ -42,7 +42,7 @@ impl Minio {
     ///
     /// # Errors
     ///
-    /// If it cannot be started.
+    /// Returns an error if the server cannot be started.
     pub fn start_with_tls(files: &Certificates) -> io::Result<Self> {
         Self::start_with(Some(files), 1)
     }
@@ -51,18 +51,19 @@ impl Minio {
     ///
     /// # Errors
     ///
-    /// If it cannot be started.
+    /// Returns an error if the server cannot be started.
     pub fn start_with_drives(drives: usize) -> io::Result<Self> {
         Self::start_with(None, drives)
     }
 
-    /// The folder of a drive, counted from 0. It has a folder for the bucket, and in that one for each object.
+    /// Returns the folder of the drive with this zero-based number. It contains a folder for the bucket, which in turn
+    /// contains a folder for each object.
     #[must_use]
     pub fn drive(&self, number: usize) -> PathBuf {
         self.process.data().join(number.to_string())
     }
 
-    /// The address with its scheme, such as `http://127.0.0.1:19000`.
+    /// Returns the address with its scheme, such as `http://127.0.0.1:19000`.
     #[must_use]
     pub fn endpoint(&self) -> String {
         self.endpoint_at(self.address)
@@ -78,7 +79,7 @@ impl Minio {
     ///
     /// # Errors
     ///
-    /// The server refuses the policy.
+    /// Returns an error if the server refuses the policy.
     pub fn url_with_policy(&self, policy: &str) -> io::Result<String> {
         let mut curl = self.curl("sts", "");
         curl.args(["--data", "Action=AssumeRole&Version=2011-06-15", "--data-urlencode"]);
@@ -109,21 +110,21 @@ impl Minio {
 
     fn run(&self) -> io::Result<()> {
         let drives: Vec<_> = (0..self.drives).map(|number| self.drive(number)).collect();
-        // MinIO takes a folder for a bucket.
+        // MinIO treats each folder on a drive as a bucket.
         drives.iter().try_for_each(|drive| fs::create_dir_all(drive.join(Self::BUCKET)))?;
         let mut command = guarded(program()?);
         command.arg("server").args(drives).arg("--certs-dir").arg(self.certificates());
         command.args(["--quiet", "--address", &self.address.to_string()]);
         command.env("MINIO_ROOT_USER", Self::ACCESS_KEY).env("MINIO_ROOT_PASSWORD", Self::SECRET_KEY);
         command.envs(["MINIO_UPDATE", "MINIO_BROWSER", "MINIO_CALLHOME_ENABLE"].map(|name| (name, "off")));
-        // Otherwise it refuses several drives on the file system of `/`.
+        // Without this setting, MinIO refuses to use several drives on the root file system.
         command.env("MINIO_CI_CD", "on");
         // The tests have more memory to spare than processor time.
         command.env("GOGC", "400");
         self.process.start(command, || {
-            // This is much cheaper than to start `curl`.
+            // Try the health endpoint first, which is much cheaper than starting `curl`.
             let health = exchange(self.address, "GET /minio/health/cluster HTTP/1.0\r\n\r\n", PATIENCE);
-            // With TLS, the answer only shows that it listens.
+            // With TLS, an answer to this plain request only shows that the server is listening.
             health.is_ok_and(|answer| self.has_tls || answer.starts_with("HTTP/1.0 200"))
                 && self.command(&["GET", "?list-type=2&max-keys=1"]).is_ok()
         })
@@ -142,7 +143,7 @@ impl Minio {
         format!("s3://{key}:{secret}@{bucket}/{prefix}?endpoint={}", self.endpoint_at(address))
     }
 
-    /// A request of the administrator to this service of AWS.
+    /// Builds a `curl` command that signs its request for this AWS service with the administrator's keys.
     fn curl(&self, service: &str, path: &str) -> Command {
         let mut curl = Command::new("curl");
         curl.args(["--disable", "--silent", "--show-error", "--fail", "--noproxy", "*"]);
@@ -180,7 +181,7 @@ impl Server for Minio {
         Some(text.split_once("RELEASE.")?.1.split('T').next()?.into())
     }
 
-    /// The words are a method of HTTP, a key or a query in the bucket, and for `PUT` the body.
+    /// Sends an S3 request. The words are the HTTP method, a key or query within the bucket, and the body of a `PUT`.
     fn command(&self, words: &[&str]) -> io::Result<String> {
         let [method, path, body @ ..] = words else {
             return Err(io::Error::other("a command of MinIO needs a method and a key"));

@@ -51,7 +51,7 @@ pub use sentinel::SentinelGroup;
 use server_process::ServerProcess;
 pub use zookeeper::ZooKeeper;
 
-/// How long a server may take for anything, on the slowest machine.
+/// The timeout for any operation on a server, which is long enough for the slowest machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Polls `is_true` until it returns `true`. An error counts as "not yet".
@@ -69,11 +69,11 @@ fn until(what: &str, mut is_true: impl FnMut() -> io::Result<bool>) -> io::Resul
     }
 }
 
-/// An address on which a server can listen.
+/// Returns a free local address on which a server can listen.
 ///
 /// # Errors
 ///
-/// As [`free_addresses`].
+/// Returns the same errors as [`free_addresses`].
 pub fn free_address() -> io::Result<SocketAddr> {
     Ok(free_addresses(1)?[0])
 }
@@ -85,9 +85,9 @@ pub fn free_address() -> io::Result<SocketAddr> {
 ///
 /// # Errors
 ///
-/// This machine has no address 127.0.0.1.
+/// Returns an error if this machine has no address 127.0.0.1.
 pub fn free_addresses(count: usize) -> io::Result<Vec<SocketAddr>> {
-    /// A UDP socket with the same number marks a port as taken while no server listens on it.
+    /// Binding the UDP port with the same number reserves a TCP port even while no server listens on it.
     static RESERVED: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
 
     let mut addresses = Vec::new();
@@ -172,7 +172,7 @@ pub fn reexecuted() -> Option<std::process::ExitCode> {
 
 #[cfg(test)]
 mod tests {
-    /// Among so many random ports, two would almost certainly be the same.
+    /// Without reservations, 500 random ports would almost certainly contain a duplicate.
     #[test]
     fn a_port_is_given_out_once_although_nobody_listens_on_it() {
         let addresses: std::collections::HashSet<_> =

@@ -10,7 +10,7 @@ use std::{
 use super::{ServerProcess, first_number, free_address, on_free_ports, output_of, owned, template};
 use crate::{Need, Server, ServerAction, process::guarded};
 
-/// A MariaDB or MySQL process on a free port of this machine, its data in memory; with a database `locks`.
+/// A MariaDB or MySQL server on a free local port. It keeps its data in memory, and has a database named `locks`.
 #[derive(Debug)]
 pub struct Mysql {
     /// The path of Oracle's `mysqld`, or `None` to use `mariadbd`.
@@ -56,7 +56,7 @@ impl Mysql {
         })
     }
 
-    /// Starts this program, Oracle's `mysqld` 8 or later, with these options.
+    /// Starts `program`, which must be Oracle's `mysqld` 8 or later, with these options.
     ///
     /// # Errors
     ///
@@ -65,7 +65,8 @@ impl Mysql {
         Self::start_with(Some(&program.into()), options, |_| Ok(()))
     }
 
-    /// Starts Oracle's `mysqld`, or without it `mariadbd`, after `prepare` has changed the fresh data directory.
+    /// Calls `prepare` with a fresh data directory, and then starts the `mysqld` at `oracle`, or `mariadbd` if `oracle`
+    /// is `None`.
     ///
     /// # Errors
     ///
@@ -86,7 +87,7 @@ impl Mysql {
         })
     }
 
-    /// The address that clients connect to.
+    /// Returns the address that clients connect to.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
@@ -115,7 +116,7 @@ impl Mysql {
         let kind = if self.oracle.is_some() { "mysql" } else { "mariadb" };
         let template = template(kind, |data| self.initialize(data))?;
         output_of(Command::new("cp").arg("-r").args([template, self.process.data()]))?;
-        // One statement a line.
+        // The init file must have one statement per line.
         let grant = "CREATE DATABASE IF NOT EXISTS locks;\n\
                      CREATE USER IF NOT EXISTS 'locks'@'127.0.0.1' IDENTIFIED BY 'secret';\n\
                      GRANT ALL ON locks.* TO 'locks'@'127.0.0.1';\n";
@@ -172,8 +173,8 @@ impl Mysql {
     }
 
     fn kill_clients(&self) -> io::Result<()> {
-        // MySQL refuses to read `information_schema.processlist` while a statement contains bytes that are no
-        // text, as owners do.
+        // MySQL refuses to read `information_schema.processlist` while a running statement contains binary data, such
+        // as an owner ID.
         let sessions = self.sql("SHOW PROCESSLIST")?;
         for session in sessions.lines() {
             if let [id, "locks", ..] = *session.split('\t').collect::<Vec<_>>() {

@@ -3,8 +3,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The file in which clients find their password, from the first
-/// [`Server::change_password`](crate::Server::change_password) on.
+/// The file from which clients read their password. The first call to
+/// [`Server::change_password`](crate::Server::change_password) creates it.
 #[derive(Debug)]
 pub(super) struct PasswordFile {
     path: PathBuf,
@@ -29,7 +29,7 @@ impl PasswordFile {
     pub(super) fn change(&self, set_on_server: impl FnOnce(&str) -> io::Result<String>) -> io::Result<()> {
         let password = fastrand::u64(..).to_string();
         set_on_server(&password)?;
-        // No client may read half of a password.
+        // Replace the file atomically, so that no client reads half a password.
         let next = self.path.with_extension("next");
         fs::write(&next, password)?;
         fs::rename(next, &self.path)

@@ -7,8 +7,7 @@ use std::{
 use super::{PATIENCE, ServerProcess, free_address, on_free_ports, owned, resp, version_of};
 use crate::{Need, Server, ServerAction, process::guarded};
 
-/// A `redis-server` process on a free port of this machine, its data in memory. Or one of Valkey, which continues Redis
-/// 7.2.
+/// A Redis or Valkey server on a free local port, with its data in memory.
 #[derive(Debug)]
 pub struct Redis {
     address: SocketAddr,
@@ -54,7 +53,7 @@ impl Redis {
         Self::start_program(PROGRAM, options)
     }
 
-    /// The `valkey-server` that `POLYLOCK_VALKEY` names.
+    /// Returns the `valkey-server` that `POLYLOCK_VALKEY` names.
     #[must_use]
     pub fn find_valkey() -> Option<String> {
         env::var("POLYLOCK_VALKEY").ok()
@@ -64,7 +63,7 @@ impl Redis {
     ///
     /// # Errors
     ///
-    /// Those of [`start`](Self::start).
+    /// Returns the same errors as [`start`](Self::start).
     pub fn start_program(program: &str, options: &[&str]) -> io::Result<Self> {
         Self::start_with(program, |_| Ok(owned(options)))
     }
@@ -73,18 +72,18 @@ impl Redis {
     ///
     /// # Errors
     ///
-    /// Those of [`start`](Self::start), and that the variable is not set.
+    /// Returns an error if the variable is not set or the server cannot be started.
     pub fn start_named_by(variable: &str, options: &[&str]) -> io::Result<Self> {
         let missing = |_| io::Error::other(format!("set {variable} to the path of the server's program"));
         Self::start_program(&env::var(variable).map_err(missing)?, options)
     }
 
-    /// Starts a server whose options depend on its port, or name another free port. They are made again if a port
-    /// is taken meanwhile.
+    /// Starts a server with the options that `options` returns for its port. If another process takes a port first,
+    /// `options` is called again, so it can also choose further free ports.
     ///
     /// # Errors
     ///
-    /// Those of [`start`](Self::start), and of `options`.
+    /// Returns an error if `options` fails or the server cannot be started.
     pub fn start_with(program: &str, options: impl Fn(u16) -> io::Result<Vec<String>>) -> io::Result<Self> {
         Self::launch(program, None, options)
     }
@@ -94,7 +93,7 @@ impl Redis {
     ///
     /// # Errors
     ///
-    /// Those of [`start`](Self::start).
+    /// Returns the same errors as [`start`](Self::start).
     pub fn start_sentinel(configuration: &Path, options: impl Fn(u16) -> Vec<String>) -> io::Result<Self> {
         Self::launch(PROGRAM, Some(configuration), |port| Ok(options(port)))
     }
@@ -118,7 +117,7 @@ impl Redis {
         })
     }
 
-    /// The address that clients connect to.
+    /// Returns the address that clients connect to.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
@@ -137,7 +136,7 @@ impl Redis {
             command.arg("--user").args(USER).arg(format!(">{password}"));
         }
         command.args(&self.options);
-        // An answer would prove nothing, because another process may listen on the port.
+        // Check the log, because a reply on the port could come from another process.
         let ready = if self.sentinel.is_some() { "+monitor" } else { "Ready to accept connections" };
         self.process.start(command, || self.process.log().contains(ready))
     }
@@ -171,7 +170,8 @@ impl Server for Redis {
         }
     }
 
-    /// The clients become the user `locks`, so that [`command`](Self::command) needs no password.
+    /// Switches the clients to the user `locks`, so that [`command`](Self::command) can keep using the default user
+    /// without a password.
     fn change_password(&self) -> io::Result<()> {
         self.process.password_file().change(|new| {
             self.command(&[&["ACL", "SETUSER"], &USER[..], &["resetpass", &format!(">{new}")]].concat())

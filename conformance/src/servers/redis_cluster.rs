@@ -12,7 +12,7 @@ pub struct RedisCluster {
     nodes: Vec<Redis>,
 }
 
-/// The hash slots of the first primaries.
+/// The range of hash slots that each primary starts with.
 const SLOTS: [[&str; 2]; 3] = [["0", "5460"], ["5461", "10922"], ["10923", "16383"]];
 
 /// Maximum number of slots that move at once.
@@ -31,13 +31,14 @@ impl RedisCluster {
     pub fn start(options: &[&str]) -> io::Result<Self> {
         let node = || {
             Redis::start_with(redis::PROGRAM, |_| {
-                // By default it is the other port plus 10000, which may be too large.
+                // The cluster bus port defaults to the client port plus 10000, which may be out of range.
                 let port = free_address()?.port().to_string();
                 let cluster = ["--cluster-enabled", "yes", "--cluster-port", &port];
                 // The other nodes keep serving if one fails.
                 let failures =
                     ["--cluster-require-full-coverage", "no", "--cluster-replica-no-failover", "yes"];
-                // They are ready after this time, or after 2 s.
+                // Use a short timeout at first, because new nodes wait this long, and at least 2 s, before they are
+                // ready.
                 let timeout = ["--cluster-node-timeout", "2000"];
                 Ok(owned(&[options, &cluster, &failures, &timeout].concat()))
             })
@@ -51,7 +52,7 @@ impl RedisCluster {
         Ok(cluster)
     }
 
-    /// The nodes: first the three that were primaries at the start, then their replicas.
+    /// Returns the nodes: first the three that were primaries at the start, then their replicas.
     pub fn nodes(&self) -> &[Redis] {
         &self.nodes
     }
@@ -66,13 +67,13 @@ impl RedisCluster {
         self.nodes.iter().find(serves).ok_or_else(|| io::Error::other(format!("no node serves {key}")))
     }
 
-    /// Lets this replica take over from its primary. If the primary runs, no write is lost.
+    /// Promotes this replica. If its primary is running, no write is lost.
     ///
-    /// This does what `CLUSTER FAILOVER` does, which the nodes allow only now and then.
+    /// This imitates a plain `CLUSTER FAILOVER`, which the nodes refuse to repeat in quick succession.
     ///
     /// # Errors
     ///
-    /// The replica refuses, or does not have the writes of its primary after a minute.
+    /// Returns an error if the replica refuses, or has not caught up with its primary after a minute.
     pub fn failover(&self, replica: &Redis) -> io::Result<()> {
         let port = field(replica, "master_port")?;
         let primary = self.nodes.iter().find(|node| node.address().port().to_string() == port);
@@ -95,7 +96,7 @@ impl RedisCluster {
     ///
     /// # Errors
     ///
-    /// One of the nodes refuses.
+    /// Returns an error if one of the nodes refuses.
     pub fn move_slot(&self, slot: &str, from: &Redis, to: &Redis) -> io::Result<()> {
         let [from_id, to_id] = [from.command(&["CLUSTER", "MYID"])?, to.command(&["CLUSTER", "MYID"])?];
         to.command(&["CLUSTER", "SETSLOT", slot, "IMPORTING", &from_id])?;
@@ -127,7 +128,7 @@ impl RedisCluster {
             // "ID HOST:PORT@CLUSTER-PORT myself,master …"
             let itself = node.command(&["CLUSTER", "NODES"])?;
             let cluster_port = itself.split(['@', ',', ' ']).nth(2).unwrap_or_default();
-            // Each meets all others, because it would take them seconds to hear of each other.
+            // Introduce every pair of nodes directly, because gossip would take seconds.
             for other in &self.nodes[..number] {
                 other.command(&["CLUSTER", "MEET", "127.0.0.1", &port, cluster_port])?;
             }
@@ -190,7 +191,7 @@ impl Server for RedisCluster {
         }
     }
 
-    /// Moves keys from the primary that has most of them, and lets the replica of another one take over.
+    /// Moves keys away from the primary that has the most, and fails another primary over to its replica.
     fn move_locks(&self) -> io::Result<()> {
         let mut primaries = Vec::new();
         for primary in self.primaries()? {

@@ -25,7 +25,7 @@ impl RedisQuorum {
         Ok(Self { servers: (0..number).map(|_| Redis::start(options)).collect::<io::Result<_>>()? })
     }
 
-    /// The servers, in the order of the URL.
+    /// Returns the servers, in the order of the URL.
     pub fn servers(&self) -> &[Redis] {
         &self.servers
     }

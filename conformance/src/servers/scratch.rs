@@ -49,7 +49,7 @@ pub fn in_folder<T>(folder: &Path, start: impl FnOnce() -> T) -> T {
 
 pub(crate) fn scratch() -> io::Result<Scratch> {
     let parent = CHOSEN.with_borrow(Clone::clone).unwrap_or_else(parent);
-    // A program that is killed cannot tidy up; the next one does it.
+    // Remove the directories that killed test programs have left behind.
     for entry in fs::read_dir(&parent)?.flatten() {
         let (name, path) = (entry.file_name(), entry.path());
         let name = name.to_string_lossy();
@@ -65,9 +65,9 @@ pub(crate) fn scratch() -> io::Result<Scratch> {
     Ok(Scratch { folder, _in_use: in_use })
 }
 
-/// Returns a data directory to copy from. The programs of one test run, which are one process group, share it.
+/// Returns a template data directory. All programs of a test run share it, because they are in one process group.
 ///
-/// The first of them calls `make` with a path that does not exist yet.
+/// The first program to need the template calls `make` with a path that does not exist yet.
 pub(super) fn template(name: &str, make: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<PathBuf> {
     let shared = shared(&format!("{}-{name}", rustix::process::getpgrp()))?;
     let one_at_a_time = File::create(shared.join("lock"))?;
@@ -94,7 +94,8 @@ fn parent() -> PathBuf {
     if has_room(memory) { memory.to_path_buf() } else { std::env::temp_dir() }
 }
 
-/// Checks for enough space. Containers have 64 MB there by default, which is too little for three servers.
+/// Returns `true` if the file system is large enough. In containers, `/dev/shm` has only 64 MB by default, which is too
+/// little for three servers.
 fn has_room(memory: &Path) -> bool {
     rustix::fs::statvfs(memory).is_ok_and(|room| room.f_blocks * room.f_frsize >= 512 << 20)
 }

@@ -13,7 +13,7 @@ pub struct SentinelGroup {
     sentinels: Vec<Sentinel>,
 }
 
-/// The process of one sentinel. It keeps what it knows in its configuration file.
+/// The process of one sentinel, which stores its state in its configuration file.
 #[derive(Debug)]
 struct Sentinel {
     address: SocketAddr,
@@ -57,7 +57,7 @@ impl SentinelGroup {
     ///
     /// # Errors
     ///
-    /// The sentinel does not answer.
+    /// Returns an error if the sentinel does not answer.
     pub fn primary(&self) -> io::Result<&Redis> {
         let named = self.ask(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME])?;
         let has_port = |server: &&Redis| named.ends_with(&format!("\n{}", server.address().port()));
@@ -68,7 +68,7 @@ impl SentinelGroup {
     ///
     /// # Errors
     ///
-    /// The sentinels refuse, or nothing has changed after a minute.
+    /// Returns an error if the sentinels refuse, or nothing has changed after a minute.
     pub fn failover(&self) -> io::Result<()> {
         let before = self.primary()?.address();
         // A sentinel refuses while it has no fresh answer from the replica.
@@ -82,15 +82,16 @@ impl SentinelGroup {
     ///
     /// # Errors
     ///
-    /// It refuses the command, or does not answer.
+    /// Returns an error if the sentinel refuses the command or does not answer.
     pub fn ask(&self, words: &[&str]) -> io::Result<String> {
         self.sentinels[0].ask(words)
     }
 
     fn wait_until_ready(&self) -> io::Result<()> {
         for sentinel in &self.sentinels {
-            // The usual periods are for a network, and take several seconds. While the primary is down, the replica is asked
-            // for its state once a second, and promoted only if the answer is younger than five `ping-period`s.
+            // Shorten the default periods, which are several seconds long. `ping-period` cannot be much shorter: while
+            // the primary is down, the replica is polled once a second, and is promoted only if its last answer is less
+            // than five ping periods old.
             let periods = "info-period 200 ping-period 300 ask-period 100 publish-period 100 \
                            election-timeout 1000 min-link-reconnect-period 200";
             let debug: Vec<_> = ["SENTINEL", "DEBUG"].into_iter().chain(periods.split(' ')).collect();

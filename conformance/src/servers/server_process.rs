@@ -32,7 +32,7 @@ impl ServerProcess {
         self.folder.path()
     }
 
-    /// Where the server keeps what it stores.
+    /// Returns the server's data directory.
     pub(super) fn data(&self) -> PathBuf {
         self.folder().join("data")
     }
@@ -41,7 +41,7 @@ impl ServerProcess {
         PasswordFile::in_folder(self.folder())
     }
 
-    /// What the server has written since it was last started.
+    /// Returns the server's output since it was last started.
     pub(super) fn log(&self) -> String {
         String::from_utf8_lossy(&fs::read(self.folder().join("log")).unwrap_or_default()).into_owned()
     }
@@ -68,7 +68,8 @@ impl ServerProcess {
         Ok(())
     }
 
-    /// The error has the kind `AddrInUse` if another process has taken a port of the server.
+    /// Waits until `is_ready` returns `true`. Fails with `AddrInUse` if another process has taken one of the server's
+    /// ports.
     pub(super) fn wait_until(&self, is_ready: impl Fn() -> bool) -> io::Result<()> {
         let deadline = Instant::now() + PATIENCE;
         while !is_ready() {
@@ -116,7 +117,7 @@ impl ServerProcess {
         act(self.child.lock().as_mut().ok_or_else(|| io::Error::other("the server is not running"))?)
     }
 
-    /// Does nothing if there is no process.
+    /// Kills the server if it is running.
     fn kill(&self) -> io::Result<()> {
         let child = self.child.lock().take();
         child.map_or(Ok(()), |mut child| family::kill(&mut child))

@@ -11,10 +11,10 @@ use super::{
 use crate::{Need, Server, ServerAction, process::guarded};
 
 const JARS: [&str; 2] = ["/usr/share/java/zookeeper.jar", "/usr/share/java/slf4j-simple.jar"];
-/// Debian's `zookeeper.jar` names the other parts of Netty, which TLS needs, but not this one.
+/// TLS needs this part of Netty, which is missing from the class path of Debian's `zookeeper.jar`.
 const NETTY_CODEC: &str = "/usr/share/java/netty-codec.jar";
 
-/// ZooKeeper on free ports of this machine, its data in memory: one server, or an ensemble of three.
+/// A single ZooKeeper server or an ensemble, running on free local ports with its data in memory.
 ///
 /// A client behind a link connects only to the first member. Other clients get the addresses of all members.
 /// Actions that stop, continue, kill or start the server apply to all members.
@@ -35,7 +35,7 @@ impl ZooKeeper {
     /// The faults and features that this server supports. Deleting a node is left out, because it needs a client.
     pub const OFFERS: &'static [Need] = &[Need::Wire, Need::ServerProcess];
 
-    /// The server's tick, for URLs.
+    /// The server's `tickTime`, which URLs pass as the option `tick`.
     pub const TICK: Duration = Duration::from_millis(50);
 
     /// Starts a server and waits until it serves.
@@ -72,8 +72,8 @@ impl ZooKeeper {
         })
     }
 
-    /// Starts a server that also has a port with TLS, and returns that address. It presents `server` from these
-    /// certificates, and requires a client certificate that `ca` has signed.
+    /// Starts a server with an additional TLS port, and returns the server and that port's address. The server presents
+    /// the certificate `server`, and requires a client certificate that `ca` has signed.
     ///
     /// # Errors
     ///
@@ -119,16 +119,16 @@ impl ZooKeeper {
     ///
     /// # Errors
     ///
-    /// If the server cannot be reached.
+    /// Returns an error if the server cannot be reached.
     pub fn four_letters(&self, word: &str) -> io::Result<String> {
         exchange(self.address(), word, PATIENCE)
     }
 
-    /// Members on ports that are free now.
+    /// Configures `count` members on free ports, without starting them.
     fn configured(count: usize, settings: &str, java_options: &[&str]) -> io::Result<Self> {
         let addresses = free_addresses(3 * count)?;
         let (clients, peers) = addresses.split_at(count);
-        // A server that knows of no others does not look for them.
+        // A single server gets no list of peers, so that it runs in standalone mode.
         let peers = peers.chunks(2).enumerate().filter(|_| count > 1);
         let peers: String = peers
             .map(|(id, ports)| format!("server.{id}=127.0.0.1:{}:{}\n", ports[0].port(), ports[1].port()))
@@ -143,7 +143,7 @@ impl ZooKeeper {
         Ok(Self { members })
     }
 
-    /// Starts all before waiting for any: a member without others does not serve.
+    /// Starts all members before waiting for any, because a member does not serve requests without a quorum.
     fn run(&self) -> io::Result<()> {
         self.members.iter().try_for_each(Member::spawn)?;
         self.members.iter().try_for_each(|member| member.process.wait_until(|| member.serves()))

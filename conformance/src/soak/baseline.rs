@@ -8,16 +8,16 @@ use crate::Server;
 /// How many extra connections the probe may open. A leak of one connection per round still exceeds this soon.
 const PROBE_CONNECTIONS: usize = 4;
 
-/// The same for the tasks of the probe's connections.
+/// How many extra tasks the probe's connections may run.
 const PROBE_TASKS: usize = 8;
 
-/// The allocator keeps much of the memory that the largest round has needed.
+/// How much the memory may grow without a leak, because the allocator keeps much of what the largest round needed.
 const KEPT_MEBIBYTES: usize = 128;
 
 /// The resources that were in use before the first round.
 #[derive(Clone, Debug)]
 pub(super) struct Baseline {
-    /// Keeps the thread running, because its end would hide the tasks that are left on it.
+    /// Keeps the background thread running, because shutting it down would hide leaked tasks.
     _background: Arc<BackgroundThread>,
     /// The connections of the server.
     connections: usize,

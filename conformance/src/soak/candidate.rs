@@ -18,7 +18,7 @@ use super::{
 /// The lock of the election.
 pub(super) const ELECTION: &str = "election";
 
-/// The longest time that a leader leads, until the round finishes.
+/// The maximum time for which a leader stays in office, except for the last leader of a round.
 const TERM: Duration = Duration::from_millis(600);
 
 impl Client {

@@ -28,7 +28,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// One client of a soak. Its tasks acquire locks at random and report to an event writer.
 #[derive(Debug)]
 pub(super) struct Client {
-    /// Different for each client.
+    /// The client's ID, which is unique within a round.
     pub(super) number: usize,
     pub(super) locks: Locks,
     pub(super) work: Work,
@@ -60,7 +60,7 @@ impl Client {
             tasks.spawn(client.clone().burst(rng.fork()));
         }
         if client.work.recipes {
-            // Last, so that known seeds keep the random values of the other tasks.
+            // Start these tasks last, so that known seeds still give the other tasks the same random values.
             client.start_recipes(&mut tasks, &mut rng);
         }
         while let Some(ended) = tasks.join_next().await {
@@ -123,7 +123,7 @@ impl Client {
             let asked = match rng.u8(0..8) {
                 0 => lock.try_acquire().await,
                 1 => lock.acquire_within(patience).await,
-                // Cancelled.
+                // Cancel the acquire by dropping its future.
                 2 => timeout(patience / 10, lock.acquire()).await.map_or(Ok(None), |asked| asked.map(Some)),
                 _ => {
                     entry.write(Event::Waits { name: name.clone(), at: now() });
@@ -170,7 +170,7 @@ impl Client {
         }
     }
 
-    /// Tries again after each error, as programs do that have a loop of their own.
+    /// Calls `try_acquire` again after each transient error, like an application with its own retry loop.
     async fn try_until_served(self: Arc<Self>, name: String) {
         while !self.finish.is_cancelled() {
             let entry = self.event_writer.attempt();
@@ -186,7 +186,8 @@ impl Client {
         }
     }
 
-    /// The lock with this name, or a part of it if the work says so.
+    /// Returns the lock with this name. If the work uses shared locks, this randomly picks a reader, a permit or a
+    /// writer.
     fn part_of(&self, name: &str, rng: &mut Rng) -> (Lock, Shares) {
         const PERMITS: u32 = 5;
         let lock = self.lock(name);
@@ -226,7 +227,8 @@ impl Client {
         None
     }
 
-    /// Reports the error of a job or an election. It has made several requests, and may have lost a lock in between.
+    /// Reports the error of a job or an election. Such an operation sends several requests, so losing the lock in
+    /// between counts as a transient error.
     pub(super) fn recipe_failed(&self, entry: Entry<'_>, name: &str, error: &Error) {
         let (why, at) = (format!("{:?}: {error}", error.kind()), now());
         let transient = error.is_transient() || error.kind() == ErrorKind::Lost;
@@ -247,8 +249,8 @@ impl Client {
         }
     }
 
-    /// Waits until `over` completes or the lock is lost, and reports the end of the hold. Returns its time, unless the
-    /// lock is lost.
+    /// Waits until `over` completes or the lock is lost, and reports the end of the hold. Returns the time of that end,
+    /// or `None` if the lock was lost.
     pub(super) async fn hold_until(
         &self,
         entry: Entry<'_>,

@@ -10,11 +10,11 @@ use super::job::Job;
 pub(super) enum Event {
     /// The client waits without a timeout.
     Waits { name: String, at: Duration },
-    /// The client holds `shares` shares of the lock, for which it has `asked` before.
+    /// The client was granted `shares` shares of the lock. It called acquire at the time `asked`.
     Holds { name: String, shares: u64, token: u64, asked: Duration, at: Duration, valid_until: Duration },
-    /// It holds the lock, and less than half of the lease is left, although it is renewed after a third.
+    /// Less than half of a held lock's lease is left, although it should have been renewed after a third.
     Overdue { at: Duration, valid_until: Duration },
-    /// It is about to release the lock.
+    /// The client is about to release the lock.
     Releases { at: Duration, valid_until: Duration },
     /// The client lost the lock. `delayed` is how long the machine may have kept it from running.
     Lost { why: String, at: Duration, delayed: Duration },
@@ -30,7 +30,7 @@ pub(super) enum Event {
     Election(ElectionEvent),
 }
 
-/// `slot` and `wall_time` count from 1970.
+/// An event of a job. `slot` and `wall_time` count from the Unix epoch.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) enum JobEvent {
     /// From now on, the client tries to run the job.
@@ -45,9 +45,9 @@ pub(super) enum JobEvent {
 pub(super) enum ElectionEvent {
     /// The client is about to campaign.
     Campaigns { address: String },
-    /// It has won.
+    /// The client has won the election.
     Leads { token: u64, address: String },
-    /// Its observer has returned the token and the address of a leader, or that there is none.
+    /// The client's observer has returned a leader's token and address, or `None` if there is no leader.
     Sees { leader: Option<(u64, String)> },
 }
 

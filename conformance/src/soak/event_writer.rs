@@ -48,7 +48,7 @@ impl Entry<'_> {
         (self.event_writer.write)(self.number, event);
     }
 
-    /// Reports a grant, of whose lease `left` is left at the time `at`.
+    /// Reports a grant whose lease had `left` remaining at the time `at`.
     pub(super) fn holds(
         &self,
         name: &str,

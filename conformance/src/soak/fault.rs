@@ -17,10 +17,9 @@ pub(super) enum Fault {
     NoAnswers,
     /// The next answer is lost, and the connection with it.
     LostReply,
-    /// Everything takes longer.
+    /// One client's traffic is delayed in both directions.
     Delay,
-    /// Nothing passes, and then what was sent on the old connections arrives long after the client has moved
-    /// on.
+    /// One client's requests are held back, and arrive only after the client has had time to use new connections.
     LateDelivery,
     /// A client's process is stopped, and later resumed.
     ClientStop,
@@ -78,7 +77,7 @@ impl Fault {
             Self::LateDelivery => &[Need::Wire],
             Self::ClientStop => const { &[Need::Processes, exclusion(Cause::HolderPause)] },
             Self::ClientKill => const { &[Need::Processes, exclusion(Cause::HolderCrash)] },
-            // After a stop, the clock of memcached is late for a moment. It promises nothing for a restart, either.
+            // Requiring the restart guarantee excludes memcached, whose clock lags briefly after the server resumes.
             Self::ServerStop => const { &[Need::ServerProcess, exclusion(Cause::ServerRestart)] },
             Self::ServerKill => const { &[Need::ServerProcess, exclusion(Cause::ServerRestart)] },
             Self::ConnectionKill => &[Need::KillClients],

@@ -12,7 +12,7 @@ use crate::history::HoldId;
 /// Writes the history of a soak, for checkers that run afterwards. The README describes the format.
 #[derive(Debug, Default)]
 pub(super) struct HistoryFile {
-    /// `None` once it is closed.
+    /// `None` after the file was closed or a write has failed.
     file: Option<BufWriter<File>>,
     error: Option<io::Error>,
 }

@@ -2,7 +2,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
-/// A job of a soak. Its slots are known by a time since 1970.
+/// A job in a soak. Each of its slots is identified by a time since the Unix epoch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Job {
     pub(super) name: String,
@@ -11,9 +11,10 @@ pub(super) struct Job {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Kind {
-    /// One client calls `once` for one key. No later run can make up for a listing that has failed.
+    /// One client calls `once` for a single key. If that run fails to add the job to the job list, no later run can
+    /// hide the failure.
     Single,
-    /// All clients call `once` with one of the last seconds as the key.
+    /// All clients call `once` with a recent Unix time, in seconds, as the key.
     Keys,
     /// All clients call `once` for each second.
     Period,
@@ -21,14 +22,14 @@ pub(super) enum Kind {
     Cron,
 }
 
-/// The even seconds.
+/// A schedule that fires on every even second.
 pub(super) const CRON: &str = "*/2 * * * * *";
 
-/// After so many rounds, the names of jobs are used again, so that a long soak does not fill the list of jobs.
+/// The number of rounds after which job names are reused, so that a long soak does not fill the job list.
 pub(super) const NEW_NAMES: u64 = 32;
 
 impl Job {
-    /// The job of this kind that all clients of a round share.
+    /// Returns the job of this kind that all clients of a round share.
     pub(super) fn shared(kind: Kind, round: u64) -> Self {
         // Some backends limit the number of keys of one lock.
         let number = if kind == Kind::Keys { round } else { round % NEW_NAMES };
@@ -41,7 +42,7 @@ impl Job {
 }
 
 impl Kind {
-    /// The time from one slot to the next.
+    /// Returns the time from one slot to the next.
     pub(super) fn period(self) -> Duration {
         Duration::from_secs(if self == Self::Cron { 2 } else { 1 })
     }

@@ -21,9 +21,9 @@ use super::{
 const STEP: Duration = Duration::from_millis(20);
 
 impl Client {
-    /// Runs a job of its own once, after a delay.
+    /// Runs one of this client's own jobs once, after a delay.
     pub(super) async fn run_single_job(self: Arc<Self>, number: usize, mut rng: Rng) {
-        // The first jobs of all clients start together. The others meet the faults.
+        // The first jobs of all clients start together. Later jobs are delayed so that they run during the faults.
         let delay = Duration::from_secs(3 * number as u64).mul_f64(rng.f64());
         if self.finish.run_until_cancelled(sleep(delay)).await.is_none() {
             return;
@@ -43,7 +43,7 @@ impl Client {
         }
     }
 
-    /// Is one of the replicas of a job with a schedule.
+    /// Runs the scheduled job that all clients share.
     pub(super) async fn repeat_job(self: Arc<Self>, mut rng: Rng) {
         let job = self.due(Job::shared(Kind::Cron, self.work.round));
         let lock = self.lock(&job.name);
@@ -89,7 +89,8 @@ impl Client {
                     Ok(Err(_)) => return due.fail(Outcome::Failed(None)).await.map(|_| false),
                     Err(_) => return due.fail(Outcome::Lost).await.map(|_| false),
                 }
-                // If the mark is written, this client holds the lock from now until then.
+                // If `complete` succeeds, this client has held the lock since `at`, so no other run can have started
+                // since.
                 let at = now();
                 due.complete().await?;
                 at
@@ -101,13 +102,14 @@ impl Client {
         Ok(true)
     }
 
-    /// The work of a job, which sometimes fails.
+    /// Performs the work of a job, which sometimes fails on purpose.
     ///
-    /// `repeat` gives it no guard. But work is polled only while the lock is held, so each poll proves that the lock
-    /// was held at the times that earlier polls have read. No stall of the process can make a run look too long.
+    /// `repeat` does not pass the guard to the work, but polls the work only while the lock is held. Each poll
+    /// therefore proves that the lock was held during the previous poll. Only such proven times are reported, so a
+    /// stall of the process cannot make a run look too long.
     async fn work_on(&self, entry: Entry<'_>, run: Run<'_>, mut rng: Rng) -> Result<(), &'static str> {
         let Run { job, slot, time, token } = run;
-        // `repeat` does not tell when it has marked a slot.
+        // Read the completion record, because `repeat` does not report when it marks a slot as done.
         if let Ok(Some(_)) = self.lock(&job.name).completion(&slot).await {
             entry.write(Event::Job(job.clone(), JobEvent::Marked { slot: time, at: now() }));
         }
@@ -127,11 +129,11 @@ impl Client {
     }
 }
 
-/// What the work of a job is started for.
+/// The job, slot and fencing token of one run.
 struct Run<'a> {
     job: &'a Job,
     slot: Slot,
-    /// The slot, as events name it.
+    /// The time that identifies the slot in events.
     time: Duration,
     token: FencingToken,
 }

@@ -6,9 +6,9 @@ use lock_core::backend::Moment;
 
 use super::outages::Outages;
 
-/// Measures when nothing of this process could run, because the machine was stopped or overloaded.
+/// Records the periods in which this process could not run because the machine was paused or overloaded.
 ///
-/// It has a thread of its own, so what the clients under test do delays it very little.
+/// The measurement has its own thread, so the clients under test hardly affect it.
 #[derive(Debug, Default)]
 pub(super) struct Machine {
     stalls: Arc<Mutex<Outages>>,
@@ -19,7 +19,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 impl Machine {
-    /// Starts to measure. Dropping the value ends it.
+    /// Starts the measurement, which runs until the value is dropped.
     pub(super) fn watch() -> Self {
         let machine = Self::default();
         let stalls = Arc::downgrade(&machine.stalls);
@@ -37,13 +37,13 @@ impl Machine {
         machine
     }
 
-    /// For how long it was stalled between two moments.
+    /// Returns how long the process was stalled between `from` and `until`.
     pub(super) fn stalled(&self, from: Moment, until: Moment) -> Duration {
         self.stalls.lock().length(0, from, until)
     }
 
-    /// Repeats an attempt to connect until it succeeds, or has had half a minute without stalls. On a loaded
-    /// machine, a client may need longer than one attempt may take.
+    /// Retries connecting for up to half a minute, not counting stalls. On a loaded machine, a single attempt can time
+    /// out.
     pub(super) async fn connect<T, E, F>(&self, attempt: impl Fn() -> F) -> Result<T, E>
     where
         F: Future<Output = Result<T, E>>,

@@ -152,7 +152,7 @@ impl Soak {
         }
     }
 
-    /// The last line of a soak.
+    /// Returns the last line of a soak.
     fn summary(&self, failed: bool) -> String {
         let faults: Vec<_> = self.faults.iter().map(|(fault, count)| format!("{count} {fault}")).collect();
         let duration = humantime::format_duration(Duration::from_secs(self.progress.elapsed().as_secs()));

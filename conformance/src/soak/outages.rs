@@ -35,15 +35,14 @@ impl Outages {
         self.0.iter().any(|outage| outage.until.is_none())
     }
 
-    /// For how long a client was cut off between two moments.
+    /// Returns how long the client was cut off between `from` and `until`.
     pub(super) fn length(&self, client: usize, from: Moment, until: Moment) -> Duration {
         self.of(client)
             .map(|outage| outage.until.unwrap_or(until).min(until).saturating_since(outage.from.max(from)))
             .sum()
     }
 
-    /// When a client could reach the server again after its last outage. `None` if it had none, and now if
-    /// it still has one.
+    /// Returns when the client's last outage ended, `now` if the outage continues, or `None` if there was no outage.
     pub(super) fn last(&self, client: usize, now: Moment) -> Option<Moment> {
         self.of(client).map(|outage| outage.until.unwrap_or(now)).max()
     }

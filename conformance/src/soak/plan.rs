@@ -43,7 +43,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// A lease so long that waiting for it to expire cannot be mistaken for a normal delay.
 const LONG: Duration = Duration::from_secs(12);
 
-/// A lease that ends while others wait, and that a loaded machine renews in time.
+/// A lease that is short enough to expire during a round, but long enough for a loaded machine to renew in time.
 const SHORT: Duration = Duration::from_secs(4);
 
 impl Plan {
@@ -64,14 +64,14 @@ impl Plan {
             victim: rng.usize(..),
         });
         let mut strikes: Vec<_> = strikes.collect();
-        // Every fourth round. It uses no random value, so that known seeds keep their work and their other faults.
-        // It comes last, because another fault could delay the refusal of the old password.
+        // Change the password in every fourth round. This draws no random value, so known seeds keep their work and
+        // their other faults. The change comes last, because a later fault could delay the refusal of the old password.
         if seed % 4 == 1 && Fault::PasswordChange.is_possible(fixture) {
             let (after, length) = (Duration::from_secs(1), Duration::ZERO);
             strikes.push(PlannedFault { fault: Fault::PasswordChange, after, length, victim: 0 });
         }
         let lag = fixture.guarantees().expiry_lag;
-        // A server may begin the leases anew when it starts.
+        // Allow for two leases, because a restarted server may restart all leases.
         let patience = if long { TIMEOUT } else { TIMEOUT + 2 * (ttl + ttl / 10) + lag };
         let processes = usize::from(crate::Need::Processes.met_by(fixture)) * 2;
         // Use a separate generator, so that the other random values stay the same for each seed.

@@ -21,7 +21,7 @@ use crate::Fixture;
 #[derive(Debug, Default)]
 pub(super) struct Probe {
     asked: Arc<Mutex<VecDeque<Question>>>,
-    /// Dropping it ends the thread.
+    /// Dropping this sender stops the probe's thread.
     _stop: Option<oneshot::Sender<()>>,
 }
 
@@ -34,11 +34,11 @@ struct Question {
 
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Enough for the longest lease.
+/// How long response times are kept. This covers the longest lease.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
 impl Probe {
-    /// Starts it, on a thread of its own.
+    /// Starts the probe on its own thread.
     pub(super) fn start(fixture: Arc<dyn Fixture>, url: String) -> io::Result<Self> {
         let asked = Arc::new(Mutex::new(VecDeque::new()));
         let (stop, stopped) = oneshot::channel::<()>();

@@ -38,12 +38,12 @@ struct Setting {
 /// One line of the child's output.
 #[derive(Debug, Serialize, Deserialize)]
 enum Line {
-    /// It has connected.
+    /// The child has connected.
     Ready,
     Event(u64, Event),
     /// The child has finished. Contains the names whose release the server did not confirm.
     Finished(Vec<String>),
-    /// Anything else, such as the end of a line of a process that was killed.
+    /// Any other output, such as an error or the incomplete last line of a killed process.
     Unknown(String),
 }
 
@@ -51,7 +51,8 @@ enum Line {
 #[derive(Debug)]
 pub(super) struct ClientProcess {
     child: Child,
-    /// A line makes the child finish, and closing this makes it stop.
+    /// The child's standard input. Writing a line cancels [`Client::finish`], and closing the pipe cancels
+    /// [`Client::stop`].
     orders: Option<ChildStdin>,
     /// The child's output, except for events.
     lines: UnboundedReceiver<Line>,

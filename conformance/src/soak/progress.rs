@@ -39,7 +39,7 @@ impl Progress {
         let _ = write!(stderr(), "{begin}{line}{end}");
     }
 
-    /// Leaves the line as it is.
+    /// Ends the progress line, so that later output does not overwrite it.
     pub(super) fn end(&self) {
         if self.terminal {
             eprintln!();

@@ -40,17 +40,17 @@ pub(super) struct Round {
     processes: Vec<(Work, usize, ClientProcess)>,
     finish: CancellationToken,
     stop: CancellationToken,
-    /// How many clients there were.
+    /// The number of clients that have been started in this round.
     count: usize,
     /// The backends of the clients in this process.
     backends: Vec<Weak<dyn Backend>>,
     baseline: Baseline,
 }
 
-/// How much later than new connections the old ones deliver what was sent.
+/// How long the old connections keep holding back their data after a [`Fault::LateDelivery`].
 const LATE: Duration = Duration::from_millis(1500);
 
-/// Longer than the interval at which a holder checks its lease.
+/// Extra time for holders to report overdue renewals. It is longer than the interval at which they check their leases.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// How often the list of jobs is read at the end of a round.
@@ -90,7 +90,8 @@ impl Round {
 
     /// Runs the round until every waiter has had its turn, and checks that nothing is left.
     pub(super) async fn play(mut self, plan: Plan) -> Result<(), Failure> {
-        // Thousands of tasks at work would leave another client of this process no time to connect.
+        // Connect all clients before starting any, because one client's thousands of tasks could starve the next
+        // client's attempt to connect.
         let mut connected = Vec::new();
         for work in plan.clients {
             connected.push(self.connect_client(work).await?);
@@ -253,7 +254,7 @@ impl Round {
         self.on_server(move |server| server.act(action)).await
     }
 
-    /// Redis renews with PEXPIRE, and needs it for nothing else but the queue.
+    /// Grants or revokes the permission for `PEXPIRE`, which the Redis backend needs only for renewals and the queue.
     async fn permit_renewals(&self, permitted: bool) -> Result<(), Failure> {
         let rule = if permitted { "+pexpire" } else { "-pexpire" };
         let user = if Fault::PasswordChange.is_possible(&*self.fixture) { "locks" } else { "default" };

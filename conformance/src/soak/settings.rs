@@ -30,7 +30,7 @@ impl Settings {
         Ok(Some(Self { length, seed, history }))
     }
 
-    /// Where the history goes: `target/debug/soak/NAME.jsonl`, unless another file was named.
+    /// Returns the path of the history file, which defaults to `target/debug/soak/NAME.jsonl`.
     pub(super) fn history(&self, name: &str) -> io::Result<PathBuf> {
         if let Some(path) = &self.history {
             return Ok(path.clone());

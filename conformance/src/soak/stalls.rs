@@ -11,7 +11,7 @@ const BEAT: Duration = Duration::from_millis(10);
 /// How long after a stall delays are still attributed to it.
 const REMEMBERED: Duration = Duration::from_secs(3);
 
-/// Measures for how long this process was kept from running: by a loaded machine, or by a stop.
+/// Measures how long this process was kept from running, either by a loaded machine or by SIGSTOP.
 #[derive(Debug)]
 pub(crate) struct Stalls {
     state: Arc<Mutex<State>>,

@@ -32,7 +32,7 @@ pub(super) struct Work {
 /// How many jobs of its own a client runs in a round.
 pub(super) const SINGLE_JOBS: usize = 3;
 
-/// The tasks for those jobs, for three shared jobs, and for the candidate.
+/// The number of tasks for a client's own jobs, the three shared jobs and the election campaign.
 const RECIPE_TASKS: usize = SINGLE_JOBS + 4;
 
 /// The kind of load, which determines the numbers in `Work`.
@@ -60,7 +60,7 @@ impl fmt::Display for Pattern {
 }
 
 impl Work {
-    /// Work of this pattern, without recipes.
+    /// Creates random work that follows this pattern, without jobs or an election.
     pub(super) fn new(pattern: Pattern, shared: bool, ttl: Duration, rng: &mut Rng) -> Self {
         let millis = Duration::from_millis;
         let (tasks, names, hold, burst) = match pattern {

@@ -64,7 +64,7 @@ async fn a_failed_lookup_is_named_in_the_error(test: Test) -> Outcome {
     Ok(())
 }
 
-/// The resolver takes five seconds if the first name server is down.
+/// Each lookup takes five seconds, as it does with the system's resolver when the first name server is down.
 async fn a_holder_connects_and_reconnects_while_lookups_are_slow(test: Test) -> Outcome {
     let ((link, address), resolver) = (link(&test)?, Resolver::new()?);
     resolver.answer(5, &[address.ip()])?;
@@ -107,7 +107,7 @@ async fn a_request_whose_replies_are_late_does_not_keep_the_lock(test: Test) -> 
     for is_release_late_too in [false, true] {
         let client =
             test.client_with(Options::default().with_ttl(test.long()).with_request_timeout(timeout)).await?;
-        // The release of a dropped guard opens the second connection, which the delay would not allow.
+        // Dropping a guard opens the background thread's connection, which could not be opened once replies are late.
         drop(client.acquire(&name).await?);
         other.acquire(&name).await?.release().await?;
         let earlier = if is_release_late_too { Some(client.acquire(&name).await?) } else { None };

@@ -1,4 +1,4 @@
-//! A name for the server whose lookups a case controls, without root.
+//! A fake DNS resolver for child processes, which a case can control without root.
 
 use std::{
     fs, io,
@@ -30,13 +30,13 @@ impl Resolver {
         Ok(Self(folder))
     }
 
-    /// From now on, a lookup takes this many seconds and returns these addresses.
+    /// Makes all further lookups take this many seconds and return these addresses.
     pub(super) fn answer(&self, seconds: u32, addresses: &[IpAddr]) -> io::Result<()> {
         let addresses: Vec<_> = addresses.iter().map(IpAddr::to_string).collect();
         fs::write(self.0.path().join("answer"), format!("{seconds} {}", addresses.join(" ")))
     }
 
-    /// Starts a client that uses this resolver, and the name in place of the IP address of `link`.
+    /// Starts a client that connects to `link` by host name, using this resolver.
     pub(super) async fn client(&self, test: &Test, link: SocketAddr) -> Result<Holder, Failure> {
         let by_name = |text: &str| text.replace(&link.to_string(), &format!("{NAME}:{}", link.port()));
         let url = by_name(&test.server().url(Some(link)));

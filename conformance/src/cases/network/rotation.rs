@@ -1,4 +1,4 @@
-//! Passwords that are replaced while the file and the server disagree for a moment.
+//! Password changes during which the client's password file and the server briefly disagree.
 
 use std::{env, fs, path::PathBuf, sync::Arc, time::Duration};
 
@@ -54,7 +54,7 @@ pub(super) async fn a_leader_and_its_standby_outlast_many_rotations(test: Test) 
 
     let (end, mut samples) = (Moment::now() + length, Vec::new());
     while Moment::now() < end || samples.len() < 6 {
-        // The file is wrong, half written or missing for a moment before it and the server get the new password.
+        // Before each change, the password file is briefly wrong, empty or missing.
         match samples.len() % 3 {
             0 => fs::write(&file, "wrong")?,
             1 => fs::write(&file, "")?,

@@ -17,8 +17,7 @@ use super::{
 };
 use crate::{Need, Server, ServerAction};
 
-/// A PostgreSQL server on a free port of this machine, its data in memory; with a database `locks` and a user
-/// `locks`.
+/// A PostgreSQL server on a free local port. It keeps its data in memory, and has a database and a user named `locks`.
 #[derive(Debug)]
 pub struct Postgres {
     address: SocketAddr,
@@ -52,7 +51,7 @@ impl Postgres {
     ///
     /// # Errors
     ///
-    /// The variable is not set, or the server cannot be started.
+    /// Returns an error if the variable is not set, or the server cannot be started.
     pub fn newest(settings: &[&str]) -> io::Result<Self> {
         let missing = || io::Error::other("set POLYLOCK_NEWEST_POSTGRES to the path of a new `postgres`");
         let program = env::var_os("POLYLOCK_NEWEST_POSTGRES").ok_or_else(missing)?;
@@ -63,17 +62,17 @@ impl Postgres {
     ///
     /// # Errors
     ///
-    /// Those of [`start`](Self::start).
+    /// Returns the same errors as [`start`](Self::start).
     pub fn with_access(access: &str) -> io::Result<Self> {
         Self::start_with(&None, &[], |server| server.make_data_with(access))
     }
 
-    /// Like [`with_access`](Self::with_access), with TLS. The server has the certificate of this name, and trusts the
-    /// clients of `ca`.
+    /// Like [`with_access`](Self::with_access), but with TLS. The server presents the certificate `name`, and trusts
+    /// client certificates that `ca` has signed.
     ///
     /// # Errors
     ///
-    /// Those of [`start`](Self::start).
+    /// Returns the same errors as [`start`](Self::start).
     pub fn with_tls(certificates: &Certificates, name: &str, access: &str) -> io::Result<Self> {
         Self::start_with(&None, &["ssl=on", "ssl_ca_file=ca.crt"], |server| {
             server.make_data_with(access)?;
@@ -122,13 +121,13 @@ impl Postgres {
         })
     }
 
-    /// The address that clients connect to.
+    /// Returns the address that clients connect to.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// The folder of the server's Unix socket, on which every user is trusted.
+    /// Returns the folder of the server's Unix socket, on which every user is trusted.
     #[must_use]
     pub fn socket_folder(&self) -> &Path {
         self.process.folder()
@@ -143,7 +142,7 @@ impl Postgres {
         output_of(self.client().args(["--command", text]))
     }
 
-    /// `psql`, connected as the superuser.
+    /// Returns a `psql` command that connects as the superuser.
     fn client(&self) -> Command {
         let mut command = Command::new(program(&self.programs, "psql"));
         command.args(["--no-psqlrc", "--quiet", "--no-align", "--tuples-only", "--field-separator=\t"]);
@@ -153,7 +152,7 @@ impl Postgres {
         command
     }
 
-    /// A fresh data directory. It is made once, and copied from then on.
+    /// Creates a fresh data directory by copying a template, which is initialised only once.
     fn make_data(&self) -> io::Result<()> {
         let name = if self.programs.is_some() { "newest-postgres" } else { "postgres" };
         let template = template(name, |data| self.initialize(data))?;
@@ -174,7 +173,7 @@ impl Postgres {
         init.args(["--username=postgres", "--auth=trust", "--encoding=UTF8", "--locale=C.UTF-8"]);
         init.args(["--wal-segsize=1", "--no-sync", "--no-instructions", "--pgdata"]).arg(data);
         output_of(&mut init)?;
-        // The hash is that of the password `secret`. This one costs a client the least time.
+        // Use MD5 authentication, which costs a client far less CPU time than SCRAM.
         let access = "local all all trust\nlocal replication all trust\nhost all all 127.0.0.1/32 md5\n";
         fs::write(data.join("pg_hba.conf"), access)?;
         let script = data.with_extension("sql");
@@ -190,18 +189,18 @@ impl Postgres {
         command.arg("-D").arg(self.process.data());
         command.arg(format!("--port={}", self.address.port()));
         command.arg(format!("--unix_socket_directories={}", root.display()));
-        // polylock takes the second address for that of another host.
+        // polylock treats 127.0.0.2 as a remote host.
         command.arg("--listen_addresses=127.0.0.1,127.0.0.2");
         command.args(["--max_connections=500", "--shared_buffers=16MB"]);
-        // Other kinds of memory would outlive a server that is killed.
+        // Other kinds of shared memory would leak when the server is killed.
         command.arg("--dynamic_shared_memory_type=mmap");
-        // The machine does not crash, so everything that the server has written stays.
+        // Syncing is unnecessary, because the tests kill only the server and never crash the machine.
         command.args(["--fsync=off", "--full_page_writes=off", "--min_wal_size=2MB", "--max_wal_size=16MB"]);
         command.args(&self.options);
         self.process.start(command, || self.is_ready())
     }
 
-    /// Returns `true` if the process has written into its file that it accepts connections.
+    /// Returns `true` if `postmaster.pid` says that this server accepts connections.
     fn is_ready(&self) -> bool {
         let state = fs::read_to_string(self.process.data().join("postmaster.pid")).unwrap_or_default();
         let lines: Vec<_> = state.lines().map(str::trim).collect();

@@ -17,7 +17,7 @@ use crate::{
 /// Actions that stop, kill or start the server apply to both. Other actions apply to PostgreSQL.
 #[derive(Debug)]
 pub struct PgBouncer {
-    /// The server behind it.
+    /// The server behind the pooler.
     pub server: Postgres,
     address: SocketAddr,
     process: ServerProcess,
@@ -34,7 +34,7 @@ impl PgBouncer {
         Need::StepClock,
     ];
 
-    /// Starts both, and waits until they answer.
+    /// Starts PostgreSQL and PgBouncer, and waits until both answer.
     ///
     /// # Errors
     ///
@@ -47,7 +47,7 @@ impl PgBouncer {
         })
     }
 
-    /// The address that clients connect to.
+    /// Returns the address that clients connect to.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address

@@ -14,7 +14,7 @@ use crate::process::guarded;
 /// The ID of `nobody`, who runs the servers if the tests run as root. The servers refuse to run as root.
 const NOBODY: u32 = 65534;
 
-/// The folder of a server's programs, or `None` for those that are installed.
+/// The folder of a server's programs, or `None` to use the system's installation.
 pub(super) type Programs = Option<PathBuf>;
 
 /// Finds a program. Debian installs the server's programs in a folder per version, and PgBouncer outside an
@@ -32,19 +32,20 @@ pub(super) fn program(programs: &Programs, name: &str) -> String {
     found.map_or_else(|| name.into(), |folder| folder.join(name).display().to_string())
 }
 
-/// A command that runs as the server's user, in a process group of its own, and does not outlive this process.
+/// Returns a command that runs as the server's user, in a process group of its own, and does not outlive this process.
 pub(super) fn server(programs: &Programs, name: &str) -> Command {
     let program = program(programs, name);
     if !getuid().is_root() {
         return guarded(program);
     }
     let mut command = guarded("setpriv");
-    // The death signal does not survive the change of the user. The new user may not enter the current folder.
+    // Changing the user clears the parent-death signal, so set it again. Start in `/`, because the new user may lack
+    // access to the current directory.
     command.current_dir("/").args(drop_privileges()).arg("--pdeathsig=KILL").arg(program);
     command
 }
 
-/// A command that runs as the server's user.
+/// Returns a command that runs as the server's user.
 pub(super) fn as_server(programs: &Programs, name: &str) -> Command {
     let program = program(programs, name);
     if !getuid().is_root() {

@@ -8,9 +8,9 @@ use super::{
 /// Checks the election of one round. The events of different clients may arrive in any order.
 #[derive(Debug, Default)]
 pub(super) struct Election {
-    /// The addresses that were campaigned with. Each is used once.
+    /// The addresses of all campaigns. Each campaign uses a new address.
     campaigns: BTreeSet<String>,
-    /// The address of each token, as a leader or an observer has reported it first.
+    /// The address that a leader or an observer first reported for each token.
     addresses: BTreeMap<u64, String>,
     /// The leader with the largest token.
     leader: Option<(u64, Attempt)>,
@@ -19,7 +19,7 @@ pub(super) struct Election {
 
 #[derive(Debug, Default)]
 struct Observer {
-    /// The token of the leader that it knows now.
+    /// The token of the leader that the observer currently sees.
     sees: Option<u64>,
     largest: u64,
 }
@@ -63,7 +63,7 @@ impl Election {
         Ok(())
     }
 
-    /// Returns what is missing until there is a leader whom all observers know.
+    /// Returns a violation unless there is a leader and all remaining observers know it.
     pub(super) fn awaited(
         &self,
         gone: &BTreeSet<usize>,
@@ -77,7 +77,7 @@ impl Election {
         violation(format!("client {client} has not learned of leader {token}")).err()
     }
 
-    /// Checks that each address is a candidate's. Call it when all events have arrived.
+    /// Checks that every reported address belongs to a candidate. Call this after all events have arrived.
     pub(super) fn end(&self) -> Result<(), Violation> {
         match self.addresses.iter().find(|(_, address)| !self.campaigns.contains(*address)) {
             Some((token, address)) => {

@@ -28,7 +28,7 @@ pub(super) struct Jobs {
 /// What the clients have reported of one job.
 #[derive(Debug, Default)]
 struct Reports {
-    /// The clients that want it to run.
+    /// The clients that are trying to run the job.
     due: BTreeSet<usize>,
     runs: Vec<Run>,
     /// For each slot that is done, the earliest time at which that was known.
@@ -78,9 +78,9 @@ impl Jobs {
         Ok(())
     }
 
-    /// Returns a job that has not run for a slot since `healed`, or that has run and is not listed.
+    /// Returns a violation if a due job has not run since `healed`, or if a job has run but is not listed.
     ///
-    /// The clients that are `gone` are excused, and so is a listing that the server may have refused.
+    /// This ignores the clients that are `gone`, and jobs that the server may have refused to add to the list.
     pub(super) fn awaited(
         &self,
         healed: Duration,
@@ -100,7 +100,7 @@ impl Jobs {
         })
     }
 
-    /// Checks that each slot that is marked has run. Call it when all events have arrived.
+    /// Checks that every slot that is marked as done has had a run. Call this after all events have arrived.
     pub(super) fn end(&self) -> Result<(), Violation> {
         for (Job { name, kind }, Reports { runs, marks, .. }) in &self.jobs {
             let has_run = |slot: &&Duration| runs.iter().any(|run| covers(*kind, run.slot, **slot));
@@ -116,7 +116,8 @@ impl Jobs {
         let (early, is_before_the_job) = match kind {
             Kind::Single | Kind::Keys => return None,
             Kind::Period => (Slot::tolerance(period), slot + period <= self.began),
-            // A new job waits for its next time. An old one catches up the latest.
+            // A new job waits for its next scheduled time, whereas an existing job catches up on the latest missed
+            // time.
             Kind::Cron if self.are_new => (Duration::ZERO, slot + Duration::from_millis(1) <= self.began),
             Kind::Cron => (Duration::ZERO, slot + period <= self.began),
         };
@@ -130,7 +131,7 @@ impl Jobs {
     }
 }
 
-/// Returns `true` if `slot` is done when `done` is.
+/// Returns `true` if completing the slot `done` also completes `slot`.
 fn covers(kind: Kind, done: Duration, slot: Duration) -> bool {
     if kind.has_keys() { done == slot } else { done >= slot }
 }

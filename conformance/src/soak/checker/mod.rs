@@ -32,7 +32,7 @@ use crate::history::History;
 use jobs::Jobs;
 use state::{AttemptState, RECOVERY, Recipes, State};
 
-/// A client, and the number that it gave the attempt.
+/// Identifies an attempt by the client's number and the attempt's number within that client.
 type Attempt = (usize, u64);
 
 /// Checks the events that the clients report while they run.
@@ -74,7 +74,7 @@ impl Terms {
     }
 }
 
-/// What all rounds have done so far.
+/// Totals over all rounds so far.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
     pub(super) granted: u64,
@@ -244,8 +244,8 @@ impl Checker {
         self.state().recipes.jobs.listed = names;
     }
 
-    /// Returns `true` if the jobs and the election have done all that rule 8 demands. Their time for it counts from the
-    /// first call.
+    /// Returns `true` if the jobs and the election have recovered as rule 8 of [`Checker`] requires. The first call
+    /// starts their time limit.
     pub(super) fn have_recipes_recovered(&self) -> bool {
         let mut state = self.state();
         let waited = state.recipes.waited.unwrap_or_default();
@@ -280,7 +280,7 @@ impl Checker {
         }
     }
 
-    /// Checks by how many the pending releases of a client have grown while it could not connect.
+    /// Checks that a client's pending releases have not piled up while it could not connect.
     pub(super) fn releases_added_in_outage(&self, client: usize, added: usize, tasks: usize) {
         // Each task may have had a claim, and may have sent another before the client noticed the outage.
         if added > 2 * tasks {
@@ -298,7 +298,7 @@ impl Checker {
         self.violated_unless_slow(&mut state, &names[0], Moment::now(), Duration::ZERO, text);
     }
 
-    /// A client was killed or has ended, not before this time.
+    /// Records that a client was killed or has exited, at `at` or later.
     pub(super) fn gone(&self, client: usize, at: Moment) {
         let mut state = self.state();
         state.recipes.gone.insert(client);
@@ -320,12 +320,12 @@ impl Checker {
         state.file.write(&Line::Fault { what, at: now.since_start().into() });
     }
 
-    /// From now on, until all faults are over, the server may refuse what clients ask.
+    /// Records that the server may deny requests from now until all faults are over.
     pub(super) fn refusal(&self) {
         self.state().refusals.begin(None, Moment::now());
     }
 
-    /// All faults are over.
+    /// Records that all faults are over.
     pub(super) fn healed(&self) {
         let now = Moment::now();
         let mut state = self.state();
@@ -364,7 +364,7 @@ impl Checker {
         }
         if let Some(waited) = state.recipes.waited.as_mut().filter(|_| !slow && !busy) {
             *waited += elapsed;
-            // A job may have to wait for its own lock, and then for that of the list.
+            // A job may have to wait for its own lock, and then for the lock of the job list.
             let limit = 2 * (patience + ttl);
             if *waited > limit
                 && let Some(Violation { name, text }) = state.awaited()

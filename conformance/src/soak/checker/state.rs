@@ -20,9 +20,9 @@ pub(super) struct State {
     pub(super) attempts: HashMap<Attempt, AttemptState>,
     pub(super) names: HashMap<String, Demand>,
     pub(super) outages: Outages,
-    /// When the clients had too few permissions.
+    /// The periods in which the server may have denied the clients' requests.
     pub(super) refusals: Outages,
-    /// What was done to the clients and the server.
+    /// The most recent faults, for the timeline of a violation.
     pub(super) faults: VecDeque<(Moment, String)>,
     pub(super) counts: Counts,
     /// Time since the last event of a lock.
@@ -40,7 +40,7 @@ pub(super) struct Recipes {
     pub(super) gone: BTreeSet<usize>,
     /// When the last fault ended, as a time since 1970.
     pub(super) healed: Duration,
-    /// For how long the round has waited for them to recover. `None` if it does not wait.
+    /// How long the round has waited for the jobs and the election to recover, or `None` if it is not waiting.
     pub(super) waited: Option<Duration>,
 }
 
@@ -57,7 +57,7 @@ pub(super) struct AttemptState {
 pub(super) struct Demand {
     pub(super) waiting: usize,
     pub(super) holding: usize,
-    /// For how long somebody has waited, and nobody held it.
+    /// How long the lock has had waiters but no holder.
     pub(super) idle: Duration,
 }
 
@@ -80,7 +80,7 @@ impl State {
         Some(last)
     }
 
-    /// Whether the client was cut off for so long that it may have lost a lock then.
+    /// Returns `true` if the client was cut off for long enough to explain a loss at `at`.
     pub(super) fn explains_loss(&self, client: usize, at: Moment) -> bool {
         let ttl = self.terms.ttl;
         let lease_began = Moment::from_start(at.since_start().saturating_sub(ttl));
@@ -96,7 +96,7 @@ impl State {
         !self.refusals.length(client, from, at).is_zero()
     }
 
-    /// Since when a renewal has been due and the client could reach the server.
+    /// Returns when the renewal became due, or when the client's last outage ended if that was later.
     pub(super) fn renewal_due(&self, client: usize, at: Moment, valid_until: Moment) -> Moment {
         let due = Moment::from_start(valid_until.since_start().saturating_sub(self.terms.ttl * 2 / 3));
         self.outages.last(client, at).map_or(due, |back| back.max(due))

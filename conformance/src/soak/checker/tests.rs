@@ -228,7 +228,7 @@ fn a_slow_probe_pauses_the_waiting_time_without_resetting_it() {
     let game = Judged::new();
     game.waits(1, "a", 0);
     game.passes(TIMEOUT - TICK * 2);
-    // The probe waits for an answer, and then has it.
+    // Simulate a probe request that hangs until `forget` is called.
     game.checker.probe.answers(Moment::now(), game.moment(3600));
     game.passes(TIMEOUT);
     game.is_good();

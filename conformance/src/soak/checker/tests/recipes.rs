@@ -17,7 +17,7 @@ fn job(kind: Kind) -> Job {
 }
 
 impl Judged {
-    /// A round whose faults have ended ten seconds after it began.
+    /// Returns a round whose faults have ended ten seconds after it began.
     fn with_jobs(are_new: bool) -> Self {
         let game = Self::new();
         let (jobs, healed) =
@@ -26,7 +26,7 @@ impl Judged {
         game
     }
 
-    /// The same, with client 9 as a leader whom it knows.
+    /// Returns a round with jobs, in which client 9 is the leader and has observed itself.
     fn with_leader() -> Self {
         let game = Self::with_jobs(true);
         game.leads(9, 1, "nine");
@@ -38,7 +38,7 @@ impl Judged {
         self.checker.told(client, 1, Event::Job(job(kind), JobEvent::Due));
     }
 
-    /// `at` counts from the start of the round.
+    /// Reports a run that starts `at` seconds into the round.
     fn runs(&self, client: usize, kind: Kind, slot: u64, at: u64) {
         let [slot, wall_time] = [slot, BEGAN + at].map(Duration::from_secs);
         let event = JobEvent::Runs { slot, asked: self.at(at), at: self.at(at), wall_time };
@@ -69,7 +69,7 @@ impl Judged {
         self.checker.told(client, 2, Event::Election(ElectionEvent::Sees { leader }));
     }
 
-    /// Lets time pass in which some client does something.
+    /// Advances time while a client stays active, so that the checker does not report inactivity.
     fn works_for(&self, time: Duration) {
         for _ in 0..time.as_secs() {
             self.checker.told(8, 0, Leaves);
@@ -77,7 +77,7 @@ impl Judged {
         }
     }
 
-    /// Checks that the round waits for this, and that the checker reports it in the end.
+    /// Checks that the round keeps waiting for recovery, and that the checker finally reports the violation `what`.
     #[track_caller]
     fn waits_in_vain(&self, what: &str) {
         assert!(!self.checker.have_recipes_recovered());
