@@ -9,16 +9,16 @@ use tokio::sync::watch;
 /// make every try of a renewal conflict, so record writes wait for renewals. A renewal never waits for a record write,
 /// which may be stuck on a blocked runtime.
 #[derive(Debug, Default)]
-pub(crate) struct RenewalsUnderWay(Mutex<HashMap<Owner, watch::Receiver<()>>>);
+pub(crate) struct RenewalsInFlight(Mutex<HashMap<Owner, watch::Receiver<()>>>);
 
 /// Marks a renewal as in flight until this guard is dropped.
 pub(crate) struct Renewing<'a> {
-    all: &'a RenewalsUnderWay,
+    all: &'a RenewalsInFlight,
     owner: Owner,
     _ended: watch::Sender<()>,
 }
 
-impl RenewalsUnderWay {
+impl RenewalsInFlight {
     pub(crate) fn begin(&self, owner: Owner) -> Renewing<'_> {
         let (_ended, end) = watch::channel(());
         self.0.lock().insert(owner, end);

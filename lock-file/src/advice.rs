@@ -32,7 +32,7 @@ pub(crate) fn instead_of(path: &Path, first_way: &str) -> String {
 }
 
 /// Suggests a directory on a disk that the system does not clean up automatically.
-pub(crate) fn lasting_directory(user: u32, group: Option<u32>) -> String {
+pub(crate) fn persistent_directory(user: u32, group: Option<u32>) -> String {
     let (options, path, query) = match (user, group) {
         (0, None) => return "such as file:///var/lib/locks".into(),
         (_, None) => (format!("700 -o {user}"), format!("/var/lib/locks-{user}"), String::new()),

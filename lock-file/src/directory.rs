@@ -201,7 +201,7 @@ impl Directory {
     }
 
     /// Returns a finding with advice if this process may not list, create and remove files here.
-    pub(crate) fn missing_rights(&self) -> Option<Finding> {
+    pub(crate) fn missing_permissions(&self) -> Option<Finding> {
         let all = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
         let error = rustix::fs::accessat(&self.handle, ".", all, AtFlags::EACCESS).err()?;
         let path = advice::quoted(&self.path);

@@ -27,12 +27,12 @@ pub(crate) fn failed(doing: &str, path: &Path, error: impl Into<io::Error>) -> E
 /// Like [`failed`], but for the first use of the lock directory. The error suggests a directory to use instead.
 pub(crate) fn unusable(doing: &str, path: &Path, error: impl Into<io::Error>) -> Error {
     let error = error.into();
-    let mend = match error.kind() {
+    let remedy = match error.kind() {
         io::ErrorKind::PermissionDenied => advice::instead_of(path, "give this user access"),
         io::ErrorKind::ReadOnlyFilesystem => advice::instead_of(path, "mount it for writing"),
         _ => return failed(doing, path, error),
     };
-    Error::new(ErrorKind::Denied, format!("could not {doing} {}: {error}; {mend}", path.display()))
+    Error::new(ErrorKind::Denied, format!("could not {doing} {}: {error}; {remedy}", path.display()))
         .with_source(error)
 }
 

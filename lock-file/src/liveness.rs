@@ -46,7 +46,7 @@ impl Liveness {
         // Only this process opens the file for writing. Waiters watch for `IN_CLOSE_WRITE`, so they wake up when this
         // process ends, but not when another process merely checks the file.
         let file = processes.directory.create_file(&id, OFlags::RDWR).map_err(|error| {
-            match processes.directory.missing_rights().filter(|_| error.kind() == ErrorKind::Denied) {
+            match processes.directory.missing_permissions().filter(|_| error.kind() == ErrorKind::Denied) {
                 Some(found) => Error::new(ErrorKind::Denied, format!("{}; {}", found.problem, found.remedy)),
                 None => error,
             }

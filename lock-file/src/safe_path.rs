@@ -170,7 +170,7 @@ fn refused(path: &Path, sharing: Sharing, first: &Problem, all: &[Problem]) -> E
     let is_ours = |problem: &Problem| {
         matches!(problem.threat, Threat::Writable(_)) && problem.owner == geteuid().as_raw()
     };
-    let mend = if all.iter().all(is_ours) {
+    let remedy = if all.iter().all(is_ours) {
         // The group that shares the locks must keep its permission.
         let is_open = |problem: &Problem| problem.path == path && sharing.group.is_some();
         let paths: Vec<_> = all.iter().map(|problem| advice::quoted(&problem.path)).collect();
@@ -184,7 +184,7 @@ fn refused(path: &Path, sharing: Sharing, first: &Problem, all: &[Problem]) -> E
     };
     let group = sharing.group.map(|group| format!("group={group}&")).unwrap_or_default();
     Error::invalid_input(format!(
-        "the lock directory {} is not safe from other users: {} {problem}; {mend}, or if you trust them, as in a \
+        "the lock directory {} is not safe from other users: {} {problem}; {remedy}, or if you trust them, as in a \
          container, use the URL {}?{group}trust_users=true",
         path.display(),
         first.path.display(),

@@ -27,8 +27,8 @@ impl Store {
     pub(crate) fn server_info(&self) -> ServerInfo {
         let mut info = ServerInfo::new(Some(format!("a directory on {}", self.file_system.name())), None);
         let directories = [&*self.directory, &self.liveness.processes.directory];
-        info.findings.extend(directories.into_iter().filter_map(Directory::missing_rights));
-        let better = advice::lasting_directory(geteuid().as_raw(), self.directory.group());
+        info.findings.extend(directories.into_iter().filter_map(Directory::missing_permissions));
+        let better = advice::persistent_directory(geteuid().as_raw(), self.directory.group());
         info.findings.extend(risky_file_system(self.file_system, &better));
         // One of the parent directories may be a symbolic link.
         let path = self.directory.path().canonicalize().unwrap_or_else(|_| self.directory.path().into());

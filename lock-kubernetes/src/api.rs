@@ -188,16 +188,16 @@ impl Api {
     pub(crate) fn refusal(&self, answer: &Answer, verb: &str) -> Error {
         let (namespace, said) = (&self.namespace, answer.message());
         // A server that has just started refuses everybody, until it has read the roles.
-        let may_pass = !answer.is_final && self.access.last_allowed(verb).is_some();
-        let denied = if may_pass { ErrorKind::Unavailable } else { ErrorKind::Denied };
+        let may_be_temporary = !answer.is_final && self.access.last_allowed(verb).is_some();
+        let denied = if may_be_temporary { ErrorKind::Unavailable } else { ErrorKind::Denied };
         let (kind, text) = match answer.status.as_u16() {
             401 => {
                 let text = "Kubernetes does not accept the credentials: the token or the certificate is wrong, or has \
                             expired";
                 let refusal = self.logins.failed(SERVER, Error::new(ErrorKind::Denied, text));
-                return if may_pass { Error::new(ErrorKind::Unavailable, text) } else { refusal };
+                return if may_be_temporary { Error::new(ErrorKind::Unavailable, text) } else { refusal };
             }
-            403 if answer.lacks_right() => (denied, format!("{said}; {}", self.advice_to_grant(verb))),
+            403 if answer.lacks_permission() => (denied, format!("{said}; {}", self.advice_to_grant(verb))),
             403 => (denied, format!("Kubernetes has refused the request: {said}")),
             404 if answer.lacks("namespaces") => (
                 ErrorKind::InvalidInput,
@@ -239,7 +239,7 @@ impl Answer {
     }
 
     /// Returns `true` if the server says that the user lacks a permission on Leases.
-    pub(crate) fn lacks_right(&self) -> bool {
+    pub(crate) fn lacks_permission(&self) -> bool {
         self.status == StatusCode::FORBIDDEN && self.message().contains("resource \"leases\"")
     }
 

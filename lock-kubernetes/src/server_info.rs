@@ -55,7 +55,7 @@ async fn check_creation(api: &Api) -> Result<Option<Finding>> {
     Ok(if answer.lacks("namespaces") {
         let problem = format!("the namespace {namespace:?} does not exist");
         Some(Finding::error(problem, format!("kubectl create namespace {namespace}")))
-    } else if answer.status.is_client_error() && !answer.lacks_right() && !answer.is_outage() {
+    } else if answer.status.is_client_error() && !answer.lacks_permission() && !answer.is_outage() {
         let problem = format!("the server refuses a new Lease: {}", answer.message());
         Some(Finding::risk(
             problem,

@@ -35,10 +35,10 @@ impl Leases {
         method: Method,
         path: String,
         write: Write,
-        right: (&'static str, &str),
+        permission: (&'static str, &str),
     ) -> Result<Outcome> {
-        let (path, (verb, _)) = (format!("{path}?fieldManager={}", write.manager), right);
-        let answer = self.api.request_as(right, method, &path, Some(&write.body)).await?;
+        let (path, (verb, _)) = (format!("{path}?fieldManager={}", write.manager), permission);
+        let answer = self.api.request_as(permission, method, &path, Some(&write.body)).await?;
         if answer.status == StatusCode::CONFLICT || answer.lacks("leases") {
             return Ok(Outcome::Conflict);
         }

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reading_is_counted_on_slowly_and_not_for_ever() {
+    fn a_reading_is_extrapolated_conservatively_until_it_expires() {
         let (time, start) = (SystemTime::UNIX_EPOCH, Moment::now());
         let clock = ServerClock { reading: Mutex::new(Some((time, start))) };
         let counted = clock.estimate(start + Duration::from_secs(50)).unwrap().duration_since(time).unwrap();

@@ -115,7 +115,7 @@ impl Context {
         };
         if let Some(service) = self.key_service.as_ref().filter(|service| service.has_caused(&text)) {
             let problem = Problem::of(error).map(|problem| problem.explain(&self.login));
-            let is_transient = problem.is_none() && (is_transport || is_passing(error));
+            let is_transient = problem.is_none() && (is_transport || is_temporary(error));
             let kind = if is_transient { ErrorKind::Unavailable } else { ErrorKind::Denied };
             return Error::new(kind, service.explain(&problem.unwrap_or(answer), is_transient));
         }
@@ -268,7 +268,7 @@ pub(crate) fn is_throttled(error: &object_store::Error) -> bool {
 }
 
 /// Returns `true` if a server was reached, and a retry of the request is likely to succeed soon.
-pub(crate) fn is_passing(error: &object_store::Error) -> bool {
+pub(crate) fn is_temporary(error: &object_store::Error) -> bool {
     let text = error.to_string();
     is_throttled(error)
         || matches!(status_of(&text), Some(408 | 500..))

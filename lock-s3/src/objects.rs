@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
-    error::{Action, Context, is_passing, is_throttled, lacks_more_than_the_object},
+    error::{Action, Context, is_temporary, is_throttled, lacks_more_than_the_object},
     http::Origin,
     timeout::timeout_except_lookups,
 };
@@ -214,7 +214,7 @@ impl Objects {
 
     /// Returns how long to wait before retrying after a transient error, or `None` if the caller should get the error.
     fn pause(&self, action: Action, cause: &StoreError, repeated: u32) -> Option<Duration> {
-        let most = if self.is_retrying && is_passing(cause) {
+        let most = if self.is_retrying && is_temporary(cause) {
             AFTER_FAILURE
         } else if is_throttled(cause) {
             // A throttled request had no effect, so even a write to a lock is safe to retry.

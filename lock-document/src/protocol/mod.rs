@@ -27,7 +27,7 @@ use self::{
 use crate::{
     Change, Document, Holder, Occupant, Outcome, Snapshot, Store, StoreOptions, Version,
     clock_check::ClockCheck, expiring_map::ExpiringMap, format, held_tokens::HeldTokens,
-    renewals::RenewalsUnderWay,
+    renewals::RenewalsInFlight,
 };
 
 /// How many times a request tries its read and write. After that it fails, and the engine retries with backoff.
@@ -41,7 +41,7 @@ pub(crate) struct Protocol {
     last_writes: Mutex<ExpiringMap<(Name, Owner), LastWrite>>,
     held_tokens: HeldTokens,
     released: Hints<Released>,
-    renewals: RenewalsUnderWay,
+    renewals: RenewalsInFlight,
     pub(crate) clock_check: ClockCheck,
     /// For locks that are taken: the last version that was read, and when it was first read.
     first_seen: Mutex<ExpiringMap<Name, (Version, Moment)>>,
@@ -87,7 +87,7 @@ impl Protocol {
             last_writes: Mutex::new(ExpiringMap::new()),
             held_tokens: HeldTokens::new(),
             released: Hints::new(MAX_RELEASED),
-            renewals: RenewalsUnderWay::default(),
+            renewals: RenewalsInFlight::default(),
             clock_check: ClockCheck::default(),
             first_seen: Mutex::new(ExpiringMap::new()),
             warning: Once::new(),

@@ -20,7 +20,7 @@ fn client(store: &MemoryStore) -> DocumentBackend {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_the_clock_has_gone_back_a_waiter_passes_a_dead_holder_and_no_living_one() {
+async fn after_the_clock_goes_back_a_waiter_takes_over_only_from_a_dead_holder() {
     let (store, own) = (MemoryStore::new(SECOND), claim());
     let (holder, waiter) = (client(&store), client(&store));
     store.pass(100 * LEASE);

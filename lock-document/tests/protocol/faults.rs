@@ -44,7 +44,7 @@ async fn a_create_that_arrives_after_the_release_takes_no_lock() {
 
 /// A renewal changes only the nonce. Without a nonce, the document's hash, and so its version, would stay the same.
 #[tokio::test]
-async fn a_renewal_defeats_a_takeover_that_is_under_way() {
+async fn a_renewal_defeats_a_takeover_that_is_in_flight() {
     let (store, slow) = (MemoryStore::used().await, claim());
     let (holder, rival) = (store.client(), store.client());
     held(&holder, &slow).await;

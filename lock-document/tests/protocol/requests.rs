@@ -45,7 +45,7 @@ async fn pair(store: &MemoryStore, client: &DocumentBackend, is_fresh: bool) -> 
 }
 
 #[tokio::test]
-async fn a_pair_costs_two_requests_while_no_other_client_uses_the_lock() {
+async fn acquire_and_release_send_two_requests_while_no_other_client_uses_the_lock() {
     let store = MemoryStore::used().await;
     let client = reusing(&store, LEASE);
     // The first rival causes a wasted write. After that, the client reads first, until it finds its own release again.
@@ -55,7 +55,7 @@ async fn a_pair_costs_two_requests_while_no_other_client_uses_the_lock() {
         }
         assert_eq!(pair(&store, &client, true).await, expected);
     }
-    assert_eq!(pair(&store, &client, false).await, 3, "an earlier grant may be under way");
+    assert_eq!(pair(&store, &client, false).await, 3, "an earlier grant may be in flight");
     held(&store.client(), &claim()).await;
     busy(&client, &claim().fresh(true)).await;
 }
@@ -113,7 +113,7 @@ async fn a_waiter_that_watches_ignores_renewals() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiter_that_cannot_watch_polls_at_the_pace_of_the_store_and_out_of_step() {
+async fn a_waiter_that_cannot_watch_polls_at_the_poll_interval_with_jitter() {
     for wakeup in [Wakeup::Poll, Wakeup::Push] {
         let store = MemoryStore::used().await;
         store.server().refuses_watches = true;

@@ -35,7 +35,7 @@ impl Belief {
 }
 
 #[tokio::test]
-async fn no_sequence_of_faults_lets_two_hold() {
+async fn no_sequence_of_faults_gives_a_lock_two_holders() {
     let (mut grants, mut late_writes) = (0, 0);
     for seed in 1..=20_u64 {
         let mut state = seed;

@@ -115,7 +115,7 @@ impl MemoryStore {
                 Ok(Outcome::Conflict)
             }
             Some(WriteFault::Conflict) => Ok(Outcome::Conflict),
-            Some(WriteFault::Denied) => Err(Error::new(ErrorKind::Denied, "no right to write")),
+            Some(WriteFault::Denied) => Err(Error::new(ErrorKind::Denied, "no permission to write")),
         }
     }
 }
@@ -219,7 +219,7 @@ impl Store for MemoryStore {
         let mut server = self.0.lock();
         server.requests += 1;
         if server.refuses_watches {
-            return Err(Error::new(ErrorKind::Denied, "no right to watch"));
+            return Err(Error::new(ErrorKind::Denied, "no permission to watch"));
         }
         let mut states = server.objects.entry(name.clone()).or_default().subscribe();
         if states.borrow().is_some() {

@@ -115,7 +115,7 @@ async fn a_private_directory_protects_what_is_below_it_but_not_where_a_link_lead
 }
 
 #[tokio::test]
-async fn each_advice_of_a_refusal_mends_it() {
+async fn following_the_advice_fixes_each_refused_directory() {
     let locks = Locks::new();
     let outer = locks.path().with_file_name("it's 100% open?");
     let path = outer.join("inner/locks");

@@ -38,7 +38,7 @@ async fn a_damaged_floor_is_an_error() {
 
 #[tokio::test]
 #[ignore = "not a test, but the process of the test below"]
-async fn child_without_rights() {
+async fn child_without_permissions() {
     if env::var_os("LOCK_FILE_TEST").is_none() {
         return;
     }
@@ -69,7 +69,7 @@ async fn child_without_rights() {
 }
 
 #[test]
-fn missing_rights_are_an_error_with_a_remedy() {
-    let output = program("server_info::child_without_rights", &Locks::new()).output().unwrap();
+fn missing_permissions_are_an_error_with_a_remedy() {
+    let output = program("server_info::child_without_permissions", &Locks::new()).output().unwrap();
     assert!(String::from_utf8_lossy(&output.stdout).contains("done"), "{output:?}");
 }

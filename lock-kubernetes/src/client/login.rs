@@ -52,7 +52,7 @@ struct State {
     due: Option<Timestamp>,
     /// When the last refresh ended.
     refreshed: Timestamp,
-    under_way: Option<Refresh>,
+    in_progress: Option<Refresh>,
 }
 
 type Refresh = watch::Receiver<Option<Result<Arc<Credential>>>>;
@@ -119,21 +119,21 @@ impl Login {
 
     /// Returns the refresh that is in progress, or starts a new one.
     fn refresh(self: &Arc<Self>, state: &mut State) -> Result<Refresh> {
-        if let Some(refresh) = &state.under_way {
+        if let Some(refresh) = &state.in_progress {
             return Ok(refresh.clone());
         }
         let (login, is_first, (sender, refresh)) =
             (self.clone(), state.current.is_none(), watch::channel(None));
         let run = move || {
             let outcome = login.conclude(login.load(is_first));
-            login.state.lock().under_way = None;
+            login.state.lock().in_progress = None;
             let _ = sender.send(Some(outcome));
         };
         thread::Builder::new().name("polylock-login".into()).spawn(run).map_err(|e| {
             Error::new(ErrorKind::Unavailable, "could not start a thread to log in to Kubernetes")
                 .with_source(e)
         })?;
-        Ok(state.under_way.insert(refresh).clone())
+        Ok(state.in_progress.insert(refresh).clone())
     }
 
     fn conclude(&self, loaded: Result<Credential>) -> Result<Arc<Credential>> {

@@ -47,7 +47,7 @@ async fn the_refusal_of_a_verb_that_has_worked_is_transient() {
     app.status(&name("a")).await.unwrap();
     let roles = format!("/apis/rbac.authorization.k8s.io/v1/namespaces/{}/roles", server.namespace());
     request(&server, "PATCH", &format!("{roles}/get"), &json!({ "rules": [] }));
-    eventually("the right is withdrawn", async || app.status(&name("a")).await.is_err()).await;
+    eventually("the permission is revoked", async || app.status(&name("a")).await.is_err()).await;
     assert_error(&app.status(&name("a")).await.unwrap_err(), ErrorKind::Unavailable, "grant the verb `get`");
     assert_error(&app.names("").await.unwrap_err(), ErrorKind::Denied, "grant the verb `list`");
 }
@@ -114,7 +114,7 @@ async fn a_wrong_token_is_denied_when_connecting() {
 }
 
 #[tokio::test]
-async fn the_manifests_in_deploy_are_valid_and_give_every_right() {
+async fn the_manifests_in_deploy_are_valid_and_grant_every_permission() {
     let server = namespace();
     let namespace = server.namespace();
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/kubernetes-leases.yaml");

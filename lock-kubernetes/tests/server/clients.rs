@@ -29,7 +29,7 @@ fn config(server: &Kubernetes) -> Config {
 }
 
 #[tokio::test]
-async fn a_further_pair_takes_two_requests_through_the_applications_client() {
+async fn a_second_acquire_and_release_send_two_requests_through_the_applications_client() {
     // An application with two providers must choose one. This fails harmlessly if another test has already done so.
     #[allow(deprecated, reason = "rustls prefers aws-lc-rs, but polylock uses ring")]
     let _ = rustls::crypto::ring::default_provider().install_default();

@@ -188,7 +188,7 @@ async fn files_are_merged_as_kubectl_does_and_a_plugin_gets_no_input() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_used_is_named_without_its_secrets() {
+async fn an_unusable_setting_is_named_without_its_secrets() {
     use ErrorKind::{Denied, InvalidInput, Unsupported};
 
     let server = namespace();

@@ -33,7 +33,7 @@ async fn a_lease_shows_its_holder_and_each_renewal() {
 }
 
 #[tokio::test]
-async fn the_first_try_of_a_new_client_passes_a_holder_that_has_died() {
+async fn a_new_client_takes_over_from_a_dead_holder_at_the_first_try() {
     let server = namespace();
     held(&admin(&server).await, &claim_for("ours", 1)).await;
     let theirs = json!({ "metadata": { "name": "theirs" }, "spec": led_by_another_program(1) });

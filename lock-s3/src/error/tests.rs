@@ -91,7 +91,7 @@ async fn a_missing_token_file_is_final_only_at_startup() {
 }
 
 #[tokio::test]
-async fn errors_of_sts_name_it_and_those_that_pass_are_retried() {
+async fn sts_errors_name_sts_and_are_retried_if_temporary() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "s3cr3t").unwrap();
     for code in ["Throttling", "IDPCommunicationError"] {

@@ -32,7 +32,7 @@ async fn a_store_that_refuses_a_true_condition_or_ignores_one_without_quotes_is_
 }
 
 #[tokio::test]
-async fn a_refusal_is_explained_without_its_body_and_repeated_only_if_it_may_pass() {
+async fn a_refusal_is_explained_without_its_body_and_retried_only_if_temporary() {
     let cases = [
         (301, "PermanentRedirect", ErrorKind::InvalidInput, "`region`"),
         (400, "AuthorizationHeaderMalformed", ErrorKind::InvalidInput, "`region`"),
@@ -113,7 +113,7 @@ async fn a_proxy_without_a_route_does_not_say_that_a_lock_is_gone() {
 }
 
 #[tokio::test]
-async fn a_missing_object_that_is_refused_names_the_right_to_list() {
+async fn a_denied_read_of_a_missing_object_names_the_list_permission() {
     let url = stub(|request| probed(request).unwrap_or_else(|| refusal(403, "AccessDenied")));
     let error = connect(&url).await.unwrap().acquire(&claim("a", LONG)).await.map(drop).unwrap_err();
     assert_says(&error, ErrorKind::Denied, "s3:ListBucket");

@@ -85,7 +85,7 @@ async fn what_the_headers_of_an_object_show_is_reported() {
 }
 
 #[tokio::test]
-async fn a_question_about_the_drives_that_fails_is_not_taken_for_another_store() {
+async fn a_failed_health_request_does_not_rule_out_several_drives() {
     for (status, expected) in [(502, &["whether it has several drives"][..]), (404, &[])] {
         let url =
             stub_with_headers("Server: nginx", move |request| match request.contains("/minio/health") {

@@ -9,7 +9,7 @@ use lock_core::{
 use crate::support::{LONG, claim, connect, key, tap, try_acquire};
 
 #[tokio::test]
-async fn a_single_try_of_a_new_client_passes_a_dead_holder_and_no_living_one() {
+async fn a_single_try_of_a_new_client_takes_over_only_from_a_dead_holder() {
     let server = Minio::start().unwrap();
     let (url, lease) = (server.fresh_url(), Duration::from_secs(1));
     let holder = connect(&url).await.unwrap();

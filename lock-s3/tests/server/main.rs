@@ -10,7 +10,7 @@ mod list;
 mod locks;
 mod other_stores;
 mod own_store;
+mod permissions;
 mod proxies;
 mod recovery;
-mod rights;
 mod support;

@@ -47,7 +47,7 @@ async fn connect_own(server: &Minio) -> S3Backend {
 }
 
 #[tokio::test]
-async fn it_shares_locks_with_a_url_and_passes_a_dead_holder_with_one_try() {
+async fn a_supplied_store_shares_locks_with_a_url_and_takes_over_from_a_dead_holder() {
     let (server, lease) = (Minio::start().unwrap(), Duration::from_secs(1));
     let holder = connect(&server.url(None)).await.unwrap();
     let first = try_acquire(&holder, &claim("dead", lease)).await.unwrap();
@@ -62,7 +62,7 @@ async fn it_shares_locks_with_a_url_and_passes_a_dead_holder_with_one_try() {
 
 /// The probe ends with a conflict, after which MinIO closes the connection.
 #[tokio::test]
-async fn its_first_try_succeeds() {
+async fn the_first_try_on_a_supplied_store_succeeds() {
     let server = Minio::start().unwrap();
     for number in 0..20 {
         try_acquire(&connect_own(&server).await, &claim(&number.to_string(), LONG)).await.unwrap();
@@ -70,7 +70,7 @@ async fn its_first_try_succeeds() {
 }
 
 #[tokio::test]
-async fn it_renews_while_the_runtime_of_the_application_is_blocked() {
+async fn a_supplied_store_renews_while_the_applications_runtime_is_blocked() {
     let server = Minio::start().unwrap();
     let (backend, claim) = (connect_own(&server).await, claim("a", LONG));
     try_acquire(&backend, &claim).await.unwrap();

@@ -13,7 +13,7 @@ fn policy() -> String {
 }
 
 #[tokio::test]
-async fn the_policy_of_the_readme_is_enough_and_each_missing_right_is_named() {
+async fn the_policy_of_the_readme_is_enough_and_each_missing_permission_is_named() {
     let server = Minio::start().unwrap();
     let without =
         |action: &str| server.url_with_policy(&policy().replace(action, "s3:GetBucketTagging")).unwrap();
