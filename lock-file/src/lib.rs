@@ -1,5 +1,24 @@
-// The examples in the README use the crate `polylock`, so `tests/manual` compiles them.
-#![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
+//! A polylock backend that keeps locks in a directory, for the processes of one Linux or macOS machine.
+//!
+//! Most programs use this crate through `polylock`, whose default feature `file` enables URLs such as
+//! `file:///var/lib/locks` and provides these types in `polylock::backend::file`. To configure the backend in code,
+//! pass [`FileOptions`] to [`FileBackend::connect`], and create a [`Locks`](lock_core::Locks) client from the result:
+//!
+//! ```no_run
+//! use lock_core::Locks;
+//! use lock_file::{FileBackend, FileOptions};
+//!
+//! # async fn example() -> lock_core::Result<()> {
+//! let backend = FileBackend::connect(FileOptions::new("/var/lib/locks")).await?;
+//! let locks = Locks::new(backend)?;
+//! let guard = locks.lock("orders/42")?.acquire().await?;
+//! println!("the fencing token is {}", guard.fencing_token());
+//! guard.release().await?;
+//! # Ok(()) }
+//! ```
+//!
+//! Give polylock a directory of its own on a local disk. `lock-file/README.md` in the repository describes the setup,
+//! the permissions and the guarantees.
 
 #[cfg(any(target_os = "linux", target_os = "macos"))]
 mod backend;

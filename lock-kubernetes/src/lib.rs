@@ -1,5 +1,28 @@
-// The examples in the README use the crate `polylock`, so `tests/manual` compiles them.
-#![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
+//! A polylock backend that keeps locks in the Lease objects of a Kubernetes cluster.
+//!
+//! Most programs use this crate through `polylock`, whose feature `kubernetes` enables URLs such as `kubernetes:shop`
+//! and provides these types in `polylock::backend::kubernetes`. Your application must also enable a version feature of
+//! the crate `k8s-openapi`, such as `earliest`.
+//!
+//! To configure the backend in code, pass [`KubernetesOptions`] to [`KubernetesBackend::connect`], and create a
+//! [`Locks`](lock_core::Locks) client from the result:
+//!
+//! ```no_run
+//! use lock_core::Locks;
+//! use lock_kubernetes::{KubernetesBackend, KubernetesOptions};
+//!
+//! # async fn example() -> lock_core::Result<()> {
+//! // This logs in with your kubeconfig, or else with the service account of the pod.
+//! let backend = KubernetesBackend::connect(KubernetesOptions::new().namespace("shop")?).await?;
+//! let locks = Locks::new(backend)?;
+//! let guard = locks.lock("migration")?.acquire().await?;
+//! println!("the fencing token is {}", guard.fencing_token());
+//! guard.release().await?;
+//! # Ok(()) }
+//! ```
+//!
+//! If your application already uses `kube`, see [`KubernetesOptions::config`]. `lock-kubernetes/README.md` in the
+//! repository describes the setup, the permissions and the guarantees.
 
 mod access;
 mod api;

@@ -1,5 +1,25 @@
-// The examples in the README use the crate `polylock`, so `tests/manual` compiles them.
-#![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
+//! A polylock backend that keeps locks in a bucket on Amazon S3, or on a compatible store with conditional writes.
+//!
+//! Most programs use this crate through `polylock`, whose feature `s3` enables URLs such as `s3://my-bucket/locks` and
+//! provides these types in `polylock::backend::s3`. To configure the backend in code, pass [`S3Options`] to
+//! [`S3Backend::connect`], and create a [`Locks`](lock_core::Locks) client from the result:
+//!
+//! ```no_run
+//! use lock_core::Locks;
+//! use lock_s3::{S3Backend, S3Options};
+//!
+//! # async fn example() -> lock_core::Result<()> {
+//! // The keys and the region come from the `AWS_*` environment variables.
+//! let backend = S3Backend::connect(S3Options::new("my-bucket").prefix("locks")?).await?;
+//! let locks = Locks::new(backend)?;
+//! let guard = locks.lock("nightly-report")?.acquire().await?;
+//! println!("the fencing token is {}", guard.fencing_token());
+//! guard.release().await?;
+//! # Ok(()) }
+//! ```
+//!
+//! To supply your own client, see [`S3Options::with_store`]. The backend is tested on MinIO, but not on AWS.
+//! `lock-s3/README.md` in the repository describes the setup, the permissions, the cost, and which stores are safe.
 
 mod backend;
 mod client;

@@ -43,9 +43,45 @@ impl S3Options {
         Self::of(Source::Bucket(bucket.into()))
     }
 
-    /// Creates options for your own `ObjectStore`, which must meet [these requirements](crate#a-store-of-your-own).
+    /// Creates options for your own `ObjectStore`, which must support writes that are conditional on an ETag.
     ///
-    /// The store has its own endpoint, keys and TLS settings, so those of these options have no effect.
+    /// Build the store with the re-exported [`object_store`] crate, so that the versions match. The store has its own
+    /// endpoint, keys and TLS settings, so the corresponding options have no effect. It also decides how to look up the
+    /// server, and when to read its files and replace its connections.
+    ///
+    /// ```no_run
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// use lock_s3::object_store::{RetryConfig, aws::AmazonS3Builder};
+    /// use lock_s3::{S3Backend, S3Options};
+    ///
+    /// let no_retries = RetryConfig { max_retries: 0, ..RetryConfig::default() };
+    /// let store = AmazonS3Builder::from_env().with_bucket_name("my-bucket").with_retry(no_retries).build()?;
+    /// let backend = S3Backend::connect(S3Options::with_store(std::sync::Arc::new(store))).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Requirements
+    ///
+    /// - **Turn off the store's retries,** as `max_retries: 0` does above. polylock retries requests itself, and must
+    ///   see every write that times out, because such a write can still arrive later and acquire the lock.
+    /// - **Use this store only for locks.** Otherwise, renewals may reuse a connection that your application opened on
+    ///   its own Tokio runtime. If that runtime is blocked, the renewals stall.
+    /// - **Choose a cryptography library for TLS,** or the HTTP client of `object_store` panics. Either call
+    ///   `rustls::crypto::ring::default_provider().install_default()` at startup, or enable the `aws` feature of
+    ///   `object_store`.
+    ///
+    /// # Limits
+    ///
+    /// polylock cannot see the response headers of your store. It therefore cannot warn you about risky bucket
+    /// settings, or read the server's time from `Date`. It estimates the time instead, by writing the object
+    /// `polylock-clock` at most once a minute. As a result, a crashed holder's lock can stay busy for one more second.
+    ///
+    /// Your store bypasses polylock's workarounds for MinIO, so do not supply one if your MinIO has several drives.
+    /// With a single drive, two smaller problems remain:
+    ///
+    /// - If someone deletes a held lock's object, the next renewal recreates the object instead of reporting a loss.
+    /// - MinIO closes the connection after it rejects a conditional write, so the next write can fail with a temporary
+    ///   error.
     #[must_use]
     pub fn with_store(store: Arc<dyn ObjectStore>) -> Self {
         Self::of(Source::Store(store))
