@@ -1,4 +1,4 @@
-# Behind loops.py: kazoo's Lock, the classic recipe.
+# Measures kazoo's Lock, the classic recipe. The benchmark appends this file to loops.py.
 from kazoo.client import KazooClient
 
 client = KazooClient(hosts=sys.argv[1], timeout=40)

@@ -1,9 +1,9 @@
-"""What a peer in Python does, told line by line; each answer ends with a line that is a dot.
+"""Runs a Python peer. It reads one command per line, and ends each answer with a line that has only a dot.
 
-pair NAME                           acquires and releases: the nanoseconds of both
-throughput NAME TASKS SECONDS       a thread and a name each: how many pairs
-new-names NAME TASKS SECONDS        the same, with a new name for each pair
-contend NAME FIRST AFTER_LAST END   a thread for each waiter, until the moment: each hold
+pair NAME                           acquires and releases once, and prints both times in nanoseconds
+throughput NAME TASKS SECONDS       runs a thread with its own lock for each task, and prints the number of pairs
+new-names NAME TASKS SECONDS        does the same with a new name for each pair
+contend NAME FIRST AFTER_LAST END   runs a thread for each waiter until the time END, and prints each hold
 """
 
 import random

@@ -1,4 +1,4 @@
-# Behind loops.py: redis-py's Lock, which polls.
+# Measures redis-py's Lock, which polls. The benchmark appends this file to loops.py.
 import redis
 
 host, port = sys.argv[1].rsplit(":", 1)

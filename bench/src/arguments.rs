@@ -61,7 +61,7 @@ impl PlanArguments {
     ///
     /// # Errors
     ///
-    /// No workload is left.
+    /// Returns an error if the options exclude every workload.
     pub fn apply(&self, plan: Plan) -> Result<Plan, Failure> {
         let mut plan = if self.quick { plan.quick() } else { plan };
         let chosen =

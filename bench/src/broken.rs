@@ -109,7 +109,7 @@ mod tests {
         assert_eq!(broken(&good), Vec::<String>::new());
         let bad = results(vec![
             (Workload::Crash, crash(1111.0, Since::Lease)),
-            // Long before the end of the lease, but not at once.
+            // This take-over precedes the end of the lease, but is too slow to count as immediate.
             (Workload::Crash, crash(111.0, Since::Kill)),
             (Workload::Holding, holding(2)),
             (Workload::Waiting, failed()),

@@ -7,7 +7,7 @@ use crate::results::Workload;
 /// Connections outside the pools: one for the probe, and polylock's listeners and spare connections.
 const OVERHEAD: usize = 6;
 
-/// Enough for a connection for each task of any workload.
+/// The number of connections that lets every task of any workload have its own.
 const ONE_PER_TASK: usize = 140;
 
 /// Half of the connections that the server had free at the start, shared out among the contenders.
@@ -27,8 +27,8 @@ impl Budget {
         Self { free, wanted_pool }
     }
 
-    /// Returns the pool size for polylock and *raw*. Three pools can be full at once: those of three contenders, or
-    /// polylock's pools for requests, renewals and background releases.
+    /// Returns the pool size for polylock and *raw*. Three pools can be full at once: either one pool for each of three
+    /// contenders, or polylock's pools for requests, renewals and background releases.
     pub(crate) fn pool(self) -> usize {
         (self.total().saturating_sub(OVERHEAD) / 3).max(2).min(self.wanted_pool.unwrap_or(Self::USUAL_POOL))
     }
@@ -57,7 +57,7 @@ impl Budget {
             .then(|| format!("other libraries were left out, because {}", self.rule()))
     }
 
-    /// Says which pools are smaller than usual in a workload with this many concurrent tasks.
+    /// Returns a warning if any pool is smaller than usual for a workload with this many concurrent tasks.
     pub(crate) fn reduction(self, tasks: usize) -> Option<String> {
         let (wanted, pool, sessions) = (self.wanted_pool?, self.pool(), self.session_pool());
         let mut reduced = Vec::new();

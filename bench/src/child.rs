@@ -20,11 +20,11 @@ pub(crate) struct Hold {
     pub(crate) waiter: usize,
     pub(crate) asked: u64,
     pub(crate) acquired: u64,
-    /// When its release was called.
+    /// The time at which the holder called `release`.
     pub(crate) released: u64,
 }
 
-/// The argument that makes a program that calls [`reexecuted`](crate::reexecuted) a child.
+/// The argument that tells [`reexecuted`](crate::reexecuted) to run a worker.
 pub(crate) const CHILD: &str = "--polylock-bench-child";
 
 /// How long to wait for a child to become ready.
@@ -57,7 +57,7 @@ pub(crate) enum Message {
     Failed(String),
 }
 
-/// A process; killed when dropped.
+/// A child process with piped input and output, which is killed when this value is dropped.
 pub(crate) struct Program {
     process: tokio::process::Child,
     input: ChildStdin,
@@ -138,7 +138,7 @@ impl Child {
     }
 }
 
-/// The parent, as a child sees it.
+/// A child's connection to its parent, through standard input and output.
 pub(crate) struct Parent {
     input: Lines<BufReader<Stdin>>,
     output: tokio::io::Stdout,

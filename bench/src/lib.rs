@@ -1,4 +1,32 @@
-#![doc = include_str!("../README.md")]
+//! Measures the speed of polylock and of other locks on your servers. This crate runs only on Linux.
+//!
+//! Most users run the benchmark as `polylock bench`, which needs the command's feature `bench`. To run it from your own
+//! program, enable this crate's feature for each backend, and pass a [`Plan`] to [`compare`]:
+//!
+//! ```no_run
+//! use std::{error::Error, future::pending, process::ExitCode};
+//!
+//! use lock_bench::{Plan, Silent};
+//!
+//! fn main() -> Result<ExitCode, Box<dyn Error>> {
+//!     // Some workloads start copies of this program as workers.
+//!     if let Some(code) = lock_bench::reexecuted() {
+//!         return Ok(code);
+//!     }
+//!     let plan = Plan::new(["redis://127.0.0.1"]).quick();
+//!     plan.check().map_err(|failure| failure.to_string())?;
+//!     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+//!     let comparison = runtime.block_on(lock_bench::compare(&plan, &Silent, pending()));
+//!     println!("{}", comparison.table());
+//!     Ok(ExitCode::SUCCESS)
+//! }
+//! ```
+//!
+//! A [`Comparison`] contains the [`Results`](results::Results), and formats them as text, Markdown or HTML.
+//! [`broken()`] lists the measurements that failed or violated a guarantee.
+//!
+//! The benchmark puts a server under full load. Read `bench/README.md` in the repository before you measure a server
+//! that is in use.
 
 #[cfg(not(target_os = "linux"))]
 compile_error!("the benchmark measures with /proc, and needs Linux; build without the feature `bench`");

@@ -14,12 +14,12 @@ use crate::{
     results::Times,
 };
 
-/// The monotonic clock, which all processes of a machine share, in nanoseconds.
+/// Returns the time in nanoseconds on the monotonic clock, which all processes of a machine share.
 pub(crate) fn now() -> u64 {
     nanos(clock_gettime(ClockId::Monotonic))
 }
 
-/// The CPU time of this process.
+/// Returns the CPU time that this process has used.
 pub(crate) fn cpu_time() -> Duration {
     Duration::from_nanos(nanos(clock_gettime(ClockId::ProcessCPUTime)))
 }
@@ -28,7 +28,7 @@ fn nanos(time: rustix::time::Timespec) -> u64 {
     time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs()
 }
 
-/// The memory of this process that is in RAM, in bytes.
+/// Returns the resident memory of this process, in bytes.
 pub(crate) fn resident() -> Result<u64> {
     let text = fs::read_to_string("/proc/self/statm")?;
     let pages = text.split_whitespace().nth(1).and_then(|pages| pages.parse::<u64>().ok());
@@ -46,7 +46,7 @@ impl Latencies {
     }
 
     pub(crate) fn add(&mut self, nanos: u64) {
-        // It grows as needed.
+        // The histogram resizes itself, so no value is out of range.
         let _ = self.0.record(nanos);
     }
 
@@ -54,7 +54,7 @@ impl Latencies {
         let _ = self.0.add(&other.0);
     }
 
-    /// In microseconds.
+    /// Returns the median in microseconds.
     pub(crate) fn median(&self) -> f64 {
         self.quantile(0.5)
     }
@@ -91,7 +91,7 @@ pub(crate) fn median_ms(
     Ok(latencies.median() / 1e3)
 }
 
-/// Keeps this process and a server's on one core until dropped.
+/// Pins this process and the server's processes to one core until this value is dropped.
 #[derive(Debug)]
 pub(crate) struct Pinned(Vec<Process>);
 
@@ -135,7 +135,8 @@ impl Process {
         }
     }
 
-    /// Returns a thread's previous affinity, or that of the main thread if it started while pinned.
+    /// Returns a thread's previous affinity. A thread that started during the pinning gets the main thread's previous
+    /// affinity.
     fn before(&self, thread: Pid) -> Option<&CpuSet> {
         let main = |thread: Pid| thread.as_raw_nonzero().get().unsigned_abs() == self.id;
         let found = self.threads.iter().find(|(known, _)| *known == thread);
@@ -207,7 +208,8 @@ mod tests {
         assert!((times.min - 1.0).abs() < 0.01, "{times:?}");
     }
 
-    /// Makes [`pinning_ends_for_every_thread`] a child that starts a thread when told to.
+    /// If this variable is set, [`pinning_ends_for_every_thread`] acts as the child process, which starts a thread on
+    /// request.
     const CHILD: &str = "POLYLOCK_BENCH_PINNED_CHILD";
 
     #[test]

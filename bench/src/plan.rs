@@ -53,7 +53,7 @@ impl Plan {
         self.rounds = 2;
         self.seconds = 0.5;
         self.waiting = Duration::from_secs(2);
-        // Long enough for renewals.
+        // Hold the locks for more than a third of the ttl, so that each is renewed.
         self.holding = Duration::from_secs(8);
         self.ttl = Duration::from_secs(20);
         self
@@ -81,7 +81,7 @@ impl Plan {
         Duration::from_secs_f64(self.seconds)
     }
 
-    /// The JVM compiles a server's code while it runs.
+    /// Returns the warm-up time. ZooKeeper needs longer, because the JVM compiles the server's code while it runs.
     pub(crate) fn warm_up(&self, backend: &str) -> Duration {
         if backend == "zookeeper" { self.span() * 4 } else { self.span() / 2 }
     }

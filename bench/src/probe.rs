@@ -18,7 +18,7 @@ pub(crate) trait Probe: Send + Sync {
     }
 }
 
-/// Commands since the server's start.
+/// The number of commands that a server has run, either since its start or per second.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Commands {
     pub(crate) total: f64,

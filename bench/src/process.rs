@@ -1,4 +1,4 @@
-//! A server's process, found by its listening port.
+//! Finds a server's processes by their listening port, and reads their CPU time.
 
 use std::{
     fs,
@@ -20,7 +20,7 @@ pub(crate) fn listening(host: &str, port: u16) -> Vec<u32> {
     ids.filter(|id| has_any(*id, &sockets)).collect()
 }
 
-/// The sockets that listen on the port.
+/// Returns the sockets that listen on `port`, named as in the links of `/proc/ID/fd`.
 fn inodes(table: &str, port: u16) -> Vec<String> {
     const LISTEN: &str = "0A";
     let text = fs::read_to_string(table).unwrap_or_default();
@@ -43,7 +43,7 @@ fn has_any(process: u32, sockets: &[String]) -> bool {
     })
 }
 
-/// These processes and their children. PostgreSQL has one for each connection.
+/// Returns these processes and their children. PostgreSQL starts a child for each connection.
 pub(crate) fn with_children(processes: &[u32]) -> Vec<u32> {
     let all = fs::read_dir("/proc").into_iter().flatten().flatten();
     let ids = all.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
@@ -57,7 +57,7 @@ pub(crate) fn with_children(processes: &[u32]) -> Vec<u32> {
 
 /// Returns the CPU time of these processes and their children, or `None` if it is not available.
 pub(crate) fn cpu_time(processes: &[u32]) -> Option<Duration> {
-    // With the time of children that have ended.
+    // These four fields also include the CPU time of children that have exited.
     let of_one = |id: &u32| Some(stat(*id)?.get(11..15)?.iter().sum::<u64>());
     let ticks: u64 = with_children(processes).iter().filter_map(of_one).sum();
     let per_second = rustix::param::clock_ticks_per_second() as f64;

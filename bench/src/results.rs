@@ -57,7 +57,7 @@ pub struct Server {
     pub version: String,
     /// The durability settings: `appendonly no`, `innodb_flush_log_at_trx_commit=1`, …
     pub durability: String,
-    /// `one server`, `three members`, …
+    /// The server's topology, such as `one server` or `3 members`.
     pub topology: String,
 }
 
@@ -138,9 +138,9 @@ pub struct Contender {
 pub enum Kind {
     /// polylock itself.
     Ours,
-    /// The same statements that our backend sends for a single lock, on the bare driver.
+    /// The requests that polylock sends for a single lock, sent directly through the server's client library.
     Raw,
-    /// The cheapest sequence that locks, without a fencing token and a queue.
+    /// A minimal lock, which has neither a fencing token nor a queue.
     Cheapest,
     /// Another lock library, or a stand-in for one.
     Peer,
@@ -211,11 +211,11 @@ pub enum Figures {
     },
 }
 
-/// What the time of a take-over is counted from.
+/// The moment from which the time of a take-over is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Since {
-    /// The backend declares that the lock of a dead holder is free at once.
+    /// The death of the holder. This applies to backends that guarantee an immediate take-over.
     Kill,
     /// The end of the holder's lease on the server.
     Lease,

@@ -1,4 +1,4 @@
-//! A run: every workload on every server.
+//! Runs each workload of a plan on each server.
 
 use std::{
     collections::BTreeMap,
@@ -47,13 +47,14 @@ pub async fn compare(
     .await
 }
 
-/// Who takes part in a run, and where the servers are.
+/// The settings in which `cargo xtask bench` differs from `polylock bench`.
 #[derive(Clone, Copy)]
 pub(crate) struct Scope {
     pub(crate) contenders: fn(&Target, bool) -> Vec<Box<dyn Contender>>,
     /// Returns the workloads in which a contender has shorter turns, given the name of the server's backend.
     pub(crate) shortened: fn(&str, &results::Contender) -> &'static [Workload],
-    /// The process that listens at a server's address is a relay, so the server counts as one on another machine.
+    /// Whether the URL leads to a relay. The server is then treated as remote, so it is not pinned and its CPU time is
+    /// not read.
     pub(crate) is_relayed: bool,
 }
 

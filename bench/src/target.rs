@@ -1,4 +1,4 @@
-//! Where a run measures: one URL, and names there that nobody else uses.
+//! The server that a run measures, and the run's private namespace on that server.
 
 use std::fmt;
 
@@ -20,7 +20,8 @@ use crate::{
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Target {
     url: String,
-    /// The URL and the ID of the namespace. Both are empty, so that nothing can connect, until [`isolate`](Self::isolate).
+    /// The URL of the namespace. This field and `id` are empty until [`isolate`](Self::isolate) is called, so that
+    /// nothing can connect before then.
     scratch_url: String,
     id: String,
     pub(crate) budget: Budget,
@@ -29,7 +30,7 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// Fails for a URL that this build cannot connect to.
+    /// Creates a target. Returns an error if the URL is invalid, or if this build lacks its backend.
     pub(crate) fn new(url: &str) -> std::result::Result<Self, Error> {
         let parsed = Url::parse(url)?;
         let target = Self {
@@ -68,12 +69,13 @@ impl Target {
         Ok(())
     }
 
-    /// The backend: `redis`, `etcd`, …
+    /// Returns the backend's name, such as `redis` or `etcd`.
     pub(crate) fn backend(&self) -> &'static str {
         self.parsed().ok().and_then(|url| self.find(&url)).map_or("unknown", |driver| driver.name)
     }
 
-    /// What kind of server it is: the backend, or `redis-sentinel`, `redis-cluster` and `redis-quorum`.
+    /// Returns `redis-sentinel`, `redis-cluster` or `redis-quorum` for those topologies, and otherwise the backend's
+    /// name.
     pub(crate) fn kind(&self) -> String {
         let url = self.parsed();
         match url.as_ref().ok().and_then(|url| url.scheme().rsplit(['-', '+']).next()) {
@@ -99,7 +101,7 @@ impl Target {
         Ok(Url::parse(&self.url)?)
     }
 
-    /// The URL without its secrets.
+    /// Returns the URL without its secrets.
     pub(crate) fn shown(&self) -> String {
         self.parsed().map_or_else(|_| "?".into(), |url| url.to_string())
     }
@@ -114,7 +116,7 @@ impl Target {
         &self.scratch_url
     }
 
-    /// The table or schema under which we lock in a database.
+    /// Returns the MySQL table or PostgreSQL schema of the scratch namespace.
     #[cfg(any(feature = "mysql", feature = "postgres"))]
     pub(crate) fn table(&self) -> Result<String> {
         let table =
@@ -122,7 +124,8 @@ impl Target {
         table.ok_or_else(|| Failure::new("the scratch namespace has no tables"))
     }
 
-    /// The URL of [`ours`](Self::ours) as its backend gets it, without the options that every backend has.
+    /// Returns the URL of the scratch namespace without the engine's options, such as `ttl`, which a backend does not
+    /// accept.
     pub(crate) fn backend_url(&self) -> Result<Url> {
         let mut url = Url::parse(self.ours())?;
         url.take_core_options(polylock::Options::default())?;
@@ -154,7 +157,7 @@ impl Target {
         addresses.ok_or_else(|| Failure::new("the URL contains an invalid address"))
     }
 
-    /// The text without the URL's passwords, which a driver may have put into it.
+    /// Removes the URL's passwords from `text`, because a driver's error message may contain them.
     pub(crate) fn redact(&self, text: &str) -> String {
         let Ok(url) = self.parsed() else { return text.to_owned() };
         let own = self.authority().ok().and_then(|authority| authority.password);

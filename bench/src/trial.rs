@@ -38,7 +38,8 @@ pub(crate) async fn cleanup(scratch: &Scratch) -> Result {
     scratch.remove().await.map(drop).map_err(explain)
 }
 
-/// Removes the trial's lock, on the servers that check the permission to delete only if there is something to delete.
+/// Removes the trial's lock to test the permission to delete. Some servers check that permission only if there is
+/// something to delete.
 pub(crate) async fn deletion(scratch: &Scratch) -> Result {
     let permission = match scratch.driver().name {
         "kubernetes" => "the verb `delete`",

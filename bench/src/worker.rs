@@ -1,4 +1,4 @@
-//! What a child process of a benchmark does.
+//! The entry point of the benchmark's child processes.
 
 use std::{ops::Range, process::ExitCode, sync::Arc, time::Duration};
 

@@ -48,7 +48,7 @@ fn main() -> ExitCode {
         Trial::test("full::stopped_early_it_tells_what_it_has_and_tidies_up", stopped),
     ];
     let mut arguments = Arguments::from_args();
-    // They would measure each other.
+    // Concurrent tests would distort each other's measurements.
     arguments.test_threads = Some(1);
     libtest_mimic::run(&arguments, trials).exit_code()
 }
@@ -58,7 +58,7 @@ fn run_until(plan: &Plan, stop: impl Future<Output = ()> + Send) -> Results {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let results = runtime.block_on(lock_bench::run(plan, &Silent, stop));
     runtime.shutdown_background();
-    // What is written is what is read.
+    // The results must survive a round trip through JSON.
     let text = serde_json::to_string(&results).unwrap();
     let read: Results = serde_json::from_str(&text).unwrap();
     assert!(serde_json::to_string(&read).unwrap() == text, "the results changed");
@@ -174,7 +174,7 @@ fn tls() -> Result<(), Failed> {
     Ok(())
 }
 
-/// What differs from server to server: everyone who locks there, the counters, and the tidying up.
+/// Tests the parts that differ between servers: the contenders, the command counters and the cleanup.
 #[cfg(any(feature = "etcd", feature = "mysql", feature = "postgres", feature = "zookeeper"))]
 fn short(server: &impl lock_conformance::Server) -> Results {
     let mut plan = quick(&server.url(None));
@@ -212,12 +212,12 @@ fn etcd() -> Result<(), Failed> {
 fn zookeeper() -> Result<(), Failed> {
     let server = lock_conformance::servers::ZooKeeper::start()?;
     let results = short(&server);
-    // Nothing that the server does not tell: this one runs with forceSync=no.
+    // The report must not claim that writes are synced: this server runs with forceSync=no.
     let durability = &results.servers[0].durability;
     assert!(!durability.contains("log synced") && durability.contains("does not tell"), "{durability}");
     let told = server.four_letters("srvr")?;
     let nodes = told.lines().find_map(|line| line.strip_prefix("Node count: ")).unwrap();
-    // The server's own five, and the two of the URL's path, which are there to stay.
+    // Only the server's five built-in nodes and the two nodes of the URL's path remain.
     assert_eq!(nodes, "7", "{told}");
     Ok(())
 }
@@ -330,7 +330,7 @@ fn replicas() -> Result<(), Failed> {
     let port = primary.wire().unwrap().port().to_string();
     let replica = || Redis::start(&["--replicaof", "127.0.0.1", &port]);
     let mut plan = quick(&primary.url(None));
-    // Only what the server is.
+    // Run no workload, because only the server's description matters.
     plan.workloads.clear();
     let mut replicas = Vec::new();
     for expected in ["one primary, 1 replica", "one primary, 2 replicas"] {
@@ -354,7 +354,7 @@ fn failing() -> Result<(), Failed> {
     let mut plan = quick(&server.url(None));
     plan.urls.insert(0, "redis://me:s3cr3t@127.0.0.1:1".into());
     plan.workloads = [Workload::Uncontended].into();
-    // Some of them are only on some machines.
+    // Not every machine has the peers installed.
     plan.peers = false;
     let results = run(&plan);
     let of = |index| results.measurements.iter().filter(move |m| m.server == index);
@@ -375,7 +375,7 @@ fn stopped() -> Result<(), Failed> {
     plan.peers = false;
     let watched = server.wire().unwrap();
     let results = run_until(&plan, async move {
-        // Until the server has keys: it is being measured.
+        // Wait until the server has keys, which shows that the run has begun.
         while keys(watched) == 0 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -413,7 +413,7 @@ fn ours(results: &Results, workload: Workload) -> &Measurement {
     results.measurements.iter().find(ours).unwrap()
 }
 
-/// What must be true of every figure.
+/// Asserts that all figures are plausible and consistent.
 fn judge(results: &Results) {
     let settings = &results.settings;
     assert_eq!((settings.waiting, settings.holding, settings.ttl), (1.0, 2.0, 3.0));
@@ -430,7 +430,7 @@ fn judge(results: &Results) {
                 assert_eq!(rounds.len(), results.settings.rounds, "{who}");
                 assert!(acquire.count == pair.count && release.count == pair.count, "{who}");
                 assert!(pair.count > 0 && pair.p50 > 0.0 && pair.p50 <= pair.p99, "{who}");
-                // Each pair is the sum of the two, so its extremes lie between the sums of theirs.
+                // A pair's time is an acquire plus a release, so their extremes bound the pair's extremes.
                 assert!(pair.max <= (acquire.max + release.max) * 1.01, "{who}");
                 assert!(pair.min >= (acquire.min + release.min) * 0.99, "{who}");
             }
@@ -482,7 +482,7 @@ fn judge(results: &Results) {
                 assert_eq!(takeovers.len(), results.settings.rounds, "{who}");
                 for takeover in takeovers {
                     assert!(takeover.lease_left_ms > 1_000.0, "the kill was not within a lease: {who}");
-                    // Whatever else the machine does: less than the lease that is left.
+                    // Allow for a stall of a busy machine, but for less than the remaining lease.
                     let stall = 2_000.0;
                     assert!(takeover.after_ms(*allowed_since) <= allowed_ms + stall, "{who}");
                 }

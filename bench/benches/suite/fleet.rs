@@ -1,4 +1,4 @@
-//! Measures fleets of clients. They mostly wait, so all of them run at the same time, each with its own server.
+//! Measures fleets of clients. The clients mostly wait, so all fleets run at the same time, each with its own server.
 //!
 //! Each fleet also has its own process, because all clients in a process share the thread that renews their locks.
 

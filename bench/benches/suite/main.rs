@@ -1,4 +1,4 @@
-//! `cargo xtask bench`: the benchmark on servers of its own.
+//! The program behind `cargo xtask bench`, which starts its own servers and measures them.
 
 mod fleet;
 mod servers;
@@ -185,7 +185,8 @@ fn read(path: &Path) -> Result<SuiteResults> {
     Ok(read().map_err(|error| format!("cannot read {}: {error}", path.display()))?)
 }
 
-/// Refuses results that were measured in another way than `new` will be, because the page describes only one.
+/// Reads saved results, and refuses them if their method or machine differs from `new`. The page can describe only one
+/// method.
 fn read_to_merge(path: &Path, new: &Results) -> Result<SuiteResults> {
     let saved = read(path)?;
     let method = |Results { settings, machine, .. }: &Results| {

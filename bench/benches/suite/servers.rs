@@ -14,7 +14,7 @@ use lock_conformance::{
 
 use crate::{Part, Result};
 
-/// Enough that no workload is reduced.
+/// A connection limit that is high enough to run every workload in full.
 const CONNECTIONS: &str = "--max-connections=500";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -45,7 +45,7 @@ pub(crate) struct Running {
 }
 
 impl Backend {
-    /// The page compares single servers.
+    /// Returns the backends that the page shows, which excludes the Redis topologies with several servers.
     pub(crate) fn on_the_page() -> Vec<Self> {
         let is_single =
             |it: &Self| !matches!(it, Self::RedisSentinel | Self::RedisCluster | Self::RedisQuorum);
@@ -63,24 +63,25 @@ impl Backend {
         }
     }
 
-    /// Returns `false` for a workload that would take its time and give the page no figure.
+    /// Returns `true` if the page shows a figure for this workload on this backend. Other workloads are skipped.
     pub(crate) fn tells(self, workload: Workload) -> bool {
         match workload {
             _ if self == Self::Etcd35 => workload == Workload::HoldingMany,
-            // Nobody counts their commands.
+            // The benchmark cannot count the commands of these backends.
             Workload::Waiting => !matches!(self, Self::Memory | Self::File | Self::Postgres),
-            // Such a server would run beside the others until the crashes, and is not measured then.
+            // The crash workload skips document stores, so their servers need not keep running until it starts.
             Workload::Crash => !self.is_store(),
             _ => true,
         }
     }
 
-    /// Returns `true` for a store of documents, which speaks HTTP.
+    /// Returns `true` for a document store that is accessed over HTTP.
     pub(crate) fn is_store(self) -> bool {
         matches!(self, Self::Kubernetes | Self::S3)
     }
 
-    /// Returns the reason if the server is not installed, and Debian's release does not have it.
+    /// Returns an explanation if this server is optional and not installed. The optional servers are those that Debian
+    /// does not package.
     pub(crate) fn missing(self) -> Option<&'static str> {
         match self {
             Self::Etcd35 if Etcd::newer().is_err() => {
@@ -107,7 +108,7 @@ impl Backend {
             Self::Redis => Box::new(Redis::start(&[])?),
             Self::RedisSentinel => Box::new(SentinelGroup::start(&[], 3, Duration::from_secs(5))?),
             Self::RedisCluster => Box::new(RedisCluster::start(&[])?),
-            // Servers that may forget their locks in a restart would grant none for a minute.
+            // Without durable settings, a new quorum would grant no locks for its first minute.
             Self::RedisQuorum => Box::new(RedisQuorum::start(5, Redis::DURABLE)?),
             Self::Etcd => Box::new(Etcd::start()?),
             Self::Etcd35 => Box::new(Etcd::start_with(&Etcd::newer()?, 1, &[])?),

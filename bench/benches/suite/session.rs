@@ -1,4 +1,4 @@
-//! Measures part after part, and goes on if one fails.
+//! Measures the parts of the suite one after another, and continues if a part fails.
 
 use std::{
     env, fs,
@@ -93,7 +93,7 @@ impl Session {
         }
     }
 
-    /// Records an error or a panic of `measure`. Fails only if the results cannot be saved.
+    /// Runs `measure`, records its error or panic, and saves the results. Returns an error only if saving fails.
     fn attempt(&mut self, backend: Backend, what: &str, measure: impl FnOnce(&mut Self) -> Result) -> Result {
         let (part, begin) = (format!("{backend}, {what}"), Instant::now());
         // A part that failed may lack any of its workloads, so repeating only some of them is not enough.
@@ -116,7 +116,8 @@ impl Session {
     fn local(&mut self, running: &Running) -> Result {
         let mut plan = self.plan_for(running, Workload::ALL);
         plan.workloads.remove(&Workload::Crash);
-        // Earlier writes make renewals more expensive on etcd 3.4. It gets a fresh server for them, as 3.5 does.
+        // Earlier writes make renewals more expensive on etcd 3.4, so measure holding on a fresh server, as for etcd
+        // 3.5.
         if running.backend == Backend::Etcd && plan.workloads.remove(&Workload::HoldingMany) {
             let fresh = running.backend.start()?;
             let holding = self.plan_for(&fresh, &[Workload::HoldingMany]);
@@ -125,7 +126,7 @@ impl Session {
         self.run(running.backend, Setting::Local, &plan)?;
         let minio = self.results.local.servers.iter_mut().find(|server| server.backend == "s3");
         if let Some(minio) = minio.filter(|_| running.backend == Backend::S3) {
-            // Its answers have no version.
+            // MinIO does not report its version in its responses.
             minio.version = format!("MinIO {}", running.version().unwrap_or_default());
         }
         if running.backend.is_store() && plan.workloads.contains(&Workload::Uncontended) {
@@ -155,7 +156,7 @@ impl Session {
         self.run(backend, Setting::Disk, &plan)
     }
 
-    /// Uses a server of its own, because the names that stay behind would slow down the other parts.
+    /// Measures new names on a separate server, because their leftover data would slow down the other parts.
     fn new_names(&mut self, backend: Backend) -> Result {
         let running = backend.start()?;
         let url = running.url(None);
@@ -192,7 +193,7 @@ impl Session {
         Ok(())
     }
 
-    /// Kills holders on all servers at the same time: they only wait for leases to end.
+    /// Runs the crash workload on all servers at the same time, because it mostly waits for leases to expire.
     fn crash(&mut self, servers: &[Running]) -> Result {
         let crashes = servers.iter().map(async |running| {
             let plan = Plan { peers: false, ..self.plan_for(running, &[Workload::Crash]) };
@@ -217,7 +218,7 @@ impl Session {
         Ok(())
     }
 
-    /// Returns the plan for one server, with those of its workloads that are among `workloads`.
+    /// Returns the plan for one server, restricted to `workloads`.
     fn plan_for(&self, running: &Running, workloads: &[Workload]) -> Plan {
         let mut plan = Plan { urls: vec![running.url(None)], ..self.plan.clone() };
         plan.workloads.retain(|workload| workloads.contains(workload) && running.backend.tells(*workload));
@@ -236,7 +237,7 @@ impl Session {
         for server in &mut results.servers {
             server.backend = backend.to_string();
             if backend == Backend::Zookeeper {
-                // The server does not tell how it was started.
+                // ZooKeeper does not report its `forceSync` setting, so record the value that it was started with.
                 let sync = if setting == Setting::Disk { "forceSync=yes" } else { "forceSync=no" };
                 let note = server.durability.split("; ").skip(2);
                 server.durability = [sync].into_iter().chain(note).collect::<Vec<_>>().join("; ");
@@ -285,13 +286,14 @@ async fn run_in_time(setting: Setting, plan: &Plan) -> (Results, bool) {
     (suite::run(setting, plan, &Lines, stop).await, is_late)
 }
 
-/// More than twice the time of the slowest server, so that only one that hangs reaches it.
+/// Returns the time limit for a plan. It is more than twice what the slowest server needs, so only a hanging
+/// measurement reaches it.
 fn limit(plan: &Plan) -> Duration {
     Duration::from_secs_f64(60.0 + plan.rounds as f64 * (20.0 + 40.0 * plan.seconds))
         + (plan.waiting + plan.holding) * 4
 }
 
-/// A line on stderr for each workload.
+/// Reports progress by printing one line to standard error for each workload.
 struct Lines;
 
 impl Progress for Lines {

@@ -36,7 +36,7 @@ pub(crate) fn without_sessions(target: &Target) -> Option<String> {
 fn in_rust(target: &Target, peers: bool) -> Vec<Box<dyn Contender>> {
     let kind = target.kind();
     let drivers = find(&kind).map_or(&[][..], |backend| backend.drivers);
-    // They open connections of their own.
+    // These libraries open their own connections.
     let libraries: &[Driver] = match &*kind {
         #[cfg(all(feature = "peers", feature = "redis"))]
         "redis" => peers::REDIS,
@@ -45,7 +45,7 @@ fn in_rust(target: &Target, peers: bool) -> Vec<Box<dyn Contender>> {
         _ => &[],
     };
     let boxed = |driver: &Driver| {
-        // A pooler would pass their locks on to other clients, and on PostgreSQL their prepared statements too.
+        // Behind a pooler, session locks would leak to other clients. On PostgreSQL, so would prepared statements.
         let needs_session = driver.kind == Kind::Cheapest || target.backend() == "postgres";
         if needs_session && target.lacks_sessions {
             return left_out::because(driver, "it needs a server session of its own");
@@ -64,7 +64,7 @@ fn in_rust(target: &Target, peers: bool) -> Vec<Box<dyn Contender>> {
 pub(crate) fn named(target: &Target, name: &str) -> Result<Box<dyn Contender>> {
     let among =
         |all: Vec<Box<dyn Contender>>| all.into_iter().find(|contender| contender.identity().name == name);
-    // Looking for the peers in other languages starts their interpreters.
+    // Search the Rust contenders first, because listing the other peers starts their interpreters.
     let found = among(in_rust(target, true)).or_else(|| among(on(target, true)));
     found.ok_or_else(|| Failure::new(format!("there is no contender {name:?} on {}", target.kind())))
 }

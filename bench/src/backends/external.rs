@@ -81,7 +81,7 @@ impl Peer {
 
     fn curator() -> Self {
         let jars = CURATOR.map(|jar| format!("{JARS}/{jar}.jar"));
-        // Debian has the file a second time, with the version in its name.
+        // Debian also installs the JAR under a name that includes its version.
         let version = fs::read_dir(JARS).into_iter().flatten().flatten().find_map(|file| {
             Some(
                 file.file_name().to_str()?.strip_prefix("curator-recipes-")?.strip_suffix(".jar")?.to_owned(),

@@ -14,7 +14,7 @@ type Connecting<'a> = BoxFuture<'a, Result<Box<dyn Probe>>>;
 struct Backend {
     name: &'static str,
     probe: fn(&Target) -> Connecting<'_>,
-    /// The other ways to lock on one server, with the benchmark's connections.
+    /// The contenders that use this server's client library instead of polylock.
     drivers: &'static [Driver],
     /// The default port, which is used to find the server's processes. `None` for a store of documents.
     usual_port: Option<u16>,
@@ -80,7 +80,7 @@ pub(crate) async fn probe(target: &Target) -> Result<Box<dyn Probe>> {
     }
 }
 
-/// The process ids of the servers of a target that run on this machine.
+/// Returns the process IDs of the target's servers, if they run on this machine.
 pub(crate) async fn processes(target: &Target) -> Vec<u32> {
     let Some(port) = find(target.backend()).and_then(|backend| backend.usual_port) else {
         return Vec::new();

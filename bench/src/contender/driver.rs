@@ -1,4 +1,4 @@
-//! Ways to lock with a driver or library in Rust.
+//! Contenders that call a Rust client library or lock library directly.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,7 +12,7 @@ use crate::{
     target::Target,
 };
 
-/// A way to lock with a driver or library in Rust.
+/// The description of a Rust contender other than polylock.
 #[derive(Clone, Copy)]
 pub(crate) struct Driver {
     pub(crate) kind: Kind,
@@ -31,7 +31,7 @@ impl Driver {
     }
 }
 
-/// The ways to lock on an SQL server: our statements, the server's own lock, and a polled lease row.
+/// Returns the contenders on an SQL server: polylock's statements, the server's built-in lock, and a polled lease row.
 pub(crate) const fn on_sql(
     raw: fn(&Target) -> Opening<'_>,
     own_lock: fn(&Target) -> Opening<'_>,
@@ -51,7 +51,8 @@ pub(crate) const fn on_sql(
     ]
 }
 
-/// Without contention, a lease row sends nearly the same statements as *raw*, and would need another pool beside it.
+/// Restricts the lease row to hand-overs between processes. Without contention, it would send nearly the same
+/// statements as *raw*, at the cost of another connection pool.
 fn only_hand_overs(workload: Workload) -> Option<&'static str> {
     (workload != Workload::HandoverBetween).then_some("only its hand-overs between processes are measured")
 }
@@ -83,5 +84,5 @@ impl<L: Lock + 'static, F: Fn(&str) -> Result<L> + Send + Sync> Client for Locks
     }
 }
 
-/// The lease of the bare driver, which outlasts a measurement.
+/// The lease of the contenders that never renew. It is longer than any measurement.
 pub(crate) const LEASE: Duration = Duration::from_secs(300);

@@ -13,7 +13,7 @@ use crate::{
     process,
 };
 
-/// A JVM starts slowly on a busy machine.
+/// How long to wait for a peer to start or reply. A JVM starts slowly on a busy machine.
 const START: Duration = Duration::from_secs(30);
 
 /// A peer's process.
@@ -88,7 +88,7 @@ impl ExternalClient {
     }
 }
 
-/// Reads `waiter asked acquired released`.
+/// Parses a line of the form `waiter asked acquired released`.
 fn hold(line: &str) -> Result<Hold> {
     let numbers: Vec<u64> = line.split(' ').map(str::parse).collect::<std::result::Result<_, _>>()?;
     match numbers[..] {

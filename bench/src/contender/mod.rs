@@ -19,7 +19,7 @@ use crate::{
     target::Target,
 };
 
-/// One way to lock, before there is a connection.
+/// A lock implementation that the benchmark can connect and measure.
 #[async_trait]
 pub(crate) trait Contender: Send + Sync {
     /// Describes the contender for the results.
@@ -37,7 +37,7 @@ pub(crate) trait Contender: Send + Sync {
 /// A connected contender, which the tasks of a process share.
 #[async_trait]
 pub(crate) trait Client: Send + Sync {
-    /// A handle on one name, for one task.
+    /// Creates a handle through which one task uses the lock `name`.
     fn lock(&self, name: &str) -> Result<Box<dyn Lock>>;
 
     /// Like [`lock`](Self::lock), for a name that no other task uses. On etcd, such handles can share a lease.
@@ -46,7 +46,7 @@ pub(crate) trait Client: Send + Sync {
         self.lock(name)
     }
 
-    /// A peer in another process, which measures itself.
+    /// Returns the peer's process if this contender runs outside the benchmark and measures itself.
     fn external(&self) -> Option<&ExternalClient> {
         None
     }
@@ -63,7 +63,7 @@ pub(crate) trait Client: Send + Sync {
 /// A handle to one lock.
 #[async_trait]
 pub(crate) trait Lock: Send {
-    /// Waits until it is held.
+    /// Acquires the lock. If the lock is busy, a contender that cannot wait returns an error.
     async fn acquire(&mut self) -> Result;
 
     /// Releases the lock, and waits for the server's reply if the library supports that.

@@ -18,7 +18,7 @@ use crate::{
     target::Target,
 };
 
-/// polylock, through its facade.
+/// The contender that uses polylock's public API.
 pub(crate) struct Ours;
 
 #[async_trait]
@@ -98,7 +98,7 @@ impl Watched {
     }
 }
 
-/// What [`Watched`] has seen.
+/// The leases and renewal delays that [`Watched`] has recorded.
 #[derive(Debug, Default)]
 pub(crate) struct Renewals(Mutex<Seen>);
 
@@ -126,7 +126,7 @@ impl Renewals {
         self.0.lock().worst
     }
 
-    /// The lease that was given last.
+    /// Returns the most recently granted or renewed lease.
     pub(crate) fn newest(&self) -> Option<Lease> {
         self.0.lock().newest
     }
@@ -207,7 +207,7 @@ mod tests {
             renewals.given(&claim, Lease::new(now, length), &options, now);
             renewals.worst_lateness()
         };
-        // A third of 30 s less 1 % less 3 ms.
+        // The renewal is due after (30 s - 1% - 3 ms) / 3 = 9,899 ms.
         assert_eq!(lateness(asked, Duration::from_millis(9_899)), Duration::ZERO);
         assert_eq!(lateness(asked, Duration::from_millis(9_900)), Duration::from_millis(1));
         assert_eq!(lateness(asked, Duration::from_millis(10_900)), Duration::from_millis(1_001));

@@ -16,7 +16,7 @@ impl Cell {
         Self { figure, unit, text: number(value), values: value.into_iter().collect() }
     }
 
-    /// A number that no plot shows.
+    /// Creates a cell for a count, which appears in tables but not in plots.
     pub(crate) fn count(figure: &'static str, value: usize) -> Self {
         Self { figure, unit: "", text: count(value), values: Vec::new() }
     }

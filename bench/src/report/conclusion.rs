@@ -7,7 +7,7 @@ use super::number::median;
 /// Servers are measured one after another, and separate runs often differ by this factor.
 const NOISE: f64 = 4.0 / 3.0;
 
-/// What it means to lead in each of a candidate's costs.
+/// The phrase that describes the winner of each of [`Candidate::costs`].
 const LEADS: [&str; 3] = ["the lowest latency", "the highest throughput", "the fastest hand-over"];
 
 /// A server on which polylock has passed all its measurements.
@@ -95,7 +95,8 @@ fn fastest(candidates: &[Candidate], index: usize) -> Option<Vec<&str>> {
     (costs.len() > 1).then(|| unbeaten.map(|(name, _)| *name).collect())
 }
 
-/// Returns the candidates with the widest scope that survive every fault that another of that scope survives.
+/// Returns the safest candidates, or `None` if any guarantees are unknown. Only the candidates with the widest scope
+/// are considered, and the safest must survive every fault that any of those survives.
 fn safest(candidates: &[Candidate]) -> Option<Vec<&str>> {
     let mut all: Vec<_> =
         candidates.iter().map(|it| Some((it.name.as_str(), it.guarantees?))).collect::<Option<_>>()?;
@@ -106,7 +107,8 @@ fn safest(candidates: &[Candidate]) -> Option<Vec<&str>> {
     Some(all.into_iter().map(|(name, _)| name).collect())
 }
 
-/// Whether a fault counts against a server. Only caches evict data, so the other servers need no promise about that.
+/// Returns `true` if a fault counts against a server. Only caches evict data, so other servers need no guarantee about
+/// eviction.
 fn falls_short(guarantees: &Guarantees, fault: Fault) -> bool {
     let is_cache = ["Redis", "memcached"].iter().any(|cache| guarantees.backend.contains(cache));
     !guarantees.exclusion.contains(fault) && (fault != Fault::Eviction || is_cache)

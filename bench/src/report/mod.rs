@@ -1,7 +1,6 @@
 //! Formats [`Results`] for a terminal, the documentation or a browser.
 //!
-//! A report opens with the table of `summary` and the sentence of `conclusion`. `page` describes the other sections, and
-//! `row` the figures of one measurement. Three writers print them.
+//! A report opens with a summary that compares the servers, followed by one section for each workload.
 
 pub(crate) mod cell;
 mod conclusion;

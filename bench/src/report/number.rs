@@ -15,7 +15,7 @@ pub(crate) fn number(value: impl Into<Option<f64>>) -> String {
     thousands(&format!("{value:.decimals$}"))
 }
 
-/// A count, in full: `12,345`.
+/// Formats a count with all its digits, as in `12,345`.
 pub(crate) fn count(value: usize) -> String {
     thousands(&value.to_string())
 }

@@ -9,7 +9,7 @@ pub(crate) struct Section {
     pub(crate) title: &'static str,
     /// A sentence derived from the data, which comes first. Most sections have none.
     pub(crate) conclusion: String,
-    /// In lines of at most 100 columns.
+    /// The section's introduction, in lines of at most 100 columns.
     pub(crate) text: &'static str,
     pub(crate) tables: Vec<Table>,
     /// The measurements that the tables are about, for plots.
@@ -55,7 +55,7 @@ pub(crate) fn numbers(head: &str) -> Column {
     Column { head: head.to_owned(), is_number: true }
 }
 
-/// How to read the tables, each workload that the results have, and where it was measured.
+/// Returns the glossary, a section for each measured workload, and the descriptions of the machine and the servers.
 pub(crate) fn sections(results: &Results) -> Vec<Section> {
     let mut measurements: Vec<_> = results.measurements.iter().collect();
     measurements.sort_by_key(|it| (it.server, it.contender.kind, &it.contender.name));

@@ -1,5 +1,5 @@
-//! A plot for each figure of some rows, as SVG: a dot for each value on a logarithmic scale. The style sheet gives the
-//! colours.
+//! Draws an SVG plot for each figure, with a dot for each value on a logarithmic scale. The colours come from the style
+//! sheet.
 
 use std::fmt::Write as _;
 
@@ -13,7 +13,7 @@ use crate::results::Kind;
 const WIDTH: f64 = 400.0;
 /// The height of a row, including its text and the dots below it.
 const HEIGHT: usize = 44;
-/// The most steps between the labels of an axis.
+/// The maximum number of intervals between the labels of an axis.
 const STEPS: f64 = 6.0;
 /// How many characters of a label and its value fit beside each other.
 const CHARACTERS: usize = 48;

@@ -1,4 +1,4 @@
-//! A contender's figure as a multiple of another one's on the same server.
+//! Computes the ratio between the figures of two contenders on the same server.
 
 use super::cell::Cell;
 use crate::results::{Figures, Kind, Measurement, Outcome, Results, Workload};

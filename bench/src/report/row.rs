@@ -63,7 +63,8 @@ pub(crate) fn figures<'a>(rows: impl IntoIterator<Item = &'a Row>) -> Vec<(&'sta
     figures
 }
 
-/// `redis`, or `redis 2` if it is the second server of a run with several of Redis.
+/// Returns a server's name in the report, such as `redis`. Several servers of one backend are numbered, as in `redis
+/// 2`.
 pub(crate) fn server(results: &Results, index: usize) -> String {
     let Some(server) = results.servers.get(index) else { return format!("server {}", index + 1) };
     let alike = |servers: &[crate::results::Server]| {

@@ -1,7 +1,8 @@
 //! A row with a lease, which waiters poll. It stands in for libraries such as Spring's `JdbcLockRegistry`.
 //!
-//! It pauses as long as Spring does, but sends less: one `UPDATE` to acquire and one to release, where Spring inserts and
-//! deletes the row in transactions. Every waiter polls, whereas Spring lets only one thread of each process poll.
+//! A waiter pauses as long as in Spring, but sends fewer statements: one `UPDATE` to acquire and one to release,
+//! whereas Spring inserts and deletes the row in transactions. Every waiter polls, whereas Spring lets only one thread
+//! of each process poll.
 //!
 //! The rows are in polylock's scratch table, so they are removed with it. That table exists, because polylock always has
 //! the first turn.

@@ -1,4 +1,4 @@
-//! The login of a URL, as the backends read it.
+//! Reads the credentials and TLS settings from a URL, in the same way as the backends.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ pub(crate) fn of(target: &Target) -> Result<Login> {
     #[cfg(feature = "redis")]
     if target.backend() == "redis" {
         if target.kind() == "redis-quorum" {
-            // Its servers have one login, so the first stands for all.
+            // All servers of a quorum share one login, so parse the URL with only the first server.
             let (scheme, servers) = (url.scheme().to_owned(), target.authority()?.servers);
             let (front, back) = url.rest().rsplit_once(&servers).unwrap_or_default();
             let rest = [front, servers.split(',').next().unwrap_or_default(), back].concat();

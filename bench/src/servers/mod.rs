@@ -1,7 +1,8 @@
 //! Everything that is specific to one kind of server.
 //!
-//! In each folder, `drivers` has the ways to lock without polylock, and `probe` queries the server itself. They implement
-//! the traits of [`contender`](crate::contender) and [`probe`](crate::probe), and [`backends`](crate::backends) lists them.
+//! In each folder, `drivers` has the contenders other than polylock, and `probe` queries the server itself. They
+//! implement the traits of [`contender`](crate::contender) and [`probe`](crate::probe), and
+//! [`backends`](crate::backends) lists them.
 
 #[cfg(feature = "etcd")]
 pub(crate) mod etcd;

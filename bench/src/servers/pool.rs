@@ -1,4 +1,4 @@
-//! Connections of a bare driver, for as many requests at once as our backends send.
+//! A minimal connection pool for the contenders that call an SQL driver directly.
 
 use std::sync::Arc;
 

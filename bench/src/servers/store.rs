@@ -16,10 +16,10 @@ pub(crate) async fn describe(target: &Target, durability: &str) -> Result<result
     })
 }
 
-/// The bare clients use the default provider of rustls, and panic if there is none.
+/// Installs a default crypto provider for rustls. The plain Kubernetes and S3 clients panic without one.
 #[cfg(any(feature = "kubernetes", feature = "s3"))]
 pub(super) fn choose_cryptography() {
-    // An error means that the program has chosen one.
+    // An error means that a provider is already installed.
     #[allow(deprecated, reason = "rustls prefers aws-lc-rs, but polylock uses ring")]
     let _ = rustls::crypto::ring::default_provider().install_default();
 }

@@ -1,4 +1,4 @@
-//! Connections that the benchmark opens itself, protected as the URL asks.
+//! Opens the benchmark's own connections, with TLS if the URL asks for it.
 
 use polylock::backend::{Address, Login, TlsMode};
 use tokio::{

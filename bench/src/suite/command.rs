@@ -1,4 +1,4 @@
-//! The whole time of a program that runs a command under a lock.
+//! Measures the total running time of programs that run a command under a lock.
 
 use std::{process::Stdio, time::Duration};
 
@@ -9,11 +9,11 @@ use crate::{
     measure::{Latencies, now},
 };
 
-/// Runs that create tables and load the program into memory.
+/// The number of unmeasured runs, which create tables and load the program into memory.
 const WARM_UP: usize = 2;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A command line, and what the page calls it.
+/// A program's name on the page, and its command line.
 pub type Program = (&'static str, std::process::Command);
 
 /// Runs the programs in turn, and returns the median time of each from its start to its end, in milliseconds.

@@ -7,7 +7,7 @@ use std::{
 
 use crate::measure::median_ms;
 
-/// What `statfs` calls tmpfs.
+/// The file system type that `statfs` reports for tmpfs.
 const TMPFS: rustix::fs::FsWord = 0x0102_1994;
 
 /// Returns the median time to append 512 bytes to a file in `folder` and sync it, in milliseconds.

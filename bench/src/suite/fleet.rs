@@ -64,7 +64,8 @@ impl Fleet {
         let clients = (0..self.clients).map(|_| polylock::connect_lazy(&url(address)));
         let clients = clients.collect::<polylock::Result<Vec<_>>>()?;
         let load = self.observe(&clients, counter).await;
-        // The relay stops with the runtime. After that, one client after another would wait for its last release.
+        // Close the clients while the relay still runs. Once the runtime has stopped the relay, each client in turn
+        // would wait in vain for its last release.
         join_all(clients.iter().map(|client| client.close(CLOSE_TIMEOUT))).await;
         load
     }

@@ -1,4 +1,4 @@
-//! A link to a server with longer round trips.
+//! Simulates a distant server by adding a delay to each round trip.
 
 use std::{
     io::{self, BufRead, BufReader, Read, Write},
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::measure::median_ms;
 
-/// The process of a relay. It ends when this is dropped.
+/// A relay process, which is killed when this value is dropped.
 #[derive(Debug)]
 pub struct Link {
     process: Child,
@@ -37,13 +37,14 @@ impl Link {
         Ok(link)
     }
 
-    /// Where clients connect.
+    /// Returns the address to which clients connect.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Measures a round trip through a link like this one, and returns it with what this relay has cost so far.
+    /// Returns this relay's CPU time per reply so far, and the round-trip time through a second link with the same
+    /// delay.
     ///
     /// # Errors
     ///

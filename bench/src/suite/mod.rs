@@ -1,5 +1,5 @@
-//! What `cargo xtask bench` measures beyond a [`run`](crate::run): a distant server, a disk, new names, the command and
-//! fleets.
+//! The measurements that `cargo xtask bench` adds to a [`run`](crate::run): distant servers, disks, new names, the
+//! command and fleets of clients.
 
 mod command;
 mod disk;

@@ -1,7 +1,7 @@
-//! A TCP relay that delays and counts. A [`Link`](super::Link) runs it in a process of its own.
+//! A TCP relay that delays replies and counts requests. A [`Link`](super::Link) runs the relay in a separate process.
 //!
-//! It holds each reply back for a whole round trip, and passes requests on at once. A client cannot tell that from half
-//! the delay in each direction, and it takes half as many timers.
+//! The relay delays each reply by a whole round trip, and forwards requests immediately. To a client, this looks the
+//! same as half the delay in each direction, but it needs half as many timers.
 
 use std::{
     io,
@@ -30,7 +30,7 @@ use crate::{
     measure::{cpu_time, now},
 };
 
-/// The argument that makes a program that calls [`reexecuted`](crate::reexecuted) a relay.
+/// The argument that tells [`reexecuted`](crate::reexecuted) to run a relay.
 pub(crate) const RELAY: &str = "--polylock-bench-relay";
 
 const BUFFER: usize = 64 * 1024;
@@ -66,7 +66,7 @@ pub(crate) async fn serve() -> Result {
 pub(super) struct Relay {
     server: SocketAddr,
     delay: Duration,
-    /// All bytes have the same delay, so one queue keeps those of all connections in the order of their times.
+    /// The delayed replies of all connections. The delay is constant, so the queue is always sorted by due time.
     queue: UnboundedSender<Delayed>,
     /// The number of connections that are open.
     pub(super) connections: AtomicUsize,
@@ -84,7 +84,7 @@ impl Relay {
     pub(super) async fn start(server: SocketAddr, delay: Duration) -> io::Result<(SocketAddr, Arc<Self>)> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let (queue, delayed) = unbounded_channel();
-        // Tokio's timers have steps of a millisecond.
+        // Use a timerfd, because Tokio's timers have a resolution of only one millisecond.
         let timer =
             timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
         #[allow(deprecated, reason = "its replacement needs `unsafe`, for a promise that an `OwnedFd` keeps")]

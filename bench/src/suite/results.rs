@@ -1,4 +1,4 @@
-//! The results of the suite, to which each server is added by itself.
+//! The results of the suite, which are collected one server at a time.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +10,17 @@ use crate::{
     results::{Contender, Measurement, Results},
 };
 
-/// The fields of [`Results`] for the local servers, and beside them the other parts. The maps have a key for each backend.
+/// The results of all parts of the suite. The maps are keyed by the backend's name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SuiteResults {
-    /// [`Setting::Local`].
+    /// The results in [`Setting::Local`].
     #[serde(flatten)]
     pub local: Results,
-    /// [`Setting::Link`].
+    /// The results in [`Setting::Link`].
     pub link: Option<Results>,
-    /// [`Setting::Disk`].
+    /// The results in [`Setting::Disk`].
     pub disk: Option<Results>,
-    /// The link, as measured after each server.
+    /// The relay's delay and CPU time, measured after each server.
     #[serde(default)]
     pub link_times: BTreeMap<String, LinkTimes>,
     /// The time of a synced write, as measured before each server.
@@ -34,7 +34,7 @@ pub struct SuiteResults {
     /// The requests of an acquire and a release, by contender.
     #[serde(default)]
     pub requests: BTreeMap<String, BTreeMap<String, f64>>,
-    /// The load of each number of clients.
+    /// The load on the server for each fleet size.
     #[serde(default)]
     pub fleets: BTreeMap<String, Vec<FleetLoad>>,
     /// The rates on used and on new names.
@@ -50,7 +50,7 @@ pub struct SuiteResults {
 pub struct LinkTimes {
     /// The median time for one byte to an echo server and back, without load.
     pub round_trip_ms: f64,
-    /// The CPU time of the relay for each reply that it delayed, with the requests in between.
+    /// The relay's total CPU time, divided by the number of replies that it delayed.
     pub cpu_us_per_reply: f64,
 }
 
@@ -59,9 +59,9 @@ pub struct LinkTimes {
 pub struct CommandTime {
     /// `polylock run`, `flock`, …
     pub program: String,
-    /// In [`Setting::Local`].
+    /// The time in [`Setting::Local`].
     pub local_ms: f64,
-    /// In [`Setting::Link`].
+    /// The time in [`Setting::Link`].
     pub link_ms: Option<f64>,
 }
 

@@ -1,4 +1,4 @@
-//! The holder's process is killed while another one waits: when does the lock pass on?
+//! Kills the holder's process, and measures how long a waiter takes to get the lock.
 
 use std::{sync::Arc, time::Duration};
 
@@ -86,7 +86,7 @@ fn millis(time: Duration) -> f64 {
 }
 
 impl Message {
-    /// When the lease ends.
+    /// Returns the end of the lease that this message reports, or an error for any other message.
     fn lease(self) -> Result<Moment> {
         match self {
             Self::Lease { end } => Ok(Moment::from_start(end)),

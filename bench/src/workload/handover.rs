@@ -13,7 +13,8 @@ use crate::{
 };
 
 const PROCESSES: usize = 4;
-/// Enough to open connections and prepare statements. Peers in other languages get longer, to compile their code.
+/// The time for opening connections and preparing statements. Peers in other languages get longer, to compile their
+/// code.
 const WARM_UP: Duration = Duration::from_millis(200);
 
 /// The holds of one turn.
@@ -221,7 +222,7 @@ mod tests {
     #[async_trait]
     impl Lock for Handle {
         async fn acquire(&mut self) -> Result {
-            // As slow as a server.
+            // Imitate the round trip to a server.
             sleep(Duration::from_millis(1)).await;
             if let Some(mutex) = self.mutex.clone() {
                 self.guard = Some(mutex.lock_owned().await);
@@ -238,7 +239,7 @@ mod tests {
     #[tokio::test]
     async fn a_lock_that_excludes_nobody_is_seen_within_one_process() {
         let begin = now();
-        // Long enough for each waiter to have a turn on a machine that stands still for a while.
+        // Run long enough for each waiter to have a turn, even if the machine stalls for a while.
         let end = begin + 3_000_000_000;
         let overlaps = |fake: Fake| async move {
             let holds = contend(Arc::new(fake), "a", 0..WAITERS, end).await.unwrap();

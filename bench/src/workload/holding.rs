@@ -1,4 +1,4 @@
-//! Many names held and renewed by one process: what a held lock costs, and whether each is renewed in time.
+//! Holds many locks in one process. Measures the cost of a held lock, and whether each lock is renewed in time.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use crate::{
     target::Target,
 };
 
-/// How many are acquired and released at once.
+/// The number of locks that are acquired or released concurrently.
 const AT_ONCE: usize = 64;
 
 pub(crate) async fn holding(

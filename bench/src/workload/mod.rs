@@ -45,9 +45,9 @@ pub(crate) struct Harness<'a> {
 pub(crate) struct Participant {
     pub(crate) identity: results::Contender,
     pub(crate) contender: Box<dyn Contender>,
-    /// Its connection, or why there is none.
+    /// The contender's client, or the reason why it is not connected.
     pub(crate) client: Result<Arc<dyn Client>>,
-    /// The workloads in which its turns have a quarter of the planned length.
+    /// The workloads in which this contender's turns have a quarter of the planned length.
     pub(crate) shortened: &'static [Workload],
 }
 
@@ -60,7 +60,7 @@ impl Participant {
         Self { identity: contender.identity(), contender, client, shortened: &[] }
     }
 
-    /// Returns the length of one of its turns.
+    /// Returns the length of this contender's turn in each round.
     fn span(&self, plan: &Plan, workload: Workload) -> Duration {
         if self.shortened.contains(&workload) { plan.span() / 4 } else { plan.span() }
     }
@@ -70,7 +70,7 @@ impl Participant {
         opened(&*self.contender, target).await
     }
 
-    /// Its connection, or what is recorded instead of figures.
+    /// Returns the contender's client, or the reason why the contender cannot run this workload.
     fn client_for(&self, workload: Workload) -> std::result::Result<Arc<dyn Client>, Without> {
         if let Some(why) = self.contender.lacks(workload) {
             return Err(Without::Skipped(why.into()));
@@ -90,7 +90,7 @@ async fn opened(contender: &dyn Contender, target: &Target) -> Result<Arc<dyn Cl
 enum Without {
     /// The contender does not take part in this workload.
     Skipped(String),
-    /// It failed.
+    /// The contender could not connect, or failed during the workload.
     Failed(Failure),
 }
 
@@ -111,7 +111,7 @@ impl From<Without> for Outcome {
 
 /// For Curator, this includes the start of a JVM, which takes more than ten seconds on a busy machine.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
-/// Longer than any acquire here waits.
+/// The timeout for one acquire and release, which is longer than any expected wait.
 const PAIR: Duration = Duration::from_secs(20);
 
 /// Gives each contender one turn per round, in a different order each round. A contender that fails gets no

@@ -1,4 +1,4 @@
-//! Many tasks of one process, a name each: how much the client and the server can do.
+//! Measures how many locks per second a process can acquire and release, with a separate lock for each task.
 
 use std::{sync::Arc, time::Duration};
 
@@ -42,7 +42,7 @@ fn warm_up(span: Duration) -> Duration {
 
 /// Runs as many acquire-release pairs as possible within `span`.
 async fn pairs(client: Arc<dyn Client>, names: Arc<[String]>, span: Duration) -> Result<Turn> {
-    // The handles stay, so that what a lock sets up for each, such as a lease of etcd, is part of the warm-up.
+    // Reuse the handles after the warm-up, so that their setup, such as creating an etcd lease, is not measured.
     let locks = names.iter().map(|name| client.lock(name)).collect::<Result<_>>()?;
     let (locks, _) = run(locks, warm_up(span)).await?;
     let (begin, cpu) = (now(), cpu_time());
@@ -50,7 +50,7 @@ async fn pairs(client: Arc<dyn Client>, names: Arc<[String]>, span: Duration) ->
     Ok(Turn { pairs: counts.iter().sum(), seconds: (now() - begin) as f64 / 1e9, cpu: cpu_time() - cpu })
 }
 
-/// Returns the handles, and the number of pairs of each.
+/// Acquires and releases each lock in a loop for `span`. Returns the handles and their counts of pairs.
 async fn run(locks: Vec<Box<dyn Lock>>, span: Duration) -> Result<(Vec<Box<dyn Lock>>, Vec<u64>)> {
     let end = now() + span.as_nanos() as u64;
     let mut tasks = Vec::new();

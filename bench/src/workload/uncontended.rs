@@ -122,7 +122,7 @@ impl Runner {
 }
 
 impl Harness<'_> {
-    /// Whether there is no server, or one on this machine.
+    /// Returns `true` if the backend needs no server, or if its server runs on this machine.
     fn is_local(&self) -> bool {
         !self.processes.is_empty() || matches!(self.target.backend(), "file" | "memory")
     }

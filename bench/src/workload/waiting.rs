@@ -1,4 +1,4 @@
-//! A hundred waiters on a name that is held: what waiting costs while nothing happens.
+//! Measures the cost of a hundred tasks that wait for a lock that stays held.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Records that nobody has looked at.
+//! Reports must cope with hostile text and nonsensical figures.
 
 use std::collections::BTreeMap;
 

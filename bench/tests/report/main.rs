@@ -1,4 +1,4 @@
-//! What a reader finds in the reports, whatever is in the results.
+//! Tests the content of the reports, for ordinary and unusual results.
 
 mod fleet;
 mod hostile;
@@ -22,7 +22,7 @@ fn measured(server: usize, workload: Workload, kind: Kind, figures: Figures) -> 
     Measurement { server, workload, contender: contender(kind, name), outcome: Outcome::Measured(figures) }
 }
 
-/// Held to be well-formed XML, which HTML need not be, because then any reader agrees on what is what.
+/// Parses the page as XML. That is stricter than HTML requires, and leaves no doubt about the page's structure.
 fn parsed(page: &str) -> Document<'_> {
     let options = ParsingOptions { allow_dtd: true, ..ParsingOptions::default() };
     Document::parse_with_options(page, options).unwrap_or_else(|error| panic!("{error}"))
@@ -47,12 +47,12 @@ fn heading_depth(node: &Node<'_, '_>) -> Option<usize> {
     ["h1", "h2", "h3"].iter().position(|name| node.has_tag_name(*name)).map(|at| at + 1)
 }
 
-/// With single spaces only.
+/// Replaces each run of white space with a single space.
 fn joined(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// The sample with hostile text wherever there is text.
+/// Returns the sample with hostile text in every text field.
 fn hostile() -> Results {
     let mut results = sample::results();
     let texts = [&mut results.made, &mut results.machine.cpu, &mut results.machine.system];

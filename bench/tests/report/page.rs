@@ -42,7 +42,7 @@ fn the_page_can_be_read_by_everyone() {
     ];
     for (name, results) in samples {
         let page = html(&results);
-        // To look at.
+        // Save the reports so that a developer can inspect them.
         let place = |ending| format!("{}/report-{name}.{ending}", env!("CARGO_TARGET_TMPDIR"));
         std::fs::write(place("html"), &page).unwrap();
         std::fs::write(place("md"), markdown(&results)).unwrap();

@@ -1,4 +1,4 @@
-//! What stands in the tables, on a terminal and in Markdown.
+//! Tests the content of the tables, on a terminal and in Markdown.
 
 use std::collections::BTreeSet;
 
@@ -70,7 +70,7 @@ fn hand_overs_are_compared_with_the_best_other_lock() {
     add(0, Kind::Ours, "polylock", [300.0, 300.0, 330.0], 0);
     add(0, Kind::Peer, "slow", [100.0, 100.0, 100.0], 0);
     add(0, Kind::Peer, "quick", [150.0, 200.0, 200.0], 0);
-    // It is quick because it is no lock.
+    // This contender is the fastest, but must not count because it had two holders.
     add(0, Kind::Peer, "broken", [900.0, 900.0, 900.0], 1);
     add(1, Kind::Ours, "polylock", [50.0, 50.0, 50.0], 0);
     add(1, Kind::Cheapest, "cheapest", [100.0, 100.0, 100.0], 0);
@@ -181,7 +181,7 @@ fn every_row_of_a_markdown_table_has_as_many_cells_as_its_head() {
         for line in markdown.lines().filter(|line| !line.starts_with('|')) {
             assert!(line.chars().count() <= 120, "{line}");
         }
-        // What is too much for a row is dropped, and what is missing made up, so the source itself is counted.
+        // A Markdown parser drops extra cells and adds missing ones, so count the cells in the source.
         let mut head = None;
         for line in markdown.lines() {
             let cells = line.replace(r"\\", "").replace(r"\|", "").matches('|').count();

@@ -1,4 +1,4 @@
-//! Results as a run could have made them, of figures that nobody measured. For tests only.
+//! Realistic results with invented figures, for tests only.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use lock_bench::results::{
     Times, Workload,
 };
 
-/// Text that every report has to bear: markup, a terminal's commands, a turned reading direction.
+/// Text that every report must escape: markup, terminal control codes and a change of the reading direction.
 pub(crate) const HOSTILE: &str = "</svg><script>alert('1')</script> | `x` *b* [a](javascript:b) \u{1b}[31mred\u{202e}\0 & \"quoted\"\nnext line";
 
-/// Every backend, every workload, every outcome.
+/// Returns results with several backends, every workload and every kind of outcome.
 pub(crate) fn results() -> Results {
     let servers = vec![
         server("redis", "7.0.15", "redis://127.0.0.1:6379", "appendonly no"),
@@ -46,7 +46,7 @@ pub(crate) fn results() -> Results {
         servers,
         measurements: Vec::new(),
     };
-    // A pair of the bare driver in microseconds, and what the log costs each write.
+    // The time of a *raw* acquire and release on each server, in microseconds.
     for (server, pair) in [44.0, 1180.0, 1450.0, 1720.0, 1010.0, 61.0].into_iter().enumerate() {
         backend(&mut results, server, pair);
     }
@@ -55,12 +55,12 @@ pub(crate) fn results() -> Results {
     results
 }
 
-/// Nothing measured, nothing known.
+/// Returns results without any measurements.
 pub(crate) fn empty() -> Results {
     Results { commit: None, servers: Vec::new(), measurements: Vec::new(), ..results() }
 }
 
-/// The sample's etcd alone, without peers.
+/// Returns only the sample's etcd results, without peers.
 pub(crate) fn one_backend() -> Results {
     let mut results = results();
     results.servers = vec![results.servers[2].clone()];
@@ -102,7 +102,7 @@ fn server(backend: &str, version: &str, url: &str, durability: &str) -> Server {
     }
 }
 
-/// Five rounds about a figure, in another order for each figure.
+/// Returns five values near `whole`, in an order that depends on `whole`.
 fn rounds(whole: f64) -> Vec<f64> {
     let mut parts = [0.98, 1.0, 1.02, 0.99, 1.03];
     parts.rotate_left(whole.to_bits() as usize % 5);
@@ -153,7 +153,7 @@ fn backend(results: &mut Results, server: usize, pair: f64) {
         let outcome = Outcome::Measured(figures);
         results.measurements.push(Measurement { server, workload, contender: contender.clone(), outcome });
     };
-    // Out of order on purpose: the reports put them right.
+    // These are out of order on purpose, to test that the reports sort them.
     add(Workload::Uncontended, &cheapest, uncontended(pair * 0.91));
     add(Workload::Uncontended, &raw, uncontended(pair));
     add(Workload::Uncontended, &ours, uncontended(pair * 1.08 + 1.5));
@@ -233,7 +233,7 @@ fn peers(results: &mut Results) {
     add(0, "redis-py", Workload::HandoverBetween, unsafe_figures);
 }
 
-/// Failures and absences, and text that nobody has looked at.
+/// Adds failed and skipped measurements, and hostile text.
 fn words(results: &mut Results) {
     let mut add = |server, kind, name, workload, outcome| {
         let contender = contender(kind, name);

@@ -1,5 +1,4 @@
-//! The bare driver on etcd: our queue's requests, a put and a delete without a queue, and the server's Lock
-//! call.
+//! The contenders on etcd: polylock's requests, a put and a delete without a queue, and the server's Lock call.
 
 use std::sync::Arc;
 
@@ -69,7 +68,8 @@ struct Session {
 }
 
 impl Session {
-    /// Without `lease_of_call`, a handle for the Lock call gets a lease of its own.
+    /// Creates a lock handle. A handle for the Lock call uses `lease_of_call`, or creates its own lease if that is
+    /// `None`.
     fn handle(&self, name: &str, lease_of_call: Option<i64>) -> Result<Box<dyn Lock>> {
         let (kv, lease) = (self.leases.driver.kv_client(), self.lease);
         let key = |name: String| -> Result<String> {

@@ -1,4 +1,4 @@
-//! etcd.
+//! Connects to etcd, and describes the server for the report.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ pub(crate) struct Etcd {
     target: Target,
 }
 
-/// A connection as our backend makes it.
+/// Connects with the same options as polylock's backend.
 pub(crate) async fn dial(target: &Target) -> Result<Client> {
     Ok(EtcdOptions::from_url(target.backend_url()?)?.driver_client().await?)
 }
@@ -63,7 +63,7 @@ async fn metrics(target: &Target, address: &Address) -> Option<String> {
     answer.filter(|answer| answer.starts_with("HTTP/1.0 200"))
 }
 
-/// `grpc_server_msg_received_total{grpc_method="Txn",…} 12`
+/// Sums the metrics of the form `grpc_server_msg_received_total{grpc_method="Txn",…} 12` by method.
 fn received(text: &str) -> BTreeMap<String, f64> {
     let mut counts = BTreeMap::new();
     for line in text.lines() {

@@ -1,4 +1,4 @@
-//! The bare client on Kubernetes: one conditional write takes a Lease, and one frees it.
+//! The *cheapest* contender on Kubernetes, which acquires and releases a Lease with one conditional write each.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ impl Cheapest {
         };
         let spec = lease.spec.get_or_insert_default();
         (spec.holder_identity, spec.lease_duration_seconds) = (holder, Some(LEASE.as_secs().try_into()?));
-        // The server keeps its own copy.
+        // The server keeps the managed fields if a write omits them.
         lease.metadata.managed_fields = None;
         self.last = Some(self.leases.replace(&self.name, &PostParams::default(), &lease).await?);
         Ok(())

@@ -1,4 +1,4 @@
-//! Kubernetes.
+//! Connects to Kubernetes, and describes the server for the report.
 
 use async_trait::async_trait;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -12,7 +12,7 @@ use crate::{failure::Result, probe::Probe, results, servers::store, target::Targ
 
 pub(crate) struct Kubernetes(pub(crate) Target);
 
-/// Returns the Leases of the URL's cluster and namespace, through the connections of `kube` itself.
+/// Returns the Lease API for the URL's cluster and namespace, using `kube`'s connection code instead of polylock's.
 pub(crate) async fn dial(target: &Target) -> Result<Api<Lease>> {
     store::choose_cryptography();
     let url = target.backend_url()?;

@@ -1,4 +1,4 @@
-//! The bare driver on MySQL and MariaDB: our statements, a polled lease row, and `GET_LOCK`.
+//! The contenders on MySQL and MariaDB: polylock's statements, a polled lease row, and `GET_LOCK`.
 
 use std::sync::Arc;
 
@@ -26,7 +26,8 @@ pub(crate) const ALL: [Driver; 3] = on_sql(
     |target| Box::pin(polled(target)),
 );
 
-/// The statements that a lock costs that nobody waits for, prepared, in a pool like ours.
+/// Opens the *raw* contender, which sends polylock's prepared statements for an uncontended lock through a similar
+/// pool.
 async fn raw(target: &Target) -> Result<Arc<dyn Client>> {
     migrate(target).await?;
     let (pool, table) =
@@ -75,7 +76,7 @@ impl Lock for RawLock {
         self.owner = *Owner::random()?.as_bytes();
         let mut lent = self.pool.lend().await?;
         if !self.take(&mut lent.connection).await? {
-            // The first time there is no row.
+            // A lock has no row before its first use.
             let insert = sqlx::query(AssertSqlSafe(self.insert.clone())).bind(self.name.as_bytes());
             insert.execute(&mut lent.connection).await?;
             if !self.take(&mut lent.connection).await? {
@@ -98,7 +99,7 @@ impl Lock for RawLock {
     }
 }
 
-/// The server's own locks: no lease, no token, and gone with their connection.
+/// Opens the contender for the server's built-in locks, which have no lease or token and end with their connection.
 async fn get_lock(target: &Target) -> Result<Arc<dyn Client>> {
     let pool = Pool::new(target, target.budget.session_pool(), |target| Box::pin(dial(target)));
     Ok(Arc::new(Locks(move |name: &str| Ok(GetLock { pool: pool.clone(), name: name.into(), lent: None }))))

@@ -1,4 +1,4 @@
-//! MySQL and MariaDB.
+//! Connects to MySQL and MariaDB, and describes the server for the report.
 
 use async_trait::async_trait;
 use polylock::backend::mysql::MysqlOptions;
@@ -21,7 +21,7 @@ pub(crate) struct Mysql {
     target: Target,
 }
 
-/// A connection as our backend makes it, with the same protection.
+/// Connects with the same login and TLS settings as polylock's backend.
 pub(crate) async fn dial(target: &Target) -> Result<MySqlConnection> {
     let mut connection = MySqlConnection::connect_with(&options(target)?.driver_options().await?).await?;
     connection.execute(sqlx::raw_sql(SESSION)).await?;
@@ -32,9 +32,9 @@ fn options(target: &Target) -> Result<MysqlOptions> {
     Ok(MysqlOptions::from_url(target.backend_url()?)?)
 }
 
-/// Makes this run's tables.
+/// Creates the tables of this run's namespace.
 pub(crate) async fn migrate(target: &Target) -> Result {
-    // The migration also has the table of fences that all clients share, which is outside the namespace.
+    // Skip the table of fences, because all clients share it and it is outside the namespace.
     let (all, table) = (options(target)?.migration(), target.table()?);
     let migration: String = all.split_inclusive(';').filter(|statement| statement.contains(&table)).collect();
     let mut connection = dial(target).await?;

@@ -1,4 +1,4 @@
-//! The bare driver on PostgreSQL: our statements, a polled lease row, and advisory locks.
+//! The contenders on PostgreSQL: polylock's statements, a polled lease row, and advisory locks.
 
 use std::sync::Arc;
 
@@ -29,7 +29,8 @@ pub(crate) const ALL: [Driver; 3] = on_sql(
     |target| Box::pin(polled(target)),
 );
 
-/// Sends the same prepared statements as an uncontended lock of ours, with a similar pool.
+/// Opens the *raw* contender, which sends polylock's prepared statements for an uncontended lock through a similar
+/// pool.
 async fn raw(target: &Target) -> Result<Arc<dyn Client>> {
     migrate(target).await?;
     let (pool, schema) =
@@ -88,7 +89,7 @@ impl Lock for RawLock {
     }
 }
 
-/// The server's own locks: no lease, no token, and gone with their connection.
+/// Opens the contender for the server's built-in locks, which have no lease or token and end with their connection.
 async fn advisory(target: &Target) -> Result<Arc<dyn Client>> {
     let pool = Pool::new(target, target.budget.session_pool(), |target| Box::pin(dial(target)));
     Ok(Arc::new(Locks(move |name: &str| {

@@ -1,4 +1,4 @@
-//! PostgreSQL.
+//! Connects to PostgreSQL, and describes the server for the report.
 
 use async_trait::async_trait;
 use polylock::backend::postgres::PostgresOptions;
@@ -11,7 +11,7 @@ pub(crate) struct Postgres {
     target: Target,
 }
 
-/// A connection as our backend makes it, with the same protection.
+/// Connects with the same login and TLS settings as polylock's backend.
 pub(crate) async fn dial(target: &Target) -> Result<PgConnection> {
     Ok(PgConnection::connect_with(&options(target)?.driver_options().await?).await?)
 }
@@ -20,7 +20,7 @@ fn options(target: &Target) -> Result<PostgresOptions> {
     Ok(PostgresOptions::from_url(target.backend_url()?)?)
 }
 
-/// Makes this run's schema.
+/// Creates the schema of this run's namespace.
 pub(crate) async fn migrate(target: &Target) -> Result {
     let migration = options(target)?.migration();
     let mut connection = dial(target).await?;

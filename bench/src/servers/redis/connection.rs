@@ -15,7 +15,7 @@ use crate::{
 
 const PORT: u16 = 6379;
 
-/// A connection to a single server, as our backend makes it.
+/// Connects to the first server in the URL, with the driver's default configuration.
 pub(crate) async fn dial(target: &Target) -> Result<MultiplexedConnection> {
     dial_with(target, AsyncConnectionConfig::new()).await
 }
@@ -44,7 +44,8 @@ pub(super) async fn dial_all(target: &Target) -> Result<Vec<MultiplexedConnectio
     let (login, mut connections) = (login::of(target)?, Vec::new());
     for address in holders(target).await? {
         let stream = match stream::tcp(&address, &address.host, &login).await {
-            // The nodes of a hosted cluster name each other by address, and have the certificate of the URL's name.
+            // The nodes of a hosted cluster announce IP addresses, but their certificates are issued for the host name
+            // in the URL.
             Err(_) if target.kind() == "redis-cluster" => {
                 stream::tcp(&address, &first(target, PORT)?.host, &login).await?
             }
@@ -55,7 +56,7 @@ pub(super) async fn dial_all(target: &Target) -> Result<Vec<MultiplexedConnectio
     Ok(connections)
 }
 
-/// The servers that hold locks: the primary, one for each part of a cluster's slots, or all of a quorum.
+/// Returns the servers that store locks: the single primary, every primary of a cluster, or all servers of a quorum.
 pub(crate) async fn holders(target: &Target) -> Result<Vec<Address>> {
     match &*target.kind() {
         "redis-sentinel" => {
@@ -75,7 +76,8 @@ pub(crate) async fn holders(target: &Target) -> Result<Vec<Address>> {
     }
 }
 
-/// The database: the option `db`, the path, or with Sentinel the part behind the primary's name.
+/// Returns the database number from the option `db` or from the path. With Sentinel, the number follows the primary's
+/// name.
 pub(crate) fn database(target: &Target) -> Result<i64> {
     let (url, path) = (target.parsed()?, target.authority()?.path);
     let in_path =
@@ -83,7 +85,7 @@ pub(crate) fn database(target: &Target) -> Result<i64> {
     Ok(url.option("db").into_iter().chain(in_path).find_map(|number| number.parse().ok()).unwrap_or(0))
 }
 
-/// Sentinels have a user and a password of their own, and the certificates of the servers.
+/// Returns the login for the sentinels, which have their own user and password but use the servers' certificates.
 fn sentinel_login(target: &Target) -> Result<Login> {
     let (url, mut login) = (target.parsed()?, login::of(target)?);
     let option = |keys: &[&str]| keys.iter().find_map(|key| url.option(key)).map(str::to_owned);
@@ -109,7 +111,7 @@ async fn log_in(
         .set_protocol(ProtocolVersion::RESP3)
         .set_skip_set_lib_name();
     if let Some(user) = &login.user {
-        // Without a password the driver would not log in, and be the user `default`.
+        // Without a password, the driver would skip the login and act as the user `default`.
         info = info.set_username(user).set_password("");
     }
     if let Some(password) = &login.password {

@@ -1,4 +1,4 @@
-//! The bare driver on Redis: our scripts, the cheapest sequence, and a stand-in for Redisson's scheme.
+//! The contenders on Redis: polylock's scripts, a minimal lock, and an imitation of Redisson's algorithm.
 
 use std::{collections::HashMap, convert::Infallible, slice, sync::Arc, time::Duration};
 
@@ -56,10 +56,11 @@ fn released(count: u32) -> Result {
     if count == 1 { Ok(()) } else { Err(Failure::new("the lock was not held")) }
 }
 
-/// The scripts of our backend on the bare driver, without the IDs that it adds to requests.
+/// Opens the *raw* contender, which runs polylock's scripts without the request IDs that the backend adds.
 async fn raw(target: &Target) -> Result<Arc<dyn Client>> {
     let (connection, target) = (dial(target).await?, target.clone());
-    // Links to the backend's files, which `cargo package` replaces by copies. Only the parts for a free lock.
+    // These files are symbolic links to the backend's scripts for a free lock. `cargo package` replaces the links by
+    // copies.
     let acquire = concat!(include_str!("raw/token.lua"), include_str!("raw/acquire.lua"));
     let acquire = Script::new(&acquire.replace("KEEP_UNUSED", KEEP_UNUSED));
     let release = Script::new(include_str!("raw/release.lua"));
@@ -99,7 +100,7 @@ impl Lock for Raw {
     }
 }
 
-/// `SET NX PX`, and a script that deletes.
+/// Opens the *cheapest* contender, which acquires with `SET NX PX` and releases with a script that checks the owner.
 async fn cheapest(target: &Target) -> Result<Arc<dyn Client>> {
     let connection = dial(target).await?;
     let delete = Script::new(
@@ -140,13 +141,13 @@ const GIVE: &str = "if redis.call('HEXISTS', KEYS[1], ARGV[1]) == 0 then return 
                     if redis.call('HINCRBY', KEYS[1], ARGV[1], -1) > 0 then return 2 end \
                     redis.call('DEL', KEYS[1]) redis.call('PUBLISH', KEYS[2], '0') return 1";
 
-/// The channels that a process has subscribed to. A message wakes one waiter; one that nobody waits for is kept once,
-/// as Redisson's latch does.
+/// The channels that a process has subscribed to. Each message wakes one waiter. If no task is waiting, at most one
+/// message is kept for the next waiter, as in Redisson's latch.
 type Channels = Arc<Mutex<HashMap<String, Arc<Notify>>>>;
 
-/// Redisson's documented scheme, in small: who is refused subscribes to the lock's channel, on a connection
-/// that is there for subscriptions; a release publishes, which wakes one waiter of each process; the woken
-/// race for the lock.
+/// Opens a small imitation of Redisson's documented algorithm. A client that finds the lock busy subscribes to the
+/// lock's channel on a separate connection. A release publishes a message that wakes one waiter in each process, and
+/// those waiters race for the lock.
 async fn subscribe_and_race(target: &Target) -> Result<Arc<dyn Client>> {
     let channels = Channels::default();
     let subscribed = channels.clone();
@@ -182,20 +183,21 @@ struct Race {
     channels: Channels,
     take: Script,
     give: Script,
-    /// The lock's, and its channel.
+    /// The lock's key and the name of its channel.
     keys: [String; 2],
     owner: String,
 }
 
 impl Race {
-    /// `None` if it is held now, else when the holder's lease ends.
+    /// Tries to acquire the lock. Returns `None` on success, and otherwise the remaining time of the holder's lease.
     async fn take(&mut self) -> Result<Option<Duration>> {
         let arguments = (LEASE.as_millis() as u64, &self.owner);
         let left: Option<i64> = self.take.call(&mut self.connection, &self.keys[..1], arguments).await?;
         Ok(left.map(|left| Duration::from_millis(left.max(0).unsigned_abs())))
     }
 
-    /// The first who waits subscribes for the whole process; this stand-in stays subscribed.
+    /// Subscribes to the lock's channel, unless another task of this process already has. This imitation never
+    /// unsubscribes.
     async fn subscribe(&mut self) -> Result<Arc<Notify>> {
         let (waiters, is_first) = {
             let mut channels = self.channels.lock();

@@ -1,4 +1,4 @@
-//! Redis.
+//! Connects to Redis, and describes the server for the report.
 
 use async_trait::async_trait;
 use redis::{aio::MultiplexedConnection, cmd};
@@ -11,7 +11,7 @@ use crate::{
     target::Target,
 };
 
-/// Every server that holds locks.
+/// A probe with a connection to every server that stores locks.
 pub(crate) struct Redis {
     connections: Vec<MultiplexedConnection>,
     target: Target,

@@ -1,4 +1,4 @@
-//! Runs Lua scripts with the permissions that locks need. The driver's own type also needs `SCRIPT LOAD`.
+//! Runs Lua scripts with only the permissions that locks need. `redis::Script` would also need `SCRIPT LOAD`.
 
 use std::sync::Arc;
 

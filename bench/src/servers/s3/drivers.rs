@@ -1,4 +1,4 @@
-//! The bare client on S3: one write with `If-Match` takes an object, and one frees it.
+//! The *cheapest* contender on S3, which acquires and releases an object with one `If-Match` write each.
 
 use std::sync::Arc;
 

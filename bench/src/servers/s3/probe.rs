@@ -1,4 +1,4 @@
-//! S3.
+//! Connects to S3, and describes the server for the report.
 
 use std::{env, fs, sync::Arc};
 
@@ -14,7 +14,7 @@ use crate::{failure::Result, probe::Probe, results, servers::store, target::Targ
 
 pub(crate) struct S3(pub(crate) Target);
 
-/// Returns the URL's bucket through the connections of `object_store` itself, and the prefix of this run.
+/// Returns a plain `object_store` client for the URL's bucket, and the key prefix of this run.
 pub(crate) fn dial(target: &Target) -> Result<(AmazonS3, Path)> {
     store::choose_cryptography();
     let mut url = target.backend_url()?;

@@ -1,4 +1,4 @@
-//! The bare driver on ZooKeeper: our queue's pipelined requests, a node without a queue, and the driver's
+//! The contenders on ZooKeeper: polylock's pipelined requests, a single node without a queue, and the driver's lock
 //! recipe.
 
 use std::sync::Arc;
@@ -121,7 +121,7 @@ impl Lock for Node {
     }
 }
 
-/// The driver's own recipe. Its release is a deletion in the background, whose end cannot be awaited.
+/// The driver's own lock recipe. It deletes its node in the background, so a release cannot be awaited.
 struct Recipe {
     driver: Driver,
     acls: Acls<'static>,

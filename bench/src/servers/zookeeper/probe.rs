@@ -1,4 +1,4 @@
-//! ZooKeeper.
+//! Connects to ZooKeeper, and describes the server for the report.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ pub(crate) fn base(target: &Target) -> Result<String> {
     Ok(format!("/{}", target.backend_url()?.authority()?.path))
 }
 
-/// Makes a node and those above it, if they are missing.
+/// Creates a node and its ancestors, if they are missing.
 pub(crate) async fn make(client: &Client, path: &str, acls: Acls<'static>) -> Result {
     match client.mkdir(path, &CreateMode::Persistent.with_acls(acls)).await {
         Ok(()) | Err(Error::NodeExists) => Ok(()),

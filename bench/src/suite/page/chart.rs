@@ -42,7 +42,7 @@ pub(super) fn chart(title: &str, other: &str, groups: &[Group]) -> String {
     out + "</svg>\n"
 }
 
-/// Draws a bar, and a text behind it.
+/// Draws a bar with a label to its right.
 fn bar(out: &mut String, (x, y): (f64, usize), width: f64, colour: &str, text: &str) {
     let _ = writeln!(out, "<rect x=\"{x}\" y=\"{y}\" width=\"{width:.0}\" height=\"12\" fill=\"{colour}\"/>");
     let _ = writeln!(out, "<text x=\"{:.0}\" y=\"{}\">{text}</text>", x + width + 5.0, y + 10);

@@ -49,7 +49,7 @@ struct Contender {
 
 pub(super) fn files(all: &SuiteResults) -> Vec<(&'static str, String)> {
     let results = &all.local;
-    // Their requests take so much longer that they have a table of their own, and no bars.
+    // Document stores are so much slower that they get a separate table and are left out of the charts.
     let is_store = |it: &Contender| crate::backends::is_store(&server(results, it.server));
     let (stores, contenders): (Vec<_>, Vec<_>) = contenders(results).into_iter().partition(is_store);
     let compared = |results: &Option<Results>| {
@@ -94,7 +94,7 @@ pub(super) fn files(all: &SuiteResults) -> Vec<(&'static str, String)> {
     ]
 }
 
-/// Returns the tables of the page that a report of one setting does not have.
+/// Returns the tables that appear on the page but not in the ordinary report of a single setting.
 pub(super) fn summary(all: &SuiteResults) -> Vec<Section> {
     let mut stores = contenders(&all.local);
     stores.retain(|it| all.requests.contains_key(&server(&all.local, it.server)));

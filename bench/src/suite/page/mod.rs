@@ -1,4 +1,4 @@
-//! The short page in polylock's own documentation.
+//! Writes the benchmark page of polylock's manual.
 
 mod chart;
 mod comparison;
@@ -47,7 +47,7 @@ pub fn manual(results: &SuiteResults) -> Vec<(&'static str, String)> {
     manual::files(results)
 }
 
-/// Plain text with the tables of each setting, and those of the page that span settings.
+/// Formats the report of each setting as plain text, followed by the page's additional tables.
 #[doc(hidden)]
 #[must_use]
 pub fn suite_tables(results: &SuiteResults) -> String {

@@ -19,14 +19,15 @@ pub(super) const DRIVER: Driver = Driver {
     kind: Kind::Peer,
     name: "distributed-lock-redis",
     version: "0.2.0",
-    // It asks once, whatever the timeout.
+    // This library makes only one attempt, regardless of the timeout.
     lacks: Driver::never_waits,
     open: |target| Box::pin(distributed_lock(target)),
 };
 
 /// This library renews locks, but has no fencing.
 async fn distributed_lock(target: &Target) -> Result<Arc<dyn Client>> {
-    // Connect as the provider would. A connection that it opens itself would outlive it.
+    // Open the connection here so that `close` can end it. The provider never closes a connection that it has opened
+    // itself.
     let config = RedisConfig::from_url(&plain_urls(target).await?[0])?;
     let connection = RedisClient::new(config, None, None, None);
     connection.connect();

@@ -33,7 +33,8 @@ pub(crate) const REDIS: &[Driver] = &[
     distributed_lock::DRIVER,
 ];
 
-/// The URLs of the servers that hold locks, as peers take them. They have no login: see `left_out`.
+/// Returns a URL for each server that stores locks. The URLs have no credentials, because `left_out` skips the peers on
+/// servers that need a login.
 async fn plain_urls(target: &Target) -> Result<Vec<String>> {
     let database = database(target)?;
     Ok(holders(target).await?.iter().map(|address| format!("redis://{address}/{database}")).collect())
