@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn what_must_not_be_is_told_and_the_rest_is_not() {
+    fn only_failures_and_violated_guarantees_are_reported() {
         let crash = |took_ms, allowed_since| {
             let takeovers = vec![Takeover { lease_left_ms: 1000.0, took_ms }];
             Outcome::Measured(Figures::Crash { takeovers, allowed_ms: 110.0, allowed_since })

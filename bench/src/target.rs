@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_backend_is_refused() {
+    fn a_url_without_a_backend_is_refused() {
         assert!(Target::new("memory:").is_ok());
         assert!(Target::new("pigeon://h").is_err());
     }

@@ -64,7 +64,7 @@ impl Backend {
     }
 
     /// Returns `true` if the page shows a figure for this workload on this backend. Other workloads are skipped.
-    pub(crate) fn tells(self, workload: Workload) -> bool {
+    pub(crate) fn shows(self, workload: Workload) -> bool {
         match workload {
             _ if self == Self::Etcd35 => workload == Workload::HoldingMany,
             // The benchmark cannot count the commands of these backends.

@@ -86,7 +86,7 @@ impl Session {
             let parts = self.parts.iter().filter(|part| backend.has(**part)).map(Part::to_string);
             let crashes = self.parts.contains(&Part::Local)
                 && backend.has(Part::Local)
-                && backend.tells(Workload::Crash);
+                && backend.shows(Workload::Crash);
             for what in parts.chain(crashes.then(|| "crash".to_owned())) {
                 self.results.failures.insert(format!("{backend}, {what}"), "not measured yet".into());
             }
@@ -221,7 +221,7 @@ impl Session {
     /// Returns the plan for one server, restricted to `workloads`.
     fn plan_for(&self, running: &Running, workloads: &[Workload]) -> Plan {
         let mut plan = Plan { urls: vec![running.url(None)], ..self.plan.clone() };
-        plan.workloads.retain(|workload| workloads.contains(workload) && running.backend.tells(*workload));
+        plan.workloads.retain(|workload| workloads.contains(workload) && running.backend.shows(*workload));
         plan
     }
 

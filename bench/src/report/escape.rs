@@ -41,7 +41,7 @@ pub(crate) fn printable(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn nothing_that_steers_is_left() {
+    fn control_characters_are_escaped() {
         assert_eq!(super::printable("a\u{1b}[31m\nb\u{202e}c\0"), r"a\u{1b}[31m b\u{202e}c\u{0}");
     }
 }

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn replies_are_under_way_together_and_arrive_in_order_before_the_end() {
+    async fn replies_are_delayed_concurrently_and_arrive_in_order() {
         let delay = Duration::from_millis(500);
         let (relay, mut client, mut server) = connection(delay).await;
         let begin = Instant::now();

@@ -123,7 +123,7 @@ fn nothing_is_said_about_what_was_not_measured() {
 }
 
 #[test]
-fn every_outcome_has_its_words_in_every_report() {
+fn every_report_describes_every_outcome() {
     let results = sample::results();
     let page = html(&results);
     let texts = text_of(&parsed(&page));
@@ -142,7 +142,7 @@ fn every_outcome_has_its_words_in_every_report() {
 }
 
 #[test]
-fn a_terminal_shows_no_line_over_100_columns_and_obeys_nobody() {
+fn terminal_output_fits_100_columns_and_has_no_control_codes() {
     for results in [sample::results(), sample::one_backend(), sample::empty(), hostile()] {
         let table = table(&results);
         for line in table.lines() {
@@ -155,7 +155,7 @@ fn a_terminal_shows_no_line_over_100_columns_and_obeys_nobody() {
 }
 
 #[test]
-fn servers_and_contenders_stand_in_the_same_order_whatever_the_record_s() {
+fn the_order_of_rows_does_not_depend_on_the_order_of_measurements() {
     let results = sample::results();
     let mut reversed = results.clone();
     reversed.measurements.reverse();
@@ -212,7 +212,7 @@ fn the_waiting_table_says_how_commands_are_counted() {
 }
 
 #[test]
-fn a_take_over_is_told_from_where_its_promise_counts() {
+fn a_take_over_limit_says_whether_it_counts_from_the_kill() {
     let mut results = sample::results();
     results.measurements.retain(|it| it.workload == Workload::Crash && it.contender.kind == Kind::Ours);
     let (page, markdown, terminal) = (html(&results), markdown(&results), table(&results));
