@@ -22,7 +22,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         replicas.push(Replica::start(&url).await?);
     }
 
-    // Stops the leader three times, and asks the others who leads now.
+    // Find the leader and stop it, until only one replica is left.
     while replicas.len() > 1 {
         let leader = loop {
             let answer = ask(&replicas[0].address).await?;
@@ -104,7 +104,7 @@ async fn leader(State(election): State<Election>) -> Result<String, String> {
     }
 }
 
-/// `GET /leader`, with as little HTTP as possible.
+/// Sends a minimal `GET /leader` request, and returns the body of the response.
 async fn ask(address: &str) -> Result<String, Box<dyn Error>> {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

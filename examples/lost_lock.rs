@@ -26,7 +26,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             ended = guard.ended() => break ended,
             () = sleep(Duration::from_millis(20)) => {}
         }
-        // Do not start a step that takes longer than the lock is certainly held.
+        // Start a step only if enough of the lease is left to finish it.
         if guard.ensure(Duration::from_millis(10)).is_ok() {
             imported += 1;
         }

@@ -16,7 +16,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let url = std::env::args().nth(1).unwrap_or_else(|| "memory:".into());
     let prometheus =
         PrometheusBuilder::new().set_buckets(&[0.001, 0.01, 0.1, 1.0, 10.0])?.install_recorder()?;
-    // `orders/42` counts as `orders`.
+    // Group the locks by their first path segment, so that `orders/42` gets the label `orders`.
     let observer = polylock::metrics::observer(|name| name.split('/').next().unwrap_or(name));
     let locks = polylock::connect(&url).await?.with_observer(observer)?;
 

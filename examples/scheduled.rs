@@ -33,7 +33,7 @@ async fn replica(url: &str, label: &str) -> Result<(), Box<dyn Error>> {
     let routes = Router::new().route("/runs", get(runs)).with_state(lock.clone());
     let serve = axum::serve(listener, routes).with_graceful_shutdown(shutdown());
 
-    // Every second. Twice on each weekday would be `0 9,17 * * 1-5`.
+    // This schedule runs every second. To run twice on each weekday, use `0 9,17 * * 1-5`.
     let schedule = Schedule::cron("* * * * * *")?;
     let reports = lock.repeat(&schedule, shutdown(), async |attempt| send_report(label, attempt).await);
 

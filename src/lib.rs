@@ -1,8 +1,11 @@
 //! Distributed locks over the coordination servers that you already run.
 //!
-//! [`connect`] opens a server by URL: Redis, etcd, ZooKeeper, PostgreSQL, MySQL, MariaDB, or a directory of one machine.
-//! Every backend behaves the same: it leases locks, renews them in the background, signals their loss, and
-//! gives each holder a fencing token.
+//! [`connect`] takes the URL of Redis, etcd, ZooKeeper, PostgreSQL, MySQL, MariaDB, memcached, Kubernetes, S3 or a
+//! local directory, and returns a [`Locks`] client. Ask the client for a [`Lock`] by name, and acquire the lock to get
+//! a [`Guard`]. On every backend, polylock renews the lock in the background, tells you if it is lost, and gives each
+//! holder a fencing token.
+//!
+//! The module [`recipes`] adds scheduled jobs and leader election, and [`blocking`] is for programs without async code.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -26,8 +29,8 @@
 //! does not wait. The last two return `None` if the lock is busy. If the server does not answer, they return
 //! an [`Error`], never `None`.
 //!
-//! All futures can be dropped at any time. What they leave on the server is removed in the background. A program
-//! that returns from `main` [waits a moment](Locks) for that, so it leaves no lock behind.
+//! You can drop any future at any time. polylock removes a cancelled acquire from the server in the background. A
+//! program that returns from `main` [waits briefly](Locks) for this cleanup, so it leaves no lock behind.
 //!
 //! # Readers, writers and semaphores
 //!
@@ -126,8 +129,8 @@ pub use lock_core::{
 
 /// Runs an async function while it holds a lock.
 ///
-/// The first argument is the name of the lock. It can contain parameters of the function, but not their fields. The locks
-/// come from the function's parameter `locks`, unless the attribute names others.
+/// The first argument is the name of the lock, as a format string that can use the function's parameters but not their
+/// fields. By default, the attribute takes the [`Locks`] client from the function's parameter `locks`.
 ///
 /// ```
 /// # use polylock::{Locks, Result};
@@ -147,11 +150,11 @@ pub use lock_core::{
 /// | `wait = "5s"` | if the lock is still busy after this time, return an error that [is busy](Error::is_busy) |
 /// | `locks = self.locks` | the [`Locks`] to use |
 ///
-/// The function must return a `Result` whose error type implements `From<polylock::Error>`, without `impl Trait`. If the lock
-/// is lost, the function is stopped, as with [`Guard::run`], and returns an [`ErrorKind::Lost`]. Otherwise the lock is
-/// released when the function returns: it waits for the server's answer, up to one
-/// [`request_timeout`](Options::request_timeout). A release that fails goes on in the background, and does not change the
-/// function's result.
+/// The function must return a `Result` whose error type implements `From<polylock::Error>`, and the return type cannot
+/// contain `impl Trait`. If the lock is lost, the body is cancelled, as with [`Guard::run`], and the function returns
+/// [`ErrorKind::Lost`]. Otherwise the function releases the lock before it returns, waiting up to one
+/// [`request_timeout`](Options::request_timeout) for the server. A failed release is retried in the background, and
+/// does not change the function's result.
 ///
 /// If the returned value or error is not known to be `Send`, such as a `Box<dyn Error>`, the function does not wait, so that
 /// its future can still be spawned. The lock is released in the background then.
@@ -159,7 +162,7 @@ pub use lock_core::{
 /// The attribute also works on methods under `#[async_trait]`. There, the name cannot use a variable from a parameter's
 /// pattern, such as the `id` of `Path(id): Path<u64>`.
 ///
-/// A function that calls another one with the same lock waits forever.
+/// The lock is not reentrant, so calling another function that takes the same lock waits forever.
 ///
 /// A function that is not `async`, or an invalid argument, is an error at compile time:
 ///
@@ -186,9 +189,8 @@ mod documents {}
 
 /// Connects to a server by URL, such as `redis://127.0.0.1?ttl=10s` or `file:///var/lib/locks`.
 ///
-/// Every URL can set the [`Options`]. The documentation of each [backend] lists the options of its own.
-/// [`backend::register`] adds the schemes of another backend. If your program must be able to start while the server is
-/// down, use [`connect_lazy`].
+/// Every URL can set the [`Options`], and each [backend] has further options. To add the schemes of your own backend,
+/// use [`backend::register`]. If your program must be able to start while the server is down, use [`connect_lazy`].
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -203,7 +205,7 @@ mod documents {}
 /// # Errors
 ///
 /// - [`ErrorKind::InvalidInput`]: the URL is not valid, or no backend has this scheme.
-/// - [`ErrorKind::Unsupported`]: the Cargo feature of the backend is off. The text names it.
+/// - [`ErrorKind::Unsupported`]: the Cargo feature of the backend is off. The message names the feature.
 /// - [`ErrorKind::NoRuntime`]: this was called outside a Tokio runtime.
 /// - [`ErrorKind::Unavailable`]: the server cannot be reached.
 /// - [`ErrorKind::Denied`]: the server refused the user or the password.
@@ -235,7 +237,7 @@ pub async fn connect(url: &str) -> Result<Locks> {
 ///
 /// # Errors
 ///
-/// As [`connect`], and [`ErrorKind::InvalidInput`] if an option is out of range.
+/// Returns the same errors as [`connect`], and [`ErrorKind::InvalidInput`] if an option is out of range.
 ///
 /// # Cancel safety
 ///
@@ -270,7 +272,7 @@ pub async fn connect_with(url: &str, options: Options) -> Result<Locks> {
 /// # Errors
 ///
 /// - [`ErrorKind::InvalidInput`]: the URL is not valid, or no backend has this scheme.
-/// - [`ErrorKind::Unsupported`]: the Cargo feature of the backend is off. The text names it.
+/// - [`ErrorKind::Unsupported`]: the Cargo feature of the backend is off. The message names the feature.
 /// - [`ErrorKind::NoRuntime`]: this was called outside a Tokio runtime.
 pub fn connect_lazy(url: &str) -> Result<Locks> {
     connect_lazy_with(url, Options::default())
@@ -280,7 +282,7 @@ pub fn connect_lazy(url: &str) -> Result<Locks> {
 ///
 /// # Errors
 ///
-/// The same as for [`connect_lazy`], and [`ErrorKind::InvalidInput`] if an option is out of range.
+/// Returns the same errors as [`connect_lazy`], and [`ErrorKind::InvalidInput`] if an option is out of range.
 pub fn connect_lazy_with(url: &str, options: Options) -> Result<Locks> {
     let (driver, url, options) = resolve(url, options)?;
     if backend::is_memory(&url) {

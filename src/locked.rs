@@ -1,8 +1,9 @@
 //! Support code for `#[polylock::locked]`. This module is not part of the public API.
 //!
-//! A function keeps its result while it waits for the release. A result that is not `Send` would make the function's
-//! future not `Send`, so such a result is returned without waiting. The compiler chooses: it prefers the inherent
-//! method [`Returned::keep`] to that of [`NotSend`], if its bound holds.
+//! A locked function keeps its result while it waits for the release. Keeping a result that is not `Send` would make
+//! the function's future not `Send`, so such a result is returned without waiting. Method resolution distinguishes the
+//! two cases: the compiler picks the inherent method [`Returned::keep`] if the result is `Send`, and otherwise falls
+//! back to the trait [`NotSend`].
 
 use std::{convert::Infallible, marker::PhantomData};
 
@@ -11,20 +12,20 @@ use std::{convert::Infallible, marker::PhantomData};
 pub struct Returned<T>(pub T);
 
 impl<T: Send> Returned<T> {
-    /// Always `Ok`: it can be kept across an `await`.
+    /// Returns `Ok`, because a `Send` value can be kept across an `await`.
     pub fn keep(self) -> Result<Self, T> {
         Ok(self)
     }
 
-    /// What was kept.
+    /// Returns the wrapped value.
     pub fn into_inner(self) -> T {
         self.0
     }
 }
 
-/// For all other results.
+/// The fallback for results that are not known to be `Send`.
 pub trait NotSend<T> {
-    /// Always `Err`: it must be returned now.
+    /// Returns the value as `Err`, which makes the locked function return it immediately.
     fn keep(self) -> Result<Never<T>, T>;
 }
 
@@ -34,12 +35,12 @@ impl<T> NotSend<T> for Returned<T> {
     }
 }
 
-/// Stands for a `T` that is never kept, and is `Send`.
+/// An uninhabited placeholder for `T`, which is `Send` even if `T` is not.
 #[derive(Debug)]
 pub struct Never<T>(Infallible, PhantomData<fn() -> T>);
 
 impl<T> Never<T> {
-    /// Cannot be called.
+    /// Lets the generated code type-check. This method can never be called.
     pub fn into_inner(self) -> T {
         match self.0 {}
     }

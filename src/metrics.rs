@@ -22,7 +22,8 @@ const JOB: &str = "polylock_job_seconds";
 
 /// Returns an observer for [`Locks::with_observer`](crate::Locks::with_observer). Install the recorder first.
 ///
-/// `group` makes the label `lock` of a name. Let it return few values, because each is a time series of its own.
+/// `group` maps a lock's name to the value of the label `lock`. Keep the number of distinct values small, because each
+/// value creates its own time series.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -40,7 +41,8 @@ pub fn observer(group: impl Fn(&str) -> &str + Send + 'static) -> impl FnMut(Eve
     describe_histogram!(JOB, Unit::Seconds, "How long a run of a job took.");
     move |Event { name, kind, duration, .. }| {
         let lock = group(name.as_str()).to_owned();
-        // An increase shows only if the counter was there before the first loss.
+        // Create the counter even without a loss, because monitoring can only detect an increase from an earlier
+        // sample.
         let is_lost = matches!(kind, EventKind::Lost(loss) if loss != Loss::Closed);
         counter!(LOST, "lock" => lock.clone()).increment(is_lost.into());
         let histogram = match kind {

@@ -9,7 +9,8 @@ use crate::{Error, Result};
 ///
 /// # Errors
 ///
-/// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) for anything else. The error does not repeat the text.
+/// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) for anything else. The error does not repeat the
+/// text.
 pub fn parse_duration(text: &str) -> Result<Duration> {
     let text = text.trim();
     let parsed = match &*text.to_lowercase() {

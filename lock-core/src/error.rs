@@ -8,9 +8,11 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// The error type for lock operations. It has a [kind](ErrorKind) that you can match on, a message, and an optional
 /// source.
 ///
-/// A busy lock is not an error: it is returned as `None`. Only `#[polylock::locked]`, which cannot do that, returns an
-/// error that [is busy](Self::is_busy). After an error from the server it is unknown whether the request had an effect;
-/// polylock cleans up what it may have left. No text contains a password.
+/// A busy lock is normally reported as `None` rather than as an error. The exception is `#[polylock::locked]`, which
+/// returns an error for which [`is_busy`](Self::is_busy) is `true`.
+///
+/// A request that failed may still have taken effect on the server, so polylock cleans up after it. Error messages
+/// never contain a password.
 #[derive(Clone)]
 pub struct Error(Arc<Inner>);
 
@@ -106,7 +108,7 @@ impl Error {
         self
     }
 
-    /// Puts what was done, and the name of the lock, in front of the text.
+    /// Prefixes the message with the failed operation and the name of the lock.
     #[must_use]
     pub(crate) fn during(mut self, doing: &str, name: impl AsRef<str>) -> Self {
         let (inner, name) = (Arc::make_mut(&mut self.0), name.as_ref());
@@ -147,7 +149,8 @@ impl Error {
         self.is_transient() || self.0.is_worth_retrying
     }
 
-    /// Marks a refusal that may pass. Its kind stays the same, because programs and exit codes depend on it.
+    /// Marks a refusal as possibly temporary. The error's kind stays the same, because programs and exit codes depend
+    /// on it.
     pub(crate) fn worth_retrying(mut self) -> Self {
         Arc::make_mut(&mut self.0).is_worth_retrying = true;
         self

@@ -2,9 +2,9 @@ use std::{fmt, num::ParseIntError, str::FromStr};
 
 /// A number that grows every time a lock is acquired.
 ///
-/// Send it with every write that the lock protects, and let the database refuse a write whose number is
-/// smaller than the largest it has seen. Nothing else stops a process that was paused and goes on after its
-/// lock was lost (Kleppmann, "How to do distributed locking", 2016).
+/// Send the token with every write that the lock protects, and make your database reject a token that is smaller than
+/// the largest it has seen. This is the only way to stop a paused process that resumes after losing its lock
+/// (Kleppmann, "How to do distributed locking", 2016).
 ///
 /// Compare only tokens of the same lock on the same server.
 /// [`Guarantees::fencing`](crate::guarantees::Guarantees::fencing) lists the faults through which they keep

@@ -6,9 +6,9 @@ use crate::{Error, ErrorKind, Result};
 
 /// The guarantees that a backend provides with its server's current configuration.
 ///
-/// [`Locks::require`](crate::Locks::require) checks it at the start of a program. The conformance suite tests
-/// every guarantee on a real server, with the fault that it names. A backend does not guarantee what depends
-/// on a setting that it cannot read.
+/// Use [`Locks::require`](crate::Locks::require) to check the guarantees when your program starts. The conformance
+/// suite tests guarantees by causing faults on a real server. If a guarantee depends on a server setting that the
+/// backend cannot read, the backend does not declare it.
 ///
 /// There are two main guarantees. *Exclusion*: no two guards of the same lock are
 /// [held](crate::Guard::is_held) at the same time. *Fencing*: the fencing tokens of a lock grow with every

@@ -19,12 +19,12 @@ use crate::{
 
 /// A held lock. It is renewed in the background until it is released, dropped or lost.
 ///
-/// Dropping a guard releases the lock in the background. This never blocks a running task, and it works outside a
-/// runtime and after its shutdown. [`release`](Self::release) waits for the server's answer, and so does the
-/// [end of the program](crate::Locks).
+/// Dropping a guard releases the lock in the background. This never blocks a running task, and also works outside a
+/// runtime or after the runtime has shut down. To wait for the server's answer, call [`release`](Self::release). An
+/// [exiting program](crate::Locks) waits for its releases too.
 ///
-/// Renewals run on a thread of polylock's own, so a task that blocks its thread loses no lock. To limit how
-/// long a hung task can keep one, set [`Options::max_hold`](crate::Options::max_hold).
+/// Renewals run on polylock's background thread, so a task keeps its lock even if it blocks its own thread. To limit
+/// how long a hung task can keep a lock, set [`Options::max_hold`](crate::Options::max_hold).
 ///
 /// A guard proves that the lock is held: pass `&Guard` to code that must not run without it. To share a
 /// guard, put it into an `Arc`. A guard does not survive `fork`.
@@ -48,7 +48,8 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// `stopwatch` has measured the wait, if there is an observer.
+    /// Creates the guard for a held lock. If there is an observer, `stopwatch` must have been started when the wait
+    /// began.
     pub(crate) fn new(lock: HeldLock, stopwatch: Option<Box<Stopwatch>>) -> Self {
         if let Some(stopwatch) = stopwatch {
             lock.observe(stopwatch);
@@ -133,7 +134,7 @@ impl Guard {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Lost`] if the lock is lost, [`ErrorKind::NotGuaranteed`] if less time is left.
+    /// Returns [`ErrorKind::Lost`] if the lock is lost, and [`ErrorKind::NotGuaranteed`] if less time is left.
     pub fn ensure(&self, min_remaining: Duration) -> Result<()> {
         let remaining = self.remaining();
         if let Some(Ended::Lost(loss)) = self.lock.ended() {
@@ -148,8 +149,8 @@ impl Guard {
 
     /// Resolves when the lock is no longer held, because it was lost or released.
     ///
-    /// The future reads the clock whenever it is polled. So its first poll after the machine was suspended is
-    /// right, even if no timer has fired yet.
+    /// The future reads the clock whenever it is polled. After the machine resumes from suspend, the first poll
+    /// therefore reports an expired lock, even if no timer has fired yet.
     ///
     /// # Cancel safety
     ///
@@ -174,8 +175,8 @@ impl Guard {
 
     /// Runs a future, and drops it if the lock is lost.
     ///
-    /// What the future has started elsewhere, such as a request that was sent, is not undone: let the
-    /// receiver check the [fencing token](Self::fencing_token).
+    /// Dropping the future does not undo its side effects, such as a request that it has already sent. To reject such
+    /// late requests, make their receiver check the [fencing token](Self::fencing_token).
     ///
     /// # Errors
     ///
@@ -214,8 +215,8 @@ impl Guard {
 
     /// Writes the record of the lock: a small value that stays on the server when the lock is released.
     ///
-    /// Everybody can [read](crate::Lock::read_record) it. Only the holder can write it, and the server checks
-    /// that. So use it for what the next holder must know, such as how far the work has come.
+    /// Any client can [read](crate::Lock::read_record) the record, but the server lets only the holder write it. Use
+    /// the record to pass information to the next holder, such as the progress of the work.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -235,16 +236,17 @@ impl Guard {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Lost`] if the lock was lost. If the server does not answer, the write is repeated for the
-    /// length of a lease, and then the last error is returned. [`ErrorKind::InvalidInput`] if the value is longer than
-    /// [`Record::MAX_LEN`](crate::state::Record::MAX_LEN), or if the guard [shares](crate::Lock::shared) the lock.
-    /// [`ErrorKind::Unsupported`] if the backend has no
-    /// records.
+    /// - [`ErrorKind::Lost`]: the lock was lost.
+    /// - [`ErrorKind::InvalidInput`]: the value is longer than [`Record::MAX_LEN`](crate::state::Record::MAX_LEN), or
+    ///   the guard [shares](crate::Lock::shared) the lock.
+    /// - [`ErrorKind::Unsupported`]: the backend does not support records.
+    ///
+    /// If the server does not answer, this method retries for the length of a lease and then returns the last error.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the record may be written or not. A later write replaces it in any case. The
-    /// same is true if the lock is lost meanwhile.
+    /// If the future is dropped or the lock is lost during the call, the record may or may not be written. The
+    /// interrupted write can never overwrite a later write.
     pub async fn write_record(&self, value: impl AsRef<[u8]> + Send) -> Result<RecordVersion> {
         self.write_record_of("", value).await
     }
@@ -284,9 +286,9 @@ impl Guard {
     ///
     /// # Errors
     ///
-    /// The server refused the release or did not answer in time. polylock repeats the release in the
-    /// background until it is answered or the lease has ended. [`ErrorKind::NoRuntime`] if the runtime in
-    /// which the locks were opened has shut down.
+    /// Returns an error if the server refuses the release or does not answer in time. polylock then retries in the
+    /// background until the release succeeds or the lease ends. Returns [`ErrorKind::NoRuntime`] if the runtime that
+    /// performs background releases has shut down.
     ///
     /// # Cancel safety
     ///

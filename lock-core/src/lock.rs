@@ -14,8 +14,9 @@ const HELPER_TTL: Duration = Duration::from_secs(30);
 
 /// A lock, identified by its name. It is cheap to create and to clone.
 ///
-/// Tasks of one process get the lock in the order in which they ask. A lock is not reentrant: a task that acquires it
-/// again while it has a guard can wait forever. In a [`LockScope`](crate::recipes::LockScope) it gets the same guard.
+/// Tasks of one process get the lock in the order in which they ask. A lock is not reentrant, so a task that acquires a
+/// lock which it already holds can wait forever. If you need reentrancy, use a
+/// [`LockScope`](crate::recipes::LockScope).
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -56,7 +57,7 @@ impl Lock {
         self.settings.observer.as_ref().map(|observer| observer.stopwatch(&self.name))
     }
 
-    /// Makes the answer of a wait that may find the lock busy.
+    /// Wraps an acquired lock in a guard, or reports to the observer that the lock was busy.
     pub(crate) fn answer(lock: Option<HeldLock>, stopwatch: Option<Box<Stopwatch>>) -> Option<Guard> {
         let Some(lock) = lock else {
             Stopwatch::stop(stopwatch, EventKind::Busy);
@@ -65,7 +66,8 @@ impl Lock {
         Some(Guard::new(lock, stopwatch))
     }
 
-    /// Another lock, which a recipe needs for itself. If its holder dies, others must not wait long.
+    /// Returns an auxiliary lock for a recipe's internal use. Its ttl is capped, so that a crashed holder does not
+    /// block other clients for long.
     pub(crate) fn helper(&self, name: Name) -> Result<Self> {
         let options = &self.settings.options;
         // The default label would cost a system call.
@@ -89,7 +91,7 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`] if the ttl is out of range.
+    /// Returns [`ErrorKind::InvalidInput`] if the ttl is out of range.
     pub fn with_ttl(mut self, ttl: Duration) -> Result<Self> {
         self.settings = Arc::new(self.settings.with_options(self.settings.options.clone().with_ttl(ttl))?);
         Ok(self)
@@ -118,8 +120,8 @@ impl Lock {
     /// # }
     /// ```
     ///
-    /// Acquiring fails with [`ErrorKind::Unsupported`] if the backend does not
-    /// [guarantee](crate::guarantees::Promise::Shares) it.
+    /// Acquiring fails with [`ErrorKind::Unsupported`] if the backend does not support [shared
+    /// locks](crate::guarantees::Promise::Shares).
     #[must_use]
     pub fn shared(&self) -> Self {
         self.with_shares(Shares::ONE)
@@ -129,7 +131,7 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`] if the semaphore has fewer permits, or for zero.
+    /// Returns [`ErrorKind::InvalidInput`] if `count` is zero or exceeds the semaphore's size.
     pub fn permits(&self, count: u32) -> Result<Self> {
         let settings = self.settings.with_permits(count).ok_or_else(|| {
             Error::invalid_input(format!("a guard of {:?} cannot take {count} permits", self.name.as_str()))
@@ -151,10 +153,12 @@ impl Lock {
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, this leaves the queue, and a lock that was granted meanwhile is released in
-    /// the background. Do not keep the future without polling it: other tasks of this process wait behind it.
-    /// A lock that was granted to such a future is released after a whole lease, and the future waits for it
-    /// again.
+    /// Dropping the future gives up its place in the queue. If the lock was granted in the meantime, polylock releases
+    /// it in the background.
+    ///
+    /// Do not keep the future without polling it, because other tasks of this process wait behind it. If such a future
+    /// is granted the lock, polylock releases the lock after one lease, and the future starts waiting again at its next
+    /// poll.
     pub async fn acquire(&self) -> Result<Guard> {
         let stopwatch = self.stopwatch();
         loop {
@@ -181,13 +185,14 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire). `None` always means that the lock is busy. So this waits a little longer for an
-    /// answer that is due at the timeout, up to a [`request_timeout`](crate::Options::request_timeout) for each request.
+    /// Fails like [`acquire`](Self::acquire), but retries an unreachable server until the timeout. `None` always means
+    /// that the lock is busy. If a request is still in flight at the timeout, this method therefore waits for the
+    /// answer, which can add one [`request_timeout`](crate::Options::request_timeout) per request.
     ///
     /// # Cancel safety
     ///
-    /// As [`acquire`](Self::acquire). If the lock was granted and lost before the future was polled again, and the
-    /// timeout has passed, it returns [`ErrorKind::Timeout`].
+    /// Cancellation has the same effect as for [`acquire`](Self::acquire). If the lock is granted and lost between two
+    /// polls, and the timeout has passed by then, the future returns [`ErrorKind::Timeout`].
     pub async fn acquire_within(&self, timeout: Duration) -> Result<Option<Guard>> {
         let (stopwatch, deadline) = (self.stopwatch(), self.engine.now() + timeout);
         let lock = self.engine.acquire(&self.name, &self.settings, Some(deadline)).await?;
@@ -200,7 +205,7 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer in time. If it granted the lock anyway,
+    /// Returns an error if the server refused the request or did not answer in time. If it granted the lock anyway,
     /// polylock releases it in the background.
     ///
     /// # Cancel safety
@@ -232,8 +237,8 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer in time. [`ErrorKind::Unsupported`] if the backend
-    /// does not [guarantee](crate::guarantees::Promise::Inspection) it.
+    /// Returns an error if the server refuses the request or does not answer in time, and [`ErrorKind::Unsupported`] if
+    /// the backend does not support [inspection](crate::guarantees::Promise::Inspection).
     ///
     /// # Cancel safety
     ///
@@ -251,7 +256,7 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// As [`status`](Self::status), and [`ErrorKind::Unsupported`] if the holder is another program than
+    /// Returns the same errors as [`status`](Self::status), and [`ErrorKind::Unsupported`] if the holder does not use
     /// polylock.
     ///
     /// # Cancel safety
@@ -270,11 +275,11 @@ impl Lock {
             if is_free || !evicted.is_empty() {
                 return Ok(evicted);
             }
-            // Somebody else has got the lock meanwhile, or it is free.
+            // The holders have changed since the status was read, so read it again.
         }
     }
 
-    /// Returns `false` if this claim does not hold the lock any more.
+    /// Evicts one holder. Returns `false` if its claim no longer holds the lock.
     async fn evict_holder(&self, holder: &ClaimStatus) -> Result<bool> {
         let Some(owner) = holder.owner else {
             let text =
@@ -290,8 +295,8 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer in time. [`ErrorKind::Unsupported`] if the backend
-    /// does not [guarantee](crate::guarantees::Promise::Records) records.
+    /// Returns an error if the server refused the request or did not answer in time. Returns [`ErrorKind::Unsupported`]
+    /// if the backend does not [guarantee](crate::guarantees::Promise::Records) records.
     ///
     /// # Cancel safety
     ///

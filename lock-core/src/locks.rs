@@ -17,12 +17,13 @@ use crate::{
 ///
 /// Most programs open it with `polylock::connect(url)`, once, and clone it.
 ///
-/// A program that returns from `main` leaves no lock behind. When the runtime in which the locks were opened shuts
-/// down, it waits for the releases of the guards that were dropped, also of those in its tasks. So does the drop of the
-/// last `Locks` or [`Lock`] outside of a runtime. If the server does not answer, such a wait ends after 2 s; with guards
-/// in several tasks, after 4 s. Closing the connections may take another 500 ms. [`std::process::exit`] drops nothing,
-/// and [`Runtime::shutdown_background`](tokio::runtime::Runtime::shutdown_background) may not wait: call
-/// [`close`](Self::close) before them.
+/// A program that returns from `main` leaves no lock behind. When the runtime that opened the locks shuts down, it
+/// waits for the releases of all dropped guards, including the guards that its tasks own. Dropping the last `Locks` or
+/// [`Lock`] outside a runtime waits in the same way. If the server does not answer, the wait ends after 2 s, or after 4
+/// s if several tasks own guards. Closing the connections may take another 500 ms.
+///
+/// Call [`close`](Self::close) before [`std::process::exit`], which runs no destructors, and before
+/// [`Runtime::shutdown_background`](tokio::runtime::Runtime::shutdown_background), which may not wait.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -47,7 +48,8 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::NoRuntime`] outside a Tokio runtime. Tasks that wait for a lock run on it.
+    /// Returns [`ErrorKind::NoRuntime`] if called outside a Tokio runtime. polylock spawns tasks on that runtime to
+    /// wait for busy locks.
     pub fn new(backend: impl Backend) -> Result<Self> {
         Self::with_options(backend, Options::default())
     }
@@ -58,7 +60,7 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// As [`new`](Self::new), and [`ErrorKind::InvalidInput`] if an option is out of range.
+    /// Returns the same errors as [`new`](Self::new), and [`ErrorKind::InvalidInput`] if an option is out of range.
     pub fn with_options(backend: impl Backend, options: Options) -> Result<Self> {
         let application = current_runtime()?;
         let settings = Settings::new(options)?;
@@ -70,11 +72,11 @@ impl Locks {
         let thread = BackgroundThread::shared()?;
         let background = thread.runtime().clone();
         let clock = {
-            // Its timers run there, too.
+            // The clock's timers must run on the background thread too.
             let _inside = background.enter();
             SystemClock::new()?
         };
-        // Beside a paused engine, the regular one serves other tests, so it must not depend on this test's runtime.
+        // If there is a paused engine, the regular engine serves other tests and must outlive this test's runtime.
         let _inside = paused.is_some().then(|| background.enter());
         let regular = Engine::new(backend, &settings, Arc::new(clock), &background, Some(thread))?;
         Ok(Self { engine: Arc::new(Engines::new(regular, paused)), settings: Arc::new(settings) })
@@ -82,13 +84,13 @@ impl Locks {
 
     /// Returns locks that call `connect` at their first request, so that a program can start while its server is down.
     ///
-    /// Concurrent requests share one attempt to connect. If it fails, they handle its error as they would the server's,
-    /// and the next request calls `connect` again. An attempt continues after its request has timed out, so `connect`
-    /// needs a timeout of its own. If you have a URL, use `polylock::connect_lazy`.
+    /// Concurrent requests share one connection attempt. If the attempt fails, they treat the failure like an error
+    /// from the server, and the next request calls `connect` again. An attempt continues after its request has timed
+    /// out, so `connect` needs its own timeout. If you have a URL, use `polylock::connect_lazy`.
     ///
     /// # Errors
     ///
-    /// The same as for [`with_options`](Self::with_options).
+    /// Returns the same errors as [`with_options`](Self::with_options).
     pub fn lazy(connect: impl Fn() -> Connecting + Send + Sync + 'static, options: Options) -> Result<Self> {
         Self::with_options(LazyBackend::new(connect, current_runtime()?), options)
     }
@@ -111,7 +113,7 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`] if the time is zero.
+    /// Returns [`ErrorKind::InvalidInput`] if the time is zero.
     pub fn with_max_hold(&self, max_hold: Duration) -> Result<Self> {
         let settings = self.settings.with_options(self.settings.options.clone().with_max_hold(max_hold))?;
         Ok(Self { engine: self.engine.clone(), settings: Arc::new(settings) })
@@ -120,9 +122,9 @@ impl Locks {
     /// Returns a clone that calls `observer` whenever a lock is acquired, found busy, released or lost, and whenever a
     /// job ends. The clone shares this connection, but does not call any earlier observer.
     ///
-    /// The observer runs on a thread of its own, and gets the events in order. If it is slow or panics, no lock is lost or
-    /// delayed. Up to 10,000 events wait for it, and [`Statistics::dropped_events`] counts those that found no room.
-    /// [`close`](Self::close) waits up to a second for it.
+    /// The observer runs on its own thread and receives the events in order, so a slow or panicking observer cannot
+    /// delay or lose a lock. polylock queues up to 10,000 events, and counts any overflow in
+    /// [`Statistics::dropped_events`]. [`close`](Self::close) waits up to a second for the queue to drain.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -138,7 +140,7 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Unavailable`] if the operating system does not start another thread.
+    /// Returns [`ErrorKind::Unavailable`] if the operating system does not start another thread.
     pub fn with_observer(&self, observer: impl FnMut(Event) + Send + 'static) -> Result<Self> {
         let observer = Observer::spawn(observer, self.engine.requests.clone())?;
         Ok(Self { engine: self.engine.clone(), settings: Arc::new(self.settings.with_observer(observer)) })
@@ -148,19 +150,19 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`] if the text is not a valid [`Name`].
+    /// Returns [`ErrorKind::InvalidInput`] if the text is not a valid [`Name`].
     pub fn lock(&self, name: impl AsRef<str>) -> Result<Lock> {
         Ok(Lock { name: Name::new(name)?, engine: self.engine.clone(), settings: self.settings.clone() })
     }
 
     /// Returns a semaphore: a lock that up to `permits` guards hold together.
     ///
-    /// All processes should use the same number. While it is changed, some of them may have to wait for longer, but
-    /// there are never more guards than the larger number allows. [`lock`](Self::lock) with the same name acquires all
-    /// permits at once. Do not use the name for [readers](Lock::shared), too.
+    /// All processes should pass the same number of permits. While you roll out a new number, some processes may wait
+    /// longer, but there are never more holders than the larger number allows. A [`lock`](Self::lock) with the same
+    /// name acquires all permits at once. Do not also use the name for [readers](Lock::shared).
     ///
-    /// Do not let a database check the [fencing tokens](crate::FencingToken) of a semaphore: its holders have different
-    /// ones, so the check would refuse the writes of all but the latest.
+    /// Do not make a database check the [fencing tokens](crate::FencingToken) of a semaphore. Each holder has a
+    /// different token, so the database would reject the writes of every holder except the newest.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -177,8 +179,9 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`] if the text is not a valid [`Name`], or there are not between 1 and 65,536 permits.
-    /// Acquiring fails with [`ErrorKind::Unsupported`] if the backend does not [guarantee](Promise::Shares) it.
+    /// Returns [`ErrorKind::InvalidInput`] if `name` is not a valid [`Name`], or if `permits` is not between 1 and
+    /// 65,536. Acquiring fails with [`ErrorKind::Unsupported`] if the backend does not support [shared
+    /// locks](Promise::Shares).
     pub fn semaphore(&self, name: impl AsRef<str>, permits: u32) -> Result<Lock> {
         let shares = Shares::permit_of(permits)
             .ok_or_else(|| Error::invalid_input("a semaphore must have between 1 and 65536 permits"))?;
@@ -191,8 +194,8 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer in time. [`ErrorKind::Unsupported`] if the backend
-    /// does not [guarantee](Promise::Inspection) it.
+    /// Returns an error if the server refuses the request or does not answer in time, and [`ErrorKind::Unsupported`] if
+    /// the backend does not support [inspection](Promise::Inspection).
     ///
     /// # Cancel safety
     ///
@@ -206,7 +209,7 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// As [`names`](Self::names). Each page has the timeout of one request.
+    /// Returns the same errors as [`names`](Self::names). Each page has the timeout of one request.
     ///
     /// # Cancel safety
     ///
@@ -227,7 +230,7 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// The server did not answer in time.
+    /// Returns an error if the server did not answer in time.
     ///
     /// # Cancel safety
     ///
@@ -280,8 +283,8 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::NotGuaranteed`]. The text names every missing promise. Locks that were opened lazily also return
-    /// this error until they have [connected](Self::ensure_connected).
+    /// Returns [`ErrorKind::NotGuaranteed`] with a message that lists every missing promise. Locks that were opened
+    /// lazily also return this error until they have [connected](Self::ensure_connected).
     pub fn require(self, promises: impl IntoIterator<Item = Promise>) -> Result<Self> {
         if !self.engine.has_connected() {
             let text = "the server's guarantees are unknown before the first connection; call `ensure_connected` first";

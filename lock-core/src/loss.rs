@@ -16,8 +16,8 @@ pub enum Ended {
 pub enum Loss {
     /// No renewal was confirmed before the lease ended.
     ///
-    /// The server keeps the lock for the [grace](crate::Options::grace) longer, so that work can stop before
-    /// anybody else gets the lock.
+    /// The server keeps the lock for an additional [grace period](crate::Options::grace), so that your work can stop
+    /// before another process gets the lock.
     Expired,
     /// The server no longer has the lock: it was deleted, or lost with the server's data.
     Revoked,

@@ -24,8 +24,8 @@ impl Name {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the text is empty, longer than 255
-    /// bytes, or has a control character (U+0000 to U+001F, U+007F to U+009F).
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the text is empty, longer than 255 bytes,
+    /// or has a control character (U+0000 to U+001F, U+007F to U+009F).
     pub fn new(name: impl AsRef<str>) -> Result<Self> {
         let name = name.as_ref();
         if name.is_empty() {

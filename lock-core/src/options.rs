@@ -146,8 +146,8 @@ impl Options {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if there is no such option, or the
-    /// value is not valid. Whether it is in the allowed range is checked when the options are used.
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if there is no such option, or the value is
+    /// not valid. Whether it is in the allowed range is checked when the options are used.
     pub fn set(mut self, key: &str, value: &str) -> Result<Self> {
         let unreadable =
             |what: &str| Error::invalid_input(format!("invalid `{key}`: expected {what}, got {value:?}"));

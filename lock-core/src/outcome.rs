@@ -39,7 +39,7 @@ impl Outcome {
         }
     }
 
-    /// The word of a record: `done`, `failed:3`.
+    /// Encodes the outcome for a job's record, for example as `done` or `failed:3`.
     pub(crate) fn encode(self) -> String {
         match self {
             Self::Failed(Some(code)) => format!("failed:{code}"),
@@ -48,7 +48,7 @@ impl Outcome {
         }
     }
 
-    /// What a later release may write counts as a failure.
+    /// Decodes a stored outcome. An unknown word, which a newer version may have written, counts as a failure.
     pub(crate) fn decode(word: &str) -> Self {
         let known = match word.split_once(':') {
             Some(("failed", code)) => Some(Self::Failed(code.parse().ok())),
@@ -62,7 +62,7 @@ impl Outcome {
 }
 
 impl fmt::Display for Outcome {
-    /// For example `failed (exit 3)`.
+    /// Writes a description such as `failed (exit 3)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Failed(Some(code)) => write!(f, "failed (exit {code})"),

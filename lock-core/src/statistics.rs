@@ -42,15 +42,15 @@ pub struct Statistics {
     pub release: RequestStatistics,
 }
 
-/// How long waiting tasks took from a notification to the lock.
+/// The time that waiting tasks needed to acquire a lock after being notified.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Handover {
-    /// How many there were.
+    /// The number of hand-overs.
     pub count: u64,
-    /// The sum of their times.
+    /// The total duration of all hand-overs.
     pub total: Duration,
-    /// The longest time.
+    /// The duration of the slowest hand-over.
     pub max: Duration,
 }
 
@@ -58,7 +58,7 @@ pub struct Handover {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RequestStatistics {
-    /// Requests that were begun. Those that were cancelled or timed out count only here.
+    /// Requests that were started. A request that was cancelled or timed out counts in no other field.
     pub requests: u64,
     /// Requests that were answered.
     pub answers: u64,

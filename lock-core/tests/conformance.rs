@@ -1,4 +1,4 @@
-//! The reference model against the suite.
+//! Runs the conformance suite against the memory backend.
 
 use std::{
     collections::HashMap,
@@ -24,7 +24,7 @@ fn main() -> ExitCode {
     Suite::new(MemoryFixture::default()).with_many_threads().run()
 }
 
-/// Stores by their URL, as servers are by their address.
+/// Keeps a memory store for each URL, in place of a server.
 #[derive(Debug, Default)]
 struct MemoryFixture(Stores);
 

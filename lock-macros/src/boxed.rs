@@ -21,7 +21,7 @@ pub(crate) fn body(block: &Block) -> Option<TokenStream> {
     let [Stmt::Expr(Expr::Call(call), None)] = block.stmts.as_slice() else { return None };
     let (Expr::Path(function), Expr::Async(future)) = (&*call.func, call.args.first()?) else { return None };
     let statements = future.block.stmts.iter().map(|statement| {
-        // The name of the lock may be the only use of a parameter, and it does not see the new binding.
+        // If only the lock's name uses a parameter, the binding that `#[async_trait]` adds for it is unused.
         let allow = rebinds_a_parameter(statement).then(|| quote!(#[allow(unused_variables)]));
         quote!(#allow #statement)
     });

@@ -21,7 +21,7 @@ pub fn locked(
     expand(attribute.into(), function.into()).unwrap_or_else(Error::into_compile_error).into()
 }
 
-/// `"NAME", ttl = "DURATION", wait = "DURATION", locks = EXPRESSION, guard = IDENTIFIER`
+/// The attribute's arguments: `"NAME", ttl = "DURATION", wait = "DURATION", locks = EXPRESSION, guard = IDENTIFIER`.
 struct Arguments {
     name: LitStr,
     ttl: Option<Duration>,
@@ -101,7 +101,7 @@ fn under_lock(arguments: Arguments, output: &Type, block: &TokenStream) -> Token
         }
         None => quote_spanned!(hidden=> lock.acquire().await?),
     };
-    // The function's own variables may have the same names: those of the attribute are not visible in its body.
+    // The hygienic span hides the generated variables from the function's body, which may use the same names.
     let guard = guard.map(|guard| quote_spanned!(hidden=> let #guard = held;));
     let (ok, err) = (quote!(::std::result::Result::Ok), quote!(::std::result::Result::Err));
     quote_spanned! {hidden=>
@@ -111,7 +111,7 @@ fn under_lock(arguments: Arguments, output: &Type, block: &TokenStream) -> Token
             let held = &guard;
             #[allow(unused_braces)]
             let work = async move {
-                // Only tells the compiler what the block returns.
+                // This branch never runs. It only tells the compiler the block's return type.
                 if let ::std::option::Option::Some(output) = ::std::option::Option::None::<#output> {
                     return output;
                 }
@@ -133,7 +133,7 @@ fn under_lock(arguments: Arguments, output: &Type, block: &TokenStream) -> Token
                     },
                 }
             };
-            // The work is done, whatever the answer is. A release that fails goes on in the background.
+            // The work has finished, so a failed release must not change the result. It is retried in the background.
             let _ = guard.release().await;
             match kept {
                 #ok(value) => #ok(value.into_inner()),
@@ -143,7 +143,7 @@ fn under_lock(arguments: Arguments, output: &Type, block: &TokenStream) -> Token
     }
 }
 
-/// A duration as an expression.
+/// Returns an expression that constructs this duration.
 fn constant(duration: Duration) -> TokenStream {
     let (seconds, nanoseconds) = (duration.as_secs(), duration.subsec_nanos());
     quote!(::std::time::Duration::new(#seconds, #nanoseconds))

@@ -5,7 +5,8 @@
 //! Implement [`Backend`], describe it in a [`Driver`], and [`register`] that. [`connect`](crate::connect) then opens its
 //! URLs. polylock does the waiting, the timeouts, the renewals and the cleanup.
 //!
-//! This is a whole backend. Its server is a table in memory; yours sends a request where this one locks the table.
+//! The following example is a complete backend that stores its locks in an in-memory table. Wherever the example locks
+//! the table, your backend would send a request to its server.
 //!
 //! ```
 //! use std::collections::HashMap;

@@ -7,14 +7,14 @@ static REGISTERED: Mutex<Vec<&'static Driver>> = Mutex::new(Vec::new());
 
 /// Lets [`connect`](crate::connect) open the URLs of another backend, everywhere in this process.
 ///
-/// The [module's page](super#a-backend-of-your-own) has an example. A registered driver wins over one of this build with
-/// the same scheme, so a program keeps its backend when a later polylock, or another feature, adds that scheme.
-/// Registering the same driver again has no effect.
+/// The [module's page](super#a-backend-of-your-own) has an example. A registered driver takes precedence over a
+/// built-in driver with the same scheme, so your program keeps its backend if a later version or another feature adds
+/// that scheme. Registering the same driver again has no effect.
 ///
 /// # Errors
 ///
-/// [`ErrorKind::InvalidInput`] if a scheme is not valid or not in lower case, or if a driver with another name was
-/// registered for it.
+/// Returns [`ErrorKind::InvalidInput`] if a scheme is not valid or not in lower case, or if a driver with another name
+/// was registered for it.
 pub fn register(driver: &'static Driver) -> Result<()> {
     let mut registered = REGISTERED.lock();
     for scheme in driver.schemes {
@@ -38,9 +38,9 @@ pub fn register(driver: &'static Driver) -> Result<()> {
 ///
 /// # Errors
 ///
-/// - [`ErrorKind::InvalidInput`]: the URL is not valid, or no backend has this scheme. If it is an address in the form of
-///   another tool, such as `zk1:2181,zk2:2181/app`, the text has the URL to use.
-/// - [`ErrorKind::Unsupported`]: the Cargo feature of the backend is off. The text names it.
+/// - [`ErrorKind::InvalidInput`]: the URL is not valid, or no backend has this scheme. For an address in another tool's
+///   format, such as `zk1:2181,zk2:2181/app`, the message suggests the equivalent URL.
+/// - [`ErrorKind::Unsupported`]: the Cargo feature of the backend is off. The message names the feature.
 pub fn driver_for(url: &str) -> Result<&'static Driver> {
     let found = Url::parse(url).and_then(|url| {
         let scheme = url.scheme();
@@ -154,12 +154,12 @@ fn unknown(scheme: &str) -> Error {
     }
 }
 
-/// Errors leave out the many schemes that name the driver of another program.
+/// Returns `true` if error messages should list this scheme. They omit the many aliases such as `mysql+pymysql`.
 fn is_listed(scheme: &str) -> bool {
     !scheme.contains('+')
 }
 
-/// The schemes that other features add, for the end of an error text.
+/// Returns the end of an error message, which lists the schemes of disabled features.
 fn other_schemes() -> String {
     let compiled = |scheme: &str| drivers().iter().any(|driver| driver.schemes.contains(&scheme));
     let absent: Vec<_> = FEATURES

@@ -2,7 +2,7 @@
 
 use super::{Address, MaskedUrl, Url};
 
-/// Says which URL to write instead of this text, if its form is known.
+/// Returns a message that suggests a polylock URL, if `text` is an address in a known format of another tool.
 pub(super) fn suggestion(text: &str) -> Option<String> {
     let masked = |url: String| Some(Url::parse(&url).ok()?.masked());
     if let Some(url) = with_scheme(text) {
@@ -18,9 +18,9 @@ pub(super) fn suggestion(text: &str) -> Option<String> {
     Some(format!("the scheme of the URL names the driver of another program; write {url}"))
 }
 
-/// For `localhost:6379` and `zk1:2181,zk2:2181/app`. The port tells the server.
+/// Adds a scheme to an address such as `localhost:6379` or `zk1:2181,zk2:2181/app`, guessing the backend from the port.
 fn with_scheme(text: &str) -> Option<String> {
-    // What stands before an `@` is a login, even if it looks like an address.
+    // The text before an `@` is a login, even if it looks like an address.
     if text.contains('@') {
         return None;
     }
@@ -41,7 +41,7 @@ fn with_scheme(text: &str) -> Option<String> {
     Some(format!("{scheme}://{}{path}{rest}", servers.replace(' ', "")))
 }
 
-/// For Celery's `sentinel://:password@a/0;sentinel://:password@b/0`.
+/// Converts Celery's `sentinel://:password@a/0;sentinel://:password@b/0` into a `redis-sentinel:` URL.
 fn of_sentinels(text: &str) -> Option<MaskedUrl> {
     let parts = text.strip_prefix("sentinel://")?.trim_end_matches(';').split(";sentinel://");
     let urls: Vec<_> =
@@ -52,13 +52,13 @@ fn of_sentinels(text: &str) -> Option<MaskedUrl> {
     let login =
         urls.first()?.rest().rsplit_once('@').map_or_else(|| "//".into(), |(login, _)| format!("{login}@"));
     let rest = format!("{login}{}/mymaster/{}", servers.join(","), sentinels.first()?.path);
-    // Options may ask for protection, and may stand behind any of the sentinels.
+    // Options can follow any of the sentinels. Keep them, because they may enable TLS.
     let url = urls.iter().find(|url| url.masked().to_string().contains('?')).or_else(|| urls.first())?;
     Some(url.clone().respelled("redis-sentinel", rest.trim_end_matches('/')).masked())
 }
 
-/// For `jdbc:postgresql://…` of Java, `mysql+pymysql://…` of SQLAlchemy, `db+mysql://…` of Celery and `pymemcache://…`
-/// of django-environ.
+/// Removes the client library's name from a scheme, as in Java's `jdbc:postgresql://…`, SQLAlchemy's
+/// `mysql+pymysql://…`, Celery's `db+mysql://…` and django-environ's `pymemcache://…`.
 fn without_driver(text: &str) -> Option<String> {
     let inner = ["jdbc:", "db+", "sqla+", "cache+"].iter().find_map(|prefix| text.strip_prefix(prefix));
     let (scheme, rest) = inner.unwrap_or(text).split_once("://")?;

@@ -52,7 +52,7 @@ pub trait GuardExt: sealed::Sealed {
     ///
     /// # Errors
     ///
-    /// The background thread could not be started.
+    /// Returns an error if the background thread cannot be started.
     fn blocking_ended(&self) -> Result<Ended>;
 }
 

@@ -2,21 +2,21 @@ use std::{future::Future, ops::Deref, sync::mpsc, time::Duration};
 
 use super::Locks;
 
-/// What holds locks, and can release them.
+/// A value that holds locks and can release them, such as a guard or a job.
 pub(super) trait Holder: Send + 'static {
-    /// How long the server keeps the locks at most.
+    /// Returns how long the server keeps the locks at most.
     fn lease(&self) -> Duration;
 
-    /// Releases the locks. After an error, that goes on in the background.
+    /// Releases the locks. A failed release is retried in the background.
     fn end(self) -> impl Future<Output = ()> + Send;
 }
 
-/// A holder whose drop waits for its release.
+/// Wraps a [`Holder`] so that dropping it blocks until its locks are released.
 #[derive(Debug)]
 pub(super) struct Held<T: Holder> {
     /// `None` only inside `finish` and `drop`.
     holder: Option<T>,
-    /// The drop of the last handle waits for what is released in the background, so it must come after the holder's.
+    /// Must be dropped after `holder`, because dropping the last `Locks` waits for the pending background releases.
     pub(super) locks: Locks,
 }
 
@@ -43,13 +43,13 @@ impl<T: Holder> Drop for Held<T> {
     fn drop(&mut self) {
         let thread = &self.locks.thread;
         let Some(holder) = self.holder.take().filter(|_| !thread.is_current()) else { return };
-        // Not `block_on`, which would panic if this is dropped inside async code.
+        // `block_on` would panic if this value is dropped inside async code, so wait on a channel instead.
         let ((done, wait), lease) = (mpsc::channel(), holder.lease());
         thread.runtime().spawn(async move {
             holder.end().await;
             done.send(())
         });
-        // The timeout is for a background thread that does not run, as after `fork`.
+        // The timeout prevents a hang if the background thread is not running, as happens after `fork`.
         let _ = wait.recv_timeout(lease);
     }
 }

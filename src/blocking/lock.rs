@@ -115,7 +115,7 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// The same as for [`crate::Lock::once`].
+    /// Returns the same errors as [`crate::Lock::once`].
     pub fn once_within(&self, slot: &Slot, timeout: Duration) -> Result<Option<Once>> {
         let once = self
             .lock

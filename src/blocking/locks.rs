@@ -84,7 +84,7 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// The same as for [`crate::Locks::ensure_connected`].
+    /// Returns the same errors as [`crate::Locks::ensure_connected`].
     pub fn ensure_connected(&self) -> Result<()> {
         self.block_on(self.locks.ensure_connected())
     }

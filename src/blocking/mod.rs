@@ -10,7 +10,7 @@
 //! # }
 //! ```
 //!
-//! The types and methods are those of the async API. Methods that run a future under a lock, such as
+//! The types and methods mirror the async API. Methods that run a future under a lock, such as
 //! [`Guard::run`](crate::Guard::run), have no blocking form, because blocking code cannot be stopped from outside.
 //!
 //! # Panics
@@ -61,7 +61,7 @@ pub fn connect_with(url: &str, options: Options) -> Result<Locks> {
 ///
 /// # Errors
 ///
-/// The same as for [`crate::connect_lazy`].
+/// Returns the same errors as [`crate::connect_lazy`].
 pub fn connect_lazy(url: &str) -> Result<Locks> {
     connect_lazy_with(url, Options::default())
 }
@@ -70,7 +70,7 @@ pub fn connect_lazy(url: &str) -> Result<Locks> {
 ///
 /// # Errors
 ///
-/// The same as for [`crate::connect_lazy_with`].
+/// Returns the same errors as [`crate::connect_lazy_with`].
 pub fn connect_lazy_with(url: &str, options: Options) -> Result<Locks> {
     Locks::open(async { crate::connect_lazy_with(url, options) })
 }

@@ -14,7 +14,8 @@ pub struct LockScope {
     locks: Locks,
 }
 
-/// A lock that a [`LockScope`] holds. Dropping the last one releases the lock, and waits for the server's answer.
+/// A guard for a lock that a [`LockScope`] holds. Dropping the lock's last guard releases it and waits for the server's
+/// answer.
 #[derive(Debug)]
 #[must_use = "dropping the last guard releases its lock immediately"]
 pub struct ScopedGuard(Held<Arc<crate::Guard>>);

@@ -1,8 +1,8 @@
 //! Everything that the author of a backend needs.
 //!
-//! A backend implements [`Backend`], three requests on a [`Claim`], and exports a [`Driver`], which makes a
-//! backend of a URL. [`memory`](crate::memory) is the shortest one. The crate `lock-conformance` tests any
-//! backend.
+//! A backend implements the trait [`Backend`], whose three required requests acquire, renew and release a [`Claim`]. It
+//! also exports a [`Driver`], which creates the backend from a URL. The module [`memory`](crate::memory) is the
+//! shortest complete example, and the crate `lock-conformance` can test any backend.
 
 pub(crate) mod config;
 pub(crate) mod contract;
@@ -73,52 +73,69 @@ use crate::{
 
 /// The interface through which polylock acquires, renews and releases locks on a server.
 ///
-/// polylock does everything else, the same for every backend: waiting, timeouts, retries, renewal, loss,
-/// cleanup after cancellation, statistics and tracing. It relies on these laws. Each is a case of the
-/// conformance suite with the same name.
+/// A backend only translates these requests into its server's commands. polylock implements everything else: waiting,
+/// timeouts, retries, scheduling renewals, detecting a lost lock, cleanup after cancellation, statistics and tracing.
 ///
-/// 1. **Named by the caller.** The server's data of a claim can be found by the claim's name and owner. What
-///    a backend remembers in memory only makes it faster, except for what it needs to keep law 7.
-/// 2. **Idempotent.** While a claim lives, a request can be repeated. The answer and the fencing token stay
-///    the same. After its lease has ended, the same owner can be granted the lock again, with a larger token.
-/// 3. **Never waits for another owner.** A busy lock is answered immediately. Waiting happens in the
-///    [`Notification`]. The backend subscribes first and then looks at the lock, so that no release between
-///    the two is missed. A notification may come early, late or never. After it is dropped, the subscription
-///    ends soon.
-/// 4. **Exact.** Releasing an absent claim returns [`Release::Absent`]. No request affects the claim of
-///    another owner, except that a release may hand the lock to the next in the queue. A renewal never
-///    creates a claim.
-/// 5. **Droppable.** The future of a request can be dropped at any `await`. What it leaves on the server is
-///    removed by `release`, or when the lease ends.
-/// 6. **Honest.** Only an answer of the server leads to `Held`, `Lost` or `Absent`. A claim that was never
-///    sent is `Absent`, too. After an error it is unknown whether the request had an effect.
-/// 7. **In order.** After a release is answered, no earlier request of the same claim has an effect, even if
-///    it was given up and reaches the server late. polylock sends such a release on the runtime that sent the
-///    earlier request, unless a later one was answered there. A backend sends both on one ordered connection,
-///    or makes sure that the earlier request cannot arrive any more. The case is
-///    `recovery::a_request_that_arrives_late_takes_no_lock`. A crash of the server may undo a release that has left the
-///    lock free. The lock then ends with its lease.
-/// 8. **Alive.** `acquire` (held or queued) and `renew` keep the claim for a further lease. With
-///    [`claim.queue`](Claim::queue) off, a busy lock leaves nothing on the server.
+/// Each of the three requests takes a [`Claim`], which is one client's request to hold a lock. A claim consists of the
+/// lock's name, a random ID called the [`Owner`], and the length of its lease.
 ///
-/// Every [`Lease`] says from when it counts. A backend leaves timeouts and retries to polylock, which drops a
-/// request that takes too long. One that needs several round trips calls [`round_trip_done`] after each. The backend may repeat a request that had no effect, or an idempotent one whose
-/// connection broke. polylock sends one request of a claim at a time, except that a record may be written while
-/// the claim is renewed. With [`Batches`], a backend sends the requests of many claims in one.
+/// # Laws for locks
 ///
-/// Shared locks, records, status and eviction are optional. A backend that supports them says so in its
-/// [`Guarantees`]. Records have laws of their own, which are tested as well:
+/// polylock relies on every backend to follow these laws. The conformance suite tests each law under the same name.
 ///
-/// 9. **Only the holder writes.** The server checks in one step that the claim holds the lock under the token
-///    of the write, and writes. A claim that only waits, or has lost the lock, is refused.
-/// 10. **Versions decide.** Every write follows [`RecordWrite::decide`]. So a write can be repeated, and one
-///    that arrives late replaces nothing newer.
-/// 11. **Beside the lock.** A record changes neither the holder nor the queue, and leaves the lease as it is. Only
-///    a write that overlaps a renewal may renew once more. A record stays when the lock is released, for
-///    [`Record::LIFETIME`] after its last write, and through every restart of the server that exclusion survives.
-/// 12. **Watched before it is read.** [`watch_record`](Self::watch_record) subscribes before it returns, so
-///    that no change between it and the next read is missed. It costs nothing for locks whose records nobody
-///    follows. Like the notification of a busy lock, this one may come early, late or never.
+/// 1. **Named by the caller.** The lock's name and the owner must be enough to find everything that the server stores
+///    for a claim. A backend may keep state in memory only to work faster, or to follow law 7.
+/// 2. **Idempotent.** While a claim exists on the server, repeating a request returns the same answer and the same
+///    fencing token. After the claim's lease has ended, the same owner can be granted the lock again, with a larger
+///    token.
+/// 3. **Never waits for another owner.** If the lock is busy, `acquire` returns immediately, and polylock waits on the
+///    returned [`Notification`]. The backend must subscribe before it checks the lock, so that it cannot miss a release
+///    between these two steps. A notification may arrive early, late or never. When polylock drops the notification,
+///    the backend must end the subscription soon.
+/// 4. **Exact.** A request never affects another owner's claim, except that a release may hand the lock to the next
+///    claim in the queue. Releasing a claim that does not exist returns [`Release::Absent`]. A renewal never creates a
+///    claim.
+/// 5. **Droppable.** polylock may drop a request's future at any `await`. Anything that the request has left on the
+///    server must disappear when the claim is released or its lease ends.
+/// 6. **Honest.** A backend returns `Held`, `Lost` or `Absent` only if the server said so, except that a claim which
+///    was never sent is also `Absent`. An error means that the request may or may not have taken effect.
+/// 7. **In order.** Once a release has been answered, no earlier request for the same claim may take effect, even if
+///    that request was cancelled and reaches the server late. The backend must either send both requests on one ordered
+///    connection, or ensure that the earlier request can no longer arrive. To make this possible, polylock sends the
+///    release from the runtime that sent the unanswered request, unless a later request was already answered there. The
+///    case `recovery::a_request_that_arrives_late_takes_no_lock` tests this. As an exception, a server crash may undo a
+///    release that left the lock free. The lock then stays taken until its lease ends.
+/// 8. **Alive.** After `renew`, and after an `acquire` that holds the lock or joins the queue, the server keeps the
+///    claim for another lease. If [`claim.queue`](Claim::queue) is `false`, an `acquire` that finds the lock busy
+///    leaves nothing on the server.
+///
+/// # Timeouts, retries and concurrency
+///
+/// Read the clock before you send a request, and return that time as the start of the [`Lease`].
+///
+/// Leave timeouts and retries to polylock, which drops a request that takes too long. If a request needs several round
+/// trips, call [`round_trip_done`] after each of them to restart the timeout. A backend may itself retry a request that
+/// had no effect, or an idempotent request whose connection broke.
+///
+/// polylock sends only one request at a time for each claim, except that it may write a record during a renewal. To
+/// combine the requests of many claims into one round trip, use [`Batches`].
+///
+/// # Laws for records
+///
+/// Shared locks, records, status and eviction are optional, and a backend declares its support for them in its
+/// [`Guarantees`]. A backend that supports [records](Record) must follow four more laws:
+///
+/// 9. **Only the holder writes.** In one atomic step, the server checks that the claim holds the lock with the write's
+///    fencing token, and writes the record. It refuses a claim that is still waiting or has lost the lock.
+/// 10. **Versions decide.** The backend applies a write only if [`RecordWrite::decide`] allows it. A write is therefore
+///     safe to repeat, and a delayed write never replaces a newer value.
+/// 11. **Beside the lock.** Writing a record does not change the lock's holder, queue or lease, except that a write
+///     which overlaps a renewal may renew the lease again. The server keeps a record for [`Record::LIFETIME`] after its
+///     last write, even if the lock is released. If mutual exclusion survives a server restart, records must survive it
+///     too.
+/// 12. **Watched before it is read.** [`watch_record`](Self::watch_record) returns only after it has subscribed, so a
+///     caller that then reads the record misses no change. Support for watching must add no cost to locks whose records
+///     nobody watches. As in law 3, a notification may arrive early, late or never.
 #[async_trait]
 #[allow(unused_variables, reason = "the defaults of the optional requests use none")]
 pub trait Backend: fmt::Debug + Send + Sync + 'static {
@@ -128,43 +145,44 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
     /// Waits until the backend can send a request for the lock `name`. A backend that connects to a server must
     /// implement this.
     ///
-    /// polylock calls this before each [`acquire`](Self::acquire). If it fails or takes too long, nothing was
-    /// sent, and nothing has to be released. This spares the server a release for every attempt that was made
-    /// during an outage.
+    /// polylock calls this method before each [`acquire`](Self::acquire). If the call fails or times out, polylock
+    /// knows that the acquire was never sent and needs no release. The server is therefore not flooded with releases
+    /// after an outage.
     ///
     /// # Errors
     ///
-    /// There is no connection. The error says why.
+    /// Returns an error if the backend cannot connect.
     async fn ready(&self, name: &Name) -> Result<()> {
         Ok(())
     }
 
-    /// Asks for the lock. If it is busy, keeps the claim in the server's queue, if there is one.
+    /// Tries to acquire the lock. If the lock is busy and [`Claim::queue`] is set, a backend that has a queue keeps the
+    /// claim in that queue.
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer.
+    /// Returns an error if the server refused the request or did not answer.
     async fn acquire(&self, claim: &Claim) -> Result<Attempt>;
 
     /// Extends the lease of a claim that holds the lock.
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer.
+    /// Returns an error if the server refused the request or did not answer.
     async fn renew(&self, claim: &Claim) -> Result<Renewal>;
 
     /// Removes the claim, whether it is held, queued, or never reached the server.
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer.
+    /// Returns an error if the server refused the request or did not answer.
     async fn release(&self, claim: &Claim) -> Result<Release>;
 
     /// Reads the lock's record with the given [key](RecordWrite::key).
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer.
+    /// Returns an error if the server refused the request or did not answer.
     async fn read_record(&self, name: &Name, key: &str) -> Result<Option<Record>> {
         Err(unsupported(self.guarantees(), "records"))
     }
@@ -174,7 +192,7 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer.
+    /// Returns an error if the server refused the request or did not answer.
     async fn watch_record(&self, name: &Name, key: &str) -> Result<Option<RecordNotification>> {
         Ok(None)
     }
@@ -183,7 +201,7 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer.
+    /// Returns an error if the server refused the request or did not answer.
     async fn write_record(&self, claim: &Claim, write: &RecordWrite) -> Result<Written> {
         Err(unsupported(self.guarantees(), "records"))
     }
@@ -193,7 +211,7 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer.
+    /// Returns an error if the server refused the request or did not answer.
     async fn record_keys(&self, name: &Name) -> Result<Vec<String>> {
         Err(unsupported(self.guarantees(), "a list of records"))
     }
@@ -205,26 +223,27 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer.
+    /// Returns an error if the server refused the request or did not answer.
     async fn scan_record_keys(&self, names: &[Name]) -> Result<Option<Vec<(Name, String)>>> {
         Ok(None)
     }
 
-    /// Makes the fencing tokens of later grants of a lock larger than `floor`. It may do nothing while the lock is
-    /// held, and never changes the token of a holder.
+    /// Ensures that future grants of a lock have fencing tokens larger than `floor`. The backend may do nothing while
+    /// the lock is held, and must never change a holder's token.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Unsupported`] if the server alone chooses the tokens. Or it refused the request or did not answer.
+    /// Returns [`ErrorKind::Unsupported`] if only the server can choose tokens, and another error if the server refuses
+    /// the request or does not answer.
     async fn raise_token(&self, name: &Name, floor: FencingToken) -> Result<()> {
         Err(unsupported(self.guarantees(), "raising its fencing tokens"))
     }
 
-    /// Lists the claims of a lock. Changes nothing.
+    /// Returns the holders and waiters of a lock, without changing anything.
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer.
+    /// Returns an error if the server refused the request or did not answer.
     async fn status(&self, name: &Name) -> Result<LockStatus> {
         Err(unsupported(self.guarantees(), "the status of a lock"))
     }
@@ -235,19 +254,19 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer.
+    /// Returns an error if the server refused the request or did not answer.
     async fn names(&self, prefix: &str) -> Result<Vec<Name>> {
         Err(unsupported(self.guarantees(), "a list of locks"))
     }
 
-    /// Marks the claim of this owner if it holds the lock, so that its next renewal returns
-    /// [`Renewal::Evicted`]. Returns `false` if it does not hold the lock.
+    /// Marks a holder's claim so that its next renewal returns [`Renewal::Evicted`]. Returns `false` if `owner` does
+    /// not hold the lock.
     ///
-    /// The lock passes on when the claim is released or its lease ends, never because of the mark.
+    /// Marking the claim must not free the lock, which stays taken until the claim is released or its lease ends.
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer.
+    /// Returns an error if the server refused the request or did not answer.
     async fn evict(&self, name: &Name, owner: Owner) -> Result<bool> {
         Err(unsupported(self.guarantees(), "eviction"))
     }
@@ -257,20 +276,20 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// The server did not answer.
+    /// Returns an error if the server did not answer.
     async fn server_info(&self) -> Result<ServerInfo> {
         Ok(ServerInfo::default())
     }
 
     /// Closes the connections gracefully if the protocol allows it, so that the server does not log them as aborted.
     ///
-    /// polylock calls this when it has nothing more to send, on any runtime, and gives it 500 ms. The
-    /// application's runtime may be shutting down then, and run no task any more. It may be called more than once. A
-    /// backend that is shared with others must connect again for a later request.
+    /// polylock calls this method when it has nothing more to send, and waits up to 500 ms. The call may come from any
+    /// runtime, and more than once. By then, the application's runtime may be shutting down and no longer running
+    /// tasks. A backend that several clients share must reconnect if it receives another request.
     async fn close(&self) {}
 }
 
-/// The error of an optional request that a backend does not support.
+/// Returns the error for an optional request that the backend does not support.
 fn unsupported(guarantees: Guarantees, what: &str) -> Error {
     let text = format!("{} does not support {what}", guarantees.backend);
     Error::new(ErrorKind::Unsupported, text)
@@ -280,7 +299,7 @@ fn unsupported(guarantees: Guarantees, what: &str) -> Error {
 pub(crate) fn boxed(backend: impl Backend) -> Box<dyn Backend> {
     let mut backend = Some(backend);
     let already = (&mut backend as &mut dyn Any).downcast_mut::<Option<Box<dyn Backend>>>();
-    // Only one of the two takes the backend.
+    // If the downcast failed, `backend` is still `Some`.
     already.and_then(Option::take).unwrap_or_else(|| Box::new(backend.expect("the backend was not taken")))
 }
 

@@ -50,14 +50,14 @@ pub trait Namespace: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// The server refused a request or did not answer.
+    /// Returns an error if the server refused a request or did not answer.
     async fn remove(&self) -> Result<Option<String>>;
 
     /// Implements [`Scratch::free_connections`]. The default returns `None`.
     ///
     /// # Errors
     ///
-    /// The server refused the login or did not answer.
+    /// Returns an error if the server refused the login or did not answer.
     async fn free_connections(&self) -> Result<Option<u32>> {
         Ok(None)
     }
@@ -130,7 +130,7 @@ impl Scratch {
     ///
     /// # Errors
     ///
-    /// The server refused the login, or did not answer within 30 seconds.
+    /// Returns an error if the server refused the login, or did not answer within 30 seconds.
     ///
     /// # Cancel safety
     ///
@@ -145,7 +145,8 @@ impl Scratch {
     ///
     /// # Errors
     ///
-    /// The server refused a request, or made no progress for 30 seconds. The error says what is left.
+    /// Returns an error if the server refused a request, or made no progress for 30 seconds. The error says what is
+    /// left.
     ///
     /// # Cancel safety
     ///

@@ -15,8 +15,8 @@ use crate::{
     backend::{Claim, Moment, Owner, Shares},
 };
 
-/// How long the next task of this process waits for the guard before it, instead of asking the server at
-/// once. The lock cannot be free before that guard has ended, and an earlier request would delay its release.
+/// How long the next task in the local queue waits for the previous task's guard to end before contacting the server.
+/// The lock is busy until then, so an earlier request would only delay the guard's release.
 const WAIT_FOR_GUARD: Duration = Duration::from_millis(1);
 
 impl Engine {
@@ -56,7 +56,7 @@ impl Engine {
         self.check_shares(name, settings.shares)?;
         let now = self.requests.clock.now();
         tokio::select! {
-            // The server would say that the lock is busy while a guard that was just dropped is released.
+            // Wait for the release of a guard that was just dropped, or the server would report the lock as busy.
             () = self.cleanup.pending.none_of(name) => {}
             () = self.requests.sleep(self.requests.timeout) => {}
         }
@@ -64,7 +64,7 @@ impl Engine {
         let head = if settings.shares == Shares::ALL {
             ticket.try_become_head().then(|| ticket.into_head())
         } else {
-            // The task before this one may get its share at once, and leave enough.
+            // Wait for the preceding task, which may get its shares immediately and leave enough for this task.
             self.become_head(ticket, settings.shares, Some(now)).await?
         };
         let Some(head) = head else { return Ok(None) };
@@ -75,7 +75,7 @@ impl Engine {
         }
     }
 
-    /// Refuses to share a lock on a backend that would grant all of it.
+    /// Returns an error for a shared claim if the backend supports only exclusive locks.
     fn check_shares(&self, name: &Name, shares: Shares) -> Result<()> {
         if shares == Shares::ALL || !self.has_connected() {
             return Ok(());
@@ -83,8 +83,8 @@ impl Engine {
         self.guarantees().check_shares().map_err(|error| error.during("acquiring", name))
     }
 
-    /// Sends the first request in the caller's task, so that it needs no other task and no change of
-    /// threads.
+    /// Creates a claim and waits for its result. The first request is sent from the caller's task, so acquiring a free
+    /// lock normally needs no extra task or thread switch.
     async fn request(
         self: &Arc<Self>,
         head: Head,
@@ -122,8 +122,8 @@ impl Engine {
         }
     }
 
-    /// A claim that may stand in the server's queue must not depend on whether the caller polls its future.
-    /// So it waits in a task of its own.
+    /// Continues the wait in a separate task, because a queued claim must be kept alive even if the caller stops
+    /// polling its future.
     async fn wait_in_a_task(&self, waiter: Waiter, pause: Pause) -> Result<Option<HeldLock>> {
         let (caller, answer) = oneshot::channel();
         self.tasks.spawn_on(waiter.run(pause, caller), &self.application);
@@ -136,8 +136,8 @@ impl Engine {
         Ok(lock)
     }
 
-    /// Waits for the tasks of this process that came before. Returns `None` at the deadline, if the server
-    /// said last that the lock is busy.
+    /// Waits until this task is the head of the local queue. Returns `None` if the deadline has passed and the server's
+    /// latest answer was that the lock is busy.
     async fn become_head(
         &self,
         ticket: Ticket,
@@ -159,7 +159,7 @@ impl Engine {
                     tokio::select! {
                         biased;
                         answer = ticket.busy(wanted) => return answer.map(|()| None),
-                        // The task before this one wants only a part of the lock, or was cancelled without an answer.
+                        // The preceding task wanted only part of the lock, or was cancelled before it got an answer.
                         () = &mut first_place => break,
                         () = ticket.next_answer() => {}
                         _ = close_called(&mut closing) => return Err(closed()),
@@ -190,8 +190,8 @@ impl Engine {
     }
 }
 
-/// Lets the other tasks run first. Unlike Tokio's `yield_now`, this wakes the task immediately, so another worker can
-/// run it if this one blocks.
+/// Yields to other tasks. Unlike Tokio's `yield_now`, this wakes the task immediately, so another worker can run the
+/// task if the current worker blocks.
 async fn yield_once() {
     let mut has_yielded = false;
     poll_fn(|context| {

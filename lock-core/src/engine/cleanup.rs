@@ -1,3 +1,32 @@
+//! Releases the claims of dropped guards and of cancelled or failed acquires.
+//!
+//! A destructor cannot await a request. Each claim is therefore wrapped in a [`ReleaseOnDrop`], whose destructor passes
+//! the claim to a task on the background runtime.
+//!
+//! # States
+//!
+//! What happens to a dropped claim depends on its [`Delivery`]:
+//!
+//! - **Not on the server.** The claim was never sent, or the server has confirmed that it is gone. It needs no release.
+//! - **Sent.** The server has answered the latest acquire, and may have the claim as a holder or a waiter. The release
+//!   is sent from the background runtime.
+//! - **In doubt.** The latest acquire is unanswered and may still arrive. The release is sent from the application's
+//!   runtime, as the acquire was, so that the backend can keep the two requests in order (law 7 of `Backend`). If that
+//!   runtime shuts down, the background runtime takes over.
+//!
+//! A failed release is retried until the claim's lease has ended, when the server removes the claim anyway. A permanent
+//! error stops the retries only for a claim that never held the lock.
+//!
+//! # Invariants
+//!
+//! - A claim has exactly one `ReleaseOnDrop`, which exists before the first request is sent. It moves from the acquire
+//!   to the guard and then to the release, so no cancellation can leak the claim.
+//! - The destructor does no I/O, spawns no task and needs no runtime. It blocks only when the application's runtime
+//!   drops it during shutdown, as [`Shutdown`] explains.
+//! - A release waits until no renewal of the same claim is in flight.
+//! - A release counts as pending as soon as the destructor has run, so `try_acquire`, `Locks::close` and an exiting
+//!   program can wait for it.
+
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use tokio::{
@@ -18,7 +47,7 @@ use crate::{
     backend::{Claim, Moment, Release},
 };
 
-/// Releases claims in the background that were dropped, interrupted or given up.
+/// A handle to the background task that releases the claims of dropped guards and of cancelled or failed acquires.
 #[derive(Debug)]
 pub(crate) struct Cleanup {
     queue: UnboundedSender<ToRelease>,
@@ -28,39 +57,33 @@ pub(crate) struct Cleanup {
     tasks: TaskTracker,
 }
 
-/// A claim that is released in the background when this is dropped.
-///
-/// It is owned first by the future that acquires, from before the first request, then by the guard, then by
-/// the future that releases. So nothing that is cancelled or dropped leaves a claim on the server. The drop
-/// only sends to a channel: it does no I/O, spawns nothing and needs no runtime. It waits only if the
-/// application's runtime drops it while it shuts down: see [`Shutdown`]. A claim that was never sent needs no
-/// release.
+/// Owns a claim, and queues its release when dropped.
 #[derive(Debug)]
 pub(crate) struct ReleaseOnDrop {
     pub(crate) claim: Claim,
     pub(crate) delivery: Delivery,
-    /// Locked while a renewal is in flight: a backend gets one request of a claim at a time.
+    /// Locked while a renewal is in flight, so that the release cannot overlap it. `None` until the lock is granted.
     renewing: Option<Arc<tokio::sync::Mutex<()>>>,
     cleanup: Arc<Cleanup>,
-    /// `Locks::close` waits until it is dropped.
+    /// Keeps `Locks::close` waiting for this claim.
     token: TaskTrackerToken,
     _live: LiveClaim,
 }
 
-/// A claim on its way to the task that releases.
+/// A message that asks the cleanup task to release a claim.
 #[derive(Debug)]
 struct ToRelease {
     claim: Claim,
     in_doubt: bool,
     renewing: Option<Arc<tokio::sync::Mutex<()>>>,
     pending: BackgroundRelease,
-    /// `None` if the claim has held the lock.
+    /// Counts the claim towards the limit on cancelled claims. `None` if the claim has held the lock.
     given_up: Option<GivenUp>,
     _token: TaskTrackerToken,
 }
 
 impl Cleanup {
-    /// Starts the task that releases, on the background runtime.
+    /// Starts the cleanup task on the background runtime.
     pub(crate) fn start(
         requests: Arc<Requests>,
         tasks: TaskTracker,
@@ -87,30 +110,29 @@ impl ReleaseOnDrop {
         Self { claim, delivery: Delivery::default(), renewing: None, cleanup, token, _live }
     }
 
-    /// From now on the claim is renewed. It is released only between renewals.
+    /// Records that the claim holds the lock, so its release must wait for any renewal that has locked `renewing`.
     pub(crate) fn set_renewal_mutex(&mut self, renewing: Arc<tokio::sync::Mutex<()>>) {
         self.renewing = Some(renewing);
     }
 
-    /// Needs no release, because the server answered that the claim is not there. But a request to acquire
-    /// that was given up may still arrive, and then it is released.
+    /// Discards a claim that the server has reported as absent. The claim is still released if one of its acquires went
+    /// unanswered, because that acquire could arrive later.
     pub(crate) fn absent(mut self) {
         self.delivery.absent();
     }
 
-    /// Needs no release any more, because one was answered.
+    /// Discards a claim whose release the server has confirmed.
     pub(crate) fn released(mut self) {
         self.delivery.is_sent = false;
     }
 
-    /// Releases the claim and waits for the answer. Without one in time, the release goes on in the
-    /// background.
+    /// Releases the claim and waits for the answer. If the release fails or times out, the cleanup task takes over.
     pub(crate) async fn release(self, requests: &Requests) -> Result<Release> {
         let until = requests.clock.now() + requests.timeout;
         let answer = tokio::select! {
             biased;
             answer = release_between_renewals(requests, &self.claim, self.renewing.as_deref(), until, ReleaseIn::Caller) => answer,
-            // The clock may have stopped with the runtime.
+            // If the background runtime has shut down, the timeout may never fire.
             () = self.cleanup.queue.closed() => Err(no_runtime()),
         };
         if answer.is_ok() {
@@ -125,7 +147,7 @@ impl Drop for ReleaseOnDrop {
         if !self.delivery.is_sent {
             return;
         }
-        // If the runtime that releases has shut down, the server removes the claim when its lease ends.
+        // If the background runtime has shut down, the server removes the claim when its lease ends.
         let _ = self.cleanup.queue.send(ToRelease {
             claim: self.claim.clone(),
             in_doubt: self.delivery.is_in_doubt,
@@ -137,7 +159,7 @@ impl Drop for ReleaseOnDrop {
     }
 }
 
-/// What a release in the background needs.
+/// The state that all background releases share.
 #[derive(Clone, Debug)]
 struct Releaser {
     requests: Arc<Requests>,
@@ -145,7 +167,8 @@ struct Releaser {
     shutdown: Arc<Shutdown>,
 }
 
-/// Releases what was abandoned, until nobody is left who could abandon a claim. Then closes the backend.
+/// Spawns a release for each queued claim. Closes the backend once [`Cleanup`] has been dropped and all releases have
+/// finished.
 async fn release_all(
     releaser: Releaser,
     tasks: TaskTracker,
@@ -163,7 +186,7 @@ impl Releaser {
     async fn release(self, to_release: ToRelease) {
         let ToRelease { claim, in_doubt, renewing, mut pending, given_up, .. } = to_release;
         let clock = &self.requests.clock;
-        // The last request that can have extended the lease was sent before now.
+        // Nothing extends the claim from now on, so it expires within one lease.
         let lease_over = clock.now() + claim.lease;
         let was_held = renewing.is_some();
         let is_over = async {
@@ -211,12 +234,13 @@ impl Releaser {
             async move { release_between_renewals(&requests, &claim, renewing.as_deref(), until, place).await }
         };
         if in_doubt {
-            // The unanswered request is on a connection of the application's runtime. Only a release on the
-            // same connection is certain to come after it.
+            // The unanswered acquire used a connection of the application's runtime. Only a release on the same
+            // connection is certain to arrive after the acquire.
             let release = self.application.spawn(request(ReleaseIn::Application));
             tokio::select! {
                 biased;
-                // That runtime sends nothing more, and may drop the task only after it has waited for this release.
+                // A runtime that is shutting down will not run the task, and may be blocked waiting for this very
+                // release. Fall back to the background runtime.
                 () = self.shutdown.begun() => {}
                 answer = release => if let Ok(answer) = answer {
                     return answer;
@@ -240,8 +264,8 @@ async fn release_between_renewals(
         Some(renewing) => Some(renewing.lock().await),
         None => None,
     };
-    // In the background, the release of a lock that was held is repeated even if the server refuses it: the
-    // user may get the permission back.
+    // A background release of a held lock is retried even after a refusal, because an operator may restore the missing
+    // permission.
     let despite_refusals = renewing.is_some() && place != ReleaseIn::Caller;
     requests.release_until_answered(claim, until, despite_refusals, place).await
 }

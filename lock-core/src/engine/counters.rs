@@ -13,7 +13,7 @@ use crate::{
     statistics::{Handover, RequestStatistics, Statistics},
 };
 
-/// What [`Statistics`] is a snapshot of.
+/// The live counters from which [`Statistics`] are read.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     pub(crate) acquire: RequestMetrics,

@@ -3,21 +3,21 @@
 pub(crate) struct Delivery {
     /// Whether the server may know the claim, so that it needs a release.
     pub(crate) is_sent: bool,
-    /// Whether the latest request to acquire is unanswered. An answer proves that the earlier ones have arrived.
+    /// Whether the latest acquire is unanswered. An answer proves that all earlier acquires have arrived too.
     pub(crate) is_in_doubt: bool,
-    /// How many requests to acquire have had no answer. The server may still receive them.
+    /// The number of acquires that were never answered. The server may still receive them.
     unanswered: u32,
 }
 
 impl Delivery {
-    /// Notes that a request to acquire is about to be sent.
+    /// Records that an acquire is about to be sent.
     pub(crate) fn sending(&mut self) {
         self.is_sent = true;
         self.is_in_doubt = true;
         self.unanswered += 1;
     }
 
-    /// Notes that the server has answered that request.
+    /// Records that the server has answered the latest acquire.
     pub(crate) fn answered(&mut self) {
         self.is_in_doubt = false;
         self.unanswered -= 1;

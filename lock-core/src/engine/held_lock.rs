@@ -1,3 +1,28 @@
+//! The state of a lock that this process has acquired.
+//!
+//! A guard owns a [`HeldLock`], and shares its [`LockState`] with the renewal task. The lock's *deadline*,
+//! `valid_until`, is the end of the last confirmed lease minus the grace period, the clock drift and the margin.
+//!
+//! # States
+//!
+//! - **Offered.** A waiting task has acquired the lock, but the caller has not polled its future since. If the caller
+//!   does not accept the lock within a lease, the renewal task releases it. A lock that is acquired in the caller's own
+//!   task skips this state.
+//! - **Held.** The holder may work. Each confirmed renewal sets a new deadline.
+//! - **Closing.** `Locks::close` was called. The holder sees [`Loss::Closed`], but the lock is still renewed and can
+//!   still write records, so that the holder can finish safely.
+//! - **Ended.** The lock was released or lost. This can happen in any other state, and is final.
+//!
+//! # Invariants
+//!
+//! - Every check of whether the lock is held goes through `LockState::change`, which first compares the clock with the
+//!   deadline. An expired lock is therefore reported as lost even if no timer has fired, as after a suspend.
+//! - Checking the deadline and extending the lease use the same mutex, so a late renewal cannot revive a lock that any
+//!   thread has seen as lost.
+//! - The end of a lock is counted and logged exactly once, by the thread that ends it.
+//! - Ending a lock is separate from releasing its claim. Either the guard or a background task takes the claim out of
+//!   the state, so only one of them releases it.
+
 use std::{
     ops::Deref,
     sync::{Arc, MutexGuard, atomic::Ordering::Relaxed},
@@ -19,10 +44,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct HeldLock(Arc<LockState>);
 
-/// What a guard shares with the task that renews its lock.
-///
-/// Guard and task both end the lock when they see that its deadline has passed, under one mutex. So no
-/// renewal can revive a lock that somebody has seen as lost.
+/// The state that a guard shares with its renewal task.
 #[derive(Debug)]
 pub(crate) struct LockState {
     pub(crate) claim: Claim,
@@ -30,12 +52,12 @@ pub(crate) struct LockState {
     pub(crate) settings: Arc<Settings>,
     pub(crate) requests: Arc<Requests>,
     changing: Mutex<Changing>,
-    /// Cancelled when the lock has ended, however it did.
+    /// Cancelled when the holder must stop, for any reason.
     end: CancellationToken,
-    /// Notified when it is renewed no more. After [`close`](Self::close), that is later than `end`.
+    /// Notified when renewals stop. After [`close`](Self::close), this happens later than the cancellation of `end`.
     lease_end: Notify,
     guard_dropped: Notify,
-    /// How many writes of records were begun. Locked while one is in flight, so that they arrive in order.
+    /// The number of record writes started so far. Locked during each write, so that writes arrive in order.
     pub(crate) writes: tokio::sync::Mutex<u32>,
     /// Locked while a renewal is in flight.
     pub(crate) renewing: Arc<tokio::sync::Mutex<()>>,
@@ -46,15 +68,15 @@ struct Changing {
     lease: Lease,
     valid_until: Moment,
     ended: Option<Ended>,
-    /// Whether the holder was told that the locks are closed. Until `ended`, it still has the lock on the server.
+    /// Whether `Locks::close` has told the holder to stop. The lock is still renewed until `ended` is set.
     is_closed: bool,
-    /// Why the renewals since the last confirmed one have failed.
+    /// The reason why renewals are failing. A successful renewal clears it.
     renewal_error: Option<Error>,
-    /// Since when the guard waits to be taken by the caller of `acquire`; `None` once it is taken.
+    /// When the lock was offered to the caller of `acquire`, or `None` once the caller has accepted it.
     offered: Option<Moment>,
-    /// What must be released, until somebody takes it.
+    /// The claim, until the guard or the renewal task takes it in order to release it.
     claim: Option<ReleaseOnDrop>,
-    /// Runs while the lock is held, if there is an observer.
+    /// Measures how long the lock is held, if there is an observer.
     stopwatch: Option<Box<Stopwatch>>,
 }
 
@@ -105,17 +127,17 @@ impl HeldLock {
 
     /// Releases the lock and waits for the server's answer.
     pub(crate) async fn release(self) -> Result<Ended> {
-        // The observer is told after the answer, which may show a loss.
+        // Delay the observer's event until the server has answered, because the answer may reveal a loss.
         let stopwatch = self.settings.observer.as_ref().and_then(|_| self.changing().stopwatch.take());
         let ended = match self.leave() {
             (Ended::Released, Some(claim)) => match claim.release(&self.requests).await? {
                 Release::Removed => Ended::Released,
-                // The lease has ended while the server was slow to release the lock. It was held until then.
+                // The lease expired during a slow release. The lock was still held when the release began.
                 Release::Absent if self.requests.clock.now() >= self.lease().end() => Ended::Released,
                 Release::Absent => Ended::Lost(Loss::Revoked),
             },
             (Ended::Released, None) => Ended::Lost(Loss::Revoked),
-            // What is left on the server is released in the background. Nobody has to wait for that.
+            // If the server still has the lost claim, it is released in the background.
             (lost, _) => lost,
         };
         Stopwatch::stop(stopwatch, ended.into());
@@ -129,7 +151,7 @@ impl HeldLock {
             changing.ended = Some(ended);
             (ended, changing.claim.take())
         });
-        // The task that renews waits for this only after a loss.
+        // The renewal task waits for this notification only after a loss.
         if ended != Ended::Released {
             self.guard_dropped.notify_one();
         }
@@ -158,11 +180,10 @@ impl Changing {
 }
 
 impl LockState {
-    /// Takes over a confirmed lease, even if it is shorter than the last one. Returns `false` if the lock has
-    /// ended.
+    /// Replaces the lease with a newly confirmed lease, even a shorter one. Returns `false` if the lock has ended.
     ///
-    /// A confirmation after the deadline does not count: etcd, for one, can confirm a lease whose keys are
-    /// deleted (etcd issue 14758).
+    /// A confirmation that arrives after the deadline is ignored. For example, etcd can confirm a lease whose keys it
+    /// has already deleted (etcd issue 14758).
     pub(crate) fn extend(&self, lease: Lease) -> bool {
         self.requests.warn_of_short_lease(&self.claim, lease);
         self.change(|changing| {
@@ -177,28 +198,28 @@ impl LockState {
         })
     }
 
-    /// Ends the lock, unless it has ended already. The deadline may have passed before anybody looked.
+    /// Ends the lock with the given reason, unless it has already ended or its deadline has passed.
     pub(crate) fn end(&self, ended: Ended) {
         self.change(|changing| _ = changing.ended.get_or_insert(ended));
     }
 
-    /// Tells the holder to stop, with [`Loss::Closed`]. The lease goes on, and covers what the holder still does.
+    /// Tells the holder to stop, with [`Loss::Closed`]. Renewals continue, to protect the holder while it finishes.
     pub(crate) fn close(&self) {
         self.change(|changing| changing.is_closed |= changing.ended.is_none());
         self.end.cancel();
     }
 
-    /// How the lock has ended, by the clock of this moment. `None` while it is held.
+    /// Checks the deadline and returns how the lock has ended, or `None` if it is still held.
     pub(crate) fn ended(&self) -> Option<Ended> {
         self.change(|changing| changing.ended_for_holder())
     }
 
-    /// As [`ended`](Self::ended), but `None` while a closed lock is still renewed.
+    /// Like [`ended`](Self::ended), but returns `None` while a closed lock is still being renewed.
     pub(crate) fn lease_ended(&self) -> Option<Ended> {
         self.change(|changing| changing.ended)
     }
 
-    /// As [`wait_for_end`](Self::wait_for_end), but waits on while a closed lock is still renewed.
+    /// Like [`wait_for_end`](Self::wait_for_end), but keeps waiting while a closed lock is still being renewed.
     pub(crate) async fn wait_for_lease_end(&self) -> Ended {
         loop {
             let lease_end = self.lease_end.notified();
@@ -212,7 +233,7 @@ impl LockState {
         }
     }
 
-    /// A token that is cancelled when the lock has ended.
+    /// Returns a token that is cancelled when the lock has ended.
     pub(crate) fn end_token(&self) -> &CancellationToken {
         &self.end
     }
@@ -253,22 +274,22 @@ impl LockState {
         self.changing().valid_until
     }
 
-    /// The last confirmed lease.
+    /// Returns the last confirmed lease.
     pub(crate) fn lease(&self) -> Lease {
         self.changing().lease
     }
 
-    /// How long the last confirmed lease may be used.
+    /// Returns how long the last confirmed lease may be used.
     pub(crate) fn usable(&self) -> Duration {
         self.settings.usable(self.lease().length)
     }
 
-    /// How long the server keeps the lock after its last confirmed lease has expired for us.
+    /// Returns how long the server keeps the lock after the holder's deadline.
     pub(crate) fn grace(&self) -> Duration {
         self.settings.grace(self.lease().length)
     }
 
-    /// Ends the wait that the stopwatch has measured, and lets it measure the hold.
+    /// Reports the time spent waiting to the observer, and starts measuring how long the lock is held.
     pub(crate) fn observe(&self, mut stopwatch: Box<Stopwatch>) {
         stopwatch.name = self.claim.name.clone();
         stopwatch.lap(EventKind::Acquired);
@@ -277,12 +298,12 @@ impl LockState {
         changing.stopwatch = changing.ended.is_none().then_some(stopwatch);
     }
 
-    /// Marks that the guard waits for the caller of `acquire`, who may not poll the future for long.
+    /// Records that the lock is ready for the caller of `acquire`, who may have stopped polling its future.
     pub(crate) fn offer(&self) {
         self.changing().offered = Some(self.requests.clock.now());
     }
 
-    /// Marks that the caller of `acquire` has the guard.
+    /// Records that the caller of `acquire` has received the lock.
     pub(crate) fn accept(&self) {
         self.changing().offered = None;
     }
@@ -306,7 +327,7 @@ impl LockState {
         self.guard_dropped.notified().await;
     }
 
-    /// Takes what must be released. Dropping it releases it in the background.
+    /// Takes ownership of the claim. Dropping the result releases the claim in the background.
     pub(crate) fn take_claim(&self) -> Option<ReleaseOnDrop> {
         self.changing().claim.take()
     }
@@ -315,7 +336,7 @@ impl LockState {
         self.changing.lock()
     }
 
-    /// Checks the deadline, changes the state, and announces the end if the lock has ended with that.
+    /// Checks the deadline and then applies `change`. If either step ends the lock, this announces the end.
     fn change<T>(&self, change: impl FnOnce(&mut Changing) -> T) -> T {
         let mut changing = self.changing();
         let before = changing.ended;
@@ -351,8 +372,8 @@ impl LockState {
         };
     }
 
-    /// Notifies those who work under the lock, and logs the end after that and outside the mutex, because
-    /// writing a log may block.
+    /// Wakes the tasks that are waiting for the lock to end, and then logs the end. Logging may block, so it comes
+    /// last, and the caller must not hold the mutex.
     fn announce(&self, ended: Ended) {
         self.end.cancel();
         self.lease_end.notify_waiters();

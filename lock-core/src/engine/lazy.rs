@@ -18,7 +18,8 @@ use crate::{
 pub(crate) struct LazyBackend {
     connection: Arc<LazyConnection<Arc<dyn Backend>>>,
     connect: Arc<dyn Fn() -> Connecting + Send + Sync>,
-    /// A backend ties its connections to the runtime that opens it, so that must not depend on who asks first.
+    /// The runtime on which to connect. A backend's connections belong to the runtime that opened them, so the choice
+    /// must not depend on which task sends the first request.
     application: Handle,
 }
 

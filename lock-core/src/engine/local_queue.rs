@@ -31,13 +31,14 @@ struct Queues {
 
 #[derive(Debug)]
 struct LocalQueue {
-    /// Whoever has the one permit is the head. Tokio's semaphore serves in order.
+    /// A semaphore whose only permit belongs to the head of the queue. Tokio's semaphore is fair, which keeps the tasks
+    /// in order.
     head: Semaphore,
     last_head: Mutex<LastHead>,
     answered: Notify,
 }
 
-/// What the head of a queue leaves for the tasks behind it.
+/// The information that the head of a queue shares with the tasks behind it.
 #[derive(Debug, Default)]
 struct LastHead {
     /// The server's last answer: `None` before the first. `Ok(shares)` means that a claim for `shares` or more would
@@ -84,7 +85,7 @@ impl LocalQueues {
         let Queues { by_name, tickets: total } = &mut *self.queues.lock();
         let entry = by_name.entry(name.clone());
         let here = if let Entry::Occupied(queue) = &entry { queue.get().1 } else { 0 };
-        // Checked before the queue is made: an empty one would look as if somebody waited in it.
+        // Check before creating the queue, because no ticket would ever remove an empty queue from the map.
         if here >= self.max_per_name || *total >= self.max_per_name.saturating_mul(10) {
             let text = format!(
                 "{here} tasks of this process wait for {name:?} already, and {total} for all names; \
@@ -98,7 +99,7 @@ impl LocalQueues {
         Ok(Ticket { queues: self.clone(), queue: queue.clone(), name: name.clone() })
     }
 
-    /// How many tasks are in all queues.
+    /// Returns how many tasks are in all queues.
     pub(crate) fn waiting(&self) -> usize {
         self.queues.lock().tickets
     }
@@ -115,15 +116,14 @@ impl Ticket {
         &self.name
     }
 
-    /// Waits until this is the first place. Call [`into_head`](Self::into_head) right after it.
+    /// Waits until this ticket is first in the queue. Call [`into_head`](Self::into_head) immediately afterwards.
     ///
     /// If the future is dropped, the next call waits at the end of the queue.
     pub(crate) async fn become_head(&self) {
-        // Nobody closes the semaphore.
         self.queue.head.acquire().await.expect("the semaphore of a queue is never closed").forget();
     }
 
-    /// Returns `true` if this is the first place. Then call [`into_head`](Self::into_head).
+    /// Returns `true` if this ticket is first in the queue, in which case you must call [`into_head`](Self::into_head).
     pub(crate) fn try_become_head(&self) -> bool {
         self.queue.head.try_acquire().map(SemaphorePermit::forget).is_ok()
     }
@@ -132,11 +132,11 @@ impl Ticket {
         Head { ticket: self, notified_at: None }
     }
 
-    /// Returns when a head of this queue has learnt that a claim for `wanted` would find the lock busy, or has got an
-    /// error.
+    /// Waits until the head of the queue knows that the lock is busy for a claim of `wanted` shares. If the head's last
+    /// request failed, this returns its error.
     pub(crate) async fn busy(&self, wanted: Shares) -> Result<()> {
         loop {
-            // Before the look, so that no answer between the two is missed.
+            // Subscribe before reading the state, so that no answer is missed in between.
             let answered = self.queue.answered.notified();
             match &*self.queue.last_head.lock() {
                 LastHead { answer: Some(Err(error)), .. } => return Err(error.clone()),
@@ -175,7 +175,7 @@ impl Head {
     /// Tells the tasks behind that this head holds the lock until `guard_ended` is cancelled, and whether the
     /// lock was free when it asked.
     pub(crate) fn acquired(&self, guard_ended: &CancellationToken, found_free: bool) {
-        // One reference is in the map and one in each ticket. With nobody behind, nobody asks.
+        // The map and each ticket hold one reference, so a third reference means that another task is waiting.
         let others_wait = Arc::strong_count(&self.ticket.queue) > 2;
         let guard = others_wait.then(|| PreviousGuard { ended: guard_ended.clone(), found_free });
         *self.ticket.queue.last_head.lock() =
@@ -183,8 +183,8 @@ impl Head {
         self.ticket.queue.answered.notify_waiters();
     }
 
-    /// Tells the tasks behind that this head holds a part of the lock. Only the server knows whether the rest is enough
-    /// for those who do not want the whole lock.
+    /// Tells the other tasks that this head holds part of the lock. The lock is now busy for exclusive claims, whereas
+    /// shared claims must ask the server.
     pub(crate) fn acquired_part(&self) {
         *self.ticket.queue.last_head.lock() = LastHead::default();
         self.answered(Ok(Shares::ALL));

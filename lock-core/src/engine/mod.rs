@@ -1,10 +1,14 @@
-//! What happens between an application and a backend, the same for every server.
+//! The logic between an application and a backend, which is the same for every server.
 //!
-//! Start reading at [`acquire`]. A lock that is free passes through five files: `acquire` (the caller's
-//! task), `local_queue` (its turn within this process), `requests` (the request and its timeout), `waiting`
-//! (the answer) and `held_lock` (what the guard owns). A lock that is busy stays in `waiting`. One that is held
-//! for longer than a moment goes on in `renewal`, and whatever is dropped in `cleanup`. `shutdown` lets
-//! the end of a program wait for that. `flow` decides when a request may be sent.
+//! Start reading at [`acquire`]. A lock passes through the modules in this order:
+//!
+//! 1. `acquire` is the entry point, and runs in the caller's task.
+//! 2. `local_queue` lines up the tasks of this process that want the same lock.
+//! 3. `flow` decides when a request may be sent, and `requests` sends it with a timeout.
+//! 4. `waiting` handles the answer, and retries while the lock is busy.
+//! 5. `held_lock` keeps the state of a granted lock, and `renewal` extends its lease.
+//! 6. `cleanup` releases the claims of dropped guards and cancelled acquires.
+//! 7. `shutdown` makes an exiting program wait for those releases.
 
 mod acquire;
 mod cleanup;
@@ -43,7 +47,7 @@ use crate::{
     statistics::Statistics,
 };
 
-/// What all clones of a [`Locks`](crate::Locks) and all of its locks share.
+/// The state that all clones of a [`Locks`](crate::Locks) and all of their locks share.
 #[derive(Debug)]
 pub(crate) struct Engine {
     pub(crate) requests: Arc<Requests>,
@@ -54,18 +58,19 @@ pub(crate) struct Engine {
     renewals: Renewals,
     /// The application's runtime, on which tasks wait for locks.
     pub(crate) application: Handle,
-    /// The runtime that renews and releases.
+    /// The runtime for renewals and background releases.
     pub(crate) background: Handle,
-    /// Renewals, waiting tasks and releases: what [`close`](Self::close) waits for.
+    /// Tracks the renewals, waits and releases, so that [`close`](Self::close) can wait for them.
     tasks: TaskTracker,
     closing: Closing,
 }
 
-/// By when everything must be released; `None` until [`Engine::close`] is called.
+/// Broadcasts the deadline for releasing all locks, which is `None` until [`Engine::close`] is called.
 type Closing = watch::Sender<Option<Moment>>;
 
 impl Engine {
-    /// Renews and releases on the runtime `background`. It belongs to `thread`, if there is one.
+    /// Creates an engine that renews and releases locks on `background`. If `thread` is given, `background` must be
+    /// that thread's runtime.
     pub(crate) fn new(
         backend: impl Backend,
         settings: &Settings,
@@ -96,7 +101,7 @@ impl Engine {
     }
 
     pub(crate) async fn server_info(&self) -> Result<ServerInfo> {
-        // It may take several requests.
+        // The backend may need several requests.
         let timeout = self.requests.sleep(self.requests.timeout * 5);
         tokio::select! {
             info = self.requests.backend().server_info() => info,
@@ -156,7 +161,7 @@ async fn close_called(closing: &mut watch::Receiver<Option<Moment>>) -> Moment {
     let called = closing.wait_for(Option::is_some).await.map(|deadline| *deadline);
     match called {
         Ok(Some(deadline)) => deadline,
-        // Nobody can call it any more.
+        // The engine was dropped, so `close` can no longer be called.
         _ => std::future::pending().await,
     }
 }

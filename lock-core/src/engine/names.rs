@@ -31,7 +31,7 @@ impl Engine {
         }
     }
 
-    /// Waits for a list of any length. Each of its pages gets the timeout of a request.
+    /// Waits for a listing of any length, restarting the request timeout after each page.
     async fn in_pages<T>(
         &self,
         list: impl Future<Output = Result<T>> + Send,

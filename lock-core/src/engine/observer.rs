@@ -17,13 +17,13 @@ use crate::{
     events::{Event, EventKind},
 };
 
-/// How many events wait for a slow observer. Later ones are dropped.
+/// The maximum number of events queued for a slow observer. Further events are dropped.
 const MAX_EVENTS: usize = 10_000;
 
 /// How long `close` waits for the observer.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The way to the observer's thread, which ends when the last clone is dropped.
+/// A handle to the observer's thread. The thread exits when the last handle is dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct Observer {
     messages: mpsc::Sender<Message>,
@@ -33,17 +33,17 @@ pub(crate) struct Observer {
 #[derive(Debug)]
 enum Message {
     Event(Event),
-    /// Dropped when the observer has seen all earlier events.
+    /// A flush marker. The thread drops the sender once the observer has handled all earlier events.
     Mark(oneshot::Sender<()>),
 }
 
-/// Measures a wait, a hold or a job.
+/// Measures how long a caller waits for a lock, holds a lock, or runs a job.
 #[derive(Debug)]
 pub(crate) struct Stopwatch {
     observer: Observer,
     pub(crate) name: Name,
     began: Moment,
-    /// What is reported when this is dropped.
+    /// The event to report when the stopwatch is dropped.
     pub(crate) last: Option<EventKind>,
 }
 
@@ -56,7 +56,7 @@ impl Observer {
         let thread = thread::Builder::new().name("polylock-events".into()).spawn(move || {
             while let Some(message) = received.blocking_recv() {
                 match message {
-                    // The panic hook has reported a panic.
+                    // A panic can be ignored here, because the panic hook has already reported it.
                     Message::Event(event) => drop(catch_unwind(AssertUnwindSafe(|| observe(event)))),
                     Message::Mark(mark) => drop(mark),
                 }
@@ -77,7 +77,7 @@ impl Observer {
         })
     }
 
-    /// Waits a moment until the observer has seen the events so far.
+    /// Waits up to [`FLUSH_TIMEOUT`] for the observer to handle all queued events.
     pub(crate) async fn flush(&self) {
         // The observer's thread needs real time, which a paused clock would skip.
         let Ok(clock) = BackgroundThread::shared() else { return };

@@ -15,7 +15,7 @@ impl LockState {
         self.read_record_of_lock(&self.claim.name, key).await
     }
 
-    /// Reads a record of any lock, with the retries of a holder.
+    /// Reads a record of any lock, retrying transient errors while this lock is held.
     pub(crate) async fn read_record_of_lock(&self, name: &Name, key: &str) -> Result<Option<Record>> {
         self.ask_while_held("reading the record of", || self.requests.backend().read_record(name, key)).await
     }
@@ -52,14 +52,14 @@ impl LockState {
         }
     }
 
-    /// Repeats a request until the server answers or refuses it, for the length of a lease at most. A server
-    /// whose disk is full may renew the lock for ever, and never accept a write.
+    /// Retries a request until the server answers or refuses it, the lock ends, or one lease has passed. The time limit
+    /// is needed because a server with a full disk may keep renewing the lock without ever accepting a write.
     async fn ask_while_held<T, F>(&self, doing: &str, request: impl Fn() -> F + Send + Sync) -> Result<T>
     where
         F: Future<Output = Result<T>> + Send,
     {
         let name = &self.claim.name;
-        // The server may still accept what the holder of a lost lock sends.
+        // Check locally first, because the server may still accept requests for a lock that is already lost.
         if let Some(Ended::Lost(loss)) = self.lease_ended() {
             return Err(Error::from(loss).during(doing, name));
         }

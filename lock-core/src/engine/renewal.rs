@@ -1,3 +1,26 @@
+//! Renews the leases of held locks on the background runtime.
+//!
+//! # States
+//!
+//! Each held lock has a [`Renewer`], which passes through these states:
+//!
+//! 1. **New.** The renewer waits in a shared list for up to [`START_AFTER`]. Most locks are released by then and never
+//!    need a task. A lock skips this state if its first renewal or its `max_hold` is due sooner.
+//! 2. **Renewing.** A task sends a renewal each time a third of the usable lease has passed, and whenever the backend
+//!    sends a [`RenewSignal`]. After an error, the task retries with backoff until the lock's deadline.
+//! 3. **Ended.** The lock was released or lost, and renewals stop. If the server may still have the claim of a lost
+//!    lock, the task lives on until the guard is dropped, so that it can release the claim if `Locks::close` times out
+//!    first.
+//!
+//! # Invariants
+//!
+//! - A lock has at most one renewal in flight. The renewal holds the mutex `LockState::renewing`, so the lock's release
+//!   cannot overlap it.
+//! - An error alone never ends a lock, because the last confirmed lease is still valid.
+//! - A renewal that hangs cannot delay the report of a loss, because each request races against the deadline.
+//! - Losing a lock does not release it. The holder may still be working, and needs the grace period to stop.
+//! - Dropping a renewer ends its lock, so a guard never appears to be held after its renewal task has disappeared.
+
 use std::{
     pin::pin,
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -14,13 +37,14 @@ use crate::{
     backend::{Backoff, Clock, Moment, Mutex, RenewSignal, Renewal, random_part},
 };
 
-/// How long a [`DelayedStart`] collects locks. Those that are still held then get a task that renews them.
+/// How long a [`DelayedStart`] waits before it spawns renewal tasks for the locks that are still held.
 const START_AFTER: Duration = Duration::from_millis(10);
 
 /// Renewals that are due within this time of each other may begin together.
 const LONGEST_STEP: Duration = Duration::from_millis(100);
 
-/// A process with more locks renews them early while it gets more: see [`first_renewal`] and [`renewal_after`].
+/// A client that holds more locks than this renews early, to detect an overload sooner. See [`first_renewal`] and
+/// [`renewal_after`].
 const MANY_LOCKS: usize = 32;
 
 /// Renews the locks that are held, each in a task on the background runtime.
@@ -52,7 +76,7 @@ struct Renewer {
     max_hold: Option<Moment>,
 }
 
-/// If the runtime drops the task, even before its first poll, nobody renews the lock any more.
+/// Marks the lock as lost if the runtime drops the renewal task, even before the task's first poll.
 impl Drop for Renewer {
     fn drop(&mut self) {
         self.lock.end(Ended::Lost(Loss::RuntimeGone));
@@ -64,7 +88,7 @@ impl Renewals {
         Self { new_locks: NewLocks::default(), tasks, background: background.clone() }
     }
 
-    /// Renews the lock from now on.
+    /// Schedules the renewals of a newly acquired lock.
     pub(crate) fn add(
         &self,
         lock: &HeldLock,
@@ -136,8 +160,8 @@ impl Renewer {
         let Self { lock, closing, renew_signal, max_hold } = &mut self;
         let lock = &**lock;
 
-        // Whatever comes first drops the renewal that is in flight. It may still reach the server, and does
-        // no harm there, because a renewal creates nothing.
+        // When any branch finishes, a renewal in flight is dropped. That renewal may still reach the server, which is
+        // harmless because a renewal never creates a claim.
         tokio::select! {
             biased;
             _ = async {
@@ -163,8 +187,8 @@ impl Renewer {
                     claim.absent();
                 }
             }
-            // While the guard lives, work may go on under it. So only the end of the lease, or of the time
-            // that `close` allows, passes on the lock.
+            // The holder may still be working while its guard exists. Leave the claim to expire on the server, unless
+            // the guard is dropped or the timeout of `close` passes first.
             _ => tokio::select! {
                 () = lock.guard_dropped() => {}
                 () = async { lock.requests.clock.sleep_until(close_called(closing).await).await } => {
@@ -175,8 +199,8 @@ impl Renewer {
     }
 }
 
-/// Renews at every third of the lease, and whenever the backend signals it. Returns when the server says that
-/// the lock is gone or evicted, and at the deadline, even if a renewal is still unanswered.
+/// Renews the lock each time a third of the lease has passed, and whenever the backend sends a renew signal. Returns
+/// when the server reports the lock as lost or evicted, or when the deadline passes, even during a renewal.
 async fn renew_until_lost(lock: &LockState, renew_signal: &mut Option<RenewSignal>) -> Loss {
     let requests = &lock.requests;
     let (name, usable) = (&lock.claim.name, lock.usable());
@@ -219,8 +243,9 @@ async fn renew_until_lost(lock: &LockState, renew_signal: &mut Option<RenewSigna
                     warn!(%name, %error, ?time_left, "could not renew the lock; retrying until its lease ends");
                 }
                 failing = true;
-                // Whatever the reason was: a permission may come back, and a password may be changed. A request that
-                // timed out has had its pause; another one would leave too little of the lease for the last try.
+                // Retry every kind of error, because an operator may restore a permission or a password. The pause
+                // counts from the start of the request, since pausing after a timeout would leave too little of the
+                // lease for the last attempt.
                 next = began + backoff.pause();
                 lock.renewal_failed(error);
             }
@@ -228,7 +253,8 @@ async fn renew_until_lost(lock: &LockState, renew_signal: &mut Option<RenewSigna
     }
 }
 
-/// Sends one renewal. It waits for its turn until half of the lease is over, which leaves time for three attempts.
+/// Sends one renewal. Flow control may delay the request until half of the lease has passed, which still leaves time
+/// for three attempts.
 async fn renew(lock: &LockState) -> Result<Renewal> {
     let (latest, timeout) = (lock.lease().since + lock.usable() / 2, lock.settings.renewal_timeout());
     let renewal = async {
@@ -238,8 +264,10 @@ async fn renew(lock: &LockState) -> Result<Renewal> {
     lock.requests.flow.renewal(latest, timeout, pin!(renewal)).await
 }
 
-/// With many locks, the first renewal comes at a random time before it is due. So their load shows at once, while the
-/// further claims of a burst can still be held back.
+/// Returns the time of a lock's first renewal.
+///
+/// If the client holds many locks, this is a random time within the first period. The load of the renewals then becomes
+/// visible early, while flow control can still hold back the rest of a burst of acquires.
 fn first_renewal(lock: &LockState) -> Moment {
     if holds_many(lock) {
         renewal_after(lock, |period, _| period.mul_f64(random_part()))
@@ -248,20 +276,20 @@ fn first_renewal(lock: &LockState) -> Moment {
     }
 }
 
-/// When the period is over, or up to a tenth of it earlier, so that ten thousand locks that were acquired together are
-/// not renewed together. The first byte of the owner is random.
+/// Returns the time of the next renewal, which is up to a tenth of a period before the period ends. This jitter spreads
+/// out the renewals of locks that were acquired together, and comes from the first byte of the random owner.
 fn next_renewal(lock: &LockState) -> Moment {
     let random = u32::from(lock.claim.owner.as_bytes()[0]);
     renewal_after(lock, |period, step| period - (period / 10 - step) * random / 256)
 }
 
-/// The time of a renewal. `delay` gets the period of renewals, and a small step.
+/// Returns the time of a renewal. `delay` receives the renewal period and the rounding step, and returns an offset from
+/// the start of the lease.
 ///
-/// The period is a third of the usable lease, and half of that during a burst. So a burst is held back sooner, and
-/// leaves some capacity for a time when the server or this machine is slower.
+/// The period is a third of the usable lease, and is halved during a burst of acquires. The extra renewals make flow
+/// control stop the burst sooner, which leaves spare capacity in case the server or this machine slows down later.
 ///
-/// The time is a multiple of the step. So the renewals of many locks begin in groups, which a backend can send in
-/// batches.
+/// The result is rounded down to a multiple of the step, so that renewals start in groups which a backend can batch.
 fn renewal_after(lock: &LockState, delay: impl FnOnce(Duration, Duration) -> Duration) -> Moment {
     let lease = lock.lease();
     let third = lock.settings.usable(lease.length) / 3;

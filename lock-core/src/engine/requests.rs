@@ -27,7 +27,7 @@ use crate::{
 /// How long the backend may take to close its connections.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How many request timeouts the repetition of a release may take at most.
+/// The longest timeout of a retried release, as a multiple of the request timeout.
 const MAX_RELEASE_TIMEOUTS: u32 = 4;
 
 /// Sends requests to the backend, each with a timeout, a span and its statistics.
@@ -102,7 +102,8 @@ impl Requests {
         self.within(timeout, "renewing", name, request).await
     }
 
-    /// Releases a claim, held or queued. Its first round trip has until `timeout_at`, and each further one as long.
+    /// Sends one release for a held or queued claim. The first round trip must finish by `timeout_at`, and each further
+    /// round trip gets the same amount of time.
     pub(crate) async fn release(&self, claim: &Claim, timeout_at: Moment) -> Result<Release> {
         let began = self.clock.now();
         let Claim { name, owner, .. } = claim;
@@ -125,7 +126,7 @@ impl Requests {
         }
     }
 
-    /// Sends one of the optional requests.
+    /// Sends an optional request, such as `status`, with the request timeout.
     pub(crate) async fn ask<T>(
         &self,
         doing: &str,
@@ -135,7 +136,7 @@ impl Requests {
         self.within(self.timeout, doing, name, request).await
     }
 
-    /// Gives each round trip of a request this much time.
+    /// Runs a request with a separate `timeout` for each round trip.
     async fn within<T>(
         &self,
         timeout: Duration,
@@ -159,11 +160,11 @@ impl Requests {
         answer.await.map_err(|error| error.during(doing, name))
     }
 
-    /// Releases a claim, whatever became of it, and repeats the request until the server answers or the time
-    /// is over. A refusal is final unless `despite_refusals` is set.
+    /// Releases a claim in any state, and retries until the server answers or `until` has passed. A permanent error
+    /// stops the retries unless `despite_refusals` is set.
     ///
-    /// After a timeout, the next request has twice the time. Otherwise a server whose answers are late would never
-    /// get a release that needs a new connection, or more than one round trip.
+    /// The timeout doubles whenever a request times out. Otherwise, a release that needs a new connection or several
+    /// round trips might never succeed on a slow server.
     pub(crate) async fn release_until_answered(
         &self,
         claim: &Claim,
@@ -197,8 +198,7 @@ impl Requests {
         }
     }
 
-    /// Resolves when the server has answered no request to acquire for so long, counted from `since` at the
-    /// earliest.
+    /// Waits until the server has answered no acquire for `length`. Silence before `since` does not count.
     pub(crate) async fn no_answer_for(&self, length: Duration, since: Moment) {
         loop {
             let over = self.flow.last_answer().max(since) + length;
@@ -209,7 +209,7 @@ impl Requests {
         }
     }
 
-    /// Warns once, not for every lock.
+    /// Logs a warning the first time that the server grants a shorter lease than requested.
     pub(crate) fn warn_of_short_lease(&self, claim: &Claim, lease: Lease) {
         if lease.length < claim.lease && !self.warned_of_short_lease.swap(true, Relaxed) {
             let (name, asked, granted) = (&claim.name, claim.lease, lease.length);
@@ -221,7 +221,7 @@ impl Requests {
         self.clock.sleep_until(self.clock.now() + length).await;
     }
 
-    /// Never resolves without a deadline.
+    /// Sleeps until the deadline, or forever if there is none.
     pub(crate) async fn sleep_until(&self, deadline: Option<Moment>) {
         match deadline {
             Some(deadline) => self.clock.sleep_until(deadline).await,

@@ -9,7 +9,7 @@ use crate::{
 const MIN_TTL: Duration = Duration::from_millis(50);
 const MAX_TTL: Duration = Duration::from_secs(24 * 3600);
 
-/// [`Options`] that were checked, with all defaults filled in, and how much of the lock is wanted.
+/// Validated [`Options`] with all defaults filled in, together with the number of shares to acquire.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) options: Options,
@@ -72,7 +72,7 @@ impl Settings {
         })
     }
 
-    /// The same settings with other options, and the defaults that depend on them.
+    /// Returns a copy with different options, and recomputes the defaults that depend on them.
     pub(crate) fn with_options(&self, options: Options) -> Result<Self> {
         Ok(Self {
             shares: self.shares,
@@ -86,23 +86,23 @@ impl Settings {
         Self { observer: Some(observer), ..self.clone() }
     }
 
-    /// The same settings for another part of the lock.
+    /// Returns a copy that acquires the given shares.
     pub(crate) fn with_shares(&self, shares: Shares) -> Self {
         Self { shares, permit: shares, ..self.clone() }
     }
 
-    /// The same settings for this many permits. `None` for zero, or if they do not fit into a lock.
+    /// Returns a copy that acquires `count` permits, or `None` if `count` is zero or exceeds the semaphore's size.
     pub(crate) fn with_permits(&self, count: u32) -> Option<Self> {
         Some(Self { shares: Shares::new(self.permit.count().saturating_mul(count.into()))?, ..self.clone() })
     }
 
-    /// How long the server is asked to keep a claim.
+    /// Returns how long the server is asked to keep a claim.
     pub(crate) fn lease(&self) -> Duration {
         self.options.ttl + self.grace
     }
 
-    /// The grace in a lease of this length. It shrinks in proportion if the server granted less than it was
-    /// asked for.
+    /// Returns the grace period for a lease of this length. If the server granted a shorter lease than requested, the
+    /// grace period shrinks in proportion.
     pub(crate) fn grace(&self, length: Duration) -> Duration {
         if length < self.lease() {
             self.grace.mul_f64(length.div_duration_f64(self.lease()))
@@ -111,13 +111,13 @@ impl Settings {
         }
     }
 
-    /// How long the holder may use a lease of this length.
+    /// Returns how long the holder may use a lease of this length.
     pub(crate) fn usable(&self, length: Duration) -> Duration {
         let Options { drift, margin, .. } = self.options;
         length.saturating_sub(self.grace(length)).mul_f64(1.0 - drift).saturating_sub(margin)
     }
 
-    /// Until when the holder may use a lease.
+    /// Returns the time at which the holder must stop relying on a lease.
     pub(crate) fn valid_until(&self, lease: Lease) -> Moment {
         if lease.is_pinned {
             return Moment::from_start(Duration::MAX);
@@ -125,14 +125,14 @@ impl Settings {
         lease.since + self.usable(lease.length)
     }
 
-    /// How long one renewal may take. Several fit into a lease, and a server that answers late is still
-    /// heard.
+    /// Returns the timeout of one renewal, which is long enough for a slow server but allows several attempts per
+    /// lease.
     pub(crate) fn renewal_timeout(&self) -> Duration {
         self.options.ttl / 6
     }
 }
 
-/// `host:pid`
+/// Returns the label `host:pid`.
 fn default_label() -> Arc<str> {
     #[cfg(unix)]
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
@@ -152,7 +152,7 @@ mod tests {
         assert_eq!(settings.lease(), Duration::from_secs(11));
         let since = Moment::from_start(Duration::from_secs(100));
         let until = settings.valid_until(Lease::new(since, settings.lease()));
-        // 10 s less 1 % less 3 ms.
+        // The ttl of 10 s, minus 1% for drift and a margin of 3 ms.
         assert_eq!(until, Moment::from_start(Duration::from_millis(109_897)));
         assert_eq!(settings.valid_until(Lease::new(since, Duration::ZERO)), since);
         assert_eq!(settings.grace(settings.lease() * 2), Duration::from_secs(1));

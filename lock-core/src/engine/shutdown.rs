@@ -16,23 +16,25 @@ use super::{
 };
 use crate::backend::Moment;
 
-/// How long the end of a program waits for releases that are not answered yet.
+/// How long an exiting program waits for unanswered releases.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Delays the end of a program until its releases are answered and its backend is closed, for a limited time.
 ///
-/// The background thread ends with the process, so another thread must wait for it. That thread must not be one that
-/// runs tasks. It is the one that shuts down the application's runtime, or one that drops the last handle outside of
-/// any runtime.
+/// The background thread dies with the process, so another thread must wait for the releases. To avoid blocking running
+/// tasks, only two kinds of thread wait: a thread that is shutting down the application's runtime, and a thread that
+/// drops the last `Locks` or `Lock` outside any runtime.
 ///
-/// A runtime drops its tasks in any order when it shuts down. One of them tells that the shutdown has begun, and waits
-/// for what was dropped before. Each claim that the runtime drops later waits for itself.
+/// A runtime drops its tasks in arbitrary order when it shuts down. Dropping the [`RuntimeWatcher`] task signals the
+/// shutdown, and waits for the releases of the claims dropped so far. Each claim that the runtime drops afterwards
+/// waits for its release in the destructor of [`LiveClaim`].
 #[derive(Debug)]
 pub(crate) struct Shutdown {
-    /// Gone when everything is released and the backend is closed.
+    /// Cannot be upgraded once all claims are released and the backend is closed.
     requests: Weak<Requests>,
     pending: Arc<BackgroundReleases>,
-    /// The runtime of the background thread. Without that thread, nobody could release while another thread waits.
+    /// The runtime of the background thread. If this is `None`, shutdown does not wait, because no thread could send
+    /// the releases in the meantime.
     background: Option<Handle>,
     application: runtime::Id,
     /// When the application's runtime began to shut down.
@@ -40,15 +42,15 @@ pub(crate) struct Shutdown {
     begun: CancellationToken,
     /// How many [`LiveClaim`]s there are.
     claims: AtomicUsize,
-    /// Whether all releases have had their time, so that nobody waits for them again.
+    /// Whether the final wait for releases has finished, so that later destructors do not wait again.
     is_complete: AtomicBool,
 }
 
-/// A claim that is held or asked for, until this is dropped.
+/// A guard that counts one held or requested claim until dropped.
 #[derive(Debug)]
 pub(crate) struct LiveClaim(Arc<Shutdown>);
 
-/// Owned by a task on the application's runtime, which drops it when it shuts down.
+/// Detects the shutdown of the application's runtime, which drops the task that owns this value.
 struct RuntimeWatcher {
     shutdown: Arc<Shutdown>,
     /// Cancelled when there is nothing to wait for any more.
@@ -86,21 +88,23 @@ impl Shutdown {
         self.begun.cancelled().await;
     }
 
-    /// Marks that the releases have had their time, and that the backend is closed.
+    /// Records that the final wait for releases has finished and the backend is closed.
     pub(crate) fn complete(&self) {
         self.is_complete.store(true, SeqCst);
     }
 
-    /// Waits, unless this is inside a runtime. The shutdown of the application's runtime waits then.
+    /// Waits for pending releases if called outside a runtime. Inside a runtime, the wait is left to the shutdown of
+    /// the application's runtime.
     pub(crate) fn last_handle_dropped(&self) {
         if Handle::try_current().is_err() {
             self.wait(Moment::now() + SHUTDOWN_TIMEOUT, self.claims.load(SeqCst));
         }
     }
 
-    /// Waits on a thread of the runtime that shuts down.
+    /// Blocks a thread of the runtime that is shutting down, to wait for pending releases.
     ///
-    /// While more claims may follow, all waits share one deadline. The last wait has its own, for all that are left.
+    /// While other claims remain, all waits share one deadline. The last wait gets a new deadline, so that the claims
+    /// which were dropped late also have time to be released.
     fn wait_in_shutdown(&self, since: Moment, claims: usize) {
         if claims > 0 {
             return self.wait(since + SHUTDOWN_TIMEOUT, claims);
@@ -128,7 +132,7 @@ impl Shutdown {
             }
             drop(done);
         });
-        // The timeout is for a background thread that does not run, as after `fork`.
+        // The timeout prevents a hang if the background thread is not running, as happens after `fork`.
         let _ = wait.recv_timeout(time_left + CLOSE_TIMEOUT);
     }
 }

@@ -1,3 +1,31 @@
+//! Retries a claim until it holds the lock or gives up.
+//!
+//! The head of each local queue has a [`Waiter`]. The waiter handles the first response in the caller's task. If that
+//! response does not settle the matter, the waiter moves to its own task, so that the claim keeps its place in the
+//! server's queue even if the caller stops polling.
+//!
+//! # States
+//!
+//! Between two requests, a [`Pause`] describes which of these states the waiter is in:
+//!
+//! - **Not sent.** Flow control has held back the first request. The waiter sends it as soon as it gets a permit.
+//! - **Busy.** The server said that the lock is taken. The waiter retries when it is notified, or after a delay in case
+//!   the notification is lost. If the backend has no notifications, the waiter polls with backoff. A notification can
+//!   also carry the grant itself, which saves the next request.
+//! - **Failing.** The last request had a transient error. The waiter retries with backoff.
+//!
+//! The wait ends with a grant, a permanent error, the caller's deadline or cancellation, or `Locks::close`. A wait
+//! without a deadline also ends once the server has answered no acquire for a whole lease.
+//!
+//! # Invariants
+//!
+//! - Every retry uses the same owner. If a grant's response was lost, the retry therefore finds that grant instead of
+//!   queuing behind it.
+//! - The result is `None` only if the server's latest response was that the lock is busy. If the latest request failed,
+//!   the caller gets the error.
+//! - A grant is accepted only while some usable part of its lease is left.
+//! - The claim is always owned by a [`ReleaseOnDrop`], so dropping the waiter in any state releases the claim.
+
 use std::{sync::Arc, time::Duration};
 
 use tokio::sync::oneshot;
@@ -9,12 +37,12 @@ use crate::{
     backend::{Attempt, Backoff, Busy, Grant, Moment, Notification, Shares, random_part},
 };
 
-/// A claim from the answer to its first request on, until it holds the lock or gives up.
+/// Drives a claim from its first response until it holds the lock or gives up.
 #[derive(Debug)]
 pub(crate) struct Waiter {
     engine: Arc<Engine>,
     settings: Arc<Settings>,
-    /// `None` once the lock is held.
+    /// The claim, which moves into the [`HeldLock`] when the lock is granted.
     claim: Option<ReleaseOnDrop>,
     head: Head,
     deadline: Option<Moment>,
@@ -25,7 +53,7 @@ pub(crate) struct Waiter {
     notified_at: Option<Moment>,
 }
 
-/// What to do after an answer of the server.
+/// The waiter's next step after a response from the server.
 pub(crate) enum Next {
     Return(Result<Option<HeldLock>>),
     Retry(Pause),
@@ -35,12 +63,12 @@ pub(crate) enum Next {
 pub(crate) struct Pause {
     notification: Option<Notification>,
     at_most: Duration,
-    /// What to return if the deadline comes first: `Ok` if the lock is busy.
+    /// The result to report if the deadline passes during the pause. `Ok` means that the lock is busy.
     last_answer: Result<()>,
 }
 
 impl Pause {
-    /// For a request that was not sent, because too many are in flight.
+    /// Creates a pause of zero length for a request that flow control has not admitted yet.
     pub(crate) fn not_sent(engine: &Engine, name: &Name) -> Self {
         let text = engine.requests.flow.why_held_back();
         let text =
@@ -75,7 +103,7 @@ impl Waiter {
         self.head.name()
     }
 
-    /// Waits and asks until there is an answer for the caller, or the caller is gone.
+    /// Retries until there is a result to send to the caller, or until the caller drops its future.
     pub(crate) async fn run(
         mut self,
         mut pause: Pause,
@@ -96,12 +124,12 @@ impl Waiter {
         if let Ok(Some(lock)) = &answer {
             lock.offer();
         }
-        // If nobody takes the lock, it is dropped with the answer, and so released.
+        // If the caller has gone, dropping the answer releases the lock.
         let _ = caller.send(answer);
     }
 
-    /// If the lock is busy, leaves the server's queue before the caller hears of it. The caller may try again
-    /// at once and must not find its own old claim.
+    /// Ends the wait and returns `answer`. If the lock stayed busy, this first removes the claim from the server's
+    /// queue, so that a caller who retries immediately does not queue behind its own old claim.
     pub(crate) async fn finish(mut self, answer: Result<Option<HeldLock>>) -> Result<Option<HeldLock>> {
         let Some(claim) = self.claim.take_if(|_| matches!(answer, Ok(None))) else { return answer };
         let requests = &self.engine.requests;
@@ -114,7 +142,7 @@ impl Waiter {
         answer
     }
 
-    /// Decides what an answer of the server leads to, and shares it with the tasks behind this one.
+    /// Chooses the next step after a response, and shares the response with the other tasks in the local queue.
     pub(crate) fn handle(&mut self, answer: Result<Attempt>) -> Next {
         let held = match answer {
             Ok(Attempt::Held(grant)) => self.hold(grant),
@@ -175,8 +203,8 @@ impl Waiter {
         self.handle(answer)
     }
 
-    /// Holds the lock without another request, if a release handed it to this claim and at least half of its
-    /// lease is left.
+    /// Accepts a grant that arrived in a notification, which saves a request. Returns `None` if less than half of the
+    /// grant's lease is left.
     fn promoted(&mut self, grant: Grant) -> Option<HeldLock> {
         let left = self.settings.valid_until(grant.lease).saturating_since(self.engine.requests.clock.now());
         if left < self.settings.usable(grant.lease.length) / 2 {
@@ -209,7 +237,7 @@ impl Waiter {
         Ok(lock)
     }
 
-    /// Refuses a grant of whose lease nothing usable is left.
+    /// Returns an error if the usable part of the grant's lease has already passed.
     fn check_lease(&self, grant: &Grant, now: Moment) -> Result<()> {
         if now < self.settings.valid_until(grant.lease) {
             return Ok(());
@@ -237,8 +265,7 @@ impl Waiter {
         self.head.keeps_waiting();
         let at_most = if busy.notification.is_some() {
             self.polls.reset();
-            // The notification may be lost, so ask again when the holder's lease ends, or after a third of
-            // ours.
+            // The notification may be lost, so also retry when the holder's lease ends, or after a third of the ttl.
             let cap = (self.settings.options.ttl / 3).max(Duration::from_secs(2));
             let jitter = Duration::from_millis(25).min(busy.retry_within / 20).mul_f64(random_part());
             busy.retry_within.min(cap) + jitter
@@ -252,7 +279,7 @@ impl Waiter {
         self.head.answered(Err(error.clone()));
         let requests = &self.engine.requests;
         let now = requests.clock.now();
-        // Without a deadline the caller gets the error once the server has answered nobody for a whole lease.
+        // Without a deadline, give up once the server has answered no acquire of this client for a whole lease.
         let since = (*self.failing_since.get_or_insert(now)).max(requests.flow.last_answer());
         let hopeless = self.deadline.is_none() && now.saturating_since(since) >= self.settings.lease();
         if !error.is_worth_retrying() || hopeless || self.is_past_deadline() {

@@ -1,4 +1,4 @@
-//! When a claim expires, in a store whose clients may follow different times.
+//! Decides when a claim expires. Some clients of a store may use paused time while others use real time.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use tokio::{runtime::Handle, sync::watch};
 
 use crate::backend::{Clock, Lease, Moment, PausedClock, is_time_paused};
 
-/// A lease, and the time in which it is measured.
+/// A lease, together with the clock that measures it.
 ///
 /// A lease on paused time is pinned: it lasts until its client releases the claim or its test ends. Otherwise
 /// `tokio::time::advance` would jump over the renewals and take the lock from a healthy holder.

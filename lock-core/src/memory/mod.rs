@@ -107,7 +107,7 @@ impl Memory {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the URL has an option.
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the URL has an option.
     pub fn from_url(url: &Url) -> Result<Self> {
         let name = store_name(url)?;
         Ok(if name.is_empty() { Self::new() } else { Self::named(name) })
@@ -131,7 +131,7 @@ impl Memory {
         self.store.lock().revoke(name, now)
     }
 
-    /// Returns a client of this store that follows the current runtime's time, and its clock, if that time is paused.
+    /// If the current runtime's time is paused, returns a client of this store and a clock that both follow that time.
     pub(crate) fn on_paused_time(&self) -> Option<(Self, Arc<dyn Clock>)> {
         let paused = PausedTime::current()?;
         let clock: Arc<dyn Clock> = Arc::new(paused.clock.clone());

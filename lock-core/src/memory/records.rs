@@ -12,7 +12,7 @@ use crate::{
 #[derive(Default)]
 pub(super) struct Records {
     values: HashMap<(Name, String), (RecordVersion, Vec<u8>)>,
-    /// By the name of the lock. Dropping the sender notifies those who follow a record of the lock.
+    /// One channel for each lock whose records are being watched. Dropping the sender notifies the watchers.
     observers: HashMap<Name, watch::Sender<()>>,
 }
 
@@ -25,7 +25,7 @@ impl Records {
         self.values.keys().filter(|(lock, _)| lock == name).map(|(_, key)| key.clone()).collect()
     }
 
-    /// Writes for a claim that holds the lock.
+    /// Applies a write. The caller must have checked that the writer holds the lock.
     pub(super) fn write(&mut self, name: &Name, write: &RecordWrite) -> Written {
         let present = self.read(name, &write.key).map_or(RecordVersion::NONE, |(version, _)| *version);
         match write.decide(present) {
@@ -48,7 +48,7 @@ impl Records {
         })
     }
 
-    /// Must be called when a record of the lock was written, and when its holder has lost the lock.
+    /// Wakes the watchers of a lock's records. Call this after a write, and when a holder releases or loses the lock.
     pub(super) fn notify_observers(&mut self, name: &Name) {
         // Saves hashing the name in each release.
         if !self.observers.is_empty() {

@@ -18,7 +18,7 @@ use crate::{
 /// How often a waiter on real time checks a holder on paused time, whose test can end without a notification.
 const POLL_PINNED: Duration = Duration::from_millis(10);
 
-/// Who holds and who waits for each lock. Every method is one atomic step.
+/// The holders, waiters and records of all locks. Every method is one atomic step.
 #[derive(Default)]
 pub(super) struct Store {
     slots: HashMap<Name, Slot>,
@@ -26,7 +26,7 @@ pub(super) struct Store {
     records: Records,
 }
 
-/// Makes the grants. One counter serves all locks, so a lock that nobody uses needs no memory.
+/// Issues fencing tokens and grants. All locks share one counter, so an unused lock needs no memory.
 #[derive(Default)]
 struct Tokens {
     last: u64,
@@ -48,7 +48,7 @@ struct Holder {
     evicted: bool,
 }
 
-/// A claim in the queue. When the lock is handed to it, it holds the lock for the rest of this lease.
+/// A queued claim. A hand-over does not restart its lease, so the claim then holds the lock until `expiry`.
 struct Waiting {
     claim: Claim,
     since: SystemTime,
@@ -183,7 +183,7 @@ impl Store {
         true
     }
 
-    /// What is held and waited for now. `None` if the lock is free.
+    /// Removes a lock's expired claims and returns its current state, or `None` if the lock is free.
     fn settled(&mut self, name: &Name, now: Moment) -> Option<&mut Slot> {
         let slot = self.slots.get_mut(name)?;
         slot.settle(now, &mut self.tokens);
@@ -205,12 +205,12 @@ impl Holder {
 }
 
 impl Slot {
-    /// The claim of this owner, if it holds the lock.
+    /// Returns the claim of this owner, if it holds the lock.
     fn holder(&mut self, owner: Owner) -> Option<&mut Holder> {
         self.holders.iter_mut().find(|holder| holder.claim.owner == owner)
     }
 
-    /// How many shares nobody holds.
+    /// Returns how many shares nobody holds.
     fn free(&self) -> u64 {
         Shares::ALL.count() - self.holders.iter().map(|holder| holder.claim.shares.count()).sum::<u64>()
     }
@@ -226,7 +226,7 @@ impl Slot {
             free -= first.claim.shares.count();
             let (token, lease) = (tokens.next(), first.expiry.lease);
             self.holders.push(Holder::new(first.claim, token, first.expiry));
-            // If nobody listens, the next `acquire` of the claim returns the same.
+            // If the notification was dropped, the claim's next `acquire` returns the same token.
             let _ = first.notify.send(Some(tokens.grant(token, lease)));
         }
         if self.holders.len() == holders {
@@ -238,7 +238,8 @@ impl Slot {
         }
     }
 
-    /// Adds the claim to the queue, or keeps its place. Its earlier notification resolves.
+    /// Adds the claim to the queue. A claim that is already queued keeps its place, and its previous notification
+    /// resolves.
     fn enqueue(&mut self, claim: &Claim, expiry: Expiry) -> oneshot::Receiver<Option<Grant>> {
         let (notify, notified) = oneshot::channel();
         match self.queue.iter_mut().find(|waiting| waiting.claim.owner == claim.owner) {

@@ -1,4 +1,4 @@
-//! Any one of several locks.
+//! Acquires whichever lock of a pool is free. The locks in the pool are called *choices*.
 //!
 //! A caller first tries some of the choices. If they are busy, it waits at the *gate*, a lock that all callers with the same
 //! choices share. Only the holder of the gate waits for the choices themselves. So the work of the server grows with the
@@ -21,22 +21,23 @@ use crate::{
     guarantees::Promise,
 };
 
-/// How many choices a caller tries before it waits, and for how many it begins to wait at once.
+/// The number of choices that a caller tries before waiting, and also the number of waits that it starts immediately.
 const AT_ONCE: usize = 32;
 
-/// The pause before each further choice.
+/// The delay before a caller tries or waits for each choice beyond the first [`AT_ONCE`].
 const PACE: Duration = Duration::from_millis(8);
 
-/// How often a caller at the gate tries a choice, in case that the holder of the gate is stuck.
+/// How often a caller that is waiting for the gate tries a choice directly, in case the gate's holder is stuck.
 const PACE_AT_THE_GATE: Duration = Duration::from_secs(2);
 
-/// A caller stands in at most 100 queues for each second of its ttl, because it repeats each claim three times in a ttl.
+/// Limits a caller to 100 queues per second of its ttl. Each queued claim is refreshed three times per ttl, so this
+/// bounds the caller's request rate.
 const TTL_PER_QUEUE: Duration = Duration::from_millis(10);
 
 /// A pool of locks from which you acquire whichever is free. See [`Locks::lock_any`].
 #[derive(Clone, Debug)]
 pub struct AnyLock {
-    /// Never empty.
+    /// The locks in the pool. There is always at least one.
     choices: Arc<[Lock]>,
     gate: Name,
 }
@@ -80,7 +81,8 @@ impl AnyLock {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`] if a name is not valid or is there twice, if there is none, or more than 1,000.
+    /// Returns [`ErrorKind::InvalidInput`] if a name is invalid or repeated, or if the list is empty or has more than
+    /// 1,000 names.
     pub fn check_names<N: AsRef<str>>(names: impl IntoIterator<Item = N>) -> Result<Vec<Name>> {
         let names =
             names.into_iter().take(Self::MAX_CHOICES + 1).map(Name::new).collect::<Result<Vec<_>>>()?;
@@ -116,11 +118,12 @@ impl AnyLock {
 
     /// Waits until one of the locks is acquired.
     ///
-    /// Of more than 32 choices, this asks for 125 more each second. So each waiter can need 8 s to find the only free one of 1,000.
+    /// This method tries 32 locks immediately, and then 125 more per second. A waiter can therefore need 8 s to find
+    /// the only free lock in a pool of 1,000.
     ///
     /// # Errors
     ///
-    /// As [`Lock::acquire`], for the first lock that fails.
+    /// Returns the same errors as [`Lock::acquire`], for the first lock that fails.
     ///
     /// # Cancel safety
     ///
@@ -161,7 +164,7 @@ impl AnyLock {
     ///
     /// # Errors
     ///
-    /// As [`Lock::try_acquire`], for the first lock that fails.
+    /// Returns the same errors as [`Lock::try_acquire`], for the first lock that fails.
     ///
     /// # Cancel safety
     ///
@@ -174,7 +177,7 @@ impl AnyLock {
         &self.choices[0]
     }
 
-    /// All choices, from a random one on.
+    /// Returns all choices, rotated to start at a random position.
     fn order(&self) -> Vec<&Lock> {
         let mut order: Vec<_> = self.choices.iter().collect();
         order.rotate_left((random_part() * self.choices.len() as f64) as usize);
@@ -194,7 +197,7 @@ impl AnyLock {
             gate = wait_for(&gate, deadline) => match gate {
                 Ok(None) => return Ok(None),
                 Ok(gate) => gate,
-                // The rights of this client may end at the names of the choices.
+                // This client may have permissions for the choices, but not for the gate.
                 Err(error) if error.kind() == ErrorKind::Denied => {
                     debug!(%error, "waiting for the choices without their gate");
                     None
@@ -218,8 +221,8 @@ impl AnyLock {
     }
 }
 
-/// For example `gpu/polylock-any-5f0c…`. It begins as the choices do, so that the same permissions cover it. Clients of all
-/// releases must find the same name.
+/// Returns the name of the gate, such as `gpu/polylock-any-5f0c…`. The name starts with the choices' common prefix, so
+/// that the same permissions cover it. All versions of polylock must compute the same name.
 fn gate_name(mut names: Vec<Name>) -> Result<Name> {
     names.sort();
     let names: Vec<_> = names.iter().map(Name::as_str).collect();
@@ -251,12 +254,12 @@ async fn keep_trying(locks: &[&Lock], pause: Duration) -> Result<HeldLock> {
     pending().await
 }
 
-/// Leaves it to a wait to decide whether the server is gone for good.
+/// Treats a transient error like a busy lock. The caller also waits for a lock, and that wait reports a lasting outage.
 fn unless_transient(tried: Result<Option<HeldLock>>) -> Result<Option<HeldLock>> {
     tried.or_else(|error| if error.is_worth_retrying() { Ok(None) } else { Err(error) })
 }
 
-/// Returns `None` only at the deadline.
+/// Waits for one lock. Returns `None` only if the deadline has passed.
 async fn wait_for(lock: &Lock, deadline: Option<Moment>) -> Result<Option<HeldLock>> {
     loop {
         let answer = lock.engine.acquire(&lock.name, &lock.settings, deadline).await?;
@@ -266,7 +269,7 @@ async fn wait_for(lock: &Lock, deadline: Option<Moment>) -> Result<Option<HeldLo
     }
 }
 
-/// Waits for each of the locks in turn, for the time of a `stint`. Returns `None` only at the deadline.
+/// Cycles through the locks, waiting up to `stint` for each. Returns `None` only if the deadline has passed.
 async fn wait_in_turn(
     locks: Vec<&Lock>,
     stint: Duration,
@@ -287,12 +290,12 @@ async fn wait_in_turn(
     Ok(None)
 }
 
-/// Waits for up to `most` locks at a time, and returns the first grant. Dropping the other waits gives back what they were
-/// granted.
+/// Waits for up to `most` locks at a time, and returns the first lock that is granted. The other waits are dropped,
+/// which releases any locks that they have acquired.
 async fn wait_for_any(locks: &[&Lock], most: usize, deadline: Option<Moment>) -> Result<Option<HeldLock>> {
     let mut waits = Vec::new();
     for (number, lock) in locks.iter().enumerate().take(most) {
-        // The first wait keeps to one lock, so that it notices a server that is gone.
+        // The first wait stays with a single lock, so that it lasts long enough to report an outage.
         let in_turn = locks[number..].iter().step_by(if number == 0 { locks.len() } else { most - 1 });
         let (in_turn, pause) =
             (in_turn.copied().collect(), PACE * (number + 1).saturating_sub(AT_ONCE) as u32);

@@ -9,14 +9,14 @@ use crate::{
     state::Record,
 };
 
-/// Which record of the lock has the leader's address.
+/// The key of the record that stores the leader's address.
 const RECORD: &str = "leader";
 
 /// An election that chooses one leader among many processes and publishes the leader's address.
 ///
-/// The leader is the process that holds the lock. It publishes a text, usually its address. While it leads, it
-/// reads the text once in each ttl. It writes it again once a day, so that it does not expire, and if the server has
-/// lost it.
+/// The leader is the process that holds the lock. It publishes a string, usually its address, in a record. The leader
+/// checks the record once per ttl and restores it if the server has lost it. The leader also rewrites the record once a
+/// day, so that the record does not expire.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -60,8 +60,8 @@ impl Election {
     ///
     /// # Errors
     ///
-    /// As [`Lock::acquire`] and [`Guard::write_record`]. In particular, an outage that lasts for a whole lease is an
-    /// error, so a service should log the error, pause, and campaign again.
+    /// Returns the same errors as [`Lock::acquire`] and [`Guard::write_record`]. In particular, an outage that lasts
+    /// for a whole lease is an error, so a service should log the error, pause, and campaign again.
     ///
     /// # Cancel safety
     ///
@@ -75,8 +75,8 @@ impl Election {
     ///
     /// # Errors
     ///
-    /// As [`Guard::write_record`], and [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) for the guard of
-    /// another lock.
+    /// Returns the same errors as [`Guard::write_record`], and
+    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) for the guard of another lock.
     ///
     /// # Cancel safety
     ///
@@ -119,7 +119,7 @@ impl Election {
 #[derive(Debug)]
 pub struct Observer {
     election: Election,
-    /// `None` until there was an answer.
+    /// The last result of `next`, or `None` before the first result.
     last: Option<Option<Leader>>,
 }
 
@@ -127,23 +127,25 @@ impl Observer {
     /// Waits for a change, and returns the new leader, or `None` if there is no leader any more. The first
     /// call returns the present state immediately.
     ///
-    /// Most servers [notify](crate::guarantees::Promise::RecordPush) this process when there is a new leader. In
-    /// case a notification is lost, it also asks the server three times in each ttl. Redis does not notify when a
-    /// leader ends and no other one takes over, so this process learns of it when it asks the next time. If the
-    /// server cannot notify, this process asks every second, or every tenth of the ttl if that is shorter. It may
-    /// miss a leader that leads only for a short time.
+    /// Most servers [notify](crate::guarantees::Promise::RecordPush) the observer of a new leader. In case a
+    /// notification is lost, the observer also polls three times per ttl. Redis sends no notification if a leader stops
+    /// without a successor, so the observer notices that only at its next poll.
+    ///
+    /// Without notifications, the observer polls every second, or ten times per ttl if that is more often. An observer
+    /// may miss a leader that leads only briefly.
     ///
     /// # Errors
     ///
-    /// As [`Lock::read_record`], but this waits for a server that does not answer.
+    /// Returns the permanent errors of [`Lock::read_record`]. If the server does not answer, this method keeps
+    /// retrying.
     ///
     /// # Cancel safety
     ///
     /// If the future is dropped, no change is lost.
     pub async fn next(&mut self) -> Result<Option<Leader>> {
         loop {
-            // Subscribes before it reads, so that no change between the two is missed.
-            // If that fails, the server is asked as if it could not notify.
+            // Subscribe before reading, so that no change is missed in between. If subscribing fails, fall back to
+            // polling.
             let mut notification = self.election.lock.watch_record_of(RECORD).await.unwrap_or_default();
             match self.election.leader().await {
                 Ok(leader) if self.last.as_ref() != Some(&leader) => {
@@ -179,7 +181,7 @@ impl Observer {
 #[must_use = "dropping it resigns immediately"]
 pub struct Leadership {
     guard: Guard,
-    /// What was published last.
+    /// The most recently published address.
     address: Arc<Mutex<String>>,
 }
 

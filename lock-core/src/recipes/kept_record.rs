@@ -9,7 +9,7 @@ use crate::{
     state::Record,
 };
 
-/// How often the record is written again: far more often than [`Record::LIFETIME`].
+/// The interval at which the record is rewritten, which is far shorter than [`Record::LIFETIME`].
 const WRITE_EVERY: Duration = Duration::from_secs(24 * 3600);
 
 /// Keeps a record on the server for as long as its writer holds the lock.
@@ -17,12 +17,12 @@ const WRITE_EVERY: Duration = Duration::from_secs(24 * 3600);
 pub(super) struct KeptRecord {
     pub(super) lock: Arc<LockState>,
     pub(super) key: &'static str,
-    /// What the holder has written last.
+    /// The value that the holder wrote last.
     pub(super) value: Arc<Mutex<String>>,
 }
 
 impl KeptRecord {
-    /// Looks at the record once in each ttl, until the lock has ended.
+    /// Checks the record once per ttl, until the lock ends.
     pub(super) async fn keep(self) {
         let requests = &self.lock.requests;
         let keep = async {
@@ -47,7 +47,7 @@ impl KeptRecord {
             Some(own) => own.value,
             None => self.value.lock().clone().into_bytes(),
         };
-        // On a condition, so that it replaces nothing that the holder has written meanwhile.
+        // The write is conditional, so that it cannot overwrite a value that the holder has written since the read.
         if self.lock.write_record(self.key, &value, Some(version)).await?.is_some() {
             *written = now;
         }

@@ -13,16 +13,16 @@ use crate::{Ended, Error, Guard, Lock, Locks, Loss, Result, backend::Moment};
 /// Several locks that are acquired together. See [`Locks::lock_all`].
 #[derive(Clone, Debug)]
 pub struct LockSet {
-    /// Never empty.
+    /// The locks, sorted by name. There is always at least one.
     locks: Vec<Lock>,
 }
 
 impl Locks {
     /// Returns several locks that are acquired together: all of them or none.
     ///
-    /// They are acquired one after the other, sorted by name. So two callers cannot wait for each other. They
-    /// can if one of them acquires the same locks one by one in another order, or acquires a set while it
-    /// holds another lock.
+    /// The locks are acquired one at a time in the order of their names, so two sets cannot deadlock. A deadlock is
+    /// still possible if a caller acquires the same locks individually in another order, or acquires a set while
+    /// holding another lock.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -37,7 +37,8 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if a name is not valid, or there is none.
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if a name is not valid, or the list is
+    /// empty.
     pub fn lock_all<N: AsRef<str>>(&self, names: impl IntoIterator<Item = N>) -> Result<LockSet> {
         let mut locks = names.into_iter().map(|name| self.lock(name)).collect::<Result<Vec<_>>>()?;
         if locks.is_empty() {
@@ -63,7 +64,7 @@ impl LockSet {
     ///
     /// # Errors
     ///
-    /// As [`Lock::acquire`], for the first lock that fails. The others are released.
+    /// Returns the same errors as [`Lock::acquire`], for the first lock that fails. The others are released.
     ///
     /// # Cancel safety
     ///
@@ -128,7 +129,7 @@ impl LockSet {
                 let Some(guard) = guard else { return Ok(None) };
                 guards.push(guard);
             }
-            // One may be lost while this waits for the next.
+            // An earlier lock may have been lost during the wait for a later lock.
             if guards.iter().all(Guard::is_held) {
                 return Ok(Some(GuardSet { guards }));
             }
@@ -140,7 +141,7 @@ impl LockSet {
 #[derive(Debug)]
 #[must_use = "dropping the guards releases their locks immediately"]
 pub struct GuardSet {
-    /// Never empty.
+    /// The guards, sorted by name. There is always at least one.
     guards: Vec<Guard>,
 }
 
@@ -165,7 +166,7 @@ impl GuardSet {
     }
 
     async fn run_boxed<F: Future>(&self, mut work: Pin<Box<F>>) -> Result<F::Output, Loss> {
-        // All guards wake one token, so that a poll of the work does not have to look at each of them.
+        // The end of any guard cancels one shared token, so that each poll checks one token instead of every guard.
         let any = Arc::new(CancelOnWake::default());
         let waker = Waker::from(any.clone());
         let mut ends: Vec<_> =
@@ -177,7 +178,7 @@ impl GuardSet {
         let mut valid_until = self.valid_until()?;
         let clock = &self.guards[0].lock.requests.clock;
         poll_fn(|context| {
-            // After the machine was suspended, only the clock tells that a lock is lost.
+            // After a suspend, timers may fire late, so check the clock too.
             if any_ended.as_mut().poll(context).is_ready() || clock.now() >= valid_until {
                 valid_until = self.valid_until()?;
             }
@@ -190,8 +191,8 @@ impl GuardSet {
     ///
     /// # Errors
     ///
-    /// As [`Guard::release`], and [`ErrorKind::Lost`](crate::ErrorKind::Lost) if a lock was lost before. The error is
-    /// that of the first such lock. The others are released in any case.
+    /// Returns the same errors as [`Guard::release`], and [`ErrorKind::Lost`](crate::ErrorKind::Lost) if a lock was
+    /// already lost. After an error, this method still releases the remaining locks, and then returns the first error.
     ///
     /// # Cancel safety
     ///
@@ -209,7 +210,7 @@ impl GuardSet {
         released
     }
 
-    /// Until when all locks are held without a further renewal.
+    /// Returns the earliest deadline of the locks, or the reason why one of them was lost.
     fn valid_until(&self) -> Result<Moment, Loss> {
         self.guards.iter().try_fold(Moment::from_start(Duration::MAX), |until, guard| {
             match guard.lock.ended() {

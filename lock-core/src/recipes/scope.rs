@@ -9,8 +9,9 @@ use crate::{Guard, Locks, Name, Result, backend::Mutex};
 
 /// A scope in which locks are reentrant, so that several parts of one request or job can acquire the same lock.
 ///
-/// A lock is not reentrant: a function that has a guard and calls another one that acquires the same lock waits forever.
-/// In a scope, the second function gets the same guard. The lock is released when all of them have dropped it.
+/// An ordinary lock is not reentrant, so a function waits forever if its caller already holds the same lock. In a
+/// scope, the function gets a reference to its caller's guard instead. The lock is released when the last reference is
+/// dropped.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -47,11 +48,12 @@ pub struct LockScope {
 #[derive(Default)]
 struct Entries {
     by_name: HashMap<Name, Entry>,
-    /// How many were in use when the others were last removed.
+    /// The number of entries that remained after unused entries were last removed.
     in_use: usize,
 }
 
-/// Locked while a task acquires the lock, so that others of the same scope wait for its guard.
+/// The scope's guard for one lock. A task holds the mutex while acquiring the lock, so that other tasks in the scope
+/// wait and then share its guard.
 type Entry = Arc<tokio::sync::Mutex<Weak<Guard>>>;
 
 impl Locks {
@@ -68,14 +70,16 @@ impl LockScope {
     ///
     /// # Errors
     ///
-    /// As [`Lock::acquire`](crate::Lock::acquire), and [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the
-    /// text is not a valid [`Name`]. [`ErrorKind::Lost`](crate::ErrorKind::Lost) if the lock was lost, until all parts of the
-    /// work have dropped their guards: they may still act on what they saw under it.
+    /// Returns the same errors as [`Lock::acquire`](crate::Lock::acquire), and
+    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if `name` is not a valid [`Name`].
+    ///
+    /// After the lock is lost, this method returns [`ErrorKind::Lost`](crate::ErrorKind::Lost) until every reference to
+    /// the old guard is dropped, because their owners may still act on data that they read under the lost lock.
     ///
     /// # Cancel safety
     ///
-    /// As [`Lock::acquire`](crate::Lock::acquire). Do not keep the future without polling it: other parts of the scope that
-    /// want this lock wait until it is dropped.
+    /// Cancellation has the same effect as for [`Lock::acquire`](crate::Lock::acquire). Do not keep the future without
+    /// polling it, because it blocks the other tasks in the scope that want this lock.
     pub async fn acquire(&self, name: impl AsRef<str> + Send) -> Result<Arc<Guard>> {
         let lock = self.locks.lock(name)?;
         let entry = self.entry(lock.name());
@@ -89,7 +93,8 @@ impl LockScope {
         Ok(guard)
     }
 
-    /// The entry of this name. Removes those that nobody uses, each time that their number has doubled.
+    /// Returns the entry for this name, creating it if necessary. Removes unused entries whenever the map has doubled
+    /// in size.
     fn entry(&self, name: &Name) -> Entry {
         let mut entries = self.guards.lock();
         if entries.by_name.len() > 2 * entries.in_use {
@@ -97,7 +102,7 @@ impl LockScope {
                 Arc::strong_count(entry) > 1 || !entry.try_lock().is_ok_and(|guard| guard.strong_count() == 0)
             });
             entries.in_use = entries.by_name.len();
-            // Otherwise each later search would cost as much as the largest one.
+            // `retain` takes time in proportion to the map's capacity, not its length.
             entries.by_name.shrink_to_fit();
         }
         entries.by_name.entry(name.clone()).or_default().clone()
@@ -120,7 +125,6 @@ mod tests {
         let store = Memory::new();
         let [locks, others] = [(); 2].map(|()| Locks::new(store.clone()).unwrap());
         let (scope, name) = (locks.scope(), "a");
-        // They ask at the same time.
         let (first, second) = tokio::join!(scope.acquire(name), scope.acquire(name));
         let (first, second) = (first.unwrap(), second.unwrap());
         assert_eq!(first.fencing_token(), second.fencing_token());

@@ -52,7 +52,7 @@ async fn bad_lists_are_refused() {
 async fn clients_that_start_together_spread_out() {
     let (world, mut chosen) = (World::new(), BTreeSet::new());
     for _ in 0..100 {
-        // Each finds all locks free, so it gets the first that it asks for.
+        // Each client finds all locks free, so it gets the first lock that it tries.
         let guard = any(&world.client().0, 100).acquire().await.unwrap();
         chosen.insert(guard.name().clone());
         guard.release().await.unwrap();

@@ -1,4 +1,4 @@
-//! `Batches`, with a request whose answers the test gives.
+//! Tests `Batches` with a fake server whose answers each test supplies.
 
 use std::{sync::Arc, time::Duration};
 
@@ -55,7 +55,7 @@ impl Scene {
         Claim::new(Name::new(number.to_string()).unwrap(), owner, self.lease)
     }
 
-    /// A request that finds nothing under way.
+    /// Starts a request while no other request is in flight, and returns its turn.
     async fn first(&self) -> Turn<Numbers> {
         match self.batches.join(&self.claim(0), || unreachable!("it need not wait")).await.unwrap() {
             Batched::Alone(turn) => turn,
@@ -75,7 +75,7 @@ impl Scene {
         (tasks, reply)
     }
 
-    /// The task returns `None` if the request is to go alone.
+    /// Spawns a request. The task returns `None` if the request must be sent individually.
     fn start(&self, number: u32) -> JoinHandle<Result<Option<u32>>> {
         let (batches, claim) = (self.batches.clone(), self.claim(number));
         tokio::spawn(async move {

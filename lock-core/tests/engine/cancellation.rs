@@ -11,7 +11,7 @@ use lock_core::{Guard, Lock, Result};
 use crate::support::faulty::{Injection, RequestKind};
 use crate::support::{World, secs};
 
-/// Polls a future so often, and drops it then. `Some` if it ended before.
+/// Polls a future a limited number of times and then drops it. Returns its output if it has finished.
 struct Polls<F> {
     future: Pin<Box<F>>,
     left: usize,
@@ -44,7 +44,7 @@ async fn ask(how: How, lock: Lock) -> Result<Option<Guard>> {
     }
 }
 
-/// Drops at every poll count until one attempt runs to its end, and checks the store after each.
+/// Cancels an operation after more and more polls until it completes, and checks the store after each cancellation.
 async fn drop_at_every_poll(how: How, busy: bool, injection: Injection) {
     let mut count = 0;
     loop {
@@ -66,7 +66,7 @@ async fn drop_at_every_poll(how: How, busy: bool, injection: Injection) {
         script.heal();
         releaser.await.unwrap();
 
-        // Well before any lease could end it.
+        // This is much shorter than a lease, so only a release can have removed the claim.
         tokio::time::sleep(secs(2)).await;
         assert_eq!(
             world.store.lock_count(),

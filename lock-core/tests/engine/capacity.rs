@@ -25,7 +25,7 @@ use crate::logging::Log;
 use crate::support::faulty::{Faulty, Injection, RequestKind, Script};
 use crate::support::{TTL, World, millis};
 
-/// A server that handles a limited number of requests at once, also those that were given up.
+/// A server that handles a limited number of requests at once, including requests that the client has cancelled.
 #[derive(Debug)]
 struct Limited {
     store: Memory,
@@ -35,7 +35,7 @@ struct Limited {
     renewal: Duration,
     /// How long other requests take.
     other: Duration,
-    /// By how many percent all requests take longer.
+    /// The percentage by which all requests are slowed down.
     slowdown: Arc<AtomicU32>,
 }
 
@@ -173,7 +173,7 @@ async fn a_burst_after_a_quiet_time_costs_no_lock() {
 
 #[tokio::test(start_paused = true)]
 async fn dropped_waits_do_not_pile_up() {
-    // The limits, and the wait that is under way when they are reached.
+    // Each bound is the limit, plus the one wait that is in progress when the limit is reached.
     for (names, most) in [(1, 8 + 1), (2_000, 512 + 1)] {
         let (locks, ..) = client(1_000, millis(1), millis(800));
         for number in 0..2_000 {

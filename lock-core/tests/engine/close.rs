@@ -1,4 +1,4 @@
-//! What `close` ends at once, and what holders can still do in the time that it gives them.
+//! Tests which operations `close` stops immediately, and what holders can still do before its timeout.
 
 use std::time::Duration;
 

@@ -59,13 +59,14 @@ impl Calendar {
         self.now().saturating_since(self.1).as_secs()
     }
 
-    /// A start by cron at this second.
+    /// Advances the clock to this second, and starts the job as cron would.
     async fn start(&self, lock: &Lock, schedule: &Schedule, second: u64) -> Once {
         self.0.suspend(secs(second - self.second()));
         lock.once(&schedule.slot_at(self.wall_time()).unwrap()).await.unwrap()
     }
 
-    /// Repeats a job in the background. Returns the second of each start. `work` says how long it takes, if it succeeds.
+    /// Repeats a job in the background, and returns the second of each start. `work` returns the duration of a
+    /// successful run.
     fn repeat(
         &self,
         locks: &[Lock],
@@ -93,7 +94,7 @@ impl Calendar {
     }
 }
 
-/// So many seconds after the beginning.
+/// Returns the time that lies this many seconds after the start of the calendar.
 fn at(second: u64) -> SystemTime {
     SystemTime::UNIX_EPOCH + secs(DAY * (4 + 7 * 3000) + second)
 }
@@ -129,7 +130,7 @@ async fn a_start_after_an_edit_runs_only_for_a_time_since_then() {
         (history.schedule.unwrap(), history.next),
         ("0 10 * * 1".into(), Some(Next::At(at(7 * DAY + 10 * HOUR))))
     );
-    // A late start catches up, and a punctual one shows that the schedule had its time.
+    // A late start catches up. After an edit, a punctual start proves that the new schedule was in effect.
     complete(start(10, 8 * DAY).await).await;
     complete(start(11, 14 * DAY + 11 * HOUR + 5).await).await;
     complete(start(11, 22 * DAY).await).await;

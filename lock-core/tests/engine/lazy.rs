@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::support::{millis, secs};
 
-/// Also returns the number of attempts to connect. `attempt` is given the number of earlier ones.
+/// Returns lazy locks and a counter of their connection attempts. `attempt` receives the number of earlier attempts.
 fn lazy<F>(options: Options, attempt: impl Fn(u32) -> F + Send + Sync + 'static) -> (Locks, Arc<AtomicU32>)
 where
     F: Future<Output = Result<Memory>> + Send + 'static,

@@ -1,4 +1,4 @@
-//! Closing, runtimes that end, threads without one, and errors at release.
+//! Tests closing, runtime shutdown, threads without a runtime, and errors during a release.
 
 use std::{
     sync::{
@@ -85,7 +85,7 @@ async fn release_says_what_it_found() {
     script.always(RequestKind::Release, Injection::Refuse);
     let begun = Instant::now();
     assert_eq!(guard.release().await.unwrap_err().kind(), ErrorKind::Unavailable);
-    // The kind limit is a sixth of the ttl.
+    // The request timeout is a sixth of the ttl.
     assert!(begun.elapsed() <= TTL / 6 + millis(1), "{:?}", begun.elapsed());
     script.heal();
     tokio::time::sleep(secs(2)).await;
@@ -129,7 +129,7 @@ async fn a_release_gives_up_when_the_lease_is_over() {
 #[test]
 fn a_guard_may_be_dropped_without_a_runtime_and_after_its_shutdown() {
     let store = Memory::new();
-    // Long enough that the runtime's end, not the lease's, is what the guard finds.
+    // The lease is long, so that it cannot expire before the runtime shuts down.
     let options = || Options::default().with_ttl(secs(3));
     let runtime = Runtime::new().unwrap();
     let open = || {
@@ -166,7 +166,7 @@ fn a_guard_may_be_dropped_without_a_runtime_and_after_its_shutdown() {
     assert_eq!(second.block_on(lost), Ended::Released);
 }
 
-/// With a clock of the caller's everything runs on the caller's runtime.
+/// With a custom clock, everything runs on the caller's runtime.
 #[test]
 fn locks_without_a_background_thread_are_lost_with_their_runtime() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -225,7 +225,7 @@ async fn guards_outlive_their_locks() {
     assert_eq!(guard.release().await.unwrap(), Ended::Released);
 }
 
-/// Renewals hang; kinds that run beside them are counted.
+/// A backend whose renewals hang, and which counts the releases that overlap a renewal.
 #[derive(Debug)]
 struct HangingRenewals {
     store: Memory,

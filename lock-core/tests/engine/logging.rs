@@ -1,4 +1,4 @@
-//! What an operator reads: spans, events, and no secrets.
+//! Tests that the log has the expected spans and events, and no secrets.
 
 use std::{
     io,

@@ -1,4 +1,4 @@
-//! A lost lock is told in time, stays lost, and passes on only when it may.
+//! Tests that a loss is reported in time and is final, and that the next holder does not get the lock too early.
 
 use std::{
     pin::Pin,
@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 use crate::support::faulty::{Injection, RequestKind};
 use crate::support::{TTL, World, millis, secs};
 
-/// 10 s less 1 % less 3 ms.
+/// The ttl of 10 s, minus 1% for drift and a margin of 3 ms.
 const USABLE: Duration = Duration::from_millis(9_897);
 const GRACE: Duration = Duration::from_secs(1);
 
@@ -27,7 +27,7 @@ async fn a_held_lock_is_renewed_and_its_token_stays() {
     assert!(guard.is_held() && guard.remaining() > TTL / 2);
     let on_server: Vec<_> = lock.status().await.unwrap().holders.iter().map(|holder| holder.token).collect();
     assert_eq!(on_server, [Some(guard.fencing_token())]);
-    // At every third of the usable lease, at most a tenth earlier.
+    // A renewal is due after each third of the usable lease, or up to a tenth of that period earlier.
     let renewals = script.calls(RequestKind::Renew);
     assert!((60..=68).contains(&renewals), "{renewals}");
     assert_eq!(guard.release().await.unwrap(), Ended::Released);
@@ -167,7 +167,7 @@ async fn a_refused_renewal_is_repeated_until_the_deadline() {
     let (locks, script) = world.client();
     let guard = locks.lock("x").unwrap().acquire().await.unwrap();
     script.always(RequestKind::Renew, Injection::Deny);
-    // A right that is missing for a while costs nothing. Attempts are at most a second apart.
+    // The lock survives a briefly missing permission. Attempts are at most a second apart.
     tokio::time::sleep(TTL * 8 / 10).await;
     script.heal();
     tokio::time::sleep(TTL).await;
@@ -187,7 +187,7 @@ async fn after_a_suspend_the_first_check_reports_the_loss() {
     // No timer has fired: these answers come from the clock.
     assert_eq!(poll_once(&mut lost), Some(Ended::Lost(Loss::Expired)));
     assert!(!guard.is_held());
-    // And no renewal brings it back.
+    // No later renewal revives the lock.
     tokio::time::sleep(TTL).await;
     assert!(!guard.is_held());
 }

@@ -1,4 +1,4 @@
-//! The engine, on a memory store behind a simulated wire.
+//! Tests the engine against a memory store behind a simulated network.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod any_lock;

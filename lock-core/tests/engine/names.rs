@@ -11,7 +11,7 @@ use lock_core::{
 
 use crate::support::secs;
 
-/// A server that needs these times for the pages of its list. Each page has ten locks.
+/// A server that takes the given time to return each page of its list. Each page has ten locks.
 #[derive(Debug)]
 struct Paged(Vec<Duration>);
 

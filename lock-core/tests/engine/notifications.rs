@@ -1,4 +1,4 @@
-//! Hints may be early, late or lost; answers may be shorter than asked; neither may break anything.
+//! Tests early, late and lost notifications, and leases that are shorter than requested.
 
 use std::{
     fmt,

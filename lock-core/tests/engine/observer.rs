@@ -1,4 +1,4 @@
-//! What an observer is told, on paused time.
+//! Tests the events that an observer receives, on paused time.
 
 use std::{sync::mpsc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Bursts, outages and callers that lose interest: nothing of it delays renewals or keeps a lock for nobody.
+//! Tests that bursts, outages and cancelled acquires neither delay renewals nor leave an unused lock taken.
 
 use std::sync::{
     Arc,
@@ -53,7 +53,7 @@ impl Backend for Troubled {
     }
 }
 
-/// A server that handles one request after the other, also those that were given up.
+/// A server that handles one request at a time, including requests that the client has cancelled.
 #[derive(Debug)]
 struct Overloaded {
     store: Memory,
@@ -117,14 +117,14 @@ async fn an_overloaded_server_gets_so_few_requests_that_it_can_answer_them() {
     assert!(held.is_held(), "{:?}", held.ended().await);
 }
 
-/// Pauses after them would waste a try, and the last one might begin too late for a slow server's answer.
+/// Pausing after a timeout would waste an attempt, and the last attempt might start too late for a slow server.
 #[tokio::test(start_paused = true)]
 async fn renewals_that_time_out_follow_each_other_at_once() {
     let world = World::new();
     let (locks, script) = world.client();
     let _held = locks.lock("held").unwrap().acquire().await.unwrap();
     script.always(RequestKind::Renew, Injection::HangBefore);
-    // The first begins after a third of the ttl at the latest, and each has a sixth.
+    // The first renewal starts within a third of the ttl, and each attempt times out after a sixth.
     tokio::time::sleep(TTL * 5 / 6).await;
     assert_eq!(script.calls(RequestKind::Renew), 4);
 }
@@ -161,7 +161,7 @@ async fn a_burst_of_acquires_waits_in_the_client_and_delays_no_renewal() {
         })
         .collect();
     tokio::time::sleep(millis(1)).await;
-    // 32 in the callers' tasks, and 32 in tasks of their own.
+    // 32 requests are sent from the callers' tasks, and 32 from spawned tasks.
     assert_eq!(script.calls(RequestKind::Acquire) - begun, 32 + 32);
     let renewals = locks.statistics().renewals;
     tokio::time::sleep(TTL / 2).await;
@@ -191,7 +191,7 @@ async fn a_wait_with_a_timeout_outlasts_an_outage_that_is_shorter() {
     }
 }
 
-/// A stream of acquires of which one result after the other is used: the others are not polled meanwhile.
+/// This happens in a stream of acquires: while the application handles one result, the other futures are not polled.
 #[tokio::test(start_paused = true)]
 async fn acquires_that_nobody_polls_stop_no_other() {
     let world = World::new();
@@ -210,7 +210,7 @@ async fn acquires_that_nobody_polls_stop_no_other() {
     }
 }
 
-/// Releases of one name hang; those of all others go on.
+/// The releases of one lock hang, while the releases of other locks succeed.
 #[tokio::test(start_paused = true)]
 async fn a_name_whose_release_hangs_delays_no_other() {
     let world = World::new();
@@ -230,8 +230,8 @@ async fn a_name_whose_release_hangs_delays_no_other() {
     }
 }
 
-/// What was given up is released from the application's runtime, which is blocked then. What is dropped meanwhile is
-/// released all the same.
+/// Cancelled acquires are released from the application's runtime, which this test blocks. Guards that are dropped in
+/// the meantime must still be released.
 #[test]
 fn releases_on_a_blocked_runtime_delay_no_other() {
     let (store, runtime) = (Memory::new(), Builder::new_current_thread().enable_all().build().unwrap());
@@ -292,7 +292,7 @@ async fn a_refused_claim_is_released() {
     assert_eq!(lock.acquire().await.unwrap_err().kind(), ErrorKind::Denied);
     assert_eq!(lock.try_acquire().await.unwrap_err().kind(), ErrorKind::Denied);
     tokio::time::sleep(millis(10)).await;
-    // The server may have put it into the queue before it refused.
+    // The server may have queued the claim before refusing the request.
     assert_eq!(script.calls(RequestKind::Release), 2);
 }
 
@@ -305,7 +305,7 @@ async fn a_lock_that_nobody_takes_is_given_back_after_a_lease() {
     let mut acquire = Box::pin(lock.acquire());
     assert!(tokio::time::timeout(millis(10), &mut acquire).await.is_err(), "it is busy");
     first.release().await.unwrap();
-    // It is granted now. A `select!` that runs another branch does not poll it.
+    // The lock is granted while the future is not polled, as happens when a `select!` runs another branch.
     let begun = Instant::now();
     let next = rival.lock("x").unwrap().acquire().await.unwrap();
     assert!((TTL / 2..TTL * 2).contains(&begun.elapsed()), "{:?}", begun.elapsed());
@@ -340,7 +340,7 @@ async fn a_try_right_after_a_drop_finds_the_lock_free() {
     for round in 0..100 {
         drop(lock.try_acquire().await.unwrap().unwrap_or_else(|| panic!("busy in round {round}")));
     }
-    // A server that does not answer the release delays it by one time limit at most.
+    // An unanswered release delays `try_acquire` by at most one request timeout.
     let guard = lock.acquire().await.unwrap();
     script.always(RequestKind::Release, Injection::HangBefore);
     drop(guard);

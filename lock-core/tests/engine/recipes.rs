@@ -30,7 +30,7 @@ pub(crate) async fn due(lock: &Lock, slot: &Slot) -> Job {
     }
 }
 
-/// The slot that began so many hours ago.
+/// Returns the slot that began the given number of hours ago.
 fn hours_ago(hours: u32) -> Slot {
     let start = SystemTime::now() - HOUR * hours;
     Slot::between(start, start + HOUR).unwrap()

@@ -23,7 +23,7 @@ fn open(runtime: &Runtime, store: &Memory) -> (Locks, Script) {
     (Locks::with_options(backend, Options::default().with_ttl(secs(3600))).unwrap(), script)
 }
 
-/// The next release needs three attempts, so it is not done before somebody waits for it.
+/// Makes the next release need three attempts, so that it finishes in time only if the shutdown waits for it.
 fn delay_release(script: &Script) {
     for _ in 0..2 {
         script.next(RequestKind::Release, Injection::Refuse);

@@ -1,4 +1,4 @@
-//! Patience, errors, order, and what waiting costs.
+//! Tests the timeouts, errors, order and cost of waiting for a lock.
 
 use std::{
     collections::HashMap,
@@ -77,7 +77,7 @@ async fn a_server_that_does_not_answer_is_an_error_soon_after_the_timeout() {
     let behind = tokio::spawn(async move { behind.acquire_within(secs(3)).await });
     let error = timeout(secs(60), lock.acquire_within(secs(3))).await.expect("an answer").unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Timeout);
-    // The kind limit of a ttl of 10 s is a sixth of it.
+    // The request timeout is a sixth of the ttl.
     assert!(begun.elapsed() <= secs(3) + TTL / 6, "{:?}", begun.elapsed());
     assert_eq!(behind.await.unwrap().unwrap_err().kind(), ErrorKind::Timeout);
     let error = lock.try_acquire().await.unwrap_err();
@@ -106,7 +106,7 @@ async fn without_a_timeout_a_dead_server_is_an_error_after_a_lease() {
     let error = locks.lock("x").unwrap().acquire().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable);
     assert!(begun.elapsed() >= TTL && begun.elapsed() < TTL * 2, "{:?}", begun.elapsed());
-    // A second apart at most, and not in step.
+    // Retries are at most a second apart, with jitter.
     assert!(
         (10..=40).contains(&script.calls(RequestKind::Acquire)),
         "{}",
@@ -162,7 +162,7 @@ async fn none_means_that_the_queue_was_left() {
         assert!(lock.acquire_within(wait).await.unwrap().is_none());
     }
     held.release().await.unwrap();
-    // Nothing has run since that could have cleaned up.
+    // No background task has had a chance to remove the claim since the call returned.
     assert_eq!(world.store.lock_count(), 0);
 }
 
@@ -250,7 +250,7 @@ async fn a_dead_waiters_place_runs_out_beside_the_others() {
     let (holder, _) = world.client();
     let held = holder.lock("x").unwrap().acquire().await.unwrap();
     for _ in 0..5 {
-        // A waiter whose process is gone: its claim is never asked for again, never released.
+        // Simulate a crashed waiter, whose claim is never refreshed or released.
         let (locks, script) = world.client();
         script.always(RequestKind::Release, Injection::Refuse);
         let waiting = tokio::spawn(async move { locks.lock("x").unwrap().acquire().await.map(drop) });
@@ -322,7 +322,7 @@ async fn close(locks: &Locks) -> usize {
     locks.close(secs(0)).await.len()
 }
 
-/// Notes for each claim whether its attempts were said to be the first, and in what order what was asked.
+/// A backend that records the `fresh` flag of each acquire, and the order of the requests.
 #[derive(Debug)]
 struct Noting<B> {
     backend: B,
@@ -365,7 +365,8 @@ async fn only_the_first_attempt_of_a_claim_is_fresh() {
     let backend = Noting { backend, fresh: Arc::clone(&fresh), asked: Arc::default() };
     let locks = Locks::with_clock(backend, World::options(), Arc::new(world.clock.clone())).unwrap();
     let lock = locks.lock("x").unwrap();
-    // Refused, which left nothing; lost with its reply, which may have; busy, which has.
+    // A refused request leaves nothing on the server, a request with a lost reply may leave a claim, and a request for
+    // a busy lock does leave one.
     for first in [Injection::Refuse, Injection::LoseReply, Injection::Pass] {
         let held = rival.lock("x").unwrap().acquire().await.unwrap();
         script.next(RequestKind::Acquire, first);
@@ -400,7 +401,7 @@ async fn within_a_process_the_next_asks_when_the_lock_is_being_released() {
         }));
         tokio::task::yield_now().await;
     }
-    // The first of them cannot know how long this one is held.
+    // The first waiting task cannot know how long the lock will be held, so it asks the server.
     tokio::time::sleep(secs(1)).await;
     assert_eq!(asked.lock().unwrap().len(), 2);
     held.release().await.unwrap();

@@ -24,7 +24,7 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// Returns `None` if the percent-encoded characters are not UTF-8.
+    /// Splits and percent-decodes both halves of an authority. Returns `None` if the result is not UTF-8.
     pub(super) fn decode(login: &str, location: &str) -> Option<Self> {
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         let (servers, path) = location.split_once('/').unwrap_or((location, ""));
@@ -51,7 +51,7 @@ pub(super) fn split_login(text: &str) -> (&str, &str) {
     at.map_or(("", text), |at| (&text[..at], &text[at + 1..]))
 }
 
-/// Whether this is a list of addresses, or empty.
+/// Returns `true` if the text is empty or a valid list of addresses.
 pub(super) fn are_servers(text: &str) -> bool {
     text.is_empty() || Address::parse_list(text, 0).is_some()
 }

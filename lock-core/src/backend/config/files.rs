@@ -4,20 +4,21 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// How many bytes a file of certificates may have. The bundle of all public authorities has a quarter of a MiB.
+/// The maximum size of a certificate file in bytes. The bundle of all public authorities takes about 256 KiB.
 const MAX_CERTIFICATES: u64 = 4 * 1024 * 1024;
 
 /// Reads a file of certificates or keys on a thread for blocking work.
 ///
-/// A backend also connects on the thread that renews all locks of the process. A slow disk must not delay it.
+/// Backends also connect from the background thread, where a blocking read from a slow disk would delay the renewals of
+/// all locks.
 ///
 /// # Errors
 ///
-/// The file cannot be read or is larger than 4 MiB, or the runtime has shut down.
+/// Returns an error if the file cannot be read or is larger than 4 MiB, or the runtime has shut down.
 ///
 /// # Panics
 ///
-/// Outside a Tokio runtime.
+/// Panics if called outside a Tokio runtime.
 pub async fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     load_limited(path, MAX_CERTIFICATES).await
 }
@@ -26,7 +27,7 @@ pub async fn read_file(path: &Path) -> io::Result<Vec<u8>> {
 ///
 /// # Errors
 ///
-/// The file cannot be read, or is larger. That includes files without an end, such as `/dev/zero`.
+/// Returns an error if the file cannot be read or exceeds the limit, as an endless file such as `/dev/zero` does.
 pub fn read_limited(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let mut contents = Vec::new();
     if File::open(path)?.take(limit.saturating_add(1)).read_to_end(&mut contents)? as u64 > limit {

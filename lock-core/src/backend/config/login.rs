@@ -27,17 +27,17 @@ use crate::{
 pub struct Login {
     /// The user to log in as.
     pub user: Option<String>,
-    /// The password of the user. URL: in front of the servers, or `password_file`.
+    /// The user's password, from either the URL's `user:password@` or its option `password_file`.
     pub password: Option<Password>,
     /// The TLS settings.
     pub tls: Tls,
-    /// How long each step of connecting may take. URL: `connect_timeout`, where 0 leaves the default.
+    /// The timeout for each step of connecting. The URL option is `connect_timeout`, where 0 selects the default.
     pub connect_timeout: Duration,
     /// The URL that these settings came from, with its secrets masked.
     url: Option<MaskedUrl>,
-    /// How the URL may spell its TLS options. Advice uses the first that has the mode.
+    /// The accepted names of the TLS options. Error messages suggest the first spelling that can express the mode.
     spellings: Vec<TlsSpelling>,
-    /// The schemes without and with TLS, if the scheme chooses.
+    /// The plain and the secure scheme, such as `redis` and `rediss`, if the scheme selects TLS.
     schemes: Option<[String; 2]>,
     /// Whether the URL's servers and path could be part of its password.
     is_ambiguous: bool,
@@ -74,8 +74,8 @@ impl Login {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if a value is not valid, or two options contradict
-    /// each other.
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if a value is not valid, or two options
+    /// contradict each other.
     pub fn read(mut self, url: &mut Url, authority: &Authority, spellings: &[TlsSpelling]) -> Result<Self> {
         self.url = Some(url.masked());
         self.spellings = [spellings, &[TlsSpelling::OWN]].concat();
@@ -107,7 +107,8 @@ impl Login {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if an option turns off the TLS of the scheme.
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if an option turns off the TLS of the
+    /// scheme.
     pub fn with_schemes(mut self, url: &Url, plain: &str, secure: &str) -> Result<Self> {
         self.schemes = Some([plain.into(), secure.into()]);
         if url.scheme() == secure && *self.tls.mode.get_or_insert(TlsMode::Verify) == TlsMode::Off {
@@ -129,7 +130,8 @@ impl Login {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput), with the URL that would use it.
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if a certificate would be ignored. The
+    /// message suggests a corrected URL.
     pub fn deny_unused_certificates(&self, mode: TlsMode) -> Result<()> {
         let problem = match (mode, &self.tls) {
             (TlsMode::Off, Tls { ca: Some(_), .. } | Tls { client: Some(_), .. }) => "certificates need TLS",
@@ -141,7 +143,7 @@ impl Login {
         Err(Error::invalid_input(format!("{problem}; {}", self.advice(TlsMode::Verify))))
     }
 
-    /// The URL that these settings came from, with its secrets masked.
+    /// Returns the URL that these settings came from, with its secrets masked.
     #[must_use]
     pub fn url(&self) -> Option<MaskedUrl> {
         self.url.clone()
@@ -247,7 +249,7 @@ impl fmt::Debug for Login {
     }
 }
 
-/// Chooses one of the options of a spelling.
+/// A function that selects one option name from a [`TlsSpelling`].
 type Key = fn(&TlsSpelling) -> &'static str;
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ const MASK: &str = "***";
 pub struct MaskedUrl {
     scheme: String,
     rest: String,
-    /// Percent-encoded.
+    /// The keys and values of the options, still percent-encoded.
     options: Vec<(String, String)>,
 }
 
@@ -27,7 +27,7 @@ impl MaskedUrl {
             None => rest.into(),
             Some((login, location)) => match login.split_once(':') {
                 Some((user, _)) => format!("{user}:{MASK}@{location}"),
-                // The clients of these servers take a lone word for the password.
+                // Redis and Valkey clients treat a login without a colon as a password.
                 None if scheme.starts_with("redis") || scheme.starts_with("valkey") => {
                     format!("//{MASK}@{location}")
                 }
@@ -67,7 +67,7 @@ impl MaskedUrl {
     }
 }
 
-/// Whether the value of this option may be a secret itself, and not the file of one.
+/// Returns `true` if this option's value may be a secret. The path of a file that contains a secret does not count.
 pub(super) fn is_secret(key: &str) -> bool {
     let key = percent_decode_str(key).decode_utf8_lossy().to_lowercase();
     !key.ends_with("file") && ["pass", "pwd", "secret", "token", "auth"].iter().any(|word| key.contains(word))

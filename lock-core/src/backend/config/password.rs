@@ -18,10 +18,10 @@ pub enum Password {
     File(PathBuf),
 }
 
-/// Replaces the text of an error if it contains the password. Some servers repeat what they were sent.
+/// Replaces an error's message with `text` if the error contains the password, because some servers echo their input.
 ///
-/// Use it only for an error that quotes the server. Any other text may contain the password by chance, if that is an
-/// ordinary word.
+/// Use this only for errors that quote the server. If the password is an ordinary word, other messages may contain it
+/// by chance.
 #[must_use]
 pub fn hide_password(error: Error, password: Option<&str>, text: &str) -> Error {
     let shown = format!("{error} {error:?}");
@@ -34,7 +34,8 @@ impl Password {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the file cannot be read, or is larger than 64 KiB.
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the file cannot be read, or is larger
+    /// than 64 KiB.
     pub fn read(&self) -> Result<String> {
         match self {
             Self::Text(password) => Ok(password.clone()),
@@ -46,7 +47,7 @@ impl Password {
     ///
     /// # Errors
     ///
-    /// Those of [`read`](Self::read).
+    /// Returns the same errors as [`read`](Self::read).
     pub async fn load(&self) -> Result<String> {
         match self {
             Self::Text(password) => Ok(password.clone()),
@@ -89,7 +90,7 @@ mod tests {
         let hidden = hide_password(denied(), Some("s3cr3t"), "refused");
         assert!(!format!("{hidden} {hidden:?}").contains("s3cr3t"));
         assert_eq!(hidden.kind(), ErrorKind::Denied);
-        // A user without a password has an empty one, which is in every text.
+        // An empty password is a substring of every message, so it must not count as a match.
         assert_eq!(hide_password(denied(), Some(""), "refused").to_string(), denied().to_string());
     }
 

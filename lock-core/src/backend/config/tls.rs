@@ -8,25 +8,25 @@ use crate::{Result, backend::Url};
 pub struct Tls {
     /// The TLS mode, or `None` for the backend's default.
     pub mode: Option<TlsMode>,
-    /// A PEM file with the certificates to trust. Without one, those of the system are trusted. URL: `ca`.
+    /// A PEM file with the certificates to trust instead of the system's certificates. The URL option is `ca`.
     pub ca: Option<PathBuf>,
-    /// The client certificate and its key. URL: `cert` and `key`.
+    /// The client certificate and its key. In a URL, use `cert` and `key`.
     pub client: Option<ClientCertificate>,
 }
 
-/// How a connection is protected, from the weakest to the strongest. URL: `tls`.
+/// How a connection is protected, from the weakest to the strongest. In a URL, use `tls`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum TlsMode {
-    /// No TLS. URL: `off`.
+    /// No TLS. In a URL, use `off`.
     Off,
     /// Like `Encrypt` if the server offers TLS, else like `Off`. Only SQL servers support this negotiation.
     Prefer,
-    /// TLS with any certificate. It protects against eavesdropping, not against a fake server. URL: `encrypt`.
+    /// TLS with any certificate. It protects against eavesdropping, not against a fake server. In a URL, use `encrypt`.
     Encrypt,
-    /// The certificate must be trusted, but the host name is not checked. URL: `verify-ca`.
+    /// The certificate must be trusted, but the host name is not checked. In a URL, use `verify-ca`.
     VerifyCa,
-    /// The certificate must be trusted, and name the host. URL: `verify`.
+    /// The certificate must be trusted, and name the host. In a URL, use `verify`.
     Verify,
 }
 
@@ -39,7 +39,7 @@ pub struct ClientCertificate {
     pub key: PathBuf,
 }
 
-/// The names of the TLS options in the URLs of some client, such as `sslmode` and `sslrootcert` of libpq.
+/// The names that a client library uses for TLS options in URLs, such as libpq's `sslmode` and `sslrootcert`.
 #[derive(Clone, Copy, Debug)]
 pub struct TlsSpelling {
     /// The name of the option that selects the mode.
@@ -72,7 +72,7 @@ impl TlsSpelling {
         key: "key",
     };
 
-    /// The value of the option for this mode.
+    /// Returns the value of the option for this mode.
     pub(super) fn value(&self, mode: TlsMode) -> Option<&'static str> {
         self.modes.iter().find(|(_, its)| *its == mode).map(|(value, _)| *value)
     }
@@ -89,7 +89,7 @@ impl TlsSpelling {
 }
 
 impl Tls {
-    /// Removes the options of these spellings from the URL.
+    /// Reads the TLS settings in any of these spellings, and removes their options from the URL.
     pub(super) fn take(url: &mut Url, spellings: &[TlsSpelling]) -> Result<Self> {
         let mut file = |option: fn(&TlsSpelling) -> &'static str| {
             let given = spellings.iter().map(option).filter_map(|key| Some((key, url.take_option(key)?)));
@@ -111,7 +111,7 @@ impl Tls {
     }
 }
 
-/// The value of options that are spellings of the same.
+/// Returns the value of a setting that may be given under several names, or an error if the values differ.
 fn agree<T: PartialEq>(mut given: Vec<(&str, T)>, url: &Url) -> Result<Option<T>> {
     let Some((key, value)) = given.pop() else { return Ok(None) };
     match given.iter().find(|(_, other)| *other != value) {

@@ -13,12 +13,12 @@ use crate::{
     options::OLD_URL_KEYS,
 };
 
-/// What is percent-encoded in the keys and values of options.
+/// The characters that are percent-encoded in the keys and values of options.
 const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'&').add(b'=').add(b'?').add(b'@');
 
 /// The URL of a backend: `scheme:rest?key=value&…`.
 ///
-/// `Debug` and `Display` show neither user and password nor the values of options.
+/// `Debug` and `Display` hide the user, the password and the values of all options.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Url {
     scheme: String,
@@ -33,9 +33,8 @@ impl Url {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if there is no scheme, or the options are
-    /// not written `key=value&…` with each key once. The error does not repeat the URL, which may contain a
-    /// password.
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if there is no scheme, or the options are
+    /// not written `key=value&…` with each key once. The error does not repeat the URL, which may contain a password.
     pub fn parse(url: &str) -> Result<Self> {
         let invalid = |text: &str| Error::invalid_input(text);
         let (scheme, rest) = url.trim().split_once(':').ok_or_else(|| {
@@ -50,7 +49,7 @@ impl Url {
             ));
         }
         let (rest, query) = split_options(rest).ok_or_else(|| {
-            // Otherwise a part of the password could be taken for the server, and shown.
+            // Guessing could mistake part of the password for the server's name, and reveal it in an error.
             invalid("the URL has an @ after its first ?. In a password, write ? as %3F; in an option, write @ as %40")
         })?;
         let scheme = scheme.to_ascii_lowercase();
@@ -69,27 +68,27 @@ impl Url {
         Ok(parsed)
     }
 
-    /// The scheme in lower case, without `:`.
+    /// Returns the scheme in lower case, without `:`.
     #[must_use]
     pub fn scheme(&self) -> &str {
         &self.scheme
     }
 
-    /// The part between the scheme and the options, percent-encoded.
+    /// Returns the part between the scheme and the options, percent-encoded.
     #[must_use]
     pub fn rest(&self) -> &str {
         &self.rest
     }
 
-    /// Replaces the [`scheme`](Self::scheme) and the [`rest`](Self::rest), for a backend that takes several spellings of
-    /// them. Advice then builds on the new spelling.
+    /// Replaces the [`scheme`](Self::scheme) and the [`rest`](Self::rest), so that a backend can normalise alternative
+    /// forms of its URLs. Error messages then suggest URLs in the new form.
     #[must_use]
     pub fn respelled(self, scheme: &str, rest: &str) -> Self {
         let masked = self.masked.respelled(scheme, rest);
         Self { scheme: scheme.into(), rest: rest.into(), query: self.query, masked, file: self.file }
     }
 
-    /// The URL as it was written, with the password masked. Errors use it to print the URL that would work.
+    /// Returns the URL as it was written, with its secrets masked. Use it to suggest a corrected URL in an error.
     #[must_use]
     pub fn masked(&self) -> MaskedUrl {
         self.masked.clone()
@@ -103,8 +102,8 @@ impl Url {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if it does not start with `//` or is not
-    /// UTF-8. The error repeats no part of the URL.
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the text after the scheme does not start
+    /// with `//` or is not UTF-8. The error repeats no part of the URL.
     pub fn authority(&self) -> Result<Authority> {
         self.authority_by(split_login)
     }
@@ -113,7 +112,7 @@ impl Url {
     ///
     /// # Errors
     ///
-    /// Those of [`authority`](Self::authority).
+    /// Returns the same errors as [`authority`](Self::authority).
     pub fn authority_after_last_at(&self) -> Result<Authority> {
         self.authority_by(|text| text.rsplit_once('@').unwrap_or(("", text)))
     }
@@ -126,7 +125,7 @@ impl Url {
             .ok_or_else(|| self.invalid("its percent-encoded characters are not UTF-8"))
     }
 
-    /// The value of an option, decoded.
+    /// Returns the value of an option, decoded.
     #[must_use]
     pub fn option(&self, key: &str) -> Option<&str> {
         self.query.iter().find(|(k, _)| k == key).map(|(_, value)| value.as_str())
@@ -157,7 +156,7 @@ impl Url {
         self.query.iter().map(|(key, value)| (&**key, &**value))
     }
 
-    /// Returns the text from which [`parse`](Self::parse) reads this URL again, including its passwords.
+    /// Formats the URL with its passwords, in a form that [`parse`](Self::parse) accepts.
     pub(crate) fn with_secrets(&self) -> String {
         let mut text = format!("{}:{}", self.scheme, self.rest);
         for (i, (key, value)) in self.options().enumerate() {
@@ -171,7 +170,8 @@ impl Url {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if there are both.
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the URL has both a password and a
+    /// `password_file`.
     pub fn take_password(&mut self, own: Option<String>) -> Result<Option<Password>> {
         match (own, self.take_option("password_file")) {
             (Some(_), Some(_)) => Err(self.invalid("it has both a password and a `password_file`")),
@@ -183,7 +183,7 @@ impl Url {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if it is not a duration.
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the value is not a duration.
     pub fn take_duration(&mut self, key: &str) -> Result<Option<Duration>> {
         let read = self.take_option(key).map(|text| parse_duration(&text)).transpose();
         read.map_err(|_| self.invalid(&format!("`{key}` must be a duration such as `2s`")))
@@ -199,7 +199,7 @@ impl Url {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if a value is not valid.
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if a value is not valid.
     pub fn take_core_options(&mut self, mut options: Options) -> Result<Options> {
         // The old names come first, so that a present name overrides them.
         for key in OLD_URL_KEYS.iter().map(|(old, _)| old).chain(Options::URL_KEYS) {
@@ -210,11 +210,11 @@ impl Url {
         Ok(options)
     }
 
-    /// Checks that only these options are left. Call it after all others were taken.
+    /// Checks that every remaining option is in `known`. Call this after you have taken the other options.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if there is another option.
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if there is another option.
     pub fn deny_unknown_options(&self, known: &[&str]) -> Result<()> {
         let unknown: Vec<_> =
             self.query.iter().map(|(key, _)| &**key).filter(|key| !known.contains(key)).collect();
@@ -227,8 +227,8 @@ impl Url {
     }
 }
 
-/// Splits at the `?` that begins the options. Returns `None` if an `@` after it could be the end of a password as well
-/// as a part of an option.
+/// Splits the text at the `?` that starts the options. Returns `None` if a later `@` is ambiguous, because it could
+/// either end a password or belong to an option.
 fn split_options(text: &str) -> Option<(&str, &str)> {
     let Some((before, after)) = text.split_once('?') else { return Some((text, "")) };
     let (Some(authority), Some(at)) = (before.strip_prefix("//"), after.rfind('@')) else {

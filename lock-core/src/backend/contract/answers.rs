@@ -76,7 +76,7 @@ impl fmt::Debug for Busy {
 /// Dropping it does no I/O.
 pub type Notification = Pin<Box<dyn Future<Output = Option<Grant>> + Send>>;
 
-/// Resolves when a record may have changed, or its writer may have lost the lock.
+/// A future that resolves when a record may have changed, or when the record's writer may have lost the lock.
 ///
 /// Dropping it does no I/O.
 pub type RecordNotification = Pin<Box<dyn Future<Output = ()> + Send>>;

@@ -5,16 +5,16 @@ use crate::{
     backend::{Owner, Shares},
 };
 
-/// One attempt to hold a lock.
+/// One client's request to hold a lock, whether it is still waiting or has been granted.
 ///
-/// polylock chooses the owner before it sends anything. So whatever the server stores for a claim can be
-/// found, repeated and removed by name and owner.
+/// polylock chooses the owner before it sends anything. Even if a response is lost, it can therefore use the name and
+/// the owner to repeat the request or to remove the claim.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Claim {
     /// The name of the lock.
     pub name: Name,
-    /// Identifies this attempt.
+    /// The random ID of this claim.
     pub owner: Owner,
     /// How long the server is asked to keep the claim after each `acquire` and `renew`: ttl plus grace. A
     /// backend rounds it up to what its server supports, and returns the real length.

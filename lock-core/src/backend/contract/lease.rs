@@ -5,8 +5,8 @@ use crate::backend::Moment;
 /// How long the server keeps a claim.
 ///
 /// The backend reads the clock *before* it sends the request, so the server keeps the claim at least until
-/// `since + length`. If a heartbeat or a batch that was already in flight renews the claim, `since` is the
-/// time before that one was sent.
+/// `since + length`. If the claim is renewed by a heartbeat or batch that was already in flight, `since` must be a time
+/// before that heartbeat or batch was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Lease {

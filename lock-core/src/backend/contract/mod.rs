@@ -1,4 +1,4 @@
-//! The types in the signatures of [`Backend`](super::Backend): what a backend is asked, and what it answers.
+//! The argument and result types of [`Backend`](super::Backend).
 
 pub(super) mod answers;
 pub(super) mod claim;

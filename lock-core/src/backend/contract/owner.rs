@@ -2,7 +2,7 @@ use std::fmt;
 
 use crate::{Error, ErrorKind, Result};
 
-/// Identifies one attempt to acquire a lock: 128 random bits, new for every attempt.
+/// The ID of a claim, which consists of 128 random bits.
 ///
 /// Whoever knows an owner can release its lock. `Debug` therefore shows only the first 32 bits, enough to
 /// tell two owners apart in a log.
@@ -14,7 +14,7 @@ impl Owner {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Internal`] if the operating system returns no random numbers.
+    /// Returns [`ErrorKind::Internal`] if the operating system returns no random numbers.
     pub fn random() -> Result<Self> {
         let mut bytes = [0; 16];
         crate::backend::platform::random::fill(&mut bytes).map_err(|e| {

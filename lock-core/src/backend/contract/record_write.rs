@@ -35,8 +35,8 @@ impl RecordWrite {
     /// Decides whether to apply this write to a record with the version `present`, assuming that the claim holds the
     /// lock.
     ///
-    /// This is the rule that every backend follows. One whose server cannot decide it reads the record first,
-    /// and makes the write depend on the record being unchanged.
+    /// Every backend follows this rule. If the server cannot evaluate the rule itself, the backend reads the record,
+    /// calls this method, and writes on the condition that the record is still unchanged.
     ///
     /// A write never replaces a later write of the same holder. It does replace a record with a larger fencing token.
     /// No later holder can exist while this claim holds the lock, so such a record comes from a backup or from another
@@ -60,7 +60,8 @@ impl RecordWrite {
         [format!("1 {} ", self.version).as_bytes(), &self.value].concat()
     }
 
-    /// Returns the version and the value in what [`to_bytes`](Self::to_bytes) has written, or `None` for anything else.
+    /// Decodes the output of [`to_bytes`](Self::to_bytes) into a version and a value. Returns `None` for any other
+    /// input.
     #[must_use]
     pub fn version_and_value(bytes: &[u8]) -> Option<(RecordVersion, &[u8])> {
         let mut parts = bytes.strip_prefix(b"1 ")?.splitn(2, |byte| *byte == b' ');

@@ -2,10 +2,10 @@ use std::fmt;
 
 /// How much of a lock a claim asks for.
 ///
-/// A lock has 2³² shares. An exclusive claim asks for all of them, a reader for one, and a permit of a semaphore for
-/// its part. A claim is granted when its shares fit beside those of the present holders, and nobody waits in front of
-/// it. So readers hold a lock together, a waiting writer is not overtaken, and there are never too many permits, even
-/// while their number is changed.
+/// A lock has 2³² shares. An exclusive claim takes all of them, a reader takes one, and each permit of a semaphore
+/// takes an equal fraction. A claim is granted when enough shares are free and no earlier claim is waiting. This one
+/// rule lets readers hold a lock together, keeps readers from overtaking a waiting writer, and limits a semaphore's
+/// holders even while its size is being changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Shares(u64);
 
@@ -56,7 +56,7 @@ impl Shares {
 }
 
 impl fmt::Display for Shares {
-    /// `exclusive`, `shared`, or a part such as `1/3` or `40%`.
+    /// Writes `exclusive`, `shared`, or a fraction such as `1/3` or `40%`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::ALL => f.pad("exclusive"),

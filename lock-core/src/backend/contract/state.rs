@@ -68,7 +68,7 @@ impl ClaimStatus {
 }
 
 impl fmt::Display for ClaimStatus {
-    /// For example `web-2:4711 for 12m`.
+    /// Writes the label and the claim's age, such as `web-2:4711 for 12m`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.label)?;
         match self.since.and_then(|since| since.elapsed().ok()) {
@@ -82,9 +82,9 @@ impl fmt::Display for ClaimStatus {
 
 /// A small value that is stored with a lock. Only the holder of the lock can replace it.
 ///
-/// It stays when the lock is released or lost, for [`Record::LIFETIME`] after the last write. The server
-/// checks in the same step that the writer holds the lock. So a process that has lost the lock cannot replace
-/// what a later holder has written.
+/// The server keeps a record for [`Record::LIFETIME`] after the last write, even if the lock is released or lost. Each
+/// write atomically checks that the writer holds the lock, so a process that has lost the lock cannot overwrite a later
+/// holder's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Record {

@@ -1,6 +1,6 @@
 use std::sync::{MutexGuard, PoisonError};
 
-/// A mutex that can still be locked after a thread has panicked while it had the lock.
+/// A mutex that ignores poisoning, so it remains usable after a thread has panicked while holding it.
 #[derive(Debug, Default)]
 pub struct Mutex<T>(std::sync::Mutex<T>);
 

@@ -21,7 +21,7 @@ impl<T: Default> PerProcess<T> {
     pub(crate) fn of(&self, process: u32) -> &T {
         let new = || Box::new(Entry { process, value: T::default(), child: OnceLock::new() });
         let mut entry = self.0.get_or_init(new);
-        // An ancestor that has ended may have had the same ID.
+        // Always go to the last entry, because this process may have reused the ID of an ancestor that has exited.
         while entry.child.get().is_some() || entry.process != process {
             entry = entry.child.get_or_init(new);
         }

@@ -1,4 +1,4 @@
-//! The only source of chance, so that the simulation can replay a run from its seed.
+//! The only source of randomness, so that the simulation can replay a run from its seed.
 
 /// Fills `bytes` with random numbers of the operating system.
 #[cfg(not(polylock_simulation))]
@@ -17,7 +17,7 @@ pub(crate) fn fill(bytes: &mut [u8]) -> Result<(), getrandom::Error> {
 #[must_use]
 pub fn random_part() -> f64 {
     let mut bytes = [0; 4];
-    // Without randomness there is no jitter, and nothing else is lost.
+    // A failure only disables the jitter, which is harmless.
     let _ = fill(&mut bytes);
     f64::from(u32::from_le_bytes(bytes)) / (f64::from(u32::MAX) + 1.0)
 }

@@ -16,13 +16,13 @@ use crate::{
 
 /// The thread on which polylock renews locks and releases dropped guards.
 ///
-/// It has a Tokio runtime of its own, so a task of the application that blocks its thread cannot cost other
-/// tasks their locks. A process has one such thread. The first call of [`shared`](Self::shared) starts it,
-/// and it ends when nothing uses it any more. A child of `fork` inherits no threads, so it starts its own.
+/// The thread has its own Tokio runtime, so renewals continue even if the application blocks all of its threads. Each
+/// process has one background thread, which starts at the first call of [`shared`](Self::shared) and exits when the
+/// last reference is dropped. A forked child inherits no threads, so it starts its own.
 pub struct BackgroundThread {
     runtime: Handle,
     id: ThreadId,
-    /// Dropping it ends the thread.
+    /// Dropping this sender stops the thread.
     _stop: oneshot::Sender<()>,
 }
 
@@ -35,7 +35,7 @@ impl BackgroundThread {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Unavailable`] if the operating system does not start another thread.
+    /// Returns [`ErrorKind::Unavailable`] if the operating system does not start another thread.
     pub fn shared() -> Result<Arc<Self>> {
         Self::of_process(&SHARED, process::id())
     }
@@ -64,7 +64,7 @@ impl BackgroundThread {
                 Err(error) => return drop(started.send(Err(error))),
             };
             drop(started.send(Ok(runtime.handle().clone())));
-            // It ends with an error when the sender is dropped.
+            // The receiver returns an error when `_stop` is dropped, which is the signal to exit.
             let _ = runtime.block_on(stopped);
         });
         let id = thread.map_err(failed)?.thread().id();
@@ -85,7 +85,7 @@ impl BackgroundThread {
     }
 }
 
-/// Timers that work on any runtime, also on one that has none.
+/// Provides timers that can be awaited on any runtime, even if that runtime has timers disabled.
 impl Clock for BackgroundThread {
     fn now(&self) -> Moment {
         Moment::now()

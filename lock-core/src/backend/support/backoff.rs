@@ -2,9 +2,9 @@ use std::time::Duration;
 
 use crate::backend::random_part;
 
-/// A pause that doubles with every use up to a cap, shortened by up to half at random.
+/// Exponential backoff with jitter. Each pause doubles up to a cap, and is randomly shortened by up to half.
 ///
-/// The jitter keeps processes that were woken by one event from asking in step forever.
+/// The jitter keeps processes that were woken by the same event from retrying in lockstep.
 #[derive(Clone, Debug)]
 pub(crate) struct Backoff {
     first: Duration,
@@ -30,12 +30,12 @@ impl Backoff {
 
 /// Returns how long to wait before reconnecting after the given number of consecutive failures.
 ///
-/// A server that is down is asked rarely, and one that is back is found soon. The pause is random within its upper
-/// half, so that clients do not connect at the same moment.
+/// The pause doubles from 10 ms up to 250 ms, which limits the load during an outage but notices a recovery quickly.
+/// Each pause is randomly shortened by up to half, so that clients do not all reconnect at the same moment.
 #[must_use]
 pub fn reconnect_pause(failures: u32) -> Duration {
     let mut backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(250));
-    // It has reached its cap long before the last of these.
+    // The backoff reaches its cap in fewer than 16 steps.
     (0..failures.min(16)).fold(Duration::ZERO, |_, _| backoff.pause())
 }
 

@@ -21,8 +21,8 @@ use crate::{
     },
 };
 
-/// How long a request waits for those that are in flight. They may hang on a locked row, or in a future that nobody
-/// polls, and a distant server should not cost a second round trip.
+/// The longest time that a request waits for earlier requests to finish. An earlier request may be stuck on a locked
+/// row or in a future that nobody polls. On a distant server, waiting for it would also add a whole round trip.
 const MAX_DELAY: Duration = Duration::from_millis(5);
 
 /// [`Batch::IN_HALVES`] does not split batches up to this size, because a second request would cost more than it saves.
@@ -35,38 +35,39 @@ const SMALLEST_HALF: usize = 8;
 /// for each of its [`Connections`](crate::backend::Connections).
 pub struct Batches<B: Batch>(Arc<Shared<B>>);
 
-/// What became of a request in [`Batches`].
+/// The result of [`Batches::join`].
 #[derive(Debug)]
 #[must_use = "a request that is to go alone was not sent"]
 pub enum Batched<B: Batch> {
     /// The answer from a batch.
     Answered(B::Answer),
-    /// The caller must send the request itself, and keep this until it is answered.
+    /// The caller must send the request itself, and keep the [`Turn`] until the server has answered.
     Alone(Turn<B>),
 }
 
-/// Counts a request as in flight until it is dropped.
+/// A guard that counts a request as in flight until dropped.
 pub struct Turn<B: Batch>(Option<Places<B>>);
 
-/// A number of the places of [`Batch::UNDER_WAY`].
+/// The part of the limit [`Batch::UNDER_WAY`] that one request or batch occupies.
 struct Places<B: Batch> {
     shared: Arc<Shared<B>>,
     round: Round,
     count: usize,
 }
 
-/// Grows whenever the requests in flight have taken too long, and no longer count.
+/// A generation counter that increases whenever a request has waited for [`MAX_DELAY`]. Requests from earlier rounds no
+/// longer count as in flight.
 type Round = u64;
 
 struct Shared<B: Batch> {
     batch: B,
-    /// Where batches run.
+    /// The runtime that sends the batches.
     runtime: Handle,
-    /// Where long waits are ended. The application's runtime may be blocked.
+    /// The runtime for the [`MAX_DELAY`] timer, which must fire even if the application's runtime is blocked.
     background: Handle,
     clock: Arc<dyn Clock>,
     state: Mutex<State<B>>,
-    /// See `Sending::deliver_in_turn`.
+    /// Lets only one batch deliver its answers at a time. See `Sending::deliver_in_turn`.
     delivery: tokio::sync::Mutex<()>,
 }
 
@@ -74,10 +75,10 @@ struct State<B: Batch> {
     in_flight: usize,
     round: Round,
     waiting: Vec<(B::Request, Caller<B>)>,
-    /// When the first of `waiting` came.
+    /// When the oldest request in `waiting` arrived.
     waiting_since: Moment,
     has_timer: bool,
-    /// The claims in batches that have not ended, each with the end of its batch.
+    /// The claims in unfinished batches, each with a token that is cancelled when its batch finishes.
     sent: HashMap<Owner, CancellationToken>,
     refusals: Refusals,
 }
@@ -93,17 +94,17 @@ impl<B: Batch> Batches<B> {
     ///
     /// # Errors
     ///
-    /// There is no runtime, or no background thread.
+    /// Returns an error if called outside a Tokio runtime, or if the background thread cannot be started.
     pub fn new(batch: B) -> Result<Self> {
         let thread = BackgroundThread::shared()?;
         Self::open(batch, thread.runtime().clone(), thread)
     }
 
-    /// Uses another clock and no background thread, for tests with paused time.
+    /// Creates a queue that uses the given clock and no background thread, for tests with paused time.
     ///
     /// # Errors
     ///
-    /// There is no runtime.
+    /// Returns an error if called outside a Tokio runtime.
     pub fn with_clock(batch: B, clock: Arc<dyn Clock>) -> Result<Self> {
         Self::open(batch, current_runtime()?, clock)
     }
@@ -122,8 +123,10 @@ impl<B: Batch> Batches<B> {
         Ok(Self(Arc::new(Shared { batch, runtime, background, clock, state, delivery })))
     }
 
-    /// Sends a request with the next batch, or tells the caller to send it alone. `request` is called only if it has to
-    /// wait. This includes [`in_order`](Self::in_order).
+    /// Sends a request with the next batch, or tells the caller to send the request individually.
+    ///
+    /// This method first waits for [`in_order`](Self::in_order). It calls `request` only if the request has to be
+    /// queued.
     ///
     /// # Errors
     ///
@@ -131,7 +134,8 @@ impl<B: Batch> Batches<B> {
     ///
     /// # Cancel safety
     ///
-    /// A request that still waits is never sent. A batch goes on for its other callers.
+    /// If you drop the future while the request is queued, the request is never sent. A batch that is already in flight
+    /// continues for its other callers.
     pub async fn join(
         &self,
         claim: &Claim,
@@ -159,12 +163,14 @@ impl<B: Batch> Batches<B> {
         answered.await.unwrap_or_else(|_| Err(runtime_shut_down()))
     }
 
-    /// Waits for the end of a batch that has an earlier request of this claim, which was given up. An acquire or a release
-    /// that does not [`join`](Self::join) must call this first. Otherwise it could overtake that batch.
+    /// Waits until no batch in flight contains an earlier, cancelled request for this claim.
+    ///
+    /// Call this before any acquire or release that does not use [`join`](Self::join), or the new request could
+    /// overtake the batch.
     ///
     /// # Cancel safety
     ///
-    /// It only waits.
+    /// Dropping the future has no effect.
     pub async fn in_order(&self, claim: &Claim) {
         let earlier = self.0.state.lock().sent.get(&claim.owner).cloned();
         if let Some(ended) = earlier {
@@ -192,8 +198,8 @@ impl<B: Batch> Shared<B> {
         let fits =
             |batch: &[_], next: &_| (!B::IN_HALVES || batch.len() < half) && self.batch.fits(batch, next);
         let mut groups = Vec::<(Vec<B::Request>, Vec<Caller<B>>)>::new();
-        // Whether a caller is gone is decided under the same lock as `in_order`. So a claim's next request either finds
-        // the batch, or the batch does not have the claim.
+        // Cancelled requests are filtered out under the mutex that `in_order` also locks. A cancelled request is
+        // therefore either left out of the batch, or visible in `sent` to the claim's next request.
         for (request, caller) in state.waiting.drain(..).filter(|(_, caller)| !caller.answer.is_closed()) {
             match groups.iter_mut().rev().find(|(requests, _)| fits(requests, &request)) {
                 Some((requests, callers)) => {
@@ -214,7 +220,7 @@ impl<B: Batch> Shared<B> {
             state.sent.extend(callers.iter().map(|caller| (caller.owner, ended.clone())));
             batches.push((Sending { shared: self.clone(), requests, callers, ended }, turn));
         }
-        // What follows may drop a turn or a batch, which needs the lock.
+        // The code below may drop a turn or a batch, whose destructors lock the mutex.
         drop(state);
         for (caller, turn) in alone {
             drop(caller.answer.send(Ok(Batched::Alone(turn))));
@@ -225,7 +231,7 @@ impl<B: Batch> Shared<B> {
     }
 }
 
-/// Sends requests that have waited for [`MAX_DELAY`]. Ends when none waits.
+/// Sends the requests that have waited for [`MAX_DELAY`], and returns once the queue is empty.
 async fn end_long_waits<B: Batch>(shared: Weak<Shared<B>>) {
     let mut left = MAX_DELAY;
     while let Some(timer) = shared.upgrade().map(|shared| shared.sleep(left)) {

@@ -15,11 +15,11 @@ pub struct Connections<C> {
 }
 
 impl<C> Connections<C> {
-    /// Calls `open` twice: inside the current runtime, and inside that of the background thread.
+    /// Calls `open` once inside the current runtime and once inside the background thread's runtime.
     ///
     /// # Errors
     ///
-    /// What `open` returns, or that there is no background thread.
+    /// Returns an error if `open` fails or the background thread cannot be started.
     pub fn open(mut open: impl FnMut() -> Result<C>) -> Result<Self> {
         let thread = BackgroundThread::shared()?;
         let application = open()?;

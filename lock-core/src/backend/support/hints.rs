@@ -4,7 +4,7 @@ use crate::{Name, backend::Mutex};
 
 /// A cache of information about recently used locks, which lets a backend skip some requests.
 ///
-/// It forgets everything when it is full. So the requests must be right without it, and right if it is out of date.
+/// The cache is cleared when it overflows. A backend must therefore work correctly if a hint is missing or out of date.
 #[derive(Debug)]
 pub struct Hints<T> {
     hints: Mutex<HashMap<Name, T>>,

@@ -9,12 +9,12 @@ const WAIT_AT_MOST: Duration = Duration::from_millis(1);
 
 /// Tracks the releases that are in flight, for backends with a pool of connections or threads.
 ///
-/// The request of the next task that wants the lock could overtake the release there. It would find the lock busy,
-/// which costs more requests. Waiting only saves that work: every order is correct.
+/// In a pool, the next task's acquire can overtake a release and find the lock busy, which costs extra requests.
+/// Waiting for the release is only an optimisation, because either order is correct.
 #[derive(Debug, Default)]
 pub struct PendingReleases(Mutex<HashMap<Name, oneshot::Receiver<()>>>);
 
-/// A release that is pending until this is dropped.
+/// A guard that marks a release as pending until dropped.
 #[derive(Debug)]
 pub struct PendingRelease<'a> {
     all: &'a PendingReleases,
@@ -33,7 +33,7 @@ impl PendingReleases {
 
     /// Waits up to 1 ms for a pending release of this lock. Only the first caller waits.
     ///
-    /// The timer is that of the runtime `timers`, because the caller's runtime may have none.
+    /// The timeout runs on the runtime `timers`, because the caller's runtime may have timers disabled.
     ///
     /// # Cancel safety
     ///

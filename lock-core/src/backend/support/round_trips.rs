@@ -7,8 +7,8 @@ thread_local! {
 /// Reports that one of a request's several round trips has completed. This restarts the request's timeout, up to seven
 /// times per request.
 ///
-/// Without this, a server that answers everything, but slowly, would never answer such a request in time. Call it in
-/// the future of the request, not in another task.
+/// Otherwise, a request with several round trips could always time out on a slow but healthy server. Call this function
+/// from the request's own future. It has no effect in another task.
 pub fn round_trip_done() {
     IS_DONE.set(true);
 }
@@ -16,7 +16,7 @@ pub fn round_trip_done() {
 /// How many round trips of one request get a timeout of their own.
 pub(crate) const MAX_ROUND_TRIPS: u32 = 8;
 
-/// Runs one poll of a request. Also returns `true` if it has called [`round_trip_done`].
+/// Calls `poll`, and returns its result and whether it called [`round_trip_done`].
 pub(crate) fn watch_round_trips<T>(poll: impl FnOnce() -> T) -> (T, bool) {
     IS_DONE.set(false);
     (poll(), IS_DONE.take())

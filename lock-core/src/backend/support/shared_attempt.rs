@@ -4,7 +4,7 @@ use crate::{Error, backend::runtime_shut_down};
 
 /// An attempt to connect that all callers share. Its clones have the same outcome.
 ///
-/// It runs in a task of its own, so it goes on when a caller gives up. It stops when the last clone is dropped.
+/// The attempt runs in its own task, so it continues if one caller cancels. It stops when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct SharedAttempt<T, E = Error>(watch::Receiver<Option<Result<T, E>>>);
 
@@ -47,7 +47,8 @@ where
     ///
     /// # Errors
     ///
-    /// That of the attempt, or [`ErrorKind::NoRuntime`](crate::ErrorKind::NoRuntime) if its runtime has shut down.
+    /// Returns the attempt's error, or [`ErrorKind::NoRuntime`](crate::ErrorKind::NoRuntime) if the attempt's runtime
+    /// has shut down.
     ///
     /// # Cancel safety
     ///

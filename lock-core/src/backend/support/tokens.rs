@@ -4,7 +4,8 @@ use crate::{Error, ErrorKind, FencingToken, Result};
 ///
 /// # Errors
 ///
-/// [`ErrorKind::Unsupported`] from 2^62 on. The other half of a signed 64-bit integer is for later grants.
+/// Returns [`ErrorKind::Unsupported`] if `floor` is 2^62 or more. The limit leaves room for later tokens in a signed
+/// 64-bit integer.
 pub fn check_token_floor(floor: FencingToken) -> Result<()> {
     if floor.value() < 1 << 62 {
         return Ok(());

@@ -10,12 +10,15 @@ const MIN_ANSWERED: usize = 8;
 /// others.
 const MIN: usize = 2;
 
-/// Limits how many requests are in flight at once, by how fast the server answers.
+/// A limit on the number of requests in flight, which adapts to the server's response time.
 ///
-/// Each quick answer raises the limit by one, and each slow one lowers it. So a slow or busy server gets only
-/// as many requests as it can answer in time, and renewals do not wait long behind them. A request that times
-/// out lowers the limit further. Otherwise an overloaded server would answer only requests that were given up
-/// already. The limit grows only while half of it is used, so a burst after a quiet time begins with few requests.
+/// Each quick answer raises the limit by one, and each slow answer lowers it by one. A busy server therefore gets only
+/// as many requests as it can answer in time, and renewals do not queue behind them for long. Timeouts can push the
+/// limit lower than slow answers can, because an overloaded server would otherwise spend all its time on requests that
+/// have already timed out.
+///
+/// The limit grows beyond its initial value only while more than half of the permits are in use, so a burst after a
+/// quiet period starts with few requests.
 #[derive(Debug)]
 pub(super) struct AdaptiveLimit {
     permits: Semaphore,
@@ -24,7 +27,7 @@ pub(super) struct AdaptiveLimit {
     max: usize,
 }
 
-/// Allows one request. Dropping it allows the next.
+/// Permission to send one request. Dropping the permit returns it without changing the limit.
 #[derive(Debug)]
 pub(crate) struct Permit<'a> {
     permit: SemaphorePermit<'a>,
@@ -46,7 +49,7 @@ impl AdaptiveLimit {
         Self::starting_at(INITIAL, max)
     }
 
-    /// A limit that begins at its lowest, and has no maximum.
+    /// Creates a limit that starts at [`MIN_ANSWERED`] and has no maximum.
     pub(super) fn from_lowest() -> Self {
         Self::starting_at(MIN_ANSWERED, Semaphore::MAX_PERMITS)
     }
@@ -69,7 +72,7 @@ impl AdaptiveLimit {
         self.size.load(Relaxed) <= MIN_ANSWERED
     }
 
-    /// Fails everybody who waits for a permit, now or later.
+    /// Makes all current and future waits for a permit fail.
     pub(super) fn close(&self) {
         self.permits.close();
     }

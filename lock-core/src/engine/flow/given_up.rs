@@ -10,15 +10,15 @@ use tokio::sync::Notify;
 
 use crate::{Name, backend::Mutex};
 
-/// With so many claims of one lock, its next claim waits.
+/// A new claim waits while its lock has this many cancelled claims.
 const MAX_PER_NAME: usize = 8;
-/// With so many claims of all locks, every new claim waits.
+/// Every new claim waits while there are this many cancelled claims in total.
 const MAX: usize = 512;
 
-/// Counts the claims that never held their lock, and are not released yet.
+/// Counts the claims that were cancelled or failed before they got their lock, and still need a release.
 ///
-/// Dropping a wait takes no time, but its release takes a round trip or two. Without a limit, a program that begins and
-/// drops waits in a loop would fill the server's queues.
+/// Cancelling an acquire is instant, but releasing its claim takes a round trip or two. Without a limit, a program that
+/// starts and cancels acquires in a loop would fill the server's queues.
 #[derive(Debug, Default)]
 pub(super) struct GivenUpClaims {
     /// Changed only while `by_name` is locked.
@@ -27,7 +27,7 @@ pub(super) struct GivenUpClaims {
     below_limit: Notify,
 }
 
-/// A claim counts until this is dropped.
+/// A guard that counts one claim in [`GivenUpClaims`] until dropped.
 #[derive(Debug)]
 pub(crate) struct GivenUp {
     all: Arc<GivenUpClaims>,
@@ -51,7 +51,8 @@ impl GivenUpClaims {
         }
     }
 
-    /// Waits until a new claim of this lock may be sent. A claim counts for two timeouts of a request at most.
+    /// Waits until a new claim for this lock may be sent. A cancelled claim stops counting after two request timeouts,
+    /// even if its release hangs.
     pub(super) async fn room(&self, name: &Name) {
         loop {
             let below_limit = self.below_limit.notified();

@@ -20,7 +20,7 @@ pub(super) struct HeldBack {
     last_warning: Mutex<Option<Moment>>,
 }
 
-/// Counts a claim until it is dropped.
+/// A guard that counts one claim as unsent until dropped.
 pub(super) struct Unsent<'a>(&'a HeldBack);
 
 impl HeldBack {

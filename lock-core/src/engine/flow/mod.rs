@@ -66,7 +66,7 @@ pub(crate) struct Flow {
     application_releases: AdaptiveLimit,
     given_up: Arc<GivenUpClaims>,
     held_back: HeldBack,
-    /// See [`last_answer`](Self::last_answer). In nanoseconds since the start of the clock.
+    /// The value of [`last_answer`](Self::last_answer), in nanoseconds since the start of the clock.
     last_answer: AtomicU64,
     clock: Arc<dyn Clock>,
     request_timeout: Duration,
@@ -127,7 +127,7 @@ impl Flow {
         }
     }
 
-    /// Returns the permit of a request to acquire, and adapts the limit to how long the request took.
+    /// Gives back the permit of a finished acquire, and adapts the limit to how long the request took.
     pub(crate) fn acquire_ended(&self, permit: Permit<'_>, began: Moment, is_answered: bool) {
         let now = self.clock.now();
         let took = now.saturating_since(began);

@@ -11,13 +11,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{Name, backend::Mutex};
 
-/// The names that are being released in the background.
+/// Tracks the background releases that have not finished, by lock name.
 #[derive(Debug, Default)]
 pub(crate) struct BackgroundReleases {
-    /// How many releases are in flight. Most of the time there is none.
+    /// The number of pending releases, which lets callers skip the mutex in the usual case that there are none.
     count: AtomicUsize,
     names: Mutex<Names>,
-    /// Notified when the last one has ended.
+    /// Notified when the last pending release has finished.
     all_done: Notify,
 }
 
@@ -28,14 +28,14 @@ struct Names {
     unconfirmed: Option<HashSet<Name>>,
 }
 
-/// The releases of one name.
+/// Lets the releases of one lock take turns, and signals when all have finished.
 #[derive(Debug, Default)]
 struct Turns {
     turn: tokio::sync::Mutex<()>,
     all_done: CancellationToken,
 }
 
-/// A release that is in flight. Dropping this ends it.
+/// A guard that counts one release as pending until dropped.
 #[derive(Debug)]
 pub(crate) struct BackgroundRelease {
     all: Arc<BackgroundReleases>,
@@ -72,12 +72,12 @@ impl BackgroundReleases {
         }
     }
 
-    /// From now on, remembers the names whose release was given up.
+    /// Starts recording the names of locks whose release fails.
     pub(crate) fn record_unconfirmed(&self) {
         self.names.lock().unconfirmed.get_or_insert_default();
     }
 
-    /// The names whose release was not confirmed, each once, in order.
+    /// Returns the names of the locks whose release is pending or has failed, sorted and without duplicates.
     pub(crate) fn unconfirmed(&self) -> Vec<Name> {
         let names = self.names.lock();
         let mut all: Vec<Name> =
@@ -99,7 +99,7 @@ impl BackgroundRelease {
         Self { all: all.clone(), turns, name: name.clone() }
     }
 
-    /// Waits until no other release of the name has its turn.
+    /// Waits for this release's turn among the releases of the same lock.
     pub(super) async fn turn(&self) -> MutexGuard<'_, ()> {
         self.turns.turn.lock().await
     }

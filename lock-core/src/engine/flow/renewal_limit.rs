@@ -14,19 +14,19 @@ use crate::{
 
 /// Limits how many renewals are in flight, and so finds out when the server cannot renew more locks.
 ///
-/// A renewal that waits at the server times out, and its repetition adds to the load, until none is answered in time.
-/// One that waits here costs nothing. While any waits, new claims are not sent: each lock that is granted needs
-/// renewals from then on.
+/// Renewals that queue at the server time out, and their retries add to the load until no renewal is answered in time.
+/// Queuing them in the client costs nothing. While any renewal is queued, the client sends no new claims, because each
+/// additional lock would need renewals too.
 #[derive(Debug)]
 pub(super) struct RenewalLimit {
     limit: AdaptiveLimit,
-    /// How long a renewal takes that waits for no other. A distant server is slow, but not overloaded.
+    /// The duration of a renewal without load. This baseline distinguishes a distant server from an overloaded server.
     unloaded: Mutex<Option<Duration>>,
     waiting: AtomicUsize,
     none_waiting: Notify,
 }
 
-/// A renewal counts as waiting until this is dropped.
+/// A guard that counts one renewal as waiting until dropped.
 struct Waiting<'a>(&'a RenewalLimit);
 
 impl RenewalLimit {
@@ -39,7 +39,8 @@ impl RenewalLimit {
         }
     }
 
-    /// Sends a renewal when it is its turn, or at `latest`. An answer is slow if the load has delayed it by `slow`.
+    /// Sends a renewal as soon as a permit is free, but no later than `latest`. The answer counts as slow if it takes
+    /// at least `slow` longer than the baseline.
     pub(super) async fn run<T: Send>(
         &self,
         clock: &dyn Clock,
@@ -71,7 +72,8 @@ impl RenewalLimit {
         })
     }
 
-    /// Takes the time of the first request to acquire as a first estimate. The first renewal may come during a burst.
+    /// Uses the duration of the first acquire as the initial baseline. The first renewal would be a poor baseline,
+    /// because it may happen during a burst.
     pub(super) fn estimate(&self, took: Duration) {
         self.unloaded.lock().get_or_insert(took);
     }
@@ -105,7 +107,7 @@ impl RenewalLimit {
 
     fn measured(&self, took: Duration, is_lowest: bool) {
         let mut unloaded = self.unloaded.lock();
-        // If even the fewest renewals are slow, the server itself has become slower.
+        // If renewals are slow even at the lowest limit, the server itself has become slower.
         if is_lowest || unloaded.is_none_or(|unloaded| took < unloaded) {
             *unloaded = Some(took);
         }

@@ -13,7 +13,7 @@ use lock_core::{
     state::{LockStatus, Record},
 };
 
-/// Fails, hangs and loses replies as a [`Script`] says: the simulated wire of core's tests.
+/// Wraps a backend in a simulated network that fails, hangs or loses replies according to a [`Script`].
 #[derive(Debug)]
 pub(crate) struct Faulty<B> {
     backend: B,
@@ -37,24 +37,24 @@ pub(crate) enum RequestKind {
     Close,
 }
 
-/// What happens to a call.
+/// The fault to inject into a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Injection {
-    /// Nothing: it passes.
+    /// The request reaches the backend normally.
     Pass,
-    /// It never reaches the server: `Unavailable` at once.
+    /// The request fails immediately with `Unavailable`, without reaching the backend.
     Refuse,
-    /// The server says that the caller may not: `Denied` at once.
+    /// The request fails immediately with `Denied`.
     Deny,
-    /// It is done, and the reply is lost: `Unavailable` afterwards.
+    /// The request takes effect, but then fails with `Unavailable`.
     LoseReply,
-    /// It hangs until [`Script::heal`], and is done then.
+    /// The request hangs until [`Script::heal`], and then takes effect.
     HangBefore,
-    /// It is done at once, and the reply hangs until [`Script::heal`].
+    /// The request takes effect immediately, but its reply hangs until [`Script::heal`].
     HangAfter,
 }
 
-/// What the calls of one [`Faulty`] meet; clones share it.
+/// The faults that are planned for one [`Faulty`] backend. Clones share the plan.
 #[derive(Clone, Debug)]
 pub(crate) struct Script(Arc<Inner>);
 
@@ -80,19 +80,19 @@ impl<B: Backend> Faulty<B> {
 }
 
 impl Script {
-    /// The next call of the kind that has no earlier plan meets this.
+    /// Queues a fault for one request of this kind.
     pub(crate) fn next(&self, kind: RequestKind, injection: Injection) {
         self.plan().next.push_back((kind, injection));
     }
 
-    /// Every later call of the kind without a plan of its own meets this.
+    /// Sets the fault for all later requests of this kind for which no fault is queued.
     pub(crate) fn always(&self, kind: RequestKind, injection: Injection) {
         let mut plan = self.plan();
         plan.always.retain(|(planned, _)| *planned != kind);
         plan.always.push((kind, injection));
     }
 
-    /// Forgets all plans and lets go of all calls that hang.
+    /// Clears all planned faults, and resumes the requests that are hanging.
     pub(crate) fn heal(&self) {
         let mut plan = self.plan();
         plan.next.clear();
@@ -101,7 +101,7 @@ impl Script {
         self.0.healed.send_modify(|times| *times += 1);
     }
 
-    /// How often the kind was called so far.
+    /// Returns the number of requests of this kind so far.
     pub(crate) fn calls(&self, kind: RequestKind) -> usize {
         self.plan().calls.iter().filter(|called| **called == kind).count()
     }
@@ -121,7 +121,7 @@ impl Script {
         always.map_or(Injection::Pass, |(_, injection)| *injection)
     }
 
-    /// Lets a call of the kind meet what is planned for it.
+    /// Runs a request with the fault that is planned for it.
     async fn play<T: Send>(
         &self,
         kind: RequestKind,

@@ -1,4 +1,4 @@
-//! A memory store behind a simulated wire, on paused time.
+//! A memory store behind a simulated network, on paused time.
 
 pub(crate) mod faulty;
 
@@ -26,7 +26,7 @@ impl World {
         Options::default().with_ttl(TTL)
     }
 
-    /// A client with a wire of its own.
+    /// Returns a new client, and the script that injects faults into its requests.
     pub(crate) fn client(&self) -> (Locks, Script) {
         self.client_with(Self::options())
     }

@@ -14,9 +14,9 @@ use crate::{
     },
 };
 
-/// Makes the clients of `url` take their credentials from its file for every new connection.
+/// Makes clients of `url` reread their credentials from the file at `path` for every new connection.
 ///
-/// `read` must have returned `url` for this path. Its errors are logged, so they must not quote the file.
+/// `url` must be the result of `read(path)`. Errors from `read` are logged, so they must not quote the file's contents.
 #[must_use]
 pub fn follow_url_file(mut url: Url, path: &Path, read: fn(&Path) -> Result<Url>) -> Url {
     url.file = Some(Arc::new(UrlFile { path: path.into(), read, original: url.clone() }));
@@ -30,8 +30,8 @@ pub(crate) struct UrlFile {
 }
 
 impl UrlFile {
-    /// Returns the file's URL if it has other credentials than the original. Any other difference is an error, because
-    /// clients that moved to another server or namespace would not exclude those that have not moved yet.
+    /// Rereads the file, and returns its URL if the credentials have changed. Any other change is an error, because
+    /// clients on different servers or namespaces could hold the same lock at once.
     pub(crate) async fn changed_url(&self) -> Result<Option<Url>> {
         let (path, read) = (self.path.clone(), self.read);
         let url =

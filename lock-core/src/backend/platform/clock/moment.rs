@@ -5,9 +5,10 @@ use std::{
 
 /// A point in time on a monotonic clock that also counts while the machine is suspended.
 ///
-/// `std::time::Instant` stops during suspend on Linux, so after a resume a lease that ended long ago would
-/// seem valid. This is CLOCK_BOOTTIME on Linux and Android, and the monotonic clock that counts suspend
-/// elsewhere. On Windows it begins anew in each process. All arithmetic saturates.
+/// `std::time::Instant` stops during suspend on Linux, so an expired lease would still seem valid after a resume.
+/// `Moment` uses CLOCK_BOOTTIME on Linux and Android. Elsewhere it uses the monotonic clock, which counts suspend on
+/// Windows and on Apple's systems, but may not on others. On Windows, each process has its own origin. All arithmetic
+/// saturates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Moment(Duration);
 
@@ -59,7 +60,7 @@ fn since_start() -> Duration {
 
     #[cfg(any(target_os = "linux", target_os = "android"))]
     const CLOCK: ClockId = ClockId::Boottime;
-    // On Apple's systems this one counts sleep; elsewhere there may be none that does.
+    // The monotonic clock counts suspend on Apple's systems. Other systems may have no clock that does.
     #[cfg(not(any(target_os = "linux", target_os = "android")))]
     const CLOCK: ClockId = ClockId::Monotonic;
 

@@ -16,7 +16,7 @@ use super::{Clock, Moment, Sleep};
 /// same time. The time of day advances with it, so schedules follow paused time too.
 #[derive(Clone, Debug)]
 pub struct PausedClock {
-    /// Each runtime has its own time, and the clock may be read outside of this one.
+    /// The runtime whose time this clock follows, even when the clock is read from elsewhere.
     runtime: Option<Handle>,
     start: Instant,
     /// Nanoseconds of simulated suspend.
@@ -65,7 +65,7 @@ impl Clock for PausedClock {
     fn sleep_until(&self, deadline: Moment) -> Sleep {
         let clock = self.clone();
         Box::pin(async move {
-            // A suspend does not fire timers: what was armed before it fires late, as on a real machine.
+            // A timer that was set before a simulated suspend fires late, as it can on a real machine.
             let length = deadline.saturating_since(clock.now());
             if !length.is_zero() {
                 tokio::time::sleep(length).await;
@@ -89,7 +89,7 @@ pub(crate) fn time_of_day() -> SystemTime {
     if is_time_paused() { wall_time_at(Instant::now()) } else { SystemTime::now() }
 }
 
-/// All clocks convert from the same origin, so that the clients in a test agree on the time of day.
+/// Converts an instant to wall-clock time. All clocks use the same origin, so that the clients in a test agree.
 fn wall_time_at(instant: Instant) -> SystemTime {
     static ORIGIN: LazyLock<(Instant, SystemTime)> =
         LazyLock::new(|| (Instant::from_std(time::Instant::now()), SystemTime::now()));

@@ -2,10 +2,11 @@ use std::time::Duration;
 
 use crate::backend::{Clock, Moment};
 
-/// After this many refused batches in a row, the cause is hardly a single claim.
+/// The number of consecutive refusals after which batching is suspended, because a single claim is unlikely to be the
+/// cause.
 const MAX_REFUSALS: u32 = 8;
 
-/// For how long requests go alone then, at first and at most. The time doubles with each further refusal.
+/// The initial and the maximum time for which batching is suspended. The time doubles with each further refusal.
 const PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(60)];
 
 /// The batches that the server has refused since it last accepted one.

@@ -6,12 +6,13 @@ use tokio_util::sync::CancellationToken;
 use super::{Batch, Batched, Caller, MAX_DELAY, Shared, Turn};
 use crate::{Error, ErrorKind, Result};
 
-/// Once one of its callers is gone, a batch is given up after a sixth of its lease, but not sooner than this.
+/// The minimum timeout of a batch, which is otherwise a sixth of its longest lease. The timeout applies only once a
+/// caller has cancelled.
 const SHORTEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Answers<B> = Result<Vec<Option<<B as Batch>::Answer>>>;
 
-/// A batch from the moment at which it is put together.
+/// A batch that has been assembled and has not delivered its answers yet.
 pub(super) struct Sending<B: Batch> {
     pub(super) shared: Arc<Shared<B>>,
     pub(super) requests: Vec<B::Request>,
@@ -38,7 +39,8 @@ impl<B: Batch> Sending<B> {
                 () = gone(&mut self.callers, Gone::All) => return,
                 () = overdue => {}
             }
-            // A caller whose future is not polled never goes. The claims of those that have gone must not wait for it.
+            // A caller whose future is not polled never times out, and must not delay the releases of the callers that
+            // have cancelled.
             gone(&mut self.callers, Gone::Any).await;
         };
         let answers = tokio::select! {
@@ -52,7 +54,7 @@ impl<B: Batch> Sending<B> {
         answers
     }
 
-    /// Delivers the answers while no other batch does, and lets the callers' next batch leave before another delivery.
+    /// Delivers the answers, and holds back other deliveries until these callers have sent their next batch.
     ///
     /// The answers of both halves often arrive together. If all callers ran at once, their next requests would also leave
     /// together, and the server would be idle until then.
@@ -64,7 +66,7 @@ impl<B: Batch> Sending<B> {
             // A caller of the other batch may be blocking its thread.
             () = async { shared.sleep(MAX_DELAY).await } => None,
         };
-        // With all places taken, no caller leaves the half to go alone.
+        // Occupy the whole limit, so that the callers' next requests form a batch instead of being sent individually.
         let all_places = shared.turn(&mut shared.state.lock(), B::UNDER_WAY);
         drop(turn);
         self.deliver(answers, all_places).await;
@@ -79,12 +81,12 @@ impl<B: Batch> Sending<B> {
             // The caller may be gone.
             drop(caller.answer.send(answer.map_err(|error| error.clone())));
         }
-        // The callers come back with their next requests, which then make one batch again.
+        // Let the callers queue their next requests first, so that those requests form one batch again.
         yield_now().await;
         drop(turn);
     }
 
-    /// Lets the next requests of its claims go.
+    /// Marks the batch as finished, which unblocks later requests for its claims, and returns the callers.
     fn end(&mut self) -> Vec<Caller<B>> {
         let callers = mem::take(&mut self.callers);
         if !callers.is_empty() {
@@ -105,7 +107,7 @@ enum Gone {
     Any,
 }
 
-/// Waits until these callers have dropped their futures.
+/// Waits until all or any of the callers have dropped their futures, depending on `which`.
 async fn gone<B: Batch>(callers: &mut [Caller<B>], which: Gone) {
     poll_fn(|context| {
         let mut closed = callers.iter_mut().map(|caller| caller.answer.poll_closed(context));

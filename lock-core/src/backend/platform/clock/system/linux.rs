@@ -54,7 +54,7 @@ struct Timers {
 struct Waiting {
     by_deadline: BTreeMap<(Moment, u64), Waker>,
     next_id: u64,
-    /// When the timer will fire. Early is harmless, and saves setting it for every short wait.
+    /// When the timer will fire. Firing early is harmless, so a cancelled wait does not reset the timer.
     armed: Option<Moment>,
 }
 
@@ -64,8 +64,8 @@ impl Timers {
             |e: std::io::Error| Error::new(ErrorKind::Internal, "could not create a timer").with_source(e);
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
         let timer = timerfd_create(TimerfdClockId::Boottime, flags).map_err(|e| failed(e.into()))?;
-        // Its replacement needs `unsafe` to promise that the descriptor stays the same and open: an
-        // `OwnedFd`'s does.
+        // The replacement for `AsyncFd::new` needs `unsafe` to promise that the descriptor stays open and unchanged,
+        // which `OwnedFd` already guarantees.
         #[allow(deprecated)]
         let timer = AsyncFd::new(timer).map_err(failed)?;
         let timers = Arc::new(Self { timer, waiting: Mutex::default() });
@@ -75,7 +75,7 @@ impl Timers {
 
     async fn serve(self: Arc<Self>) {
         while let Ok(mut ready) = self.timer.readable().await {
-            // Reading is what makes the timer unready; how often it expired does not matter.
+            // Reading clears the timer's readiness. The number of expirations does not matter.
             let mut expirations = [0; 8];
             let _ = ready.try_io(|timer| Ok(rustix::io::read(timer, &mut expirations)?));
             drop(ready);
@@ -85,7 +85,7 @@ impl Timers {
         }
     }
 
-    /// Removes all whose deadline has passed, and sets the timer for the next.
+    /// Removes and returns the wakers whose deadline has passed, and sets the timer for the next deadline.
     fn expire(&self) -> Vec<Waker> {
         let mut waiting = self.waiting.lock();
         let later = waiting.by_deadline.split_off(&(Moment::now(), u64::MAX));

@@ -18,12 +18,12 @@ impl SystemClock {
     ///
     /// # Errors
     ///
-    /// On Linux, [`ErrorKind::NoRuntime`](crate::ErrorKind::NoRuntime) outside a tokio runtime, and
+    /// On Linux, returns [`ErrorKind::NoRuntime`](crate::ErrorKind::NoRuntime) outside a tokio runtime, and
     /// [`ErrorKind::Internal`](crate::ErrorKind::Internal) if no file descriptor is available.
     ///
     /// # Panics
     ///
-    /// On Linux, if the current runtime was built without `enable_io`.
+    /// On Linux, panics if the current runtime was built without `enable_io`.
     pub fn new() -> Result<Self> {
         Sleeper::new().map(Self)
     }
@@ -48,7 +48,7 @@ mod tests {
     #[tokio::test]
     async fn many_timers_fire_in_order_and_not_early() {
         let clock = SystemClock::new().unwrap();
-        // Late enough that all are set before the first one fires.
+        // Leave enough time to set all timers before the first one fires.
         let start = clock.now() + Duration::from_secs(1);
         let (tx, mut rx) = tokio::sync::mpsc::unbounded_channel();
         for millis in [30, 10, 20, 0, 25] {

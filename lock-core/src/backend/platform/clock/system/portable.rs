@@ -9,7 +9,7 @@ use crate::{
     backend::{Moment, Sleep},
 };
 
-/// Has the runtime on which the clock was made. That of a caller may have no timers.
+/// Creates timers on the runtime that created the clock, because the caller's runtime may have timers disabled.
 #[derive(Debug)]
 pub(super) struct Sleeper(Option<Handle>);
 
