@@ -70,6 +70,21 @@ impl Guard {
 
     /// Returns the fencing token, which you should send with every write that this lock protects. The token stays the
     /// same for the life of the guard.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let lock = locks.lock("orders/42")?;
+    /// let guard = lock.acquire().await?;
+    /// let token = guard.fencing_token();
+    /// guard.release().await?;
+    ///
+    /// let next = lock.acquire().await?;
+    /// assert!(next.fencing_token() > token);
+    /// # Ok(())
+    /// # }
+    /// ```
     #[must_use]
     pub fn fencing_token(&self) -> FencingToken {
         self.lock.token
@@ -106,12 +121,39 @@ impl Guard {
     }
 
     /// Returns `true` if the lock is held now, by the local clock.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let lock = locks.lock("orders/42")?;
+    /// let guard = lock.acquire().await?;
+    /// assert!(guard.is_held());
+    ///
+    /// lock.evict().await?;
+    /// guard.ended().await;
+    /// assert!(!guard.is_held());
+    /// # Ok(())
+    /// # }
+    /// ```
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.lock.ended().is_none()
     }
 
     /// Returns how long the lock will stay held if no further renewal succeeds, or zero if it is already lost.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # use std::time::Duration;
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let guard = locks.lock("orders/42")?.acquire().await?;
+    /// assert!(guard.remaining() > Duration::ZERO);
+    /// assert!(guard.remaining() <= guard.ttl());
+    /// # Ok(())
+    /// # }
+    /// ```
     #[must_use]
     pub fn remaining(&self) -> Duration {
         let remaining = self.lock.remaining();
@@ -131,6 +173,22 @@ impl Guard {
     ///
     /// Call it before a step that must not be interrupted. A step can still take longer than expected; only
     /// the [fencing token](Self::fencing_token) protects against that.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # use std::time::Duration;
+    /// # use lock_core::ErrorKind;
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let guard = locks.lock("orders/42")?.acquire().await?;
+    /// guard.ensure(Duration::from_secs(1))?;
+    ///
+    /// // The default ttl of 30 seconds cannot cover a step that takes a minute.
+    /// let error = guard.ensure(Duration::from_secs(60)).unwrap_err();
+    /// assert_eq!(error.kind(), ErrorKind::NotGuaranteed);
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     ///
@@ -152,6 +210,20 @@ impl Guard {
     /// The future reads the clock whenever it is polled. After the machine resumes from suspend, the first poll
     /// therefore reports an expired lock, even if no timer has fired yet.
     ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # use lock_core::{Ended, Loss};
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let lock = locks.lock("orders/42")?;
+    /// let guard = lock.acquire().await?;
+    ///
+    /// lock.evict().await?; // as `polylock release --force` does
+    /// assert_eq!(guard.ended().await, Ended::Lost(Loss::Evicted));
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Cancel safety
     ///
     /// Dropping the future has no effect. Call this again at any time.
@@ -168,6 +240,20 @@ impl Guard {
     }
 
     /// Returns a token that is cancelled when the lock is lost, released or dropped.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let guard = locks.lock("orders/42")?.acquire().await?;
+    /// let cancellation = guard.cancellation(); // pass this to the tasks that do the work
+    /// assert!(!cancellation.is_cancelled());
+    ///
+    /// drop(guard);
+    /// assert!(cancellation.is_cancelled());
+    /// # Ok(())
+    /// # }
+    /// ```
     #[must_use]
     pub fn cancellation(&self) -> CancellationToken {
         self.lock.end_token().child_token()
@@ -177,6 +263,22 @@ impl Guard {
     ///
     /// Dropping the future does not undo its side effects, such as a request that it has already sent. To reject such
     /// late requests, make their receiver check the [fencing token](Self::fencing_token).
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # use lock_core::Loss;
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let lock = locks.lock("orders/42")?;
+    /// let guard = lock.acquire().await?;
+    /// assert_eq!(guard.run(async { "charged" }).await?, "charged");
+    ///
+    /// // Losing the lock stops work that would otherwise never finish.
+    /// lock.evict().await?;
+    /// assert_eq!(guard.run(std::future::pending::<()>()).await, Err(Loss::Evicted));
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     ///
@@ -265,6 +367,20 @@ impl Guard {
     /// Like [`write_record`](Self::write_record), but writes only if the record has the version `expected`. Returns
     /// `None` if the version differs.
     ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let guard = locks.lock("import")?.acquire().await?;
+    /// let version = guard.write_record("line 5000").await?;
+    /// assert!(guard.replace_record(version, "line 6000").await?.is_some());
+    ///
+    /// // `version` is now out of date.
+    /// assert!(guard.replace_record(version, "line 7000").await?.is_none());
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     ///
     /// Returns the same errors as [`write_record`](Self::write_record).
@@ -283,6 +399,19 @@ impl Guard {
     /// Releases the lock and waits for the server's answer.
     ///
     /// Returns [`Ended::Lost`] if the lock was lost before.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # use lock_core::Ended;
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let lock = locks.lock("orders/42")?;
+    /// let guard = lock.acquire().await?;
+    /// assert_eq!(guard.release().await?, Ended::Released);
+    /// assert!(lock.status().await?.holders.is_empty());
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     ///

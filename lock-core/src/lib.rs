@@ -1,4 +1,32 @@
-#![doc = include_str!("../README.md")]
+//! The core of polylock: distributed locks, and the trait that connects them to a server.
+//!
+//! Applications should use the crate `polylock`, which re-exports these types without needing any feature, and connects
+//! to a server by URL. Depend on `lock-core` directly if you write a backend, or a library that takes [`Locks`] as a
+//! parameter.
+//!
+//! A [`Locks`] client gives you a [`Lock`] for each name. Acquiring the lock returns a [`Guard`], and polylock renews
+//! the lock in the background until you release or drop the guard.
+//!
+//! ```
+//! use lock_core::{Locks, memory::Memory};
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> lock_core::Result<()> {
+//! let locks = Locks::new(Memory::new())?;
+//! let lock = locks.lock("orders/42")?;
+//!
+//! let guard = lock.acquire().await?;
+//! assert!(lock.try_acquire().await?.is_none());
+//! guard.run(async { /* this work is cancelled if the lock is lost */ }).await?;
+//! guard.release().await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! - [`Options`] sets the lease and the timeouts.
+//! - [`recipes`] builds scheduled jobs, leader election and sets of locks on these types.
+//! - [`guarantees`] describes which faults a backend survives.
+//! - [`backend::Backend`] is the trait to implement for a new server, and [`memory`] is its shortest implementation.
 
 #[doc(hidden)]
 pub mod __private;
@@ -38,3 +66,7 @@ pub use self::{
     name::Name,
     options::Options,
 };
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

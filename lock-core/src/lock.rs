@@ -84,7 +84,7 @@ impl Lock {
     /// # use std::time::Duration;
     /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
     /// let lock = locks.lock("nightly-report")?.with_ttl(Duration::from_secs(300))?;
-    /// # assert!(lock.acquire().await?.ttl() > Duration::from_secs(290));
+    /// assert!(lock.acquire().await?.ttl() > Duration::from_secs(290));
     /// # Ok(())
     /// # }
     /// ```
@@ -129,6 +129,18 @@ impl Lock {
 
     /// Returns a handle that acquires `count` permits of this [semaphore](crate::Locks::semaphore) at a time.
     ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let gpus = locks.semaphore("gpus", 4)?;
+    /// let training = gpus.permits(3)?.acquire().await?;
+    /// assert!(gpus.permits(2)?.try_acquire().await?.is_none()); // only one permit is left
+    /// training.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     ///
     /// Returns [`ErrorKind::InvalidInput`] if `count` is zero or exceeds the semaphore's size.
@@ -144,6 +156,18 @@ impl Lock {
     }
 
     /// Waits until the lock is acquired.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let lock = locks.lock("orders/42")?;
+    /// let guard = lock.acquire().await?;
+    /// assert!(guard.is_held());
+    /// guard.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     ///
@@ -176,10 +200,18 @@ impl Lock {
     /// without the lock. If you turn `None` into an error, you get a plain guard, which Rust warns you not to discard:
     ///
     /// ```
-    /// # async fn charge(lock: lock_core::Lock, timeout: std::time::Duration) -> lock_core::Result<()> {
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # use std::time::Duration;
     /// # use lock_core::Error;
-    /// let guard = lock.acquire_within(timeout).await?.ok_or_else(Error::busy)?;
-    /// # guard.release().await.map(drop)
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let lock = locks.lock("orders/42")?;
+    /// let guard = lock.acquire_within(Duration::from_secs(5)).await?.ok_or_else(Error::busy)?;
+    ///
+    /// // While the guard exists, another attempt times out.
+    /// assert!(lock.acquire_within(Duration::from_millis(20)).await?.is_none());
+    /// guard.release().await?;
+    /// # Ok(())
     /// # }
     /// ```
     ///
@@ -202,6 +234,18 @@ impl Lock {
     /// Tries to acquire the lock without waiting. Returns `None` if it is busy, or if other tasks of this
     /// process wait for it.
     /// Keep the returned guard in a variable: discarding it releases the lock immediately, and the compiler does not warn you.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let lock = locks.lock("orders/42")?;
+    /// let guard = lock.try_acquire().await?.expect("the lock is free");
+    /// assert!(lock.try_acquire().await?.is_none());
+    /// guard.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     ///
@@ -227,7 +271,9 @@ impl Lock {
     /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
     /// let lock = locks.lock("nightly-report")?;
     /// let guard = lock.acquire().await?;
-    /// for holder in lock.status().await?.holders {
+    /// let status = lock.status().await?;
+    /// assert_eq!(status.holders[0].token, Some(guard.fencing_token()));
+    /// for holder in status.holders {
     ///     println!("held by {holder}"); // held by web-2:4711 for 12m
     /// }
     /// # drop(guard);
@@ -253,6 +299,20 @@ impl Lock {
     ///
     /// The holder's guard ends with [`Loss::Evicted`](crate::Loss::Evicted) at its next renewal, so its work
     /// stops. Nobody else gets the lock before the holder has dropped the guard, or its lease has ended.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # use lock_core::{Ended, Loss};
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let lock = locks.lock("orders/42")?;
+    /// let guard = lock.acquire().await?;
+    ///
+    /// assert_eq!(lock.evict().await?.len(), 1);
+    /// assert_eq!(guard.ended().await, Ended::Lost(Loss::Evicted));
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     ///
@@ -292,6 +352,20 @@ impl Lock {
     }
 
     /// Reads the record of the lock, which its holders [write](Guard::write_record).
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let lock = locks.lock("import")?;
+    /// assert!(lock.read_record().await?.is_none());
+    ///
+    /// let guard = lock.acquire().await?;
+    /// guard.write_record("line 5000").await?;
+    /// assert_eq!(lock.read_record().await?.expect("it was written").value, b"line 5000");
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     ///

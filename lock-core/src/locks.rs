@@ -58,6 +58,18 @@ impl Locks {
     ///
     /// If the backend is a [`Memory`] store and a test has paused Tokio's time, the locks follow that time.
     ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # use lock_core::{Locks, Options, memory::Memory};
+    /// let options = Options::default().with_label("web-1");
+    /// let locks = Locks::with_options(Memory::new(), options)?;
+    /// let guard = locks.lock("orders/42")?.acquire().await?;
+    /// assert_eq!(guard.label(), "web-1");
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     ///
     /// Returns the same errors as [`new`](Self::new), and [`ErrorKind::InvalidInput`] if an option is out of range.
@@ -111,6 +123,19 @@ impl Locks {
 
     /// Returns a clone with a different [`max_hold`](Options::max_hold). The clone shares this connection.
     ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # use std::time::Duration;
+    /// # use lock_core::{Ended, Loss};
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let limited = locks.with_max_hold(Duration::from_secs(1))?;
+    /// let guard = limited.lock("orders/42")?.acquire().await?;
+    /// assert_eq!(guard.ended().await, Ended::Lost(Loss::MaxHold));
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     ///
     /// Returns [`ErrorKind::InvalidInput`] if the time is zero.
@@ -147,6 +172,17 @@ impl Locks {
     }
 
     /// Returns the lock with this name. This does no I/O.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let id = 42;
+    /// let lock = locks.lock(format!("orders/{id}"))?;
+    /// assert_eq!(lock.name().as_str(), "orders/42");
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     ///
@@ -191,6 +227,17 @@ impl Locks {
     /// Returns the sorted names of all locks that have a holder or a waiter and start with `prefix`.
     ///
     /// This may read everything on the server. Use it for diagnostics, and avoid calling it regularly.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let guard = locks.lock("orders/42")?.acquire().await?;
+    /// assert_eq!(locks.names("orders/").await?, [guard.name().clone()]);
+    /// assert!(locks.names("users/").await?.is_empty());
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     ///
@@ -262,6 +309,16 @@ impl Locks {
     /// Returns the guarantees that the backend provides with its server's current configuration.
     ///
     /// Locks that were opened lazily guarantee nothing until they have [connected](Self::ensure_connected).
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # use lock_core::guarantees::Promise;
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// assert!(locks.guarantees().meets(Promise::Fifo));
+    /// # Ok(())
+    /// # }
+    /// ```
     #[must_use]
     pub fn guarantees(&self) -> Guarantees {
         self.engine.guarantees()
@@ -305,6 +362,18 @@ impl Locks {
     }
 
     /// Returns the counters and timings collected since this `Locks` was opened.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let guard = locks.lock("orders/42")?.acquire().await?;
+    /// assert_eq!(locks.statistics().held, 1);
+    /// guard.release().await?;
+    /// assert_eq!(locks.statistics().released, 1);
+    /// # Ok(())
+    /// # }
+    /// ```
     #[must_use]
     pub fn statistics(&self) -> Statistics {
         self.engine.statistics()
@@ -319,6 +388,22 @@ impl Locks {
     ///
     /// Returns the names whose release the server did not confirm in time. Those locks stay taken until their
     /// leases end.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # use std::time::Duration;
+    /// # use lock_core::Loss;
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let guard = locks.lock("orders/42")?.acquire().await?;
+    /// let worker = tokio::spawn(async move { guard.run(std::future::pending::<()>()).await });
+    ///
+    /// let unreleased = locks.close(Duration::from_secs(5)).await;
+    /// assert!(unreleased.is_empty());
+    /// assert_eq!(worker.await.expect("the worker does not panic"), Err(Loss::Closed));
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Cancel safety
     ///

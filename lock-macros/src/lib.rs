@@ -1,4 +1,18 @@
-#![doc = include_str!("../README.md")]
+//! The attribute [`macro@locked`], which holds a distributed lock while an async function runs.
+//!
+//! The generated code refers to the crate `polylock`, so depend on that crate and enable its feature `macros`. The
+//! documentation of `polylock::locked` describes all arguments.
+//!
+//! ```ignore
+//! #[polylock::locked("orders/{id}", wait = "5s", guard = order)]
+//! async fn charge(locks: &polylock::Locks, id: u64) -> polylock::Result<()> {
+//!     println!("charging {id}, token {}", order.fencing_token());
+//!     Ok(())
+//! }
+//! ```
+//!
+//! Here, `charge(&locks, 42)` waits up to five seconds for the lock `orders/42`, and then runs its body with the lock's
+//! guard in the variable `order`. If the lock stays busy, the function returns an error instead.
 
 mod boxed;
 
