@@ -9,8 +9,9 @@
 //! release.lua   DEL lock                                  if the value names this owner
 //! ```
 //!
-//! A claim that has to wait joins a sorted set. A release then hands the lock to the first claim there, and publishes
-//! the grant to its process (`queue.lua`). Redlock, which uses several servers, is in `topologies/quorum`.
+//! A claim that has to wait joins a queue, which is a sorted set. A release then hands the lock to the first claim in
+//! the queue, and publishes the grant to that claim's process (`queue.lua`). Redlock, which uses several servers, is in
+//! `topologies/quorum`.
 
 use std::time::Duration;
 
@@ -33,15 +34,17 @@ use crate::{
     scripts::LuaScript,
 };
 
-/// How long the server keeps the queue entry of a polling claim. Such a claim asks at least twice a second, and only its
-/// silence tells the server that its process is gone.
+/// How long the server keeps the queue entry of a polling claim.
+///
+/// A polling claim refreshes its entry at least twice a second. Such a claim has no subscription, so an expired entry
+/// is the only sign that its process has died.
 const POLLING_ENTRY: Duration = Duration::from_secs(2);
 
 impl Primary {
     /// Takes the lock with `SET NX PX` if it is free. Otherwise queues the claim, if it wants to wait.
     pub(crate) async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
-        // Under load, the claims for many free locks share one script.
-        // The other paths are boxed, so that the future of a claim in a batch stays small.
+        // Under load, the claims for many free locks share one script. The slower paths are boxed to keep this
+        // function's future small.
         match self.batcher.join(Action::Acquire, claim).await? {
             Some(Batched::Answered(done)) => {
                 let grant = self.grant(claim, done.token, done.sent);
@@ -61,7 +64,7 @@ impl Primary {
         let keys = self.connector.prefix().keys(&claim.name);
         let route = self.route().await?;
         if !claim.queue || claim.fresh && !route.is_subscribed() {
-            // Most locks are free, so this connection may never need a subscription.
+            // Most locks are free, so try once before spending a round trip on a subscription.
             match self.take_or_queue(&route, claim, &keys, None).await? {
                 Answer::Held(grant) => return Ok(Attempt::Held(grant)),
                 Answer::Busy(holder) if !claim.queue => {
@@ -70,7 +73,7 @@ impl Primary {
                 Answer::Busy(_) => {}
             }
         }
-        // Subscribes before it asks, so that no handover between the two is missed.
+        // Subscribe before joining the queue, so that we cannot miss a handover that follows immediately.
         let subscription = route.subscribe(|| [&owner_tag(claim.owner), &*keys.lock].concat()).await;
         let entry = match subscription {
             Some(_) => QueueEntry { channel_id: self.connector.channel_id(), lifetime: claim.lease },
@@ -79,8 +82,8 @@ impl Primary {
         match self.take_or_queue(&route, claim, &keys, Some(&entry)).await? {
             Answer::Held(grant) => Ok(Attempt::Held(grant)),
             Answer::Busy(holder) => {
-                // Every waiter asks again when the holder's lease ends, because the claims in front of it may
-                // have died with the holder.
+                // Every waiter retries when the holder's lease ends, because the waiters ahead of it may have died
+                // together with the holder.
                 let retry_within = holder.remaining.min(entry.lifetime / 3);
                 let notification = subscription.map(|subscription| {
                     let requested = lease(claim, holder.sent);
@@ -93,8 +96,8 @@ impl Primary {
         }
     }
 
-    /// Takes the lock if it is free, or renews it if this claim holds it. Otherwise keeps the claim in the
-    /// queue, if it has an entry.
+    /// Takes the lock if it is free, or renews it if this claim already holds it. If the lock is busy and `entry` is
+    /// given, adds the claim to the queue or refreshes its existing entry.
     async fn take_or_queue(
         &self,
         route: &Route,
@@ -109,7 +112,7 @@ impl Primary {
             entry.map_or("", |entry| entry.channel_id),
             &entry.map(|entry| milliseconds(entry.lifetime).to_string()).unwrap_or_default(),
         ];
-        // Even an empty argument costs the server time.
+        // Omit the unused queue arguments, because even an empty argument costs the server time.
         let args = if entry.is_some() { &args[..] } else { &args[..3] };
         let (sent, answer) = self.scripts.acquire.run(route, &keys.all(), args).await;
         match answer.map_err(|error| route.error(&error))? {
@@ -143,7 +146,8 @@ impl Primary {
         })
     }
 
-    /// Deletes the lock or hands it to the next waiter, if the claim holds it. Otherwise removes the claim from the queue.
+    /// Deletes the lock, or hands it to the next waiter. If the claim is not the holder, only removes the claim from
+    /// the queue.
     pub(crate) async fn release(&self, claim: &Claim) -> Result<Release> {
         match self.batcher.join(Action::Release, claim).await? {
             Some(Batched::Answered(_)) => Ok(Release::Removed),
@@ -168,16 +172,16 @@ impl Primary {
         Ok(found != 0)
     }
 
-    /// Makes a grant whose lease counts from `sent`.
+    /// Creates a grant whose lease starts at `sent`.
     fn grant(&self, claim: &Claim, token: u64, sent: Moment) -> Grant {
         Grant::new(FencingToken::new(token), lease(claim, sent))
             .with_renew_signal(self.connector.renew_signal())
     }
 }
 
-/// The entry in the server's queue that a claim asks for.
+/// The parameters of a claim's entry in the server's queue.
 struct QueueEntry<'a> {
-    /// Where the server notifies the process. Empty if the process polls.
+    /// The ID of the channel on which the server notifies this process. Empty if the process polls.
     channel_id: &'a str,
     /// How long the server keeps the entry.
     lifetime: Duration,
@@ -189,8 +193,8 @@ enum Answer {
     Busy(Holder),
 }
 
-/// Runs a script that returns 0 if it did not find the claim, else 1 or 2. Returns a time before the request was
-/// sent, and the script's answer.
+/// Runs a script that returns 0 if the claim is missing, and otherwise 1 or 2. Returns the time just before the request
+/// was sent, and the script's answer.
 async fn find_claim(
     route: &Route,
     script: &LuaScript,
@@ -201,13 +205,14 @@ async fn find_claim(
     match answer.map_err(|error| route.error(&error)) {
         Ok(Value::Int(found @ 0..=2)) => Ok((sent, found)),
         Ok(_) => Err(error::unexpected_answer()),
-        // The key contains something else, so it does not contain the claim.
+        // Another program has overwritten the key, so the claim is gone.
         Err(error) if error.kind() == ErrorKind::ForeignData => Ok((sent, 0)),
         Err(error) => Err(error),
     }
 }
 
-/// Strips the grant from a handover, so that the claim asks again and replicas can confirm it.
+/// Strips the grant from a handover. The engine then calls `acquire` again, which waits for the replicas to confirm the
+/// lock.
 fn without_grant(handover: Notification) -> Notification {
     Box::pin(async move {
         handover.await;

@@ -1,15 +1,15 @@
-//! The parts of a claim, as scripts take them.
+//! Formats the fields of a claim as arguments for the Lua scripts.
 
 use std::time::Duration;
 
 use lock_core::backend::{Claim, Shares, lease_in};
 
-/// Rounds up, and returns at least 1: an expiry of 0 would delete the key.
+/// Converts a lease to milliseconds, rounding up. Returns at least 1, because an expiry of 0 would delete the key.
 pub(crate) fn milliseconds(lease: Duration) -> u64 {
     lease_in(lease, Duration::from_millis(1))
 }
 
-/// The last part of a lock's value or queue entry, with the shares that the claim wants if that is not the whole lock.
+/// Returns the suffix of a lock's value or queue entry: `:label` for an exclusive claim, and otherwise `:label shares`.
 pub(crate) fn label_tag(claim: &Claim) -> String {
     match claim.shares {
         Shares::ALL => [":", &claim.label].concat(),

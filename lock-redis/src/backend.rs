@@ -26,24 +26,25 @@ use crate::{
     topologies::cluster::Cluster,
 };
 
-/// Locks on a Redis server, on the primary that Redis Sentinel has chosen, or in a Redis Cluster.
+/// A backend that stores locks on a Redis server, on the primary that Redis Sentinel has chosen, or in a Redis Cluster.
 ///
-/// A lock is a key. Its value contains the owner and the fencing token, and it expires with the lease. A
-/// counter beside it contains the last token, and a sorted set the queue. The [crate's documentation](crate)
-/// says what is guaranteed, which permissions the user needs, and what operators see on the server.
+/// A lock is a key. Its value contains the owner and the fencing token, and it expires with the lease. Two further keys
+/// store the last token and the queue of waiters. `lock-redis/README.md` in the repository describes the guarantees,
+/// the required permissions and the stored data.
 ///
-/// [`connect`](Self::connect) opens a connection to each primary. Renewals and releases in the background use
-/// others, which the first of them opens. A connection is replaced when it is lost or unresponsive, and closed
+/// [`connect`](Self::connect) opens a connection to each primary. Background renewals and releases use separate
+/// connections, which are opened on first use. A connection is replaced when it is lost or unresponsive, and closed
 /// when the backend is dropped.
 pub struct RedisBackend {
     connector: Arc<Connector>,
     primaries: Primaries,
     guarantees: Guarantees,
-    /// Whether this client has asked for a lock. Until then it can start no job, so its reads may be stale.
+    /// Whether this client has ever tried to acquire a lock. Until then it cannot start a job, so stale reads of
+    /// records are harmless.
     takes_locks: AtomicBool,
 }
 
-/// The servers on which the locks are.
+/// The servers that store the locks.
 pub(crate) enum Primaries {
     One(Arc<Primary>),
     Cluster(Cluster),
@@ -60,7 +61,7 @@ impl RedisBackend {
     /// - [`ErrorKind::Denied`]: the server refuses the login, its certificate is not trusted, or it does not agree about TLS.
     /// - [`ErrorKind::Unsupported`]: the server is a sentinel, or part of a cluster, and the options do not say
     ///   so.
-    /// - [`ErrorKind::Unavailable`]: the server cannot be reached, is a replica, or has too few of them.
+    /// - [`ErrorKind::Unavailable`]: the server cannot be reached, is a replica, or has too few replicas.
     /// - [`ErrorKind::NoRuntime`]: there is no Tokio runtime here.
     ///
     /// # Cancel safety
@@ -113,7 +114,8 @@ impl Primaries {
         }
     }
 
-    /// What all primaries guarantee that can be reached. The locks of the others can be used when they are back.
+    /// Returns the guarantees that all reachable primaries have in common. An unreachable primary is skipped, and its
+    /// locks become usable when it is back.
     async fn guarantees(&self) -> Result<Guarantees> {
         let (mut common, mut unavailable) = (None, None);
         let primaries = self.all().await?;

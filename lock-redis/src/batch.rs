@@ -17,16 +17,17 @@ use crate::{
     scripts::Scripts,
 };
 
-/// The most claims in one script. The server answers nobody else meanwhile, and larger batches save little more.
+/// The maximum number of claims in one script. A script blocks all other clients of the server, and larger batches
+/// would save little more time.
 const LARGEST: usize = 64;
 
-/// Acquires and releases the free locks of one primary in batches, if it has all hash slots.
+/// Acquires and releases uncontended locks in batches. This requires one primary that stores all keys.
 pub(crate) struct Batcher {
     batches: Connections<Batches<FreeLocks>>,
     is_on: AtomicBool,
 }
 
-/// The request for many claims: one script.
+/// Sends a batch of claims as one script.
 pub(crate) struct FreeLocks {
     connections: Arc<Connections<ConnectionManager>>,
     prefix: Prefix,
@@ -39,16 +40,16 @@ pub(crate) enum Action {
     Release,
 }
 
-/// A batch has acquired or released the lock.
+/// The result for a claim that a batch has acquired or released.
 pub(crate) struct Done {
     /// The fencing token, if the lock was acquired.
     pub(crate) token: u64,
-    /// A time before the batch was sent.
+    /// The time just before the batch was sent.
     pub(crate) sent: Moment,
 }
 
 impl Batcher {
-    /// Must be called in a runtime. Sends no batches before [`turn_on_for`](Self::turn_on_for).
+    /// Creates a batcher that stays off until [`turn_on_for`](Self::turn_on_for). Must be called in a Tokio runtime.
     pub(crate) fn new(
         connections: &Arc<Connections<ConnectionManager>>,
         prefix: &Prefix,
@@ -64,10 +65,11 @@ impl Batcher {
         Ok(Self { batches, is_on: AtomicBool::new(false) })
     }
 
-    /// Turns batches on if the server says in RESP3 that it is a single Redis or Valkey.
+    /// Turns batches on if the server's answer to `HELLO` identifies it as a standalone Redis or Valkey.
     ///
-    /// Waiting for a refusal is not enough. Some proxies run a script on the shard of its first key, where the other
-    /// locks would look free. `INFO` does not tell them apart, because they may pass it on to a shard.
+    /// We cannot rely on other servers to refuse a batch. Some proxies run a script on the shard of its first key,
+    /// where the other locks would look free. `INFO` does not reveal such a proxy, because the proxy may forward that
+    /// command to a shard.
     pub(crate) fn turn_on_for(&self, server: &Settings) {
         let hello = server.hello();
         let is_single = matches!(
@@ -77,10 +79,13 @@ impl Batcher {
         self.is_on.store(is_single, Relaxed);
     }
 
-    /// Every acquire and release begins here. Returns `None` for one that goes alone and does not count as in flight.
+    /// Offers an acquire or release for batching.
+    ///
+    /// Returns `None` if the request is not eligible. The caller then sends it separately, without a permit.
     pub(crate) async fn join(&self, action: Action, claim: &Claim) -> Result<Option<Batched<FreeLocks>>> {
         let batches = self.batches.here();
-        // A claim that had to ask twice has met others, so its release probably hands the lock over.
+        // A claim that has needed several attempts is contended, so its release probably has to hand the lock over. A
+        // batch cannot do that.
         if claim.fresh && claim.shares == Shares::ALL && self.is_on.load(Relaxed) {
             return batches.join(claim, || (action, claim.clone())).await.map(Some);
         }
@@ -104,7 +109,7 @@ impl Batch for FreeLocks {
 
     async fn send(&self, requests: &[Self::Request]) -> Result<Vec<Option<Done>>> {
         let alone = || requests.iter().map(|_| None).collect();
-        // Alone, a release can still use an unresponsive connection.
+        // Fall back to separate requests, because a separate release can still use an unresponsive connection.
         let Ok(connection) = self.connections.here().connection().await else { return Ok(alone()) };
         let (route, (action, first)) = (Route { connection, asking: false }, &requests[0]);
         let locks: Vec<_> = requests.iter().map(|(_, claim)| self.prefix.keys(&claim.name)).collect();
@@ -130,8 +135,8 @@ impl Batch for FreeLocks {
             }
             Ok(_) => Err(error::unexpected_answer()),
             Err(lost) if lost.code().is_none() => Err(route.error(&lost)),
-            // Each claim gets its own error, if it has one. Should the script have granted a lock before it failed, the
-            // claim finds that it holds it.
+            // Retry each claim separately, so that it gets its own result. If the script granted a lock before failing,
+            // the retry finds that the claim already holds the lock.
             Err(refused) if is_temporary(&refused) => Ok(alone()),
             Err(refused) => {
                 tracing::debug!(error = %route.error(&refused), "Redis refused a batch; its claims go alone");
@@ -145,7 +150,10 @@ impl Batch for FreeLocks {
     }
 }
 
-/// Returns `true` if the server's state is the cause. Services that shard have words of their own for several slots.
+/// Returns `true` if a temporary state of the server caused the refusal.
+///
+/// Any other error may mean that batches are unsupported, because each sharded service has its own error for keys in
+/// different slots.
 fn is_temporary(refusal: &RedisError) -> bool {
     matches!(
         error::code(refusal),

@@ -5,8 +5,8 @@ use redis::RedisError;
 
 use crate::{endpoint::Endpoint, redirection::Redirection};
 
-/// How a missing permission is worded without the code `NOPERM`: in a script up to Redis 7.0, in a script on later
-/// servers, and for `SELECT`, whose code the driver drops.
+/// Messages that report a missing permission without the code `NOPERM`. They come from scripts, whose wording changed
+/// after Redis 7.0, and from `SELECT`, whose error code the `redis` crate drops.
 const NO_PERMISSION: &[&str] = &[
     "The user executing the script can't",
     "ACL failure in script",
@@ -14,13 +14,13 @@ const NO_PERMISSION: &[&str] = &[
     "No permissions to access",
 ];
 
-/// How servers say that a script calls a command which they forbid there, or do not have.
+/// Messages that report a command which is unknown, or forbidden inside scripts.
 const NOT_IN_SCRIPTS: &[&str] = &["command is not allowed from script", "command called from"];
 
-/// How servers answer `AUTH` if they have no password.
+/// Messages with which a server that has no password rejects `AUTH`.
 const NO_PASSWORD: &[&str] = &["called without any password configured", "no password is set"];
 
-/// Parts of the other errors with the code `ERR` that refuse a login in fixed words.
+/// Fragments of login errors that are safe to show, because they never quote the client's input.
 const FIXED_TEXTS: &[&str] = &[
     "invalid password",
     "max number of clients",
@@ -29,15 +29,15 @@ const FIXED_TEXTS: &[&str] = &[
     "has no permissions to run",
 ];
 
-/// What stands before the arguments when a server repeats a command that it does not know.
+/// In an "unknown command" error, this text precedes the quoted arguments.
 const ARGUMENTS: &str = ", with args beginning with";
 
 const MISMATCH: &str = "a reply that does not belong to the request";
 
-/// An error that the server returned, or that the connection to it failed.
+/// Converts a server error or a connection failure into polylock's error type.
 ///
-/// The text contains the server's own text. The driver's error is not kept as the cause, because it would
-/// only repeat that.
+/// The message includes the server's own text. The original error is not kept as the source, because it would only
+/// repeat that text.
 pub(crate) fn from_redis(server: &Endpoint, error: &RedisError) -> Error {
     let kind = kind(error);
     let text = match (error.code(), error.detail()) {
@@ -87,7 +87,7 @@ pub(crate) fn during(request: &str, error: RedisError) -> RedisError {
     }
 }
 
-/// Like [`from_redis`], for errors before the login. A server may repeat what it was sent, and so the password.
+/// Converts an error of the login like [`from_redis`], but hides the password if the server has quoted it.
 ///
 /// Texts that are known to be fixed are shown even if they contain the password, which may be an ordinary word.
 pub(crate) fn while_connecting(server: &Endpoint, error: &RedisError, password: Option<&str>) -> Error {
@@ -106,22 +106,24 @@ pub(crate) fn while_connecting(server: &Endpoint, error: &RedisError, password: 
     Error::new(shown.kind(), format!("Redis at {server} refused the login with {}", code(error)))
 }
 
-/// A reply to another request. Like the error of a lost connection it has no code, because the outcome is unknown.
+/// Returns the error for a reply that belongs to another request. The request's outcome is unknown, so this error has
+/// no code, just like the error for a lost connection.
 pub(crate) fn mismatch() -> RedisError {
     (redis::ErrorKind::Client, "protocol error", MISMATCH.to_owned()).into()
 }
 
-/// An answer that none of the scripts returns.
+/// Returns the error for an answer that has an unexpected type or value.
 pub(crate) fn unexpected_answer() -> Error {
     Error::new(ErrorKind::Unavailable, "Redis returned an unexpected answer")
 }
 
-/// Returns `true` for a refusal that the engine retries. A new error with the same text would be final.
+/// Returns `true` for a refused login that the engine retries. Pass such an error on unchanged, because a new error
+/// with the same kind and text would be permanent.
 pub(crate) fn is_passing_refusal(error: &Error) -> bool {
     is_worth_retrying(error) && !error.is_transient()
 }
 
-/// The code of a server's error, such as `NOPERM`. Empty if the error did not come from the server.
+/// Returns the code of a server error, such as `NOPERM`, or an empty string for any other error.
 pub(crate) fn code(error: &RedisError) -> &str {
     let code = error.code().unwrap_or_default();
     if code != "ERR" {
@@ -141,7 +143,7 @@ fn kind(error: &RedisError) -> ErrorKind {
         (_, "WRONGTYPE" | "FOREIGN") => ErrorKind::ForeignData,
         (_, "ERR") if mentions(error, NO_PERMISSION) => ErrorKind::Denied,
         (_, "ERR") if is_not_in_scripts(error) => ErrorKind::Unsupported,
-        // Before the next, because it repeats the arguments, which may have any word.
+        // This arm must precede the next ones, because the error quotes arguments that may contain any word.
         _ if is_unknown_command(error) => ErrorKind::Unsupported,
         // Older servers return this instead of WRONGPASS.
         (_, "ERR") if detail.contains("password") => ErrorKind::Denied,

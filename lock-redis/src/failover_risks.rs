@@ -1,4 +1,4 @@
-//! What `polylock check` says about a server that is one of several: with replicas, in a cluster, or in a quorum.
+//! Finds the risks that `polylock check` reports for replicas, clusters and quorums.
 
 use std::time::{Duration, SystemTime};
 
@@ -15,7 +15,7 @@ use crate::connections::{
 /// A lock with the default ttl survives a failover that begins within this time.
 const LATEST_FAILOVER: Duration = Duration::from_secs(10);
 
-/// Clocks that differ by more are not synchronised.
+/// Clocks that differ by more than this are reported as not synchronised.
 const CLOCK_DIFFERENCE: Duration = Duration::from_secs(1);
 
 pub(crate) async fn read(
@@ -88,7 +88,7 @@ pub(crate) async fn read(
     Ok(findings)
 }
 
-/// The risk if servers of a quorum have the same host.
+/// Returns a finding if two servers of a quorum have the same host.
 pub(crate) fn shared_host(mut hosts: Vec<&str>) -> Option<Finding> {
     hosts.sort_unstable();
     let host = hosts.windows(2).find(|pair| pair[0] == pair[1])?[0];
@@ -104,14 +104,14 @@ fn late_failover(time: Duration) -> String {
     )
 }
 
-/// `CLUSTER NODES` shows such a slot as `[42->-NODE]` or `[42-<-NODE]`.
+/// Returns a hash slot that is being migrated, which `CLUSTER NODES` shows as `[42->-NODE]` or `[42-<-NODE]`.
 async fn moving_slot(connection: &Connection) -> Result<Option<u16>> {
     let nodes = query(connection, cmd("CLUSTER").arg("NODES")).await?;
     let nodes: String = nodes.and_then(|nodes| redis::from_redis_value(nodes).ok()).unwrap_or_default();
     Ok(nodes.split_whitespace().find_map(|word| word.strip_prefix('[')?.split_once('-')?.0.parse().ok()))
 }
 
-/// By how much the server's clock differs from this machine's at least.
+/// Returns a lower bound of the difference between the server's clock and the local clock.
 async fn clock_difference(connection: &Connection) -> Result<Option<Duration>> {
     let before = SystemTime::now();
     let (time, after) = (query(connection, &cmd("TIME")).await?, SystemTime::now());

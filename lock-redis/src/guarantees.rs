@@ -16,10 +16,10 @@ use crate::connections::{
 /// How long a key may still exist after it has expired: the server's clock counts whole milliseconds.
 const EXPIRY_LAG: Duration = Duration::from_millis(10);
 
-/// How long token counters must stay for tokens to survive a usual step of the clock, such as a wrong time zone.
+/// The minimum lifetime of token counters with which tokens survive a typical clock step, such as a time zone mistake.
 const CLOCK_STEP: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Settings that are not known count as not set.
+/// The advice for each missing guarantee. It includes permissions, because an unreadable setting counts as unsafe.
 pub(crate) const REMEDIES: &[(Promise, &str)] = &[
     (
         Promise::Exclusion(Fault::ServerRestart),
@@ -45,12 +45,12 @@ pub(crate) const REMEDIES: &[(Promise, &str)] = &[
     ),
 ];
 
-/// What every Redis server guarantees, whatever its configuration.
+/// Returns the guarantees that every Redis server gives, whatever its configuration.
 pub(crate) fn minimum() -> Guarantees {
     let mut guarantees = Guarantees::nothing("Redis", Scope::Network);
     guarantees.exclusion = Faults::of(&[Fault::HolderCrash, Fault::HolderPause, Fault::Partition]);
-    // Without its data, the server continues from its clock. With its data, it continues from the last token,
-    // whatever the clock says. After a failover, neither is known.
+    // If the data is lost, the clock keeps tokens growing. If the clock is set back, the stored token does. A failover
+    // can lose data and change the clock at once, so it is not listed.
     guarantees.fencing = Faults::of(&[
         Fault::HolderCrash,
         Fault::HolderPause,
@@ -68,7 +68,7 @@ pub(crate) fn minimum() -> Guarantees {
     guarantees
 }
 
-/// What both of two servers guarantee.
+/// Returns the guarantees that two servers have in common.
 pub(crate) fn common(one: Guarantees, other: Guarantees) -> Guarantees {
     let mut common = one;
     common.exclusion = one
@@ -110,7 +110,7 @@ pub(crate) async fn read(connection: &Connection, connector: &Connector) -> Resu
     Ok((guarantees, settings))
 }
 
-/// Notifications need RESP3, and the permissions to subscribe to the channel and to publish on it.
+/// Returns `true` if the connection uses RESP3, and the user may both subscribe and publish to its channel.
 async fn can_notify(connection: &Connection) -> Result<bool> {
     let Some(channel) = connection.channel() else { return Ok(false) };
     let (published, may_subscribe) =
@@ -120,7 +120,7 @@ async fn can_notify(connection: &Connection) -> Result<bool> {
 
 fn check_is_primary(connection: &Connection, settings: &Settings, connector: &Connector) -> Result<()> {
     let (server, scheme) = (connection.server(), connector.scheme());
-    // Valkey has another name for it.
+    // Valkey calls this field `server_mode`.
     let mode = settings.info("redis_mode").or_else(|| settings.info("server_mode"));
     if mode == Some("sentinel") {
         let text = format!(

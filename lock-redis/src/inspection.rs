@@ -1,4 +1,4 @@
-//! What people can see: who holds a lock, who waits for it, and which locks there are.
+//! Lists locks, and reads their holders and waiters.
 
 use std::{
     collections::HashMap,
@@ -22,8 +22,8 @@ use crate::{
 /// Added to the score of a claim that is skipped, see `scripts/queue.lua`.
 const SKIPPED: f64 = 4_503_599_627_370_496.0;
 
-/// About how many keys the server looks at in one step. That takes it a few milliseconds. With fewer, the round
-/// trips to a server in another data centre take most of the time.
+/// The `COUNT` of each `SCAN`. A step of this size takes the server a few milliseconds. With smaller steps, the round
+/// trips to a server in another data centre would dominate.
 const KEYS_PER_STEP: usize = 10_000;
 
 /// Reads who holds a lock and who waits for it, with `scripts/status.lua`.
@@ -41,7 +41,7 @@ pub(crate) async fn status(route: &Route, script: &LuaScript, keys: &Keys) -> Re
     Ok(LockStatus::new(holders, waiting(&queue, now)))
 }
 
-/// Lists the locks that are held or waited for and whose names begin with `start`. One may be listed twice.
+/// Lists the locks that have a holder or a waiter, and whose names begin with `start`. The list may contain duplicates.
 pub(crate) async fn names(connection: &Connection, prefix: &Prefix, start: &str) -> Result<Vec<Name>> {
     let pattern = prefix.pattern(start);
     let (mut names, mut cursor) = (Vec::new(), "0".to_owned());
@@ -56,7 +56,7 @@ pub(crate) async fn names(connection: &Connection, prefix: &Prefix, start: &str)
     }
 }
 
-/// One step of a search for keys. Returns the cursor of the next step, which is `0` after the last, and the keys.
+/// Runs one step of a `SCAN`. Returns the next cursor, which is `0` after the last step, and the keys found.
 pub(crate) async fn scan(
     connection: &Connection,
     pattern: &str,
@@ -77,7 +77,7 @@ fn holders(value: &str, remaining: Duration, now: Duration) -> Option<Vec<ClaimS
     Some(holders?.into_iter().filter(|holder| holder.remaining != Some(Duration::ZERO)).collect())
 }
 
-/// Parses the part of one holder, see `scripts/shares.lua`.
+/// Parses one holder of a shared lock. `scripts/shares.lua` describes the format.
 fn shared_holder(part: &str, now: Duration) -> Option<ClaimStatus> {
     let fields: Vec<_> = part.splitn(6, ':').collect();
     let [owner, token, deadline, shares, mark, label] = *fields else { return None };
@@ -95,7 +95,7 @@ fn holder(value: &str, remaining: Duration, now: Duration) -> Option<ClaimStatus
     let token = token.parse().ok()?;
     claim.token = Some(FencingToken::new(token));
     claim.remaining = Some(remaining);
-    // A token is the time of the grant in microseconds. It is later only if the clock was set back.
+    // A token is the time of the grant in microseconds, unless the counter was ahead of the clock.
     claim.since = local_time(Duration::from_micros(token), now);
     claim.evicted = unmarked.is_some();
     Some(claim)
@@ -122,8 +122,8 @@ fn waiting(queue: &[(String, f64)], now: Duration) -> Vec<ClaimStatus> {
     waiting
 }
 
-/// Parses `owner:token:label` or `owner:channel:label`, with the shares behind the label if the claim does not want the
-/// whole lock. Returns the part in the middle, too.
+/// Parses `owner:token:label` or `owner:channel:label`, optionally followed by a space and the number of shares.
+/// Returns the claim and the middle field.
 fn claim(text: &str) -> Option<(ClaimStatus, &str)> {
     let (owner, rest) = text.split_once(':')?;
     let (middle, label) = rest.split_once(':')?;

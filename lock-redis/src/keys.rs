@@ -12,14 +12,14 @@ pub(crate) struct Prefix(String);
 pub(crate) struct Keys {
     /// The lock: `owner:token:label`, with the lease as its expiry.
     pub(crate) lock: String,
-    /// The last fencing token. It expires when the clock has passed it by the option `keep_unused`.
+    /// The last fencing token. This key expires when the server's clock is `keep_unused` past the token.
     pub(crate) fence: String,
-    /// The waiting claims: a sorted set, described in `scripts/queue.lua`. It expires with the last of them.
+    /// The sorted set of waiting claims, which `scripts/queue.lua` describes. This key expires with its last entry.
     pub(crate) queue: String,
 }
 
 impl Keys {
-    /// The keys that a script needs to decide who gets the lock.
+    /// Returns the keys in the order that the acquire and release scripts expect.
     pub(crate) fn all(&self) -> [&str; 3] {
         [&self.lock, &self.fence, &self.queue]
     }
@@ -29,7 +29,7 @@ impl Keys {
         key.split_once('}').is_some_and(|(_, suffix)| suffix == ":queue")
     }
 
-    /// The record with this key. It expires with the record.
+    /// Returns the Redis key of one of the lock's records.
     pub(crate) fn record(&self, key: &str) -> String {
         let separator = if key.is_empty() { "" } else { ":" };
         [&self.lock, ":record", separator, key].concat()
@@ -51,34 +51,34 @@ impl Prefix {
         &self.0
     }
 
-    /// The braces make a cluster hash only the name, so that all keys are in one slot.
+    /// Returns the keys of a lock. The braces make a cluster hash only the name, so that all keys are in one slot.
     pub(crate) fn keys(&self, name: &Name) -> Keys {
         let lock = [&self.0, "{", &escaped(name.as_str()), "}"].concat();
         Keys { fence: [&lock, ":fence"].concat(), queue: [&lock, ":queue"].concat(), lock }
     }
 
-    /// The channel with this ID: that of one backend's connections, or the key of a record. Scripts derive the
-    /// same from the lock's key and the ID.
+    /// Returns the name of a channel. `id` is a client's channel ID, or the key of a record or lock. The Lua scripts
+    /// build channel names in the same way.
     pub(crate) fn channel(&self, id: &str) -> String {
         [&self.0, "wake:", id].concat()
     }
 
-    /// The pattern of the keys of all locks whose names begin with `start`, as `SCAN` expects it.
+    /// Returns a `SCAN` pattern for the keys of all locks whose names begin with `start`.
     pub(crate) fn pattern(&self, start: &str) -> String {
         beginning_with(&[&self.0, "{", &escaped(start)].concat())
     }
 
-    /// The pattern of all keys and channels, as an ACL rule expects it.
+    /// Returns an ACL pattern that covers all keys and channels.
     pub(crate) fn acl_pattern(&self) -> String {
         beginning_with(&self.0)
     }
 
-    /// The pattern of the records of all locks, as `SCAN` expects it.
+    /// Returns a `SCAN` pattern for the records of all locks.
     pub(crate) fn record_pattern(&self) -> String {
         self.pattern("") + "}:record*"
     }
 
-    /// The name of the lock that is held or waited for if this key exists.
+    /// Returns the lock's name if `key` stores a holder or a queue.
     pub(crate) fn taken_lock(&self, key: &str) -> Option<Name> {
         // Most keys are counters, whose names need not be decoded.
         key.split_once('}').filter(|(_, suffix)| matches!(*suffix, "" | ":queue"))?;
@@ -90,7 +90,7 @@ impl Prefix {
         self.split(key).is_some_and(|(_, suffix)| suffix == ":fence")
     }
 
-    /// The inverse of [`Keys::record`]: returns the name of the lock and the key of the record.
+    /// Splits a key from [`Keys::record`] into the name of the lock and the key of the record.
     pub(crate) fn record_key(&self, key: &str) -> Option<(Name, String)> {
         match self.split(key)? {
             (name, ":record") => Some((name, String::new())),
@@ -111,7 +111,7 @@ impl Default for Prefix {
     }
 }
 
-/// The first part of a lock's value.
+/// Returns `owner:`, the prefix of a lock's value.
 pub(crate) fn owner_tag(owner: Owner) -> String {
     // `Owner::to_hex` would allocate a second time for the colon. Writing to a string cannot fail.
     let mut tag = String::with_capacity(33);
@@ -119,7 +119,7 @@ pub(crate) fn owner_tag(owner: Owner) -> String {
     tag
 }
 
-/// The pattern of everything that begins with this text.
+/// Returns a glob pattern that matches every string that begins with `text`.
 fn beginning_with(text: &str) -> String {
     let mut pattern = String::new();
     for c in text.chars() {
@@ -131,8 +131,8 @@ fn beginning_with(text: &str) -> String {
     pattern + "*"
 }
 
-/// Escapes braces, because they would end the hashed part early, and `%` itself. Everything else stays, so
-/// that people recognise their names on the server.
+/// Escapes `%` and braces, because a brace could end the hash tag early. Other characters are unchanged, so that names
+/// stay readable on the server.
 fn escaped(name: &str) -> Cow<'_, str> {
     if !name.bytes().any(|byte| matches!(byte, b'%' | b'{' | b'}')) {
         return name.into();

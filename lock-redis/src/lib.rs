@@ -1,5 +1,34 @@
-// The examples in the README use the crate `polylock`, so `tests/manual` compiles them.
-#![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
+//! The Redis and Valkey backend of polylock, a library for distributed locks.
+//!
+//! A lock is a Redis key that expires with its holder's lease. Lua scripts acquire, renew and release it atomically.
+//!
+//! Most programs use this crate through the crate `polylock`: enable its feature `redis`, and pass a `redis://` URL to
+//! `polylock::connect`. To configure the backend in code instead, use the types of this crate, which `polylock`
+//! re-exports as `polylock::backend::redis`:
+//!
+//! ```no_run
+//! use lock_core::Locks;
+//! use lock_redis::{RedisBackend, RedisOptions};
+//!
+//! # async fn example() -> lock_core::Result<()> {
+//! let backend = RedisBackend::connect(RedisOptions::new("redis.internal")).await?;
+//! let locks = Locks::new(backend)?;
+//!
+//! let guard = locks.lock("orders/42")?.acquire().await?;
+//! println!("send {} with every write", guard.fencing_token());
+//! guard.release().await?;
+//! # Ok(()) }
+//! ```
+//!
+//! | Servers | Backend | Options |
+//! | --- | --- | --- |
+//! | One server | [`RedisBackend`] | [`RedisOptions::new`] or [`RedisOptions::unix`] |
+//! | Redis Sentinel | [`RedisBackend`] | [`RedisOptions::sentinel`] with [`SentinelOptions`] |
+//! | Redis Cluster | [`RedisBackend`] | [`RedisOptions::cluster`] |
+//! | Independent servers (Redlock) | [`RedisQuorum`] | [`QuorumOptions`] |
+//!
+//! If Redis loses a key through eviction, a restart or a failover, a lock can get a second holder. In the repository,
+//! `lock-redis/README.md` and `docs/redis-topologies.md` describe the settings and permissions that you need.
 
 mod algorithm;
 mod arguments;
@@ -32,8 +61,9 @@ pub use options::{Protocol, RedisOptions, SentinelOptions};
 pub use scratch::scratch;
 pub use topologies::quorum::{QuorumOptions, RedisQuorum};
 
-/// Connects to `redis://`, `redis-sentinel://`, `redis-cluster://` and `redis-quorum://` URLs. With TLS, they begin
-/// with `rediss`. The [crate's documentation](crate#urls) describes the options.
+/// Connects to `redis://`, `redis-sentinel://`, `redis-cluster://` and `redis-quorum://` URLs.
+///
+/// For TLS, write `rediss` instead of `redis`. [`RedisOptions`] describes the options.
 pub const DRIVER: Driver = Driver {
     name: "redis",
     schemes: &[

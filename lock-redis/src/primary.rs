@@ -17,7 +17,7 @@ use crate::{
 
 /// Sends requests to one primary, without retrying them.
 ///
-/// The methods are those of [`Backend`](lock_core::backend::Backend). Acquire, renew and release are in
+/// The methods mirror [`Backend`](lock_core::backend::Backend). Acquire, renew and release are in
 /// [`algorithm`](crate::algorithm).
 #[derive(Clone)]
 pub(crate) struct Primary {
@@ -30,7 +30,7 @@ pub(crate) struct Primary {
 }
 
 impl Primary {
-    /// Must be called in a runtime. Connects when the first request needs it.
+    /// Creates a primary that connects on first use. Must be called in a Tokio runtime.
     pub(crate) fn new(connector: Arc<Connector>) -> Result<Self> {
         let connections = Connections::open(|| Ok(ConnectionManager::new(Arc::clone(&connector))))?;
         let scripts = Scripts::new(connector.options().counter_lifetime());
@@ -39,12 +39,13 @@ impl Primary {
         Ok(Self { connector, connections, scripts, batcher, asking: false })
     }
 
-    /// The same server, for the keys of a hash slot that it is about to take over.
+    /// Returns a handle to the same server that sends `ASKING`, for a hash slot that the server is importing.
     pub(crate) fn asking(&self) -> Self {
         Self { asking: true, ..self.clone() }
     }
 
-    /// Reads what can be guaranteed. Returns an error if the server cannot be used for locks.
+    /// Reads the server's guarantees, and turns batches on if it supports them. Returns an error if the server cannot
+    /// be used for locks.
     pub(crate) async fn guarantees(&self) -> Result<Guarantees> {
         let connection = self.connections.here().connection().await?;
         let (guarantees, settings) = guarantees::read(&connection, &self.connector).await?;
@@ -131,7 +132,7 @@ impl Primary {
         Ok(Route { connection: self.connections.here().connection().await?, asking: self.asking })
     }
 
-    /// For requests that are useful even if they arrive late.
+    /// Returns a route that may use an unresponsive connection, for requests that are useful even if they arrive late.
     pub(crate) async fn route_or_unresponsive(&self) -> Result<Route> {
         let [_, background] = self.connections.both();
         let connection = self.connections.here().connection_or_unresponsive(background).await?;

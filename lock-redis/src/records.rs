@@ -1,4 +1,4 @@
-//! Records: each is a key of its own beside the lock. `scripts/record.lua` describes the value.
+//! Reads and writes records. Each record has its own key, whose value `scripts/record.lua` describes.
 
 use std::collections::HashSet;
 

@@ -3,19 +3,19 @@ use std::fmt;
 use lock_core::{Error, backend::Address};
 use redis::RedisError;
 
-/// What a node of a cluster answers when it does not serve all keys of a request. The request had no effect.
+/// The answer of a cluster node that does not serve all keys of a request. The request has had no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Redirection {
     /// Another node serves the slot of the keys.
     Moved(Address),
-    /// The slot is moving to another node, and that one has the keys already.
+    /// The slot is moving, and the request must go to the node that is importing it.
     Ask(Address),
-    /// The slot is moving, and either node has only a part of the keys, or none.
+    /// The slot is moving, and neither node has all of the keys.
     TryAgain,
 }
 
 impl Redirection {
-    /// Parses an error of a server. One without a host means the server's own.
+    /// Parses a server error. If the redirection omits the host, it refers to `own_host`.
     pub(crate) fn parse(own_host: &str, error: &RedisError) -> Option<Self> {
         let redirection = match error.code()? {
             "MOVED" => Self::Moved,
@@ -34,7 +34,7 @@ impl Redirection {
     }
 }
 
-/// The address of a node, as another one names it. Nodes that do not know their host leave it out.
+/// Returns the address of a node. If the node's host is unknown, uses `named_by`, the host that has reported the node.
 pub(crate) fn node(named_by: &str, host: &str, port: u16) -> Address {
     Address::new(if matches!(host, "" | "?") { named_by } else { host }, port)
 }

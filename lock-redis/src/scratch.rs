@@ -16,8 +16,8 @@ use crate::{
 
 /// Chooses a [`Scratch`] namespace: a longer key prefix, which the ACL rules for the URL's prefix also cover.
 ///
-/// Removing it needs the permission `+scan`. That deletes every key that contains the namespace's random ID, so that a
-/// benchmark can also clean up after libraries that add a prefix of their own.
+/// Removing the namespace needs the permission `+scan`. The removal deletes every key that contains the namespace's
+/// random ID, so that a benchmark can also clean up after libraries that add a prefix of their own.
 ///
 /// # Errors
 ///

@@ -1,4 +1,4 @@
-//! What `polylock check` says about a server: its version, the permissions that the user lacks, and risky settings.
+//! Inspects a server for `polylock check`: its version, the permissions that the user lacks, and risky settings.
 
 use futures_util::future::{join, join_all};
 use lock_core::{
@@ -19,11 +19,11 @@ use crate::{
 /// The major and the minor number of the oldest supported version.
 const OLDEST_VERSION: (u32, u32) = (6, 2);
 
-/// To read more keys than this takes seconds.
+/// Scanning a database with more keys than this takes seconds.
 const MANY_KEYS: u64 = 2_000_000;
 
-/// Commands that change nothing on a key that does not exist, and what fails without each. `ACL DRYRUN` would need Redis 7
-/// and an administrator.
+/// The commands with which we test the user's permissions, and the feature that needs each command. They change nothing
+/// if the key does not exist. We avoid `ACL DRYRUN`, because it requires Redis 7 and an administrator.
 const PROBES: &[(&str, Need)] = &[
     ("get KEY", Need::Locks),
     ("set KEY 0 XX", Need::Locks),
@@ -49,7 +49,7 @@ const PROBES: &[(&str, Need)] = &[
     ("config|get appendonly", Need::Settings),
 ];
 
-/// What a command is needed for.
+/// The feature that needs a command.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Need {
     Locks,
@@ -61,7 +61,7 @@ enum Need {
     Settings,
 }
 
-/// Describes one server, on a connection of its own.
+/// Inspects one server. `connection` must not be used for anything else.
 pub(crate) async fn read(connection: &Connection, connector: &Connector) -> Result<ServerInfo> {
     let settings = Settings::read(connection).await?;
     let version = match (settings.info("valkey_version"), settings.info("redis_version")) {
@@ -88,7 +88,7 @@ pub(crate) async fn read(connection: &Connection, connector: &Connector) -> Resu
     Ok(info)
 }
 
-/// Joins what several servers say. One that does not answer is a finding, unless none does.
+/// Merges the reports of several servers. A server's error becomes a finding, unless all servers have failed.
 pub(crate) fn merge(servers: Vec<Result<ServerInfo>>) -> Result<ServerInfo> {
     if let (Some(Err(error)), true) = (servers.first(), servers.iter().all(Result::is_err)) {
         return Err(error.clone());
@@ -97,7 +97,7 @@ pub(crate) fn merge(servers: Vec<Result<ServerInfo>>) -> Result<ServerInfo> {
     for server in servers {
         match server {
             Ok(info) => {
-                // The modes are ordered from the weakest.
+                // Report the weakest TLS mode.
                 all.tls = all.tls.into_iter().chain(info.tls).min();
                 versions.extend(info.version);
                 all.findings.extend(info.findings);
@@ -197,7 +197,8 @@ async fn missing_permissions(connection: &Connection, connector: &Connector) -> 
     Ok(findings)
 }
 
-/// Kvrocks sends a published message as a plain array, which the driver takes for the reply to the next request.
+/// Returns a finding if the server sends published messages as plain arrays, as Kvrocks does. The `redis` crate
+/// mistakes such a message for the reply to the next request.
 async fn messages_as_replies(connection: &Connection, connector: &Connector) -> Result<Option<Finding>> {
     let channel = connector.prefix().channel(&Owner::random()?.to_hex());
     if !connection.uses_resp3()
@@ -205,7 +206,7 @@ async fn messages_as_replies(connection: &Connection, connector: &Connector) -> 
     {
         return Ok(None);
     }
-    // The second request gets the message if the server sends that after its reply to the first.
+    // Publish twice, because the server may send the message after the first reply, in place of the second reply.
     let mut publish = cmd("PUBLISH");
     publish.arg(&channel).arg("");
     let (first, second) =
@@ -218,7 +219,7 @@ async fn messages_as_replies(connection: &Connection, connector: &Connector) -> 
     Ok(is_mixed_up.then(|| Finding::error(problem, "add protocol=resp2 to the URL of every client")))
 }
 
-/// Some services have `TIME`, but not in scripts.
+/// Returns a finding if scripts cannot call `TIME`. Some hosted services allow that command only outside scripts.
 async fn scripts_without_clock(connection: &Connection) -> Result<Option<Finding>> {
     match connection.query(cmd("EVAL").arg("return redis.call('TIME')").arg(0), Moment::now()).await {
         Err(error) if error.code().is_none() => Err(connection.error(&error)),
@@ -229,8 +230,8 @@ async fn scripts_without_clock(connection: &Connection) -> Result<Option<Finding
     }
 }
 
-/// Returns the error if the command is forbidden or unknown. A server checks that first, so other errors mean that it is
-/// allowed.
+/// Runs a command, and returns the error if the command is forbidden or unknown. Redis checks permissions first, so any
+/// other error means that the command is allowed.
 async fn refusal(connection: &Connection, command: &Cmd) -> Result<Option<RedisError>> {
     match connection.query(command, Moment::now()).await {
         Err(error) if error.code().is_none() => Err(connection.error(&error)),
@@ -245,7 +246,8 @@ fn is_about_an_argument(refusal: &RedisError) -> bool {
 }
 
 impl Need {
-    /// A user may lack on purpose what locks themselves do not need.
+    /// Describes the effect of a missing command. For an optional feature, the finding is a risk instead of an error,
+    /// because the permission may be withheld on purpose.
     fn finding(self, cause: &str, remedy: &str) -> Finding {
         let risk = |effect| Finding::risk(format!("{cause}, so {effect}"), remedy);
         match self {

@@ -9,15 +9,16 @@ use lock_conformance::{
 use lock_core::guarantees::{Fairness, Fault, Wakeup};
 use lock_redis::DRIVER;
 
-/// A server that loses data differs only in what happens then, and Valkey gets the same requests as Redis.
+/// The groups of cases that also run on Valkey and on a server without persistence. Those servers get the same requests
+/// as the main fixture, so the other groups would show nothing new.
 const OTHER_SERVER: &[&str] = &["exclusion", "fencing", "guarantees", "laws", "loss", "reconnect"];
 
-/// Several processes need more time on a busy machine.
+/// The ttl for fixtures with several server processes, which need more time on a busy machine.
 const TTL_OF_SEVERAL: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
     let redis = durable("redis", || Redis::start(Redis::DURABLE));
-    // It also shows that guarantees which are not given are really absent.
+    // This fixture also shows that the guarantees which it does not declare are really absent.
     let volatile = fixture("redis-volatile", || Redis::start(Redis::VOLATILE));
     let valkey = durable("valkey", || Redis::start_program(&valkey()?, Redis::DURABLE));
     let newest_redis =
@@ -41,7 +42,7 @@ fn valkey() -> io::Result<String> {
 
 /// A primary, its replica, and three sentinels.
 fn sentinel() -> DriverFixture {
-    // The suite restarts and stops all servers at once. That is no reason for a failover.
+    // The suite restarts and pauses all servers at once, which must not trigger a failover.
     durable("redis-sentinel", || SentinelGroup::start(Redis::DURABLE, 3, Duration::from_secs(60)))
         .with_offers(SentinelGroup::OFFERS)
         .with_ttl(TTL_OF_SEVERAL)
@@ -60,8 +61,8 @@ fn quorum() -> DriverFixture {
         .with_offers(RedisQuorum::OFFERS)
         .with_ttl(TTL_OF_SEVERAL)
         .with_groups(&["exclusion", "fencing", "guarantees", "laws", "release"])
-        // The cases have leases of some minutes. And a quorum has no second attempt to connect, as a client on a
-        // machine that stands still may need.
+        // The cases use leases of several minutes. The timeout is long because a quorum tries to connect only once, and
+        // a loaded machine can stall.
         .with_url_suffix("?max_lease=10m&connect_timeout=10s")
         .with_guarantees(|quorum| {
             quorum.backend = "Redis quorum";
@@ -85,7 +86,7 @@ fn fixture<S: Server + 'static>(name: &'static str, start: fn() -> io::Result<S>
         .with_leftovers(leftovers)
 }
 
-/// Token counters stay for 30 days, and records for 100.
+/// Lists the keys that should be gone. Token counters and records are excluded, because they stay for 30 and 100 days.
 fn leftovers(server: &dyn Server) -> io::Result<Vec<String>> {
     let keys = server.command(&["KEYS", "*"])?;
     let may_stay = |key: &str| key.contains("}:fence") || key.contains("}:record");

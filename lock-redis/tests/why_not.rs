@@ -20,7 +20,7 @@ use lock_core::{
 };
 use redis::{RedisResult, aio::MultiplexedConnection, cmd};
 
-/// Set if this process runs the suite, for the algorithm with this name.
+/// The environment variable that makes this process run the suite. Its value names the algorithm.
 const ALGORITHM: &str = "POLYLOCK_WHY_NOT";
 
 #[derive(Clone, Copy, Debug)]

@@ -35,12 +35,12 @@ pub(crate) struct Connection {
     channel: Option<String>,
     /// Whether the connection is subscribed to its channel. Empty until the first claim has to wait.
     is_subscribed: OnceCell<bool>,
-    /// The channels of records to which the connection is subscribed. Locked while this changes.
+    /// The record channels to which the connection is subscribed. The mutex is held while subscribing or unsubscribing.
     record_channels: Mutex<RecordChannels>,
     /// The hashes of the scripts whose text was sent on this connection.
     scripts: backend::Mutex<Vec<Arc<str>>>,
     request_ids: RequestIds,
-    /// `None` if grants count without replicas.
+    /// `None` unless the option `replicas` is set.
     replicas: Option<Replicas>,
     /// `None` if the server is not in a quorum.
     process: Option<ServerProcess>,
@@ -50,13 +50,13 @@ pub(crate) struct Connection {
     closed: CancellationToken,
 }
 
-/// How many subscriptions to records may be left that nobody observes, besides as many as are observed.
+/// Unused record subscriptions are removed when the number of subscriptions has doubled and grown by this many more.
 const UNUSED_CHANNELS: usize = 64;
 
 #[derive(Default)]
 struct RecordChannels {
     subscribed: HashSet<String>,
-    /// With how many channels to look for unused ones.
+    /// The number of subscriptions that triggers the next cleanup.
     clean_at: usize,
 }
 
@@ -101,7 +101,8 @@ impl Connection {
         }
     }
 
-    /// Confirms grants on replicas. The connection is closed when the one to confirm on is.
+    /// Makes grants wait for confirmation by replicas. This connection then closes whenever the second connection,
+    /// which runs `WAIT`, closes.
     pub(crate) fn with_replicas(mut self, replicas: Replicas) -> Self {
         self.close_when(replicas.connection().closed.clone().cancelled_owned());
         self.replicas = Some(replicas);
@@ -166,7 +167,7 @@ impl Connection {
         });
     }
 
-    /// Requests that are under way fail, and all subscriptions end.
+    /// Starts closing the socket. Requests in flight fail, and all subscriptions end.
     fn start_closing(&self) {
         self.closing.cancel();
         self.driver.abort();
@@ -204,7 +205,7 @@ impl Connection {
         })
     }
 
-    /// Returns `true` the first time that it is called with the hash of a script.
+    /// Records that a script is used on this connection, and returns `true` if it was not used before.
     pub(crate) fn is_first_use(&self, hash: &Arc<str>) -> bool {
         let mut scripts = self.scripts.lock();
         let is_first = !scripts.contains(hash);
@@ -218,38 +219,39 @@ impl Connection {
     pub(crate) fn error(&self, error: &RedisError) -> Error {
         let shown = error::from_redis(&self.server, error);
         if error::code(error) == "NOAUTH" && self.has_answered() {
-            // The server has gained a password, which the next connection may know.
+            // The server has started to require a password. The error is transient, because the next connection rereads
+            // the password file.
             return Error::new(ErrorKind::Unavailable, shown.to_string());
         }
         shown
     }
 
-    /// Remembers which process answers on this connection.
+    /// Records which server process this connection leads to.
     pub(crate) fn with_process(mut self, process: ServerProcess) -> Self {
         self.process = Some(process);
         self
     }
 
-    /// The process that answers on this connection, if the server is in a quorum.
+    /// Returns the server process that this connection leads to, if the server is in a quorum.
     pub(crate) fn process(&self) -> Option<&ServerProcess> {
         self.process.as_ref()
     }
 
-    /// Returns `true` if [`subscribe`](Self::subscribe) needs no request any more.
+    /// Returns `true` if [`subscribe`](Self::subscribe) can finish without a round trip.
     pub(crate) fn is_subscribed(&self) -> bool {
         self.is_subscribed.initialized()
     }
 
-    /// Subscribes to the handover of a lock to this claim. Returns `None` if the server cannot push, or not
-    /// to this user.
+    /// Subscribes to the handover of a lock to this claim. Returns `None` if the connection uses RESP2, or if
+    /// subscribing fails.
     pub(crate) async fn subscribe(&self, claim: impl FnOnce() -> String) -> Option<Subscription> {
         let is_subscribed = self.is_subscribed.get_or_try_init(|| self.subscribe_to_channel()).await.ok()?;
         is_subscribed.then(|| self.subscriptions.subscribe(claim()))
     }
 
-    /// Subscribes to the channel of a record. Returns `None` if the server cannot push, or not to this user.
+    /// Subscribes to the channel of a record. Returns `None` if the connection uses RESP2, or if subscribing fails.
     ///
-    /// Now and then, this ends the subscriptions to other records that nobody observes any more.
+    /// Occasionally, this also unsubscribes from records that no longer have an observer.
     pub(crate) async fn watch_record(&self, channel: String) -> Option<RecordNotification> {
         self.channel.as_ref()?;
         let channels = &mut *self.record_channels.lock().await;
@@ -270,14 +272,14 @@ impl Connection {
         Some(self.subscriptions.subscribe(channel).into_record_notification())
     }
 
-    /// The channel for the notifications of this process. `None` if the server cannot push.
+    /// Returns the channel for this process's notifications, or `None` if the connection uses RESP2.
     pub(crate) fn channel(&self) -> Option<&str> {
         self.channel.as_deref()
     }
 
     /// Finds out in one round trip whether this user may subscribe to the channel.
     pub(crate) async fn may_subscribe(&self, channel: &str) -> bool {
-        // If the second fails, the connection stays subscribed, which does no harm.
+        // If unsubscribing fails, the connection stays subscribed, which is harmless.
         let (subscribed, _) =
             join(self.subscribe_to(channel), self.client.clone().unsubscribe(channel)).await;
         subscribed.unwrap_or(false)
@@ -290,7 +292,7 @@ impl Connection {
         }
     }
 
-    /// Returns `false` if the server refuses. An error means that the connection is lost.
+    /// Subscribes to a channel, and returns `false` if the server refuses. An error means that the connection is lost.
     pub(crate) async fn subscribe_to(&self, channel: &str) -> RedisResult<bool> {
         match self.track(Moment::now(), self.client.clone().subscribe(channel)).await {
             Ok(()) => Ok(true),
@@ -303,7 +305,8 @@ impl Connection {
         }
     }
 
-    /// Waits for the answer to a request, and remembers whether there was one.
+    /// Waits for the answer to a request, and updates the connection's responsiveness. Closes the connection after an
+    /// error that only reconnecting can fix.
     async fn track<T>(&self, sent: Moment, request: impl Future<Output = RedisResult<T>>) -> RedisResult<T> {
         let pending = self.responsiveness.request(sent);
         let answer = request.await;
@@ -311,8 +314,8 @@ impl Connection {
             Err(error)
                 if error.is_io_error()
                     || error.is_unrecoverable_error()
-                    // A primary that became a replica stays one. Its address may lead to the new primary by
-                    // now.
+                    // A demoted primary stays a replica, but a new connection to the same address may reach the new
+                    // primary.
                     || error::code(error) == "READONLY"
                     || error::code(error) == "NOAUTH" =>
             {
@@ -325,7 +328,7 @@ impl Connection {
     }
 }
 
-/// The name of a command, without its arguments.
+/// Returns the name of a command, without its arguments.
 fn name(command: &Cmd) -> &str {
     match command.args_iter().next() {
         Some(Arg::Simple(name)) => str::from_utf8(name).unwrap_or_default(),
@@ -339,7 +342,7 @@ impl Drop for Connection {
     }
 }
 
-/// Dropped with the task of the connection, also if its runtime shuts down.
+/// Marks the connection as closed when its task ends, even if the task ends because its runtime shuts down.
 struct EndOnDrop {
     closing: CancellationToken,
     closed: CancellationToken,

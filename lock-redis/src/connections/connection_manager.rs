@@ -9,13 +9,13 @@ use tokio::{runtime::Handle, time::timeout};
 
 use crate::connections::{connection::Connection, connector::Connector, responsiveness::UNRESPONSIVE_AFTER};
 
-/// Keeps one connection to the server. It is opened when somebody needs it, and replaced when it is lost or
+/// Manages one connection to the server. The connection is opened on first use, and replaced when it is lost or
 /// unresponsive.
 ///
 /// A caller waits for at most one pause and one attempt to connect. All callers share that attempt.
 ///
-/// In a cluster, nobody waits for a node to which the last attempt has failed. Too many requests would wait, and delay
-/// those to the other nodes.
+/// In a cluster, requests fail immediately if the last attempt to reach their node has failed. Otherwise they would
+/// pile up and delay the requests to healthy nodes.
 pub(crate) struct ConnectionManager {
     connector: Arc<Connector>,
     runtime: Handle,
@@ -26,7 +26,7 @@ pub(crate) struct ConnectionManager {
 struct State {
     /// The last attempt to connect.
     attempt: Option<Attempt>,
-    /// The connection that the last attempt replaces. If the attempt fails, this one may still answer.
+    /// The old connection, which the last attempt is meant to replace. It may still answer if that attempt fails.
     replaced: Option<Arc<Connection>>,
     failures: u32,
     /// The error of the attempt before the last one.
@@ -37,8 +37,8 @@ type Attempt = SharedAttempt<Arc<Connection>>;
 type Connected = Result<Arc<Connection>>;
 
 impl ConnectionManager {
-    /// Must be called in a runtime. All connections are opened on it, also those that are requested on
-    /// another runtime.
+    /// Creates a manager that opens all connections on the current Tokio runtime, even if a request comes from another
+    /// runtime.
     pub(crate) fn new(connector: Arc<Connector>) -> Self {
         Self { connector, runtime: Handle::current(), state: Mutex::default() }
     }
@@ -65,8 +65,8 @@ impl ConnectionManager {
     /// This is for requests that are useful even if they arrive late: a slow server that does not accept a
     /// connection in time may still handle a request on an old one.
     ///
-    /// If the connection is closed and `spare` has one that works, returns that, because a DNS lookup can take longer
-    /// than the request may.
+    /// If the connection is closed and `spare` has a working connection, returns the spare connection, because the DNS
+    /// lookup for a new one could outlast the request's timeout.
     pub(crate) async fn connection_or_unresponsive(&self, spare: &Self) -> Connected {
         if let Ok(connection) = self.current() {
             return Ok(connection);
@@ -82,7 +82,7 @@ impl ConnectionManager {
         };
         let unresponsive =
             self.state.lock().replaced.clone().filter(|connection| connection.is_open()).ok_or(error)?;
-        // Starts the next attempt now, and not only when this request has been given up too.
+        // Start the next attempt to connect now, instead of waiting for this request to time out too.
         drop(self.current());
         Ok(unresponsive)
     }
@@ -105,7 +105,7 @@ impl ConnectionManager {
                 None => return Err(attempt.clone()),
                 Some(Ok(connection)) if connection.is_responsive() => return Ok(connection),
                 Some(Ok(connection)) => {
-                    // A server that accepts connections and closes them without an answer is as good as none.
+                    // A connection that was closed before its first answer counts as a failed attempt.
                     failed = !connection.has_answered();
                     state.replaced = Some(connection);
                 }
@@ -122,7 +122,8 @@ impl ConnectionManager {
         Err(attempt)
     }
 
-    /// Connects in a task of its own. The task ends early when nobody waits for the connection any more.
+    /// Starts a task that connects, unless the `replaced` connection recovers first. The task is cancelled when all
+    /// handles to the attempt are dropped.
     fn connect(&self, pause: Duration, replaced: Option<Arc<Connection>>) -> Attempt {
         let connector = Arc::clone(&self.connector);
         SharedAttempt::start(&self.runtime, async move {
@@ -137,7 +138,7 @@ impl ConnectionManager {
                 return Ok(old);
             }
             let opened = async {
-                // Even a sleep of no length lasts until the timer's next millisecond.
+                // Even a zero-length sleep would last until the timer's next millisecond.
                 if !pause.is_zero() {
                     tokio::time::sleep(pause).await;
                 }
@@ -151,14 +152,14 @@ impl ConnectionManager {
             };
             if let Some(replaced) = replaced {
                 if replaced.is_responsive() && replaced.server() == connection.server() {
-                    // It was slow, and has answered meanwhile. Closing it would fail all its requests.
+                    // The old connection was only slow. Closing it would fail all its requests.
                     return Ok(replaced);
                 }
                 if replaced.is_open() {
                     let server = replaced.server();
                     tracing::warn!(%server, "replaced an unresponsive Redis connection");
                 }
-                // A request that was given up there must not arrive after one on the new connection.
+                // An abandoned request on the old connection must not arrive after a request on the new connection.
                 replaced.close().await;
             }
             Ok(Arc::new(connection))

@@ -37,9 +37,10 @@ pub(crate) struct Connector {
     options: RedisOptions,
     location: Location,
     dialer: Arc<Dialer>,
-    /// Whether the [lone word](Self::lone_word) of the URL has turned out to be a password.
+    /// Whether the `word` in `redis://word@host` has turned out to be a password rather than a user.
     word_is_password: Arc<AtomicBool>,
-    /// `false` until the first connection is open. Its server's role is read with the guarantees, in one round trip.
+    /// Whether a new connection checks that its server is a primary. The first connection skips this round trip,
+    /// because reading the guarantees includes the check.
     checks_role: AtomicBool,
     channel_id: String,
     renew_notifier: RenewNotifier,
@@ -81,7 +82,7 @@ impl Connector {
         })
     }
 
-    /// A connector to one node of the cluster. Its connections use the same channel.
+    /// Returns a connector for one node of the cluster. All nodes use the same notification channel.
     pub(crate) fn at(&self, node: Address, cluster: Arc<KnownCluster>) -> Self {
         Self {
             options: self.options.clone(),
@@ -98,7 +99,7 @@ impl Connector {
         &self.options
     }
 
-    /// The ACL user of the connections. Call it when one was opened.
+    /// Returns the ACL user. The result is only reliable after a connection has been opened.
     pub(crate) fn user(&self) -> &str {
         self.options
             .login
@@ -108,7 +109,7 @@ impl Connector {
             .unwrap_or("default")
     }
 
-    /// The nodes of the cluster that the options name. There are none if it is not a cluster.
+    /// Returns the cluster nodes that the options list, or an empty slice for other topologies.
     pub(crate) fn nodes(&self) -> &[Address] {
         if let Servers::Cluster(nodes) = &self.options.servers { nodes } else { &[] }
     }
@@ -117,12 +118,12 @@ impl Connector {
         !self.nodes().is_empty()
     }
 
-    /// How a URL that an error recommends must begin, so that following the advice does not turn TLS off.
+    /// Returns `redis` or `rediss` for a URL that an error recommends, so that the advice never turns TLS off.
     pub(crate) fn scheme(&self) -> &'static str {
         scheme(self.options.login.tls_mode() != TlsMode::Off)
     }
 
-    /// The URL of this server with another end of the scheme, such as `-cluster`. The password is masked.
+    /// Returns this server's URL with a different scheme suffix, such as `-cluster`. The password is masked.
     pub(crate) fn url_of(&self, server: &Endpoint, suffix: &str) -> String {
         let scheme = format!("{}{suffix}", self.scheme());
         let is_one_host =
@@ -138,17 +139,17 @@ impl Connector {
         &self.options.prefix
     }
 
-    /// What the options say about the servers, for people.
+    /// Describes the configured servers for logs and error messages.
     pub(crate) fn servers(&self) -> &impl fmt::Display {
         &self.options.servers
     }
 
-    /// Identifies the channel to which these connections subscribe.
+    /// Returns the ID of the channel on which this client receives notifications.
     pub(crate) fn channel_id(&self) -> &str {
         &self.channel_id
     }
 
-    /// Notified when a connection ends.
+    /// Returns a signal that makes holders renew immediately when a connection ends.
     pub(crate) fn renew_signal(&self) -> RenewSignal {
         self.renew_notifier.signal()
     }
@@ -165,7 +166,7 @@ impl Connector {
         }
     }
 
-    /// The host of the server, unless sentinels name it.
+    /// Returns the server's host, or `None` if sentinels choose the server.
     pub(crate) fn host(&self) -> Option<&str> {
         match &self.location {
             Location::At(server) | Location::Node(server, _) => Some(server.host()),
@@ -178,7 +179,7 @@ impl Connector {
         self.dialer.logins().accepted(&self.servers().to_string());
     }
 
-    /// Finds the server and connects to it, once.
+    /// Makes one attempt to find the server and connect to it.
     pub(crate) async fn connect(&self) -> Result<Connection> {
         match &self.location {
             Location::At(server) => self.connect_to(server).await,
@@ -193,7 +194,7 @@ impl Connector {
         }
     }
 
-    /// Connects to this server once. Opens two connections if replicas must confirm grants.
+    /// Makes one attempt to connect to this server. Opens two connections if replicas must confirm grants.
     pub(crate) async fn connect_to(&self, server: &Endpoint) -> Result<Connection> {
         let open = || self.dialer.attempt(server, |secrets| self.log_in(server, secrets));
         let connection = open().await?;
@@ -221,13 +222,14 @@ impl Connector {
         self.dialer.within_timeout(server, awaited, step).await
     }
 
-    /// Returns the user if it [may be a password](RedisOptions::lone_word). It can also come from a changed URL file.
+    /// Returns the user name if it [may really be a password](RedisOptions::lone_word). This also applies to a new user
+    /// name from a reread URL file.
     fn lone_word(&self, secrets: &Secrets) -> Option<String> {
         let may_be_password = self.options.lone_word().is_some() || secrets.user != self.options.login.user;
         secrets.user.clone().filter(|_| may_be_password && secrets.password.is_none())
     }
 
-    /// Tries the [lone word](Self::lone_word) of a URL as a user, and then as a password.
+    /// Connects and logs in. For `redis://word@host`, tries `word` first as a user and then as a password.
     async fn log_in(&self, server: &Endpoint, secrets: Secrets) -> Result<Connection> {
         let Some(word) = self.lone_word(&secrets) else { return self.handshake(server, &secrets).await };
         let as_password = Secrets { user: None, password: Some(word), tls: secrets.tls.clone() };
@@ -237,7 +239,7 @@ impl Connector {
                 Err(error) if error.kind() == ErrorKind::Denied && !is_known_user => error,
                 outcome => return outcome,
             };
-            // If the user `default` needs no password, `HELLO` accepts any. `AUTH` without a user does not.
+            // Test the password with `AUTH`, because `HELLO` accepts any password if the user `default` has none.
             match self.handshake_in_resp2(server, &as_password, UnusedPassword::Refuse).await {
                 Ok(_) => self.word_is_password.store(true, Relaxed),
                 Err(error) => return Err(if error.is_transient() { error } else { refused }),
@@ -303,8 +305,9 @@ impl Connector {
         self.dialer.open(server, self.alias(), secrets, handshake).await
     }
 
-    /// Nodes of a cluster often name each other by their IP addresses, while their certificates contain only the
-    /// host name that the options have.
+    /// Returns a second host name that a cluster node's certificate may contain: the first host in the options.
+    ///
+    /// Nodes often announce IP addresses, although their certificates contain only that host name.
     fn alias(&self) -> Option<&str> {
         self.nodes().first().map(|node| &*node.host)
     }

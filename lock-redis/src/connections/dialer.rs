@@ -25,10 +25,10 @@ use super::{
 };
 use crate::{endpoint::Endpoint, options::servers::Servers};
 
-/// After how long a first connection is so slow that TLS may be the cause.
+/// If the first connection takes longer than this, we start to probe for a TLS mismatch.
 const PROBE_AFTER: Duration = Duration::from_millis(500);
 
-/// Opens sockets as a [`Login`] says, and explains why TLS fails.
+/// Opens sockets with the settings of a [`Login`], and diagnoses TLS failures.
 pub(crate) struct Dialer {
     login: Login,
     credentials: Credentials,
@@ -74,7 +74,7 @@ impl Dialer {
         self.has_connected.load(Relaxed)
     }
 
-    /// Runs an attempt to connect and log in with the current secrets, unless the server has just refused one.
+    /// Makes one attempt to connect and log in with the current secrets, unless the server has just refused a login.
     pub(crate) async fn attempt<T: Send, F: Future<Output = Result<T>> + Send>(
         &self,
         server: &Endpoint,
@@ -155,7 +155,7 @@ impl Dialer {
         Ok(Secrets { user, password, tls })
     }
 
-    /// Runs an attempt. If the server hangs up, looks whether it has stopped accepting the client's certificate.
+    /// Runs an attempt to reconnect. If the server hangs up, checks whether it now rejects the client's certificate.
     async fn later_attempt<T>(
         &self,
         server: &Address,
@@ -175,9 +175,10 @@ impl Dialer {
         Err(error)
     }
 
-    /// Runs an attempt before any has succeeded. If it fails, looks whether TLS is the cause.
+    /// Runs an attempt for a client that has never connected. If the attempt fails, checks whether TLS is the cause.
     ///
-    /// Looking ends one `connect_timeout` after the attempt began, so a silent server takes no longer to fail.
+    /// The check ends one `connect_timeout` after the attempt began, so it does not delay the error for a silent
+    /// server.
     async fn first_attempt<T>(
         &self,
         server: &Address,
@@ -185,7 +186,7 @@ impl Dialer {
         attempt: impl Future<Output = Result<T>>,
     ) -> Result<T> {
         let (began, limit, failed) = (Instant::now(), self.login.connect_timeout, Notify::new());
-        // An `Err` decides, whatever the probe finds.
+        // A success or a permanent error is wrapped in `Err`, which makes `try_join` return without the probe.
         let attempt = async {
             match attempt.await {
                 Err(error) if error.is_transient() => {
@@ -208,7 +209,8 @@ impl Dialer {
 
     /// Returns an error if one step of connecting takes longer than the option `connect_timeout`.
     ///
-    /// A step is one round trip, or two. One limit for all steps would make a far server look like one that is down.
+    /// A step takes one or two round trips. With a single limit for all steps, a distant server would appear to be
+    /// down.
     pub(crate) async fn within_timeout<T>(
         &self,
         server: &Endpoint,
@@ -228,10 +230,10 @@ impl Dialer {
     fn not_connected(&self, server: &Endpoint, error: io::Error) -> Error {
         let text = format!("could not connect to Redis at {server}");
         match Problem::of(&error) {
-            // A server that has too many clients may say so without TLS.
+            // This error is transient, because a TLS server at its client limit may refuse us in plain text.
             Some(Problem::NoTls) => self.explain(server, ErrorKind::Unavailable, Problem::NoTls),
             Some(problem) => self.explain(server, ErrorKind::Denied, problem),
-            // Such as a path that is too long for a socket.
+            // For example, the path of a Unix socket can be too long.
             None if error.kind() == io::ErrorKind::InvalidInput && error.raw_os_error().is_none() => {
                 Error::invalid_input(text).with_source(error)
             }

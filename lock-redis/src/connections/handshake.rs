@@ -12,10 +12,10 @@ use redis::{
 use super::socket::Socket;
 use crate::error;
 
-/// Reads and writes the socket of a client.
+/// The future that reads and writes a connection's socket.
 pub(crate) type Driver = BoxFuture<'static, ()>;
 
-/// What a new connection logs in with.
+/// The credentials and TLS configuration for a new connection.
 pub(crate) struct Secrets {
     pub(crate) user: Option<String>,
     pub(crate) password: Option<String>,
@@ -23,13 +23,14 @@ pub(crate) struct Secrets {
 }
 
 impl Secrets {
-    /// A user without a password must log in too. Otherwise the server uses the user `default`.
+    /// Returns the password, or an empty string for a user who has none. Such a user must still log in, because the
+    /// server would otherwise treat the client as the user `default`.
     fn password_to_send(&self) -> Option<&str> {
         self.password.as_deref().or_else(|| self.user.as_ref().map(|_| ""))
     }
 }
 
-/// What happens in RESP2 if the client has a password and the server needs none. RESP3 always accepts that.
+/// Whether a RESP2 login succeeds if the client has a password but the server needs none. A RESP3 login always does.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum UnusedPassword {
     Accept,
@@ -56,9 +57,9 @@ pub(crate) async fn resp3(
     open(&login, socket, config().set_push_sender(pushed)).await
 }
 
-/// Like [`resp3`], with commands of its own, because the driver does not return why the server refuses a login.
+/// Logs in with RESP2. We send the commands ourselves, because the `redis` crate hides why a login was refused.
 ///
-/// Without a password, a `PING` shows whether the server requires one, and whether it agrees about TLS.
+/// If the client has no password, a `PING` reveals whether the server requires a password or TLS.
 pub(crate) async fn resp2(
     socket: Box<dyn Socket>,
     secrets: &Secrets,
@@ -115,8 +116,8 @@ async fn open(
     Ok((client, Box::pin(driver)))
 }
 
-/// Without a response timeout: polylock has its own, and the driver's would hide that the request is still
-/// under way.
+/// Disables the `redis` crate's response timeout. The engine has its own timeouts, and the crate's timeout would hide
+/// that a request is still in flight.
 fn config() -> AsyncConnectionConfig {
     AsyncConnectionConfig::new().set_response_timeout(None)
 }

@@ -7,23 +7,23 @@ use lock_core::{
 use redis::Value;
 use tokio::sync::watch;
 
-/// The waiting claims of one connection. The server notifies all of them on the connection's one channel.
-/// Each message names the claim that the lock was handed to.
+/// Delivers a connection's notifications to waiting claims and to the observers of records.
 ///
-/// It also contains the observers of records. Their key is the channel of the record, not a claim.
+/// All claims share one channel, so each message names the claim that has received the lock.
 ///
-/// It is `None` once the connection is closed. All subscriptions end then, because messages may be lost.
+/// The inner value is `None` once the connection is closed. All subscriptions end then, because messages may have been
+/// lost.
 #[derive(Clone)]
 pub(crate) struct Subscriptions(Arc<Mutex<Option<Subscribers>>>);
 
-/// By claim: `owner:` and the key of its lock.
+/// The key is `owner:` followed by the lock's key for a claim, or the channel name for a record.
 type Subscribers = HashMap<String, watch::Sender<Option<Handover>>>;
 
-/// A message of the server: a release has handed the lock to a claim.
+/// A message from the server, which says that a release has handed the lock to a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Handover {
     token: u64,
-    /// How long the server keeps the lock for the claim. Zero if the claim did not get it, and has to ask again.
+    /// How long the server keeps the lock for the claim. Zero means that the claim did not get the lock and must retry.
     remaining: Duration,
     received: Moment,
 }
@@ -32,7 +32,7 @@ struct Handover {
 pub(crate) struct Subscription {
     subscriptions: Subscriptions,
     claim: String,
-    /// `None` only while this is dropped.
+    /// `None` only inside `drop`.
     handover: Option<watch::Receiver<Option<Handover>>>,
 }
 
@@ -59,13 +59,13 @@ impl Subscriptions {
         self.with(|subscribers| subscribers.contains_key(claim)).unwrap_or(false)
     }
 
-    /// Notifies the claim that a message of the server names.
+    /// Delivers a message from the server to the claim that it names.
     pub(crate) fn notify(&self, message: &[Value]) {
         let Some((handover, claim)) = parse(message) else { return };
         self.with(|subscribers| subscribers.get(claim).map(|sender| sender.send_replace(Some(handover))));
     }
 
-    /// Ends all subscriptions, those that are made later too.
+    /// Ends all current and future subscriptions.
     pub(crate) fn close(&self) {
         self.0.lock().take();
     }
@@ -76,10 +76,10 @@ impl Subscriptions {
 }
 
 impl Subscription {
-    /// Resolves with the grant when the lock is handed over, and with `None` when the claim has to ask again: the
-    /// connection was closed, or another server has the lock now.
+    /// Returns a future that resolves to the grant when the lock is handed over. It resolves to `None` if the claim
+    /// must retry, because the connection was closed or the lock has moved to another server.
     ///
-    /// `holder` is the token of the present holder, and `requested` the lease that the claim asked for.
+    /// `holder` is the current holder's token, and `requested` is the lease that the claim asked for.
     pub(crate) fn into_notification(
         self,
         holder: u64,
@@ -103,8 +103,9 @@ impl Subscription {
         })
     }
 
-    /// An older handover may arrive late, when its lease is over and another claim holds the lock. So only
-    /// one with a larger token than the holder's counts.
+    /// Waits for a handover whose token is larger than the current holder's.
+    ///
+    /// The message about an older handover can arrive after its lease has ended, when another claim holds the lock.
     async fn handover_after(mut self, holder: u64) -> Option<Handover> {
         let is_newer = |handover: &Option<Handover>| handover.is_some_and(|handover| handover.token > holder);
         let handover = self.handover.as_mut()?.wait_for(is_newer).await;
@@ -125,8 +126,9 @@ impl Drop for Subscription {
 }
 
 impl Handover {
-    /// The lease that the claim requested, which began with that request. It began earlier if the server's
-    /// clock has stepped, and the server keeps the lock for less time.
+    /// Returns the new holder's lease, which normally counts from its last acquire request.
+    ///
+    /// If the server reports less remaining time, for example after a clock step, the start is moved back to match.
     fn lease(&self, requested: Lease) -> Lease {
         let used = requested.length.saturating_sub(self.remaining);
         Lease::new(requested.since.min(self.received - used), requested.length)

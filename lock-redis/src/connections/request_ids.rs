@@ -1,7 +1,7 @@
 //! Makes the answer of a script identify its request.
 //!
 //! The Redis protocol matches answers to requests only by their order. One surplus message from a server or a proxy
-//! would therefore give each request the answer to the one before, such as the grant of another lock.
+//! would therefore give each request the answer to the previous request, such as the grant of another lock.
 
 use std::{
     hash::{BuildHasher, RandomState},

@@ -3,34 +3,33 @@ use std::time::Duration;
 
 use lock_core::backend::{Moment, Mutex};
 
-/// A connection is unresponsive if it has not answered anything for this long, and requests on it were given
-/// up. This is longer than any round trip over which locks make sense, and short enough that a renewal still
-/// fits on a new connection.
+/// A connection is unresponsive if its requests are being abandoned and it has answered nothing for this long.
+///
+/// This is longer than any practical round trip, but leaves enough time to retry a renewal on a new connection.
 pub(super) const UNRESPONSIVE_AFTER: Duration = Duration::from_millis(250);
 
 /// After this time without an answer, a connection is tested before it is used. TCP keepalives are not enough, because a
 /// proxy acknowledges them even if it has forgotten the connection.
 pub(super) const IDLE_AFTER: Duration = Duration::from_secs(30);
 
-/// Not a number of answers.
+/// The value of `unresponsive_at` for a connection that has never been unresponsive.
 const NEVER: u64 = u64::MAX;
 
-/// Finds out whether a connection still answers, from the requests that were given up.
+/// Detects a connection that has stopped answering, by tracking the requests that their callers have abandoned.
 #[derive(Debug)]
 pub(crate) struct Responsiveness {
     /// How many requests were answered.
     answers: AtomicU64,
-    /// When the oldest request was sent that was given up since the last answer, and the number of answers
-    /// then.
+    /// A value of `answers`, and the send time of the oldest request that was abandoned while `answers` had that value.
     given_up: Mutex<Option<(u64, Moment)>>,
-    /// The number of answers when the connection became unresponsive. With the next answer it recovers.
+    /// The value of `answers` when the connection became unresponsive. The next answer therefore clears that state.
     unresponsive_at: AtomicU64,
     opened: Moment,
     /// When the last answered request was sent, in seconds since `opened`.
     last_used: AtomicU64,
 }
 
-/// A request that is under way. Dropping it without an answer means that the request was given up.
+/// A request in flight. Dropping it before the answer arrives records the request as abandoned.
 #[derive(Debug)]
 pub(crate) struct PendingRequest<'a> {
     responsiveness: &'a Responsiveness,
@@ -66,7 +65,8 @@ impl Responsiveness {
             > self.last_used.load(Relaxed) + IDLE_AFTER.as_secs()
     }
 
-    /// One request that was given up means nothing: its caller may have lost interest.
+    /// Records an abandoned request. The caller may simply have been cancelled, so the connection only becomes
+    /// unresponsive once the silence has lasted for [`UNRESPONSIVE_AFTER`].
     fn record_given_up(&self, sent: Moment, answers_before: u64) {
         let answers = self.answers.load(Relaxed);
         if answers != answers_before {
@@ -92,7 +92,7 @@ impl PendingRequest<'_> {
         self.failed();
     }
 
-    /// The request failed together with its connection.
+    /// Stops tracking the request without recording it as abandoned.
     pub(crate) fn failed(self) {
         std::mem::forget(self);
     }

@@ -8,10 +8,10 @@ use redis::{Cmd, RedisResult, Value, pipe};
 
 use crate::{connections::connection::Connection, keys::Keys};
 
-/// How a request about a lock reaches the server that has its keys.
+/// A connection to the server that stores a lock's keys.
 pub(crate) struct Route {
     pub(crate) connection: Arc<Connection>,
-    /// Whether the server is about to take over the hash slot of the keys. It serves them only after `ASKING`.
+    /// Whether each command must be preceded by `ASKING`, because the server is still importing the keys' hash slot.
     pub(crate) asking: bool,
 }
 

@@ -40,7 +40,7 @@ pub(crate) struct Sentinels {
     announced: watch::Sender<Option<Address>>,
     /// The primary to which this process connected last.
     found: Mutex<Option<Address>>,
-    /// The replicas that this primary had then.
+    /// The replicas of `found` at the time of that connection.
     replicas: Mutex<Vec<Address>>,
 }
 
@@ -109,7 +109,7 @@ impl Sentinels {
 
     /// Returns the servers that may be the primary, the most probable one first.
     ///
-    /// All sentinels are asked at once, so one that does not answer costs no time.
+    /// All sentinels are asked at once, so a silent minority causes no delay.
     async fn named_servers(self: &Arc<Self>) -> (Vec<Address>, Vec<Error>) {
         let announced = self.announced.borrow().clone();
         let (mut questions, mut errors) = (JoinSet::new(), Vec::new());
@@ -174,8 +174,8 @@ impl Sentinels {
         Ok(Address::new(host, port))
     }
 
-    /// Returns the name of the primary, and the longest time for which a sentinel waits before it takes that for failed.
-    /// `None` if no sentinel says it.
+    /// Returns the primary's name and the largest `down-after-milliseconds` of the sentinels, or `None` if no sentinel
+    /// reports that setting.
     pub(crate) async fn failover_after(&self) -> Option<(&str, Duration)> {
         let ask = |sentinel: Endpoint| async move {
             let (mut session, mut question) = (self.open(&sentinel).await.ok()?, cmd("SENTINEL"));
@@ -190,10 +190,10 @@ impl Sentinels {
         Some((&self.options.primary, Duration::from_millis(longest)))
     }
 
-    /// Receives the announcements of all sentinels.
+    /// Starts listening to the failover announcements of all sentinels.
     ///
-    /// After a planned failover, the old primary accepts writes for several seconds, until the sentinels make
-    /// it a replica.
+    /// Waiting for errors would not be enough. After a planned failover, the old primary accepts writes for several
+    /// seconds, until the sentinels demote it.
     pub(crate) fn listen(self: &Arc<Self>) -> Result<Listeners> {
         let (thread, mut tasks) = (BackgroundThread::shared()?, JoinSet::new());
         for sentinel in self.options.sentinels.iter().cloned().map(Endpoint::from) {
@@ -211,7 +211,7 @@ impl Sentinels {
         Ok(Listeners { _tasks: tasks, _thread: thread })
     }
 
-    /// Returns when the connection to the sentinel is lost.
+    /// Processes one sentinel's announcements until the connection is lost.
     async fn receive_announcements(&self, sentinel: &Endpoint) -> Result<()> {
         let mut session = self.open(sentinel).await?;
         let subscribed = self
@@ -221,12 +221,12 @@ impl Sentinels {
         subscribed.map_err(|error| error::from_redis(sentinel, &error))?;
         let named = self.ask_for_primary(sentinel, &mut session).await?;
         if self.found.lock().as_ref().is_some_and(|found| *found != named) {
-            // An announcement may have been missed. All connections are closed, and the sentinels asked again.
+            // We may have missed an announcement. Close all connections, so that the sentinels are asked again.
             self.announced.send_replace(None);
         }
         loop {
             let Ok(push) = timeout(IDLE_AFTER, session.pushed.recv()).await else {
-                // Only an answer shows that announcements can still arrive.
+                // Test the idle connection, because a dead connection would be just as silent.
                 self.ask_for_primary(sentinel, &mut session).await?;
                 continue;
             };
@@ -267,7 +267,7 @@ impl Sentinels {
         Ok(Session { client, pushed, _driver: AbortOnDropHandle::new(tokio::spawn(driver)) })
     }
 
-    /// The error is transient if that of at least one sentinel is.
+    /// Combines the errors of a failed search for the primary. The result is transient if any of the errors is.
     fn not_found(&self, errors: &[Error]) -> Error {
         let transient = errors.iter().find(|error| error.is_transient());
         if let (None, Some(refusal)) =
@@ -281,7 +281,7 @@ impl Sentinels {
             Some(cause) => format!("{error}: {cause}"),
             None => error.to_string(),
         };
-        // The sentinels share one login, so the advice of the first refusal is that of all.
+        // All sentinels use the same login, so further refusals would only repeat the same advice.
         let shown =
             if errors.iter().all(|error| error.kind() == ErrorKind::Denied) { 1 } else { errors.len() };
         let texts: Vec<_> = errors.iter().take(shown).map(text).collect();
@@ -295,10 +295,11 @@ impl Sentinels {
     }
 }
 
-/// Returns the server that was announced or that most sentinels name. If there is none, returns all that they name.
+/// Returns the announced server, or the server that a majority names. Failing that, returns every server that has a
+/// vote.
 ///
-/// After a failover, some sentinels still name the old primary, and that may still say that it is one. It must not be
-/// used because the new one cannot be reached for a moment.
+/// After a failover, some sentinels still name the old primary, which may not have been demoted yet. We must not fall
+/// back to that server just because the new primary is briefly unreachable.
 fn candidates(votes: HashMap<Address, usize>, majority: usize, announced: Option<&Address>) -> Vec<Address> {
     let mut servers: Vec<_> = votes.into_iter().collect();
     servers.sort_by_key(|(server, votes)| (announced != Some(server), Reverse(*votes)));
@@ -308,7 +309,7 @@ fn candidates(votes: HashMap<Address, usize>, majority: usize, announced: Option
     servers.into_iter().map(|(server, _)| server).collect()
 }
 
-/// Returns an error if the server is not a primary.
+/// Returns the server's replicas, or an error if the server is not a primary.
 async fn replicas_of_primary(connection: &Connection) -> Result<Vec<Address>> {
     let answer = connection.query(&cmd("ROLE"), Moment::now()).await;
     let role = answer.map_err(|error| connection.error(&error))?;

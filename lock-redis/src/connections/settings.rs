@@ -1,4 +1,4 @@
-//! What a server says about itself, as far as the user may ask.
+//! Reads a server's role and configuration, as far as the user's permissions allow.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -17,11 +17,11 @@ pub(crate) struct Settings {
     eviction_policy: Option<String>,
 }
 
-/// The texts in the answer to `HELLO`, which needs no permission. There are none without RESP3.
+/// The string fields of the answer to `HELLO`, which needs no permission. Empty if the connection uses RESP2.
 pub(crate) struct Hello(HashMap<String, String>);
 
 impl Settings {
-    /// Takes one round trip.
+    /// Reads all settings in one round trip.
     pub(crate) async fn read(connection: &Connection) -> Result<Self> {
         let (hello, info, appendfsync, policy) = join4(
             Hello::read(connection),
@@ -53,10 +53,10 @@ impl Settings {
         self.eviction_policy.is_some()
     }
 
-    /// Returns `true` if what the server has answered survives its restart.
+    /// Returns `true` if acknowledged writes survive a restart of the server process.
     ///
-    /// Redis writes the file before it answers. But with `everysec` it delays the write for up to two seconds while an
-    /// earlier one is being synced.
+    /// Redis normally writes to its append-only file before it answers. With `everysec`, however, it delays the write
+    /// for up to two seconds while a sync is in progress.
     pub(crate) fn keeps_data(&self) -> bool {
         matches!(self.appendfsync.as_deref(), Some("always" | "no"))
     }
@@ -84,7 +84,8 @@ impl Hello {
     }
 }
 
-/// Returns an error for a replica. With `replica-read-only no`, it would grant locks of which its primary knows nothing.
+/// Returns an error if the server is a replica. A writable replica would grant locks that its primary does not know
+/// about.
 pub(super) async fn check_role(connection: &Connection) -> Result<()> {
     if Hello::read(connection).await?.is_replica() { Err(replica(connection)) } else { Ok(()) }
 }
@@ -102,9 +103,9 @@ pub(super) async fn read_process(connection: &Connection) -> Result<ServerProces
         let text = format!("a Redis quorum needs the command INFO, which {server} does not allow");
         return Err(Error::new(ErrorKind::Denied, text));
     };
-    // The difference of two times that were rounded to seconds may be a second too large.
+    // Redis subtracts two rounded times, so the reported uptime can be up to a second too large.
     let uptime = (Duration::from_secs(uptime.saturating_sub(1)), now);
-    // With any other setting, a loss of power loses the last writes.
+    // With any other settings, a power failure can lose the last writes.
     let keeps_data = appendfsync?.as_deref() == Some("always") && pauses?.as_deref() != Some("yes");
     Ok(ServerProcess { run_id: run_id.into(), uptime, keeps_data })
 }
@@ -114,7 +115,7 @@ pub(crate) fn replica(connection: &Connection) -> Error {
     Error::new(ErrorKind::Unavailable, text)
 }
 
-/// Returns when the server syncs its append-only file. `None` if it has no such file, or if that is not known.
+/// Returns the setting `appendfsync`, or `None` if the append-only file is disabled or the settings cannot be read.
 async fn appendfsync(connection: &Connection) -> Result<Option<String>> {
     let (has_file, when) = join(setting(connection, "appendonly"), setting(connection, "appendfsync")).await;
     if has_file?.as_deref() == Some("yes") { when } else { Ok(None) }
@@ -135,7 +136,7 @@ pub(crate) async fn setting(connection: &Connection, name: &str) -> Result<Optio
     Ok(value.as_ref().and_then(text).map(str::to_owned))
 }
 
-/// Returns `None` if the command is forbidden, as it may be for this user or on a hosted server.
+/// Sends a command, and returns `None` if the user's permissions or a hosting service forbid it.
 pub(crate) async fn query(connection: &Connection, command: &Cmd) -> Result<Option<Value>> {
     match connection.query(command, Moment::now()).await {
         Ok(answer) => Ok(Some(answer)),

@@ -1,4 +1,4 @@
-//! What a node says about its cluster, and whether that is the cluster which has our locks.
+//! Reads a cluster node's slot map, and checks that the node belongs to the cluster that stores our locks.
 
 use std::{collections::HashSet, ops::RangeInclusive};
 
@@ -32,7 +32,7 @@ impl SlotMap {
             return Err(error::unexpected_answer());
         };
         if ranges.is_empty() {
-            // It has been removed from the cluster.
+            // The node has been removed from its cluster, or has not joined one yet.
             let text = format!("Redis at {} knows no node that serves hash slots", node.server());
             return Err(Error::new(ErrorKind::Unavailable, text));
         }
@@ -44,8 +44,10 @@ impl SlotMap {
         self.0.iter().flat_map(|range| &range.nodes).any(|(address, _)| address == node)
     }
 
-    /// A cluster has no ID of its own, so it is recognised by the random IDs of its nodes. One common node is not
-    /// enough, because a node that was removed can keep its ID when it joins another cluster.
+    /// Returns `true` if both maps describe the same cluster.
+    ///
+    /// A cluster has no ID, so we compare the random IDs of its nodes. A common node does not prove anything by itself,
+    /// because a removed node can keep its ID when it joins another cluster.
     pub(crate) fn is_same_cluster(&self, other: &Self) -> bool {
         self.has_half_of_its_slots_in(other)
             && (other.has_half_of_its_slots_in(self) || self.has_most_nodes_in(other))

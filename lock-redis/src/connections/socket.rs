@@ -6,7 +6,7 @@ use tokio::{
     net::TcpStream,
 };
 
-// The operating system notices within ten seconds that the other side of an idle connection is gone.
+// With these settings, Linux notices within about ten seconds that the peer of an idle connection is gone.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 #[cfg(target_os = "linux")]
@@ -28,8 +28,8 @@ pub(super) async fn open_unix(_: &Path) -> io::Result<Box<dyn Socket>> {
 
 /// Sets the options of a new TCP socket.
 pub(super) fn configure(tcp: TcpStream) -> io::Result<Box<dyn Socket>> {
-    // The connection ends by a reset, so the kernel does not deliver later what it has not sent by then.
-    // A request that was given up must not arrive after its release.
+    // Close with a TCP reset, so that the kernel discards unsent data. Otherwise, an abandoned acquire could arrive
+    // after the release that was meant to undo it.
     tcp.set_zero_linger()?;
     let settings = SockRef::from(&tcp);
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE_INTERVAL);

@@ -1,7 +1,8 @@
 //! Finds out whether connecting has failed because of TLS.
 //!
-//! The failure itself does not tell. Redis never answers a TLS handshake on a plain port, and just closes a plain
-//! connection to its TLS port. Its alert about a client certificate can be overtaken by the end of the connection.
+//! The original error does not reveal the cause. Redis never answers a TLS handshake on a plain port, and just closes a
+//! plain connection to its TLS port. When Redis rejects a client certificate, we may see the connection close before we
+//! read the TLS alert.
 
 use std::{io, time::Duration};
 
@@ -18,7 +19,7 @@ use tokio::{
 
 use super::socket;
 
-/// What became of a `PING`.
+/// The outcome of a `PING`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ping {
     Answered,
@@ -26,7 +27,9 @@ enum Ping {
     Failed,
 }
 
-/// Sends `PING` with TLS and without it, and never a password. `own` is the client's TLS, if it uses any.
+/// Diagnoses a failed connection by sending `PING` both with and without TLS. No password is ever sent.
+///
+/// `own` is the client's TLS configuration, if it has one.
 pub(super) async fn find_problem(
     server: &Address,
     login: &Login,
@@ -36,7 +39,7 @@ pub(super) async fn find_problem(
     let mut unverified = Tls::default();
     unverified.mode = Some(TlsMode::Encrypt);
     let other = if own.is_some() { None } else { Some(Connector::new(&unverified, &[]).await.ok()?) };
-    // An `Err` decides, whatever becomes of the other `PING`.
+    // A conclusive result is wrapped in `Err`, which makes `try_join` return without waiting for the other `PING`.
     let as_configured = async {
         match ping(server, login, own, limit).await {
             Ping::Answered => Err(None),
@@ -54,7 +57,7 @@ pub(super) async fn find_problem(
     }
 }
 
-/// Returns `true` if the server refuses the client's certificate, or its lack of one.
+/// Returns `true` if the server rejects the client's certificate, or requires a certificate that the client lacks.
 pub(super) async fn refuses_certificate(
     server: &Address,
     login: &Login,
@@ -71,14 +74,14 @@ async fn ping(server: &Address, login: &Login, tls: Option<&Connector>, limit: D
         if let Some(tls) = tls {
             socket = Box::new(tls.connect(&server.host, socket).await?);
         }
-        // If this fails, the alert that says why can still be read.
+        // Ignore a failed write, because the read below can still return the TLS alert that explains it.
         let _ = socket.write_all(b"*1\r\n$4\r\nPING\r\n").await;
         let mut start = [0; 4];
         socket.read_exact(&mut start).await?;
         io::Result::Ok(start)
     };
     match timeout(limit, answer).await {
-        // A proxy may refuse a connection without TLS with an ERR.
+        // A plain-text `ERR` does not count as an answer, because a proxy may use it to demand TLS.
         Ok(Ok([b'+' | b'-', code @ ..])) if tls.is_some() || &code != b"ERR" => Ping::Answered,
         Ok(Err(error)) => Problem::of(&error).map_or(Ping::Failed, Ping::Refused),
         _ => Ping::Failed,

@@ -33,12 +33,12 @@ const KEEP_UNUSED: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 pub struct RedisOptions {
     pub(crate) servers: Servers,
     pub(crate) login: Login,
-    /// Whether the user stood alone before the `@` of a URL.
+    /// Whether the URL had a user name before its `@`. Without a password, that name may really be the password.
     user_may_be_password: bool,
     pub(crate) database: i64,
     pub(crate) prefix: Prefix,
     pub(crate) protocol: Protocol,
-    /// How many replicas must have a grant.
+    /// How many replicas must confirm a grant.
     pub(crate) replicas: u16,
     pub(crate) batches: bool,
     pub(crate) keep_unused: Option<Duration>,
@@ -227,7 +227,8 @@ impl RedisOptions {
     /// Sets how many replicas must confirm each acquisition, renewal and record write. Default: 0. URL:
     /// `replicas`.
     ///
-    /// This makes it less likely that a failover loses a lock. [Replicas](crate#replicas) says what remains.
+    /// This makes it less likely that a failover loses a lock. `docs/redis-topologies.md` in the repository lists the
+    /// remaining risks.
     #[must_use]
     pub fn replicas(mut self, number: u16) -> Self {
         self.replicas = number;
@@ -236,7 +237,8 @@ impl RedisOptions {
 
     /// Disables batching, so that each acquire and release is a separate request. URL: `batches=off`.
     ///
-    /// [Batches](crate#batches) says which proxies need this.
+    /// Use this with a proxy that looks like a single server but spreads keys over shards. Such a proxy may send a
+    /// whole batch to one shard, which could give a lock two holders.
     #[must_use]
     pub fn without_batches(mut self) -> Self {
         self.batches = false;
@@ -245,32 +247,32 @@ impl RedisOptions {
 
     /// Sets how long the server keeps the last fencing token of a lock. URL: `keep_unused`. Default: 30 days.
     ///
-    /// The time is at least a second. If the server's clock is set back by more, tokens can decrease for all clients of
-    /// these locks. A quorum refuses this option. See [Unused names](crate#unused-names).
+    /// The minimum is one second. If the server's clock is set back by more than this time, tokens can decrease for all
+    /// clients of these locks. A quorum refuses this option.
     #[must_use]
     pub fn keep_unused(mut self, time: Duration) -> Self {
         self.keep_unused = Some(time);
         self
     }
 
-    /// How long a token counter stays after the server's clock has passed it.
+    /// Returns how long a token counter is kept after the server's clock has passed its value.
     pub(crate) fn counter_lifetime(&self) -> Duration {
         self.keep_unused.unwrap_or(KEEP_UNUSED).max(Duration::from_secs(1))
     }
 
-    /// The login, for the benchmark's own connections.
+    /// Returns the login settings, which the benchmark needs for its own connections.
     #[doc(hidden)]
     #[must_use]
     pub fn login(&self) -> &Login {
         &self.login
     }
 
-    /// The word before the `@` of a URL without a password. redis-py takes it for a user, `redis-cli` for a password.
+    /// Returns the `word` in `redis://word@host`, which redis-py reads as a user and `redis-cli` as a password.
     pub(crate) fn lone_word(&self) -> Option<&str> {
         self.login.user.as_deref().filter(|_| self.user_may_be_password && self.login.password.is_none())
     }
 
-    /// Returns an error if the options ask for protection that the connections would not have.
+    /// Returns an error if the options include TLS settings that no connection would use.
     pub(crate) fn check(&self) -> Result<()> {
         let (tls, mode) = (&self.login.tls, self.login.tls_mode());
         match &self.servers {

@@ -1,4 +1,4 @@
-//! What the URLs of other Redis clients have: redis-py, Celery and Django, ioredis, go-redis, and redis-rs.
+//! Reads the URL options of other Redis clients: redis-py, Celery, Django, ioredis, go-redis and redis-rs.
 
 use lock_core::{
     Result,
@@ -7,7 +7,7 @@ use lock_core::{
 
 use super::scheme::{Scheme, Topology};
 
-/// Options for pools, retries and texts. They protect nothing, and polylock has its own rules for what they set.
+/// Options for pools, retries and text encodings. Ignoring them is safe, because they do not affect security.
 const IGNORED: &[&str] = &[
     "abortConnect",
     "client_class",
@@ -37,7 +37,7 @@ const IGNORED: &[&str] = &[
     "write_timeout",
 ];
 
-/// Options for protection that polylock cannot give, and what to do instead.
+/// Security options that polylock cannot apply, each with advice on what to do instead.
 const REFUSED: &[(&str, &str)] = &[
     ("ssl_ca_data", "write the certificates to a file, and name it in `ca`"),
     ("ssl_ca_path", "join the certificates in one file, and name it in `ca`"),
@@ -45,10 +45,10 @@ const REFUSED: &[(&str, &str)] = &[
     ("ssl_password", "remove the passphrase of the key with `openssl pkey`"),
 ];
 
-/// How Python writes the versions up to TLS 1.2, the oldest that polylock uses.
+/// Python's names for the TLS versions up to 1.2, which is the oldest version that polylock uses.
 const UP_TO_TLS_1_2: &[&str] = &["769", "770", "771", "TLSv1", "TLSv1_1", "TLSv1_2"];
 
-/// Advice uses the first.
+/// The accepted names of the TLS options. Error messages recommend the first spelling.
 const SPELLINGS: &[TlsSpelling] = &[
     TlsSpelling::OWN,
     TlsSpelling {
@@ -56,7 +56,7 @@ const SPELLINGS: &[TlsSpelling] = &[
         modes: &[
             ("required", TlsMode::Verify),
             ("none", TlsMode::Encrypt),
-            // A server always sends a certificate, which is verified then.
+            // `optional` is the same as `required`, because a server always sends a certificate.
             ("optional", TlsMode::Verify),
             ("CERT_REQUIRED", TlsMode::Verify),
             ("CERT_OPTIONAL", TlsMode::Verify),
@@ -66,7 +66,8 @@ const SPELLINGS: &[TlsSpelling] = &[
         cert: "ssl_certfile",
         key: "ssl_keyfile",
     },
-    // These only refine a mode, and are taken before the spellings. Advice for another mode must not keep them.
+    // `take_login` reads these options itself. They are listed so that an error which recommends another TLS mode
+    // removes them from the suggested URL.
     TlsSpelling { mode: "ssl", modes: &[], ..TlsSpelling::OWN },
     TlsSpelling { mode: "ssl_check_hostname", modes: &[], ..TlsSpelling::OWN },
     TlsSpelling { mode: "skip_verify", modes: &[], ..TlsSpelling::OWN },
@@ -115,7 +116,8 @@ pub(super) fn take_login(
     Ok(login)
 }
 
-/// Takes a value that may be given in several ways. `given` is the one from another part of the URL.
+/// Removes an option that has several spellings from the URL, and returns an error if their values differ. `given` is
+/// the value from another part of the URL, such as the path.
 pub(super) fn take_once(
     url: &mut Url,
     what: &str,

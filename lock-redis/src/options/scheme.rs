@@ -1,6 +1,6 @@
 use lock_core::backend::Url;
 
-/// What the scheme of a URL says, such as `rediss-cluster` or `valkey`.
+/// A parsed URL scheme, such as `rediss-cluster` or `valkey`.
 pub(crate) struct Scheme {
     pub(crate) topology: Topology,
     /// The same scheme without TLS.
@@ -36,7 +36,7 @@ impl Scheme {
     }
 }
 
-/// How a scheme that an error recommends begins, so that following the advice does not turn TLS off.
+/// Returns `redis` or `rediss` for a URL that an error recommends, so that the advice never turns TLS off.
 pub(crate) fn scheme(tls: bool) -> &'static str {
     if tls { "rediss" } else { "redis" }
 }

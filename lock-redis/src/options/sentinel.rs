@@ -65,7 +65,7 @@ impl SentinelOptions {
         }
     }
 
-    /// Takes the options for sentinels out of a URL. `tls` says whether the servers use it.
+    /// Takes the options for sentinels out of a URL. `tls` says whether the Redis servers use TLS.
     pub(crate) fn from_url(url: &mut Url, sentinels: &str, primary: &str, tls: bool) -> Result<Self> {
         let mut options = Self::new(primary, sentinels.split(',').map(str::trim)).map_err(|_| {
             let form = "://host,host:port,…/NAME, where NAME is the name of the primary";
@@ -89,7 +89,7 @@ impl SentinelOptions {
         Ok(options)
     }
 
-    /// How to log in to the sentinels. Certificates and their verification are those of the servers.
+    /// Returns the login settings for the sentinels, which share the certificate settings of the Redis servers.
     pub(crate) fn login(&self, servers: &Login) -> Login {
         let mut login = servers.clone();
         (login.user, login.password) = (self.user.clone(), self.password.clone());
@@ -116,7 +116,7 @@ impl SentinelOptions {
         self
     }
 
-    /// Sets the password of the sentinels. The servers have their own. URL: `sentinel_password`.
+    /// Sets the password for the sentinels, which is separate from the servers' password. URL: `sentinel_password`.
     #[must_use]
     pub fn password(mut self, password: impl Into<String>) -> Self {
         self.password = Some(Password::Text(password.into()));

@@ -14,17 +14,17 @@ use crate::endpoint::Endpoint;
 
 const PORT: u16 = 6379;
 
-/// Where the keys are, or who knows it.
+/// The configured addresses: of one server, of its sentinels, or of a cluster.
 #[derive(Clone, Debug)]
 pub(crate) enum Servers {
     One(Endpoint),
     Sentinels(SentinelOptions),
-    /// At least one node of a cluster. They know the others.
+    /// One or more nodes of a cluster, from which the client discovers the others.
     Cluster(Vec<Address>),
 }
 
 impl Servers {
-    /// A server at port 6379.
+    /// Returns a single server on the default port.
     pub(crate) fn one(host: impl Into<String>) -> Self {
         Self::One(Address::new(host, PORT).into())
     }
@@ -39,8 +39,7 @@ impl Servers {
         }
     }
 
-    /// Takes the servers out of a URL. Returns the number of the database, too. `tls` says whether the servers
-    /// use it.
+    /// Takes the servers and the database number out of a URL. `tls` says whether the servers use TLS.
     pub(super) fn from_url(
         url: &mut Url,
         authority: &Authority,
@@ -72,7 +71,7 @@ impl Servers {
                 Err(url.invalid(&format!("expected {}:///path/to/redis.sock", url.scheme())))
             }
             Topology::Unix => {
-                // django-environ writes the database behind the socket.
+                // django-environ appends the database number to the socket's path.
                 let parts = path.rsplit_once(':').filter(|_| url.scheme() == "rediscache");
                 let (path, database) = parts.unwrap_or((path, ""));
                 Ok((Self::One(Endpoint::Unix(format!("/{path}").into())), take_database(url, database, "")?))

@@ -13,11 +13,12 @@ use super::{
 
 impl RedisOptions {
     /// Parses `redis://[user[:password]@]host[:port][/database][?key=value&…]`, or the URL of a Unix socket, of
-    /// sentinels or of a cluster. The [crate's documentation](crate#urls) lists the schemes and the options.
+    /// sentinels or of a cluster. `lock-redis/README.md` in the repository lists the schemes and the options.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error repeats no password.
+    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error never
+    /// contains the password.
     pub fn from_url(url: Url) -> Result<Self> {
         let authority = match Scheme::of(&url).topology {
             // The path of a socket and the name of a primary may have an `@`.
@@ -27,7 +28,7 @@ impl RedisOptions {
         Self::from_authority(url, authority)
     }
 
-    /// Parses the options of a URL. `authority` is the part before them.
+    /// Parses a URL whose credentials, servers and path have already been split off into `authority`.
     pub(crate) fn from_authority(mut url: Url, mut authority: Authority) -> Result<Self> {
         let scheme = Scheme::of(&url);
         let user_may_be_password = authority.user.is_some() && scheme.topology != Topology::Unix;

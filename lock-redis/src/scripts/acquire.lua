@@ -1,10 +1,10 @@
 -- KEYS: the lock, its token counter, its queue.
--- ARGV: "owner:", lease in milliseconds, ":label", with " shares" behind it if the claim wants a part of the lock. If
--- the claim queues, also the channel ID of its process, empty if the process polls, and how many milliseconds to keep
--- the queue entry. Returns the fencing token, or {the last token, in how many milliseconds to ask again}.
+-- ARGV: "owner:", the lease in milliseconds, and ":label" (or ":label shares" for a shared lock). A claim that wants to
+-- wait adds its channel ID, which is empty if it polls, and the lifetime of its queue entry in milliseconds.
+-- Returns the fencing token. If the lock is busy, returns {the last token, the milliseconds until the next attempt}.
 
--- The common case: the claim wants the whole lock, and nobody holds it or waits for it. EXISTS keeps the claim from
--- overtaking the queue, and spares a busy lock the work of making a token. All other cases continue in acquire_contended.lua.
+-- The common case is an exclusive claim for a lock without a holder or a queue. EXISTS keeps the claim from overtaking
+-- the queue, and avoids computing a token for a busy lock. All other cases continue in acquire_contended.lua.
 if redis.call('EXISTS', KEYS[1], KEYS[3]) == 0 and not string.find(ARGV[3], ' ', 1, true) then
   local clock, now = microseconds(redis.call('TIME'))
   local token = next_token(KEYS[2], clock, now)

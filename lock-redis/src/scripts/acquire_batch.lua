@@ -13,7 +13,7 @@ for i = 1, count do
   tokens[i] = 0
   -- If the batch has several claims for one lock, NX lets only the first succeed.
   if token and redis.call('SET', lock, ARGV[2 + i] .. token .. ARGV[2], 'NX', 'PX', ARGV[1]) then
-    -- Most tokens are the clock, and parsing a number is slow.
+    -- Most tokens equal the clock, so reuse `now` instead of parsing the number, which is slow.
     tokens[i] = token == clock and now or tonumber(token)
     save_token(counter, token, tokens[i] - now)
   end

@@ -1,4 +1,4 @@
--- The lock is held, there is a queue, the claim wants a part of the lock, or a key is not polylock's.
+-- Continues acquire.lua if the lock has a holder or a queue, the claim is shared, or a key contains foreign data.
 local function foreign(key, what)
   return redis.error_reply('FOREIGN the key ' .. key .. ' is not ' .. what)
 end
@@ -23,11 +23,11 @@ if not value or is_shared(value) then
   if wanted_shares(ARGV[3]) <= free then
     local token = next_token(KEYS[2], microseconds(time))
     if not token then return foreign(KEYS[2], 'a token counter') end
-    -- The first write if nobody waits. So a server whose memory is full grants no new lock.
+    -- If nobody is waiting, this is the script's first write, so a server whose memory is full refuses the new lock.
     value = grant_part(value, ARGV[1], token, ARGV[3], ARGV[2], now)
     if redis.call('EXISTS', KEYS[3]) == 1 then
       leave_queue(ARGV[1], ARGV[4] or '', ARGV[3])
-      -- There may be room for those behind this claim, too.
+      -- The remaining shares may be enough for the next waiters too.
       if is_shared(value) then hand_over(ARGV[1], value, time) end
     end
     return tonumber(token)
@@ -37,21 +37,22 @@ end
 local token, remaining
 if is_shared(value) then
   local _, free, first_deadline = without_expired(value, now)
-  -- The last token, even if its holder is gone: a message about an earlier grant may still arrive, and must not count.
-  -- If the counter has expired, all earlier tokens are behind the clock.
+  -- Report the last token even if its holder is gone, so that the client ignores late messages about earlier grants. If
+  -- the counter has expired, all earlier tokens are smaller than the clock.
   token, remaining = redis.call('GET', KEYS[2]) or now * 1000 - 1, first_deadline - now
-  -- Only a waiting claim is in the way. Nobody is notified if its process dies, so this claim asks again soon.
+  -- If enough shares are free, only an earlier waiter blocks this claim. Retry soon, because no notification is sent if
+  -- that waiter dies.
   if wanted_shares(ARGV[3]) <= free then remaining = math.min(remaining, 1000) end
 else
   local owner
   owner, token = string.match(value, '^(%x+):(%d+):')
   remaining = redis.call('PTTL', KEYS[1])
-  -- Before the first write, so that nobody queues for a key that is not a lock.
+  -- Check the format before the first write, so that nobody queues for a key that is not a lock.
   if remaining < 0 or not owner or #owner ~= 32 then return foreign(KEYS[1], 'a lock') end
 end
 if not ARGV[5] then return {tonumber(token), remaining} end
 
--- One more, because `now` is rounded down: the entry must be kept for at least as long as requested.
+-- Add a millisecond, because `now` is rounded down and the entry must not expire early.
 local keep_for = ARGV[5] + 1
 local entry = ARGV[1] .. ARGV[4] .. ARGV[3]
 local queued_at = microseconds(time)

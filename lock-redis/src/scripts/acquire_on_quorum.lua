@@ -1,8 +1,9 @@
--- KEYS: the lock, its token counter. ARGV: "owner:", lease in milliseconds, ":label", a fencing token, and the
--- smallest one with which this owner may hold the lock.
--- Takes the lock if it is free, with the first token or, if that is not larger than the last one, with the next.
--- If this owner holds it, renews it, and raises its token if that is too small.
--- Returns the token, or {the holder's token, the milliseconds until the holder's lease ends}.
+-- KEYS: the lock, its token counter.
+-- ARGV: "owner:", the lease in milliseconds, ":label", the proposed fencing token, the smallest acceptable token.
+-- Takes a free lock with the proposed token, or with the last token plus one if that is larger. If this owner already
+-- holds the lock, renews the lease, and replaces the token in the same way if it is below the smallest acceptable
+-- token.
+-- Returns the token. If the lock is busy, returns {the holder's token, the milliseconds until the holder's lease ends}.
 local value = redis.call('GET', KEYS[1])
 local token = tonumber(ARGV[4])
 if value and string.sub(value, 1, 33) == ARGV[1] then
@@ -27,6 +28,6 @@ end
 if last >= token then token = last + 1 end
 local digits = string.format('%.0f', token)
 assert(redis.call('SET', KEYS[1], ARGV[1] .. digits .. ARGV[3], value and 'XX' or 'NX', 'PX', ARGV[2]))
--- The counter expires after 30 days, when the clocks of the clients alone make larger tokens.
+-- The counter can expire after 30 days, because the clients' clocks will have passed the token by then.
 redis.call('SET', KEYS[2], digits, 'PX', 2592000000)
 return digits

@@ -1,5 +1,5 @@
--- KEYS: a queue. Deletes it if it has format 1, a list of "owner:deadline:channel:label".
--- A place in the queue is no part of the lock. A claim that still waits asks again by itself.
+-- KEYS: a queue. Deletes the queue if it has format 1, a list of "owner:deadline:channel:label".
+-- This does not affect the holder, and the waiters join the new queue when they retry.
 local first = redis.pcall('LINDEX', KEYS[1], 0)
 if type(first) == 'string' and string.find(first, '^' .. string.rep('%x', 32) .. ':%d+:%x*:') then
   redis.call('DEL', KEYS[1])

@@ -1,8 +1,9 @@
 -- KEYS: the lock. ARGV: "owner:".
--- Marks the lock if this owner holds it, and returns 1, else 0. The mark ends with the value, so the next
--- holder has none. Labels contain no spaces.
+-- If this owner holds the lock, marks the owner as evicted and returns 1. Otherwise returns 0. The mark is part of the
+-- value, so the next holder does not inherit it. A label cannot look like the mark, because labels contain no spaces.
 local value = redis.call('GET', KEYS[1])
--- A server whose memory is full allows PEXPIRE, and then every other write. An expiry of 0 would delete the key.
+-- A server whose memory is full only checks a script's first write, and accepts PEXPIRE. Calling PEXPIRE first
+-- therefore lets the other writes through. The expiry is at least 1, because 0 would delete the key.
 local function allow_writes()
   local remaining = math.max(redis.call('PTTL', KEYS[1]), 1)
   redis.call('PEXPIRE', KEYS[1], remaining)

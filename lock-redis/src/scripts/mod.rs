@@ -10,16 +10,17 @@ use crate::{
     keys::Keys,
 };
 
-/// One script for each request, so that the server decides each in one step.
+/// The Lua scripts. Each request is one script, which the server runs atomically.
 ///
-/// A server creates the functions of a script at each call. So what a free lock needs comes first.
+/// Lua defines a script's functions again on every call. The code for a free lock therefore comes before the functions
+/// that only a contended lock needs.
 ///
-/// A library of functions (`FCALL`) would save next to nothing, and need Redis 7 and the permission to load it.
+/// A function library (`FCALL`) would save very little, and would require Redis 7 and the permission to load it.
 pub(crate) struct Scripts {
     pub(crate) acquire: LuaScript,
     pub(crate) acquire_batch: LuaScript,
     pub(crate) renew: LuaScript,
-    /// For claims that want a part of the lock.
+    /// Renews a reader's or a semaphore's claim.
     pub(crate) renew_shared: LuaScript,
     pub(crate) release: LuaScript,
     pub(crate) release_batch: LuaScript,
@@ -30,7 +31,7 @@ pub(crate) struct Scripts {
     pub(crate) evict: LuaScript,
 }
 
-/// For scripts that only need keys.
+/// The argument list of a script that takes only keys.
 pub(crate) const NO_ARGUMENTS: [&str; 0] = [];
 
 /// The text of a script, and the hash under which servers remember it.
@@ -42,7 +43,7 @@ pub(crate) struct LuaScript {
 
 impl Scripts {
     pub(crate) fn new(keep_unused: Duration) -> Self {
-        // As a part of the text, the setting costs a request nothing.
+        // Embedding the setting in the script saves an argument in every request.
         let keep_unused = format!("'{}'", milliseconds(keep_unused));
         let with_tokens = |text: &str| LuaScript::new(&text.replace("KEEP_UNUSED", &keep_unused));
         Self {
@@ -92,12 +93,12 @@ impl LuaScript {
         Self { hash: Some(Script::new(&text).get_hash().into()), text }
     }
 
-    /// A script that never needs a second round trip, because it is always sent as text.
+    /// Creates a script that is always sent as text, so that it never needs a second round trip after `NOSCRIPT`.
     pub(crate) fn as_text(text: &str) -> Self {
         Self { text: request_ids::wrap(text), hash: None }
     }
 
-    /// Runs the script. Returns a time before the successful request was sent, and the answer.
+    /// Runs the script. Returns the time just before the last attempt was sent, and the answer.
     ///
     /// A queue of format 1 makes a script fail before it has written anything. Such a queue is deleted, and the script
     /// runs again.
@@ -112,7 +113,7 @@ impl LuaScript {
             && let Some(queue) = keys.iter().find(|key| Keys::is_queue(key))
         {
             let delete = call("EVAL", include_str!("delete_old_queue.lua"), &[queue], &NO_ARGUMENTS);
-            // Boxed, because this is rare, and the size of the future is paid for by every request.
+            // Box this rare path, because it would otherwise enlarge the future of every request.
             if Box::pin(route.query(&delete, Moment::now())).await.is_ok() {
                 return Box::pin(self.send(route, keys, args)).await;
             }
@@ -120,8 +121,8 @@ impl LuaScript {
         (sent, answer)
     }
 
-    /// Runs the script by its text the first time on a connection, which spares a new server a round trip. Later it
-    /// runs by its hash, unless the server has forgotten it.
+    /// Sends the script with `EVAL` on its first use on a connection, which saves a round trip if the server is new.
+    /// Later calls use `EVALSHA`, and fall back to `EVAL` if the server has forgotten the script.
     pub(crate) async fn send(
         &self,
         route: &Route,
@@ -141,7 +142,7 @@ impl LuaScript {
         (sent, identified(route.query(call("EVAL", &self.text, keys, args).arg(id), sent).await))
     }
 
-    /// Like [`run`](Self::run), and converts the answer.
+    /// Runs the script like [`run`](Self::run), and converts the answer to `T`.
     pub(crate) async fn ask<T: FromRedisValue>(
         &self,
         route: &Route,
@@ -155,7 +156,7 @@ impl LuaScript {
 }
 
 fn call(command: &str, script: &str, keys: &[&str], args: &[impl ToRedisArgs]) -> Cmd {
-    // Enough for a usual request, which would otherwise be moved in memory at almost every argument.
+    // Reserve enough for a typical request, because almost every argument would otherwise cause a reallocation.
     let words = 4 + keys.len() + args.len();
     let mut cmd = Cmd::with_capacity(words, 48 * words);
     cmd.arg(command).arg(script).arg(keys.len()).arg(keys).arg(args);

@@ -1,6 +1,6 @@
 -- ARGV: 1 if the record must not be stale.
--- A replica, or a primary that is cut off from its replicas, may have a stale record. Both still answer reads, but they
--- refuse this write, whose condition is never true. Other refusals, such as for full memory, do not matter here.
+-- A replica, or a primary that is cut off from its replicas, may have a stale record. Both answer reads but refuse
+-- writes, so we detect them with a SET whose condition is never true. Other errors, such as full memory, are ignored.
 if ARGV[1] == '1' then
   local probe = redis.pcall('SET', KEYS[2], '', stored and 'NX' or 'XX', 'PX', '1')
   local refusal = probe and probe.err or ''

@@ -14,6 +14,6 @@ for i = 1, count do
     end
   end
 end
--- The only write, so a script that fails has released nothing.
+-- This is the only write, so a script that fails has released nothing.
 if #held > 0 then redis.call('DEL', unpack(held)) end
 return answers

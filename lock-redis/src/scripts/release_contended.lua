@@ -1,5 +1,6 @@
 local was_queued = leave_queue(ARGV[1], string.match(ARGV[2], '^(%x*)(.*)$'))
--- The next holder overwrites the key. While its hash slot moves, a script cannot write a key that it has deleted.
+-- Hands the lock to the next waiter, and deletes the key only if there is none. We cannot delete first, because a
+-- script cannot recreate a key while its hash slot is moving.
 local function pass_on()
   if not hand_over(ARGV[1], nil, redis.call('TIME')) and held then redis.call('DEL', KEYS[1]) end
 end
@@ -17,7 +18,7 @@ elseif is_shared(value) then
     end
     redis.call('SET', KEYS[1], value, 'PX', redis.call('PTTL', KEYS[1]))
   end
-  -- The claim may have kept others from their shares, even if it was only waiting.
+  -- Even a claim that was only waiting may have blocked the waiters behind it.
   hand_over(ARGV[1], value, redis.call('TIME'))
 end
 return (held or was_queued) and '1' or '0'

@@ -1,5 +1,5 @@
--- KEYS: the lock. ARGV: "owner:", lease in milliseconds.
--- Returns 1 if this owner holds a part of the lock, 2 if it is evicted, else 0.
+-- KEYS: the lock. ARGV: "owner:", the lease in milliseconds.
+-- Returns 1 if the lease was extended, 2 if the owner has been evicted, and 0 if the owner holds no shares.
 local value = redis.call('GET', KEYS[1])
 if not is_shared(value) then return 0 end
 local now = milliseconds(redis.call('TIME'))

@@ -11,18 +11,18 @@ local function is_shared(value)
   return value and string.find(value, '^shared %x+:%d+:%d+:%d+:')
 end
 
--- The milliseconds for which the key of a shared lock is kept when a holder gets a lease of this length.
+-- Returns an expiry for a shared lock's key, in milliseconds, that covers both this lease and all existing leases.
 local function expiry(lease)
   return math.max(lease + 1, redis.call('PTTL', KEYS[1]))
 end
 
--- The end of a lease. `now` is rounded down, so this is one more.
+-- Returns the end of a lease. Adds a millisecond, because `now` is rounded down.
 local function deadline_after(lease, now)
   return string.format('%.0f', now + lease + 1)
 end
 
--- Returns the fencing token of a holder of a shared lock, where its deadline begins, and its mark. Returns nil if this
--- owner does not hold a part of the lock.
+-- Finds a holder of a shared lock. Returns its fencing token, the position of its deadline in `value`, and its eviction
+-- mark. Returns nil if the owner is missing or its lease has ended.
 local function find_holder(value, owner, now)
   local first = string.find(value, ' ' .. owner, 1, true)
   if not first then return nil end
@@ -30,14 +30,15 @@ local function find_holder(value, owner, now)
   if tonumber(deadline) > now then return token, position, mark end
 end
 
--- Gives a holder that was found a new lease. A server whose memory is full allows PEXPIRE, and then every other write.
+-- Overwrites the deadline at the position that find_holder has returned. PEXPIRE comes first, because a server whose
+-- memory is full accepts PEXPIRE, and then all later writes of the script.
 local function extend_holder(position, lease, now)
   redis.call('PEXPIRE', KEYS[1], expiry(lease))
   redis.call('SETRANGE', KEYS[1], position - 1, deadline_after(lease, now))
 end
 
--- Returns the value of a shared lock without the holders whose leases have ended, how many shares are free, and when
--- the first lease ends.
+-- Returns three values: the shared lock without its expired holders, the number of free shares, and the earliest
+-- deadline.
 local function without_expired(value, now)
   local free, first_deadline = ALL, math.huge
   value = string.gsub(value, ' %x+:%d+:(%d+):(%d+)%S+', function(deadline, shares)

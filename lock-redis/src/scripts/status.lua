@@ -1,6 +1,6 @@
--- KEYS: the lock, its queue. Changes nothing.
--- Returns the server's time, the lock's value with the milliseconds until its lease ends, or nil if the lock
--- is free, and the queue with its scores.
+-- KEYS: the lock, its queue. This script only reads.
+-- Returns {the server's time, the lock, the queue with its scores}. The lock is {value, remaining milliseconds}, or nil
+-- if it is free.
 local lock = redis.call('GET', KEYS[1])
 if lock then
   local remaining = redis.call('PTTL', KEYS[1])

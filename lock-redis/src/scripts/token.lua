@@ -1,4 +1,4 @@
--- The answer of TIME in decimal digits, and as a number.
+-- Converts the answer to TIME to microseconds. Returns the result both as a string and as a number.
 local function microseconds(time)
   -- Formatting is slow, and nine times out of ten there is nothing to pad. On Dragonfly, the parts can be numbers.
   local digits = time[1] .. time[2]
@@ -6,9 +6,9 @@ local function microseconds(time)
   return digits, digits + 0
 end
 
--- Returns the next fencing token, in decimal digits: the larger of the last token plus one and the clock in
--- microseconds. So tokens grow even if the counter is lost with the data. Returns nil if the key of the
--- counter contains something else. `value` is that of the counter, if the caller has already read it.
+-- Returns the next fencing token as a string: the last token plus one, or the clock in microseconds if that is larger.
+-- Tokens therefore grow even if the counter is lost. Returns nil if the counter's key contains foreign data.
+-- A caller that has already read the counter passes it as `value`.
 local function next_token(counter, clock, now, value)
   local last = tonumber(value or redis.pcall('GET', counter) or 0)
   if last and last < now then return clock end
@@ -16,8 +16,9 @@ local function next_token(counter, clock, now, value)
   return string.format('%.0f', last + 1)
 end
 
--- Stores a token that is `ahead` of the clock by this many microseconds. The counter expires when the clock has passed
--- the token by KEEP_UNUSED milliseconds. The client fills that in as a string, because the server formats numbers slowly.
+-- Stores a token, which is `ahead` microseconds ahead of the clock. The counter expires when the clock has passed the
+-- token by KEEP_UNUSED milliseconds. The client replaces that placeholder with a string, because the server formats
+-- numbers slowly.
 local function save_token(counter, token, ahead)
   local expiry = ahead < 1000 and KEEP_UNUSED or string.format('%.0f', KEEP_UNUSED + math.ceil(ahead / 1000))
   redis.call('SET', counter, token, 'PX', expiry)

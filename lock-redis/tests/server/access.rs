@@ -22,7 +22,7 @@ pub(crate) const DOCUMENTED_USER: &str = "ACL SETUSER locks on >s3cr3t resetkeys
                      -@all +get +set +setrange +del +exists +pttl +pexpire +time +zadd +zrem +zscore +zrangebyscore \
                      +evalsha +eval +pubsub|numsub +publish +subscribe +unsubscribe +select";
 
-/// What the README adds for a cluster.
+/// The additional permissions that the README lists for a cluster.
 const DOCUMENTED_FOR_CLUSTERS: &str = "+cluster|slots +asking";
 
 /// The README without its line breaks.
@@ -110,7 +110,7 @@ async fn the_configuration_decides_what_is_guaranteed() {
     server.ask::<()>("CONFIG SET maxmemory-policy noeviction");
     assert!(exclusion(&server).await.contains(Fault::Eviction));
     server.ask::<()>("CONFIG SET appendonly yes");
-    // Redis may delay writes while a sync is under way.
+    // Redis may delay writes while a sync is in progress.
     server.ask::<()>("CONFIG SET appendfsync everysec");
     assert!(!exclusion(&server).await.contains(Fault::ServerRestart));
     server.ask::<()>("CONFIG SET appendfsync always");
@@ -126,7 +126,7 @@ async fn a_missing_permission_is_a_permanent_error() {
     check_missing_permissions(&Server::start(&[])).await;
 }
 
-/// Each version of the server has its own words for a refusal.
+/// Checks the errors for missing permissions. Runs on several server versions, because their messages differ.
 pub(crate) async fn check_missing_permissions(server: &Server) {
     server.ask::<()>(&format!("{DOCUMENTED_USER} -select"));
     for protocol in ["resp3", "resp2"] {
@@ -300,7 +300,7 @@ async fn a_slow_file_does_not_block_the_thread() {
     assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     let options = RedisOptions::new("127.0.0.1").port(free_port()).root_certificates(&pipe);
     let (go_on, went_on) = std::sync::mpsc::channel();
-    // Reading the pipe takes until this thread opens it.
+    // Reading from the pipe blocks until this thread opens it for writing.
     let writer = std::thread::spawn(move || {
         let in_time = went_on.recv_timeout(TIMEOUT).is_ok();
         std::fs::write(pipe, "").unwrap();
@@ -315,7 +315,7 @@ async fn a_slow_file_does_not_block_the_thread() {
     assert!(writer.join().unwrap(), "the thread was blocked");
 }
 
-/// As at hosted services: the certificate has the name of the URL, and the nodes name each other by address.
+/// Hosted services work like this: the certificate contains the URL's host, but the nodes announce IP addresses.
 #[tokio::test]
 async fn one_name_is_enough_for_a_cluster_with_tls() {
     let files = Certificates::self_signed_p256().unwrap();

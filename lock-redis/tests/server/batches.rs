@@ -18,14 +18,14 @@ use crate::{
 
 const MANY: u32 = 200;
 
-/// Claims for free locks, with these in the middle. The first requests go alone.
+/// Returns many claims for free locks, with `others` in the middle, because the first requests are never batched.
 fn among_many(others: &[Claim]) -> Vec<Claim> {
     let mut claims: Vec<_> = (0..MANY).map(|number| claim(&format!("free-{number}"))).collect();
     claims.splice(100..100, others.iter().cloned());
     claims
 }
 
-/// Every request begins before the first one is answered.
+/// Acquires all claims concurrently, so that every request starts before the first answer arrives.
 async fn acquire_all(backend: &impl Backend, claims: &[Claim]) -> Vec<Result<Attempt>> {
     join_all(claims.iter().map(|claim| backend.acquire(claim))).await
 }
@@ -34,7 +34,7 @@ async fn release_all(backend: &impl Backend, claims: &[Claim]) -> Vec<Release> {
     join_all(claims.iter().map(|claim| async { backend.release(claim).await.unwrap() })).await
 }
 
-/// How many scripts were run since the last call.
+/// Returns how many scripts have run since the last call.
 fn scripts(server: &Server) -> u32 {
     let calls = calls(&mut server.admin());
     server.ask::<()>("CONFIG RESETSTAT");
@@ -46,7 +46,7 @@ fn is_held(attempt: &Result<Attempt>) -> bool {
 }
 
 #[tokio::test]
-async fn waiting_requests_go_together_and_store_the_same() {
+async fn concurrent_requests_are_batched_and_store_the_usual_values() {
     let server = Server::start(&[]);
     server.ask::<()>(DOCUMENTED_USER);
     server.ask::<()>("SET polylock:{ahead}:fence 2000000000000000");
@@ -90,7 +90,7 @@ async fn batches_use_mget_only_where_it_is_permitted() {
         assert!(acquire_all(&backend, &claims).await.iter().all(is_held));
         assert!(release_all(&backend, &claims).await.iter().all(|release| *release == Release::Removed));
         assert_eq!(server.ask::<u64>("GET polylock:{ahead}:fence"), 2_000_000_000_000_001);
-        // Refused calls show here too.
+        // The statistics also include refused calls.
         assert_eq!(server.ask::<String>("INFO commandstats").contains("mget"), uses_mget);
         assert!(scripts(&server) < MANY);
     }
@@ -168,7 +168,7 @@ async fn a_refused_name_does_not_stop_the_batches() {
     assert!(sent < MANY / 2, "{sent} scripts");
 }
 
-/// A service that shards refuses the keys of a script in the same way, before it runs.
+/// The ACL simulates a sharded service, which also refuses a script's keys before the script runs.
 #[tokio::test]
 async fn batches_pause_while_all_are_refused() {
     let server = Server::start(&[]);

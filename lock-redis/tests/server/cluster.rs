@@ -63,7 +63,7 @@ async fn a_release_while_the_slot_moves_hands_the_lock_to_the_first_waiter() {
         assert!(timeout(TIMEOUT, notified).await.unwrap().expect("a grant").token > token);
         assert!(matches!(backend.renew(&first).await, Ok(Renewal::Kept(_))));
 
-        // Without the key of the queue, neither node serves a request that names it.
+        // The queue's key does not exist, so neither node serves a request that includes that key.
         let error = timeout(TIMEOUT, backend.acquire(&claim(name))).await.unwrap().unwrap_err();
         assert!(error.is_transient() && error.to_string().contains(&format!("slot {slot} ")), "{error}");
     }
@@ -85,7 +85,7 @@ async fn a_lock_is_held_and_waited_for_while_its_slot_moves() {
     let port = new.wire().unwrap().port();
     ask(old, &format!("MIGRATE 127.0.0.1 {port} {key} 0 5000"));
     assert!(matches!(holder.renew(&held_claim).await, Ok(Renewal::Kept(_))), "only its key has moved");
-    // Its other keys have not, so the servers answer no request that needs all of them.
+    // The lock's other keys have not moved, so neither node serves a request that needs all keys.
     let waiting = tokio::spawn(async move {
         let Attempt::Busy(busy) = until_answered(|| second.acquire(&second_claim)).await else {
             panic!("the lock is not busy");
@@ -98,7 +98,7 @@ async fn a_lock_is_held_and_waited_for_while_its_slot_moves() {
     }
     let (second, second_claim, second_notified) = waiting.await.unwrap();
 
-    // The first claim is subscribed on the old node only, so the new one skips it, and tells it to ask again.
+    // The first waiter is subscribed only on the old node, so the new node skips that waiter and tells it to retry.
     holder.release(&held_claim).await.unwrap();
     assert!(timeout(TIMEOUT, moved).await.unwrap().is_none());
     let next = second_notified.await.expect("a grant").token;
@@ -199,7 +199,7 @@ async fn a_replica_that_takes_over_knows_confirmed_locks() {
     }
     busy(&connect(&cluster, 1).await, &claim(claims[1].name.as_str())).await;
     cluster.failover(replica).unwrap();
-    // Nobody else confirms locks of this primary until it is back as a replica.
+    // The new primary has no replica to confirm its locks until the old primary is back.
     killed.act(ServerAction::Start).unwrap();
     let renewal = until_answered(|| backend.renew(&claims[0])).await;
     assert!(matches!(renewal, Renewal::Kept(_)), "{renewal:?}");

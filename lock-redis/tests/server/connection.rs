@@ -28,7 +28,7 @@ use crate::support::{Server, TIMEOUT, ask, busy, claim, connect, free_port, held
 
 fn connections(server: &Server) -> usize {
     let clients: String = server.ask("CLIENT LIST");
-    // One of them is the connection of the test.
+    // Do not count the test's own connection.
     clients.lines().count() - 1
 }
 
@@ -56,7 +56,7 @@ async fn requests_fail_soon_while_the_server_is_down_and_work_when_it_is_back() 
         let since = Instant::now();
         let error = backend.acquire(&claim("b")).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
-        // A pause of at most a quarter of a second, and one attempt to connect.
+        // A request waits for at most a quarter of a second, plus one attempt to connect.
         assert!(since.elapsed() < Duration::from_secs(3), "{:?}", since.elapsed());
     }
     server.restart();
@@ -160,7 +160,7 @@ async fn connect_through(relay: &Relay) -> RedisBackend {
     backend
 }
 
-/// A request without an answer that is dropped after this time makes its connection unresponsive.
+/// Dropping an unanswered request after this time marks its connection as unresponsive.
 const GIVEN_UP: Duration = Duration::from_millis(300);
 
 #[tokio::test]
@@ -305,7 +305,7 @@ async fn dropping_the_backend_closes_its_connection_and_ends_its_tasks() {
     let server = Server::start(&[]);
     let files = || std::fs::read_dir("/proc/self/fd").unwrap().count();
     let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
-    // Otherwise each backend would start and end one.
+    // Keep the background thread alive, because each backend would otherwise start and stop its own.
     let _thread = lock_core::backend::BackgroundThread::shared().unwrap();
     drop(server.backend().await);
     until("the first connection is gone", || connections(&server) == 0).await;

@@ -15,7 +15,7 @@ use lock_redis::{Protocol, RedisBackend};
 
 use crate::support::{Server, TIMEOUT, ask, busy, claim, connect, expiry, held, name, until, until_answered};
 
-/// The grant that comes with the notification.
+/// Waits for the notification, and returns the grant that it carries.
 async fn handed_over(busy: Busy) -> Grant {
     let notification = busy.notification.expect("a notification");
     tokio::time::timeout(TIMEOUT, notification).await.expect("notified").expect("a grant")
@@ -59,7 +59,7 @@ async fn a_release_hands_the_lock_to_a_waiter_of_another_process_immediately() {
     let since = Instant::now();
     here.release(&holder).await.unwrap();
     let grant = handed_over(answer).await;
-    // Far less than the third of a lease after which it would ask again.
+    // Without a notification, the waiter would retry only after a third of its lease, which is much longer.
     assert!(since.elapsed() < Duration::from_secs(10), "{:?}", since.elapsed());
     assert!(grant.token > first.token);
     assert!(grant.renew_signal.is_some());
@@ -123,7 +123,7 @@ async fn a_waiter_behind_a_dead_one_asks_when_the_holders_lease_ends() {
     busy(&dead, &claim_for(Duration::from_secs(60))).await;
     drop(dead);
     let locks = Locks::with_options(alive, Options::default().with_ttl(Duration::from_secs(60))).unwrap();
-    // It would renew its entry after twice this time.
+    // The waiter's regular refresh of its queue entry would come only after twice this timeout.
     let guard = locks.lock("a").unwrap().acquire_within(Duration::from_secs(10)).await.unwrap();
     guard.expect("handed over").release().await.unwrap();
     assert_eq!(entries(&server).len(), 1, "the dead claim was skipped, and keeps its entry");
@@ -145,7 +145,7 @@ async fn a_reader_behind_a_dead_writer_asks_again_within_a_second() {
     assert!(waiting.is_empty(), "{waiting:?}");
 }
 
-/// Such a server still publishes. A waiter that is notified would hold the lock together with the holder.
+/// A server that refuses writes still publishes. Notifying the waiter would give the lock two holders.
 #[tokio::test]
 async fn a_server_that_refuses_writes_hands_no_lock_over() {
     let server = Server::start(&[]);
@@ -183,7 +183,7 @@ async fn claims_get_the_lock_in_order_and_only_the_next_one_is_notified() {
     }
     // A repeated request keeps its place.
     waiting[1].1 = busy(&backend, &waiting[1].0).await;
-    // A single try has none.
+    // A claim that does not wait gets no queue entry.
     busy(&backend, &claim("a").queued(false)).await;
     assert_eq!(entries(&server).len(), 5);
     ask::<()>(&mut server.admin(), "CONFIG RESETSTAT");
@@ -253,7 +253,7 @@ async fn a_release_before_the_notification_is_awaited_is_not_missed() {
     }
 }
 
-/// The message about its first grant arrives when the claim waits again.
+/// The message about a claim's first grant arrives after that grant has expired and the claim is waiting again.
 #[tokio::test]
 async fn a_late_message_about_an_expired_share_does_not_count() {
     let server = Server::start(&[]);
@@ -291,7 +291,7 @@ async fn a_waiter_that_gives_up_does_not_block_the_next() {
     assert_eq!(backend.release(&first).await.unwrap(), Release::Absent);
     assert_eq!(entries(&server).len(), 2);
     backend.release(&holder).await.unwrap();
-    // The second has the lock now, and gives up before it is notified.
+    // The second claim has been handed the lock, but gives up before it sees the notification.
     assert_eq!(backend.release(&second).await.unwrap(), Release::Removed);
     handed_over(answer).await;
     assert_eq!(server.ask::<i64>("EXISTS polylock:{a}:queue"), 0);
@@ -299,14 +299,14 @@ async fn a_waiter_that_gives_up_does_not_block_the_next() {
 
 /// A claim has two entries if its process is notified on one connection, and has to poll on the next.
 #[tokio::test]
-async fn a_release_removes_every_place_of_its_owner() {
+async fn a_release_removes_every_queue_entry_of_its_owner() {
     let server = Server::start(&[]);
     server.ask::<()>("ACL SETUSER locks on >pass ~polylock:* &polylock:* +@all");
     let options = server.options().user("locks").password("pass").connect_timeout(TIMEOUT);
     let (here, there) = (server.backend().await, RedisBackend::connect(options).await.unwrap());
     let (holder, waiter) = (claim("a"), claim("a"));
     held(&here, &holder).await;
-    // This entry comes first, because it keeps the queue from expiring. That of a claim that polls is kept only briefly.
+    // Create the subscribed entry first, because it keeps the queue from expiring. A polling entry is short-lived.
     let answer = busy(&there, &waiter).await;
     server.ask::<()>("ACL SETUSER locks resetchannels");
     server.ask::<i64>("CLIENT KILL USER locks");
@@ -325,12 +325,12 @@ async fn a_release_removes_every_place_of_its_owner() {
 
 /// A second share would stay after the release, and keep writers out until its lease ends.
 #[tokio::test]
-async fn a_reader_with_two_places_gets_one_share() {
+async fn a_reader_with_two_queue_entries_gets_one_share() {
     let server = Server::start(&[]);
     let (backend, writer, reader) = (server.backend().await, claim("a"), claim("a").sharing(Shares::ONE));
     held(&backend, &writer).await;
     let _waiting = busy(&backend, &reader).await;
-    // The entry that the reader has if it polls, too. It is written by hand so that it does not expire.
+    // Add the entry that the reader would get by polling. The test writes it directly, so that it does not expire.
     let (owner, label) =
         (reader.owner.to_hex(), entries(&server)[0].splitn(3, ':').nth(2).unwrap().to_owned());
     let (entry, deadline) = (format!("{owner}::{label}"), "-4000000000000");
@@ -353,7 +353,7 @@ async fn an_expired_entry_is_skipped() {
     tokio::time::sleep(Duration::from_millis(110)).await;
     backend.release(&holder).await.unwrap();
     handed_over(answer).await;
-    // Another claim removes it even if the lock is not handed over.
+    // A new claim removes an expired entry even if there is no handover.
     let (_dead, _last) = (busy(&backend, &claim_for(Duration::from_millis(50))).await, claim("a"));
     tokio::time::sleep(Duration::from_millis(60)).await;
     busy(&backend, &claim("a")).await;
@@ -387,7 +387,7 @@ async fn a_waiter_without_a_connection_is_skipped_and_keeps_its_place() {
     notified(answer).await;
     assert_eq!(here.release(&holder).await.unwrap(), Release::Removed);
     handed_over(next_busy).await;
-    // It is still in front of later claims.
+    // The skipped waiter is still ahead of later claims.
     let _last = busy(&here, &claim("a")).await;
     let answer = until_busy(&there, &lost).await;
     assert!(entries(&server)[0].starts_with(&lost.owner.to_hex()));
@@ -481,7 +481,7 @@ async fn a_dead_waiter_that_polled_blocks_the_queue_only_briefly() {
     let since = Instant::now();
     assert_eq!(backend.release(&holder).await.unwrap(), Release::Removed);
     held_eventually(&backend, &claim("a")).await;
-    // Less than half of its lease.
+    // The delay is less than half of the dead waiter's lease.
     assert!(since.elapsed() < Duration::from_secs(20), "{:?}", since.elapsed());
 }
 
@@ -498,7 +498,7 @@ async fn a_user_without_permission_for_channels_can_use_locks() {
     let answer = busy(&loud, &last).await;
     assert_eq!(quiet.release(&holder).await.unwrap(), Release::Removed);
     held(&quiet, &waiter).await;
-    // It cannot notify the next claim, which finds out when it asks.
+    // This user cannot notify the next waiter, which learns of the grant when it retries.
     assert_eq!(quiet.release(&waiter).await.unwrap(), Release::Removed);
     assert!(answer.retry_within <= last.lease / 3);
     held(&loud, &last).await;

@@ -29,7 +29,7 @@ async fn until_on_all(servers: &Servers, backend: &RedisQuorum, claim: &Claim) {
     let on_all = async {
         while !servers.servers().iter().all(is_on) {
             assert!(matches!(backend.renew(claim).await, Ok(Renewal::Kept(_))));
-            // No request may still be under way when the test goes on.
+            // No request may still be in flight when the test continues.
             backend.close().await;
         }
     };
@@ -52,7 +52,7 @@ async fn locks_survive_the_failure_of_two_of_five_servers() {
     let next = held(&other, &second).await.token;
     assert!(next > token, "{next} is not larger than {token}");
 
-    // The next ones to fail are others. So the lock must be on those that are back.
+    // Different servers fail next, so the lock must first be restored on the restarted servers.
     for server in &servers.servers()[..2] {
         server.act(ServerAction::Start).unwrap();
     }
@@ -78,7 +78,7 @@ async fn a_renewal_waits_for_a_slow_server_that_decides() {
     assert!(matches!(renewal, Ok(Renewal::Kept(_))), "{renewal:?}");
 }
 
-/// A claim that finds the lock busy is released on all servers. For one that is down, this is repeated until it is back.
+/// A claim that finds the lock busy is released on all servers. That release is retried while a server is down.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_missed_release_does_not_delete_a_lock_that_was_acquired_later() {
     let servers = Servers::start(3, Redis::DURABLE).unwrap();
@@ -91,11 +91,11 @@ async fn a_missed_release_does_not_delete_a_lock_that_was_acquired_later() {
         other.act(ServerAction::DeleteRecord("polylock:{a}")).unwrap();
     }
     held(&backend, &second).await;
-    // The first repetition has failed by then, and the next one is not due yet.
+    // After this pause, the first retry has failed and the second is not due yet.
     tokio::time::sleep(Duration::from_millis(200)).await;
     server.act(ServerAction::Start).unwrap();
     until_on_all(&servers, &backend, &second).await;
-    // Longer than the pause between two repetitions.
+    // Wait for longer than the pause between two retries.
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(server.command(&["EXISTS", "polylock:{a}"]).unwrap(), "1");
 }
@@ -142,11 +142,11 @@ async fn a_server_that_forgets_its_locks_grants_none_for_a_while() {
         (connect(&servers, "&max_lease=3s").await, connect(&servers, "&max_lease=3s").await);
     let [mut first, mut second] = [claim("a"), claim("a")];
     (first.lease, second.lease) = (Duration::from_secs(3), Duration::from_secs(3));
-    // All servers have just been started, so none counts yet. With this limit, that takes a minute.
+    // All servers have just started, so none may vote until the default `max_lease` of one minute has passed.
     let error = connect(&servers, "").await.acquire(&second).await.unwrap_err();
     assert!(error.to_string().contains("may have forgotten locks when it started"), "{error}");
     held_eventually(&holder, &first).await;
-    // A server that counts a moment later than the others has not granted it.
+    // A server that became eligible slightly later than the others may have missed the grant.
     until_on_all(&servers, &holder, &first).await;
     let lease = held(&holder, &first).await.lease;
     servers.servers()[2].act(ServerAction::DeleteRecord("polylock:{a}")).unwrap();
@@ -182,7 +182,7 @@ async fn a_clock_that_steps_on_one_server_frees_only_a_bare_majority() {
     delete(4, "polylock:{four}");
     delete(4, "polylock:{three}");
     delete(3, "polylock:{three}");
-    // Further than the leases last.
+    // Step the clock past the end of the leases.
     servers.servers()[0].act(ServerAction::StepClock(120)).unwrap();
     busy(&other, &claim("four")).await;
     // Now there are two holders. Their tokens still tell who came later.

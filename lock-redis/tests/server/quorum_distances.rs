@@ -12,7 +12,7 @@ use crate::support::{busy, claim, connect, held, until};
 
 const KEY: &str = "polylock:{a}";
 
-/// Three servers. The last one is much further away than a client waits for it.
+/// Three servers, of which the last is so distant that clients do not wait for its answers.
 struct Unequal {
     servers: RedisQuorum,
     far: Distance,
@@ -54,7 +54,7 @@ async fn a_far_server_gets_the_lock_and_keeps_it_held_when_a_near_one_fails() {
     busy(&quorum.backend().await, &claim("a")).await;
 }
 
-/// A process that ends does not wait for a second round trip, and its key would keep the next holder from that server.
+/// An exiting process does not wait for a second round trip, and a leftover key would cost the next holder a vote.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_release_takes_one_round_trip_to_a_far_server() {
     let quorum = Unequal::start();
@@ -91,7 +91,7 @@ async fn a_release_has_reached_a_far_server_when_the_backend_is_closed() {
     assert_eq!(quorum.value_on(2), "");
 }
 
-/// The far server knows the script of the release, but asks for the text of the acquire.
+/// The distant server has cached the release script, but answers `NOSCRIPT` to the acquire.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unfinished_acquire_does_not_overtake_its_release() {
     let quorum = Unequal::start();

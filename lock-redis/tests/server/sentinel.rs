@@ -13,10 +13,10 @@ use lock_core::{
 };
 use lock_redis::{RedisBackend, RedisOptions};
 
-/// Long enough for a busy machine. Only one test waits for it.
+/// This is long enough to avoid accidental failovers on a busy machine. Only one test waits for it.
 const FAILOVER_AFTER: Duration = Duration::from_secs(4);
 
-/// One sentinel, which changes nothing unless it is told to. After a failover, the old primary stays one.
+/// Starts a group with one sentinel, which fails over only on request and does not demote the old primary.
 fn one_sentinel() -> SentinelGroup {
     let servers = SentinelGroup::start(&[], 1, Duration::from_secs(60)).unwrap();
     servers.ask(&["SENTINEL", "DEBUG", "publish-period", "60000"]).unwrap();
@@ -29,11 +29,11 @@ async fn connect(url: &str) -> lock_core::Result<RedisBackend> {
 
 async fn locks(servers: &SentinelGroup) -> Locks {
     let backend = connect(&format!("{}?connect_timeout=10s", servers.url(None))).await.unwrap();
-    // Longer than any test, so a renewal shows that something happened.
+    // The ttl is longer than any test, so only a closed connection can trigger a renewal.
     Locks::with_options(backend, Options::default().with_ttl(Duration::from_secs(300))).unwrap()
 }
 
-/// Waits until so many clients receive the announcements of the first sentinel.
+/// Waits until this number of clients have subscribed to the first sentinel's announcements.
 async fn until_listening(servers: &SentinelGroup, clients: usize) {
     let listening = || servers.ask(&["CLIENT", "LIST"]).unwrap().matches(" sub=1 ").count();
     until("clients listen to the sentinel", || listening() == clients).await;
@@ -101,7 +101,7 @@ async fn a_killed_primary_is_replaced_and_returns_as_a_replica() {
     let old = servers.primary().unwrap();
     old.act(ServerAction::Kill).unwrap();
     until("the holder renews its lock", || holder.statistics().renewals > renewals).await;
-    // It starts as a primary without data, until the sentinels notice.
+    // The old server restarts as an empty primary, until the sentinels demote it.
     old.act(ServerAction::Start).unwrap();
     // The sentinels close its connections when they change its role.
     let is_replica = || old.command(&["ROLE"]).is_ok_and(|role| role.starts_with("slave"));

@@ -19,7 +19,7 @@ async fn each_missing_permission_is_named_with_the_command_that_grants_it() {
     check_findings_about_permissions(&Server::start(Redis::DURABLE)).await;
 }
 
-/// Each version of the server has its own words for a refusal.
+/// Checks the findings for missing permissions. Runs on several server versions, because their messages differ.
 pub(crate) async fn check_findings_about_permissions(server: &Server) {
     let url = server.url().replace("://", "://locks:s3cr3t@");
     let first = "ACL SETUSER locks on >s3cr3t resetkeys resetchannels -@all +get +set +del +publish";
@@ -50,7 +50,7 @@ pub(crate) async fn check_findings_about_permissions(server: &Server) {
 }
 
 #[tokio::test]
-async fn each_risky_setting_is_named_with_the_command_that_mends_it() {
+async fn each_risky_setting_is_named_with_the_command_that_fixes_it() {
     let server = Server::start(&[Redis::VOLATILE, &["--replica-read-only", "no"]].concat());
     let backend = server.backend().await;
     let info = backend.server_info().await.unwrap();

@@ -51,7 +51,7 @@ impl Server {
         redis::Client::open(self.url()).unwrap().get_connection().unwrap()
     }
 
-    /// The same, on a server with a password.
+    /// Opens a connection for the test itself, on a server that has a password.
     pub(crate) fn admin_with(&self, password: &str) -> Connection {
         let url = format!("redis://:{password}@127.0.0.1:{}", self.port);
         redis::Client::open(url).unwrap().get_connection().unwrap()
@@ -125,8 +125,8 @@ pub(crate) fn claim(on: &str) -> Claim {
     claim.queued(true).fresh(true).labelled("test")
 }
 
-/// When a key expires whose remaining time the server has just returned. The server counts whole milliseconds
-/// of its wall clock, so two of them are added.
+/// Converts the remaining time that the server has just reported for a key into a deadline. Adds two milliseconds,
+/// because the server rounds to whole milliseconds.
 pub(crate) fn expiry(left: Duration) -> Moment {
     Moment::now() + left + Duration::from_millis(2)
 }

@@ -111,7 +111,7 @@ async fn counters_that_take_much_memory_are_found_from_a_sample() {
     redis::cmd("EVAL").arg(fill).arg(0).exec(&mut admin).unwrap();
     server.ask::<()>("CONFIG RESETSTAT");
     assert!(is_reported().await);
-    // One of them tests the permission.
+    // One scan takes the sample, and the other tests the permission.
     assert!(calls(&mut admin).contains(&("scan".into(), 2)));
 }
 

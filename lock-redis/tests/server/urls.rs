@@ -1,4 +1,4 @@
-//! URLs as hosting services and other clients write them, and what is said when one cannot work.
+//! Tests the URLs of hosting services and other clients, and the errors for URLs that cannot work.
 
 use lock_conformance::servers::{Certificates, Redis};
 use lock_core::{
@@ -36,7 +36,7 @@ async fn refusal(url: &str) -> Error {
     error
 }
 
-/// The last URL that an error recommends, with the password in it again.
+/// Returns the last URL that an error recommends, with the masked password restored.
 fn advice(error: &Error) -> String {
     let text = error.to_string();
     let url =
@@ -113,7 +113,7 @@ async fn the_urls_of_hosting_services_work() {
 }
 
 #[tokio::test]
-async fn a_lone_word_is_a_user_or_else_the_password() {
+async fn a_user_without_a_password_is_also_tried_as_the_password() {
     let server =
         Server::start(&["--requirepass", "s3?cr3t", "--user", "locks", "on", "nopass", "~*", "&*", "+@all"]);
     let at = format!("127.0.0.1:{}", server.port);

@@ -14,21 +14,21 @@ use tokio::{
 use super::Connection;
 use crate::{connections::request_ids, error, keys::owner_tag};
 
-/// How long the server waits for its replicas. This is shorter than the default timeout of a request, so that
-/// the error says what is missing.
+/// How long the server waits for its replicas. This is shorter than the default request timeout, so that the caller
+/// gets an error about the replicas instead of a generic timeout.
 const WAIT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The most locks that one `WAIT` confirms.
+/// The maximum number of locks that one `WAIT` confirms.
 const LARGEST_BATCH: usize = 1000;
 
-/// The small write.
+/// A script that rewrites a lock's expiry, so that `WAIT` has a write to wait for.
 const CONFIRM: &str = include_str!("../../scripts/confirm.lua");
 
-/// Confirms that replicas know of a grant, a renewal or a record.
+/// Confirms that replicas have received a grant, a renewal or a record.
 ///
-/// `WAIT` covers only the writes of its own connection, and blocks it. So this is a second connection to the same
-/// server. A small write there comes after everything that the server has answered before, and replicas receive
-/// all writes in order. So a replica that has this one has the others, too.
+/// `WAIT` blocks its connection, so we run it on a second connection to the same server. However, `WAIT` covers only
+/// the writes of its own connection, so we first make a small write there. Replicas apply all writes in order, which
+/// means that a replica with the small write also has every write that the server answered earlier.
 pub(crate) struct Replicas {
     connection: Arc<Connection>,
     requests: mpsc::UnboundedSender<Request>,
@@ -44,7 +44,7 @@ struct Request {
 }
 
 impl Replicas {
-    /// Confirms on this connection, until the value is dropped.
+    /// Starts a task that sends confirmations on `connection` until the returned value is dropped.
     pub(crate) fn new(connection: Connection, wanted: u16) -> Self {
         let (requests, waiting) = mpsc::unbounded_channel();
         let replicas = Self { connection: Arc::new(connection), requests, wanted };
@@ -56,17 +56,17 @@ impl Replicas {
         &self.connection
     }
 
-    /// Returns an error if the server cannot confirm, or has too few replicas now.
+    /// Returns an error if the server does not allow `WAIT`, or currently has too few replicas.
     pub(crate) async fn check(&self) -> Result<()> {
         wait(&self.connection, self.wanted, &[]).await.map(drop)
     }
 
-    /// Waits until enough replicas know that this owner holds the lock with this key. `asking` is that of the
+    /// Waits until enough replicas know that this owner holds the lock with this key. `asking` comes from the request's
     /// [`Route`](crate::connections::route::Route).
     pub(crate) async fn confirm(&self, owner: Owner, lock: &str, asking: bool) -> Result<()> {
         let (answer, answered) = oneshot::channel();
         let id = self.connection.next_request_id();
-        // If the task has ended, the answer is dropped with the request.
+        // If the task has ended, this drops the sender, and the wait below fails.
         let _ = self.requests.send(Request { id, owner, lock: lock.into(), asking, answer });
         answered.await.unwrap_or_else(|_| {
             Err(Error::new(
@@ -77,7 +77,7 @@ impl Replicas {
     }
 }
 
-/// Confirms together what has been requested since the last `WAIT` began.
+/// Serves confirmation requests. All requests that arrive during one `WAIT` share the next `WAIT`.
 async fn confirm_all(
     connection: Arc<Connection>,
     wanted: u16,
@@ -91,13 +91,13 @@ async fn confirm_all(
                 Ok(answers) => answers.next().unwrap_or_else(|| Err(error::unexpected_answer())),
                 Err(error) => Err(error.clone()),
             };
-            // The request may have been given up.
+            // The caller may have stopped waiting.
             let _ = request.answer.send(answer);
         }
     }
 }
 
-/// Writes something for each request, and waits until enough replicas have it.
+/// Runs the script [`CONFIRM`] for each request, and waits until enough replicas have received those writes.
 async fn wait(connection: &Connection, wanted: u16, batch: &[Request]) -> Result<Vec<Result<()>>> {
     let (mut commands, script) = (pipe(), request_ids::wrap(CONFIRM));
     for Request { id, owner, lock, asking, .. } in batch {
@@ -135,8 +135,10 @@ async fn wait(connection: &Connection, wanted: u16, batch: &[Request]) -> Result
         .collect())
 }
 
-/// The second connection may lead to another server, and the claim may have lost the lock. Then nothing was
-/// written.
+/// Returns an error unless the script [`CONFIRM`] has found the claim.
+///
+/// The claim may have lost the lock, or the second connection may lead to another server. In both cases the script
+/// writes nothing, so `WAIT` proves nothing.
 fn is_held(connection: &Connection, id: u32, answer: RedisResult<Value>) -> Result<()> {
     let answer = answer.and_then(|reply| connection.answer_to(id, reply));
     if answer.map_err(|error| connection.error(&error))? == Value::Int(1) {

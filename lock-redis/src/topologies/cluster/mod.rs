@@ -13,14 +13,14 @@ use crate::{
     topologies::cluster::{slot::slot, topology::Topology},
 };
 
-/// How often a request follows the answers of the nodes without a pause.
+/// How many redirections a request follows before it starts to pause between attempts.
 const REDIRECTIONS: u32 = 2;
 
 /// The pause before further attempts. While a slot is moving, its keys are on two nodes.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// How long a request is repeated. This is shorter than the default timeout of a request, so that the error names the
-/// slot.
+/// How long a redirected request is retried. This is shorter than the default request timeout, so that the caller gets
+/// an error about the slot instead of a generic timeout.
 const REPEAT_FOR: Duration = Duration::from_secs(1);
 
 /// Sends each request to the primary that serves the lock now.
@@ -30,19 +30,20 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Knows no primaries before [`primaries`](Self::primaries) is called. Must be called in a runtime.
+    /// Creates a cluster whose slot map is empty until [`primaries`](Self::primaries) is called. Must be called in a
+    /// Tokio runtime.
     pub(crate) fn new(connector: Arc<Connector>) -> Result<Self> {
         let topology = Arc::new(Topology::new(Arc::clone(&connector))?);
         Ok(Self { connector, topology })
     }
 
-    /// Asks a node for the primaries.
+    /// Reloads the slot map, and returns all primaries.
     pub(crate) async fn primaries(&self) -> Result<Vec<Arc<Primary>>> {
         self.topology.load().await?;
         Ok(self.topology.primaries())
     }
 
-    /// Sends a request to the primary that serves this name, and repeats it if another one serves it now.
+    /// Sends a request to the primary that serves this name, and follows redirections.
     pub(crate) async fn ask<T, F: Future<Output = Result<T>>>(
         &self,
         name: &Name,
@@ -86,7 +87,7 @@ fn still_moving(slot: usize) -> Error {
     Error::new(ErrorKind::Unavailable, text)
 }
 
-/// Looks for other primaries if a request was redirected, has failed, or was given up. A replica may have taken
+/// Refreshes the slot map after a request was redirected, failed or was cancelled, because a replica may have taken
 /// over.
 struct RefreshOnDrop<'a> {
     topology: &'a Arc<Topology>,

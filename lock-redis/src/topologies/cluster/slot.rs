@@ -1,7 +1,7 @@
 /// The number of hash slots, into which a cluster divides all keys.
 pub(crate) const SLOTS: usize = 16384;
 
-/// The hash slot of a key: CRC-16/XMODEM of the part between the first `{` and the next `}`, as the cluster
+/// Returns the hash slot of a key: the CRC-16/XMODEM of the part between the first `{` and the next `}`, as the cluster
 /// specification says.
 pub(crate) fn slot(key: &str) -> usize {
     let tag = key.split_once('{').and_then(|(_, rest)| rest.split_once('}')).map(|(tag, _)| tag);

@@ -18,18 +18,18 @@ use crate::{
     topologies::cluster::slot::SLOTS,
 };
 
-/// The pause after the nodes were asked for the primaries because a request had failed.
+/// The minimum time between two background refreshes of the slot map.
 const BETWEEN_REFRESHES: Duration = Duration::from_secs(1);
 
-/// Which primary of a Redis Cluster serves which hash slots, as far as is known.
+/// The client's view of which primary of a Redis Cluster serves each hash slot.
 pub(crate) struct Topology {
     connector: Arc<Connector>,
-    /// Connections for the application's requests are opened here.
+    /// The application's runtime. Its connections are opened there even if the background thread discovers the node.
     runtime: Handle,
     thread: Arc<BackgroundThread>,
     known: Arc<KnownCluster>,
     state: Mutex<State>,
-    /// Locked while the nodes are asked in the background, and during the pause after that.
+    /// Locked during a background refresh and the pause that follows it.
     refreshing: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -37,12 +37,12 @@ struct State {
     primaries: HashMap<Address, Arc<Primary>>,
     /// The primary of each slot.
     slots: Vec<Option<Arc<Primary>>>,
-    /// How often the nodes were asked.
+    /// How often the slot map has been requested, which determines the node to ask first.
     loads: usize,
 }
 
 impl Topology {
-    /// Knows no primaries yet. Must be called in a runtime.
+    /// Creates a topology without any primaries. Must be called in a Tokio runtime.
     pub(crate) fn new(connector: Arc<Connector>) -> Result<Self> {
         let state = State { primaries: HashMap::new(), slots: vec![None; SLOTS], loads: 0 };
         Ok(Self {
@@ -85,7 +85,7 @@ impl Topology {
         Ok(primary)
     }
 
-    /// Asks for the primaries in the background, at most about once a second.
+    /// Reloads the slot map in the background, at most about once a second.
     pub(crate) fn refresh(self: &Arc<Self>) {
         let Ok(refreshing) = Arc::clone(&self.refreshing).try_lock_owned() else { return };
         let topology = Arc::clone(self);
@@ -93,21 +93,24 @@ impl Topology {
             if let Err(error) = topology.load().await {
                 tracing::debug!(%error, "no node of the Redis Cluster knows the primaries");
             }
-            // The connections must not outlive the backend for the time of the pause.
+            // Do not keep the connections open during the pause if the backend is dropped.
             drop(topology);
             sleep(BETWEEN_REFRESHES).await;
             drop(refreshing);
         });
     }
 
-    /// Asks the nodes for the primaries of all slots, until a node of the known cluster answers.
+    /// Loads the slot map from the first node that belongs to this client's cluster.
     ///
-    /// If none does, and most addresses in the options lead to one other cluster, the cluster has been rebuilt. A new
-    /// client also follows the majority of those addresses, or else all of them that answer.
+    /// If no such node answers, a running client assumes that the cluster was rebuilt, but only if more than half of
+    /// the configured addresses lead to the same new cluster. With fewer, it cannot tell a rebuild from a reused
+    /// address during an outage, so it returns an error.
+    ///
+    /// A new client also follows the majority. It accepts a minority if all nodes that answer agree.
     pub(crate) async fn load(&self) -> Result<()> {
         let (configured, has_worked) = (self.connector.nodes(), self.known.is_set());
         let is_majority = |count: usize| 2 * count > configured.len();
-        // The maps of the configured nodes that have not decided the search.
+        // The maps from configured nodes that were not accepted immediately. Each counts as a vote.
         let others = &Mutex::new(Vec::new());
         let ask = |node: Address| async move {
             let (is_configured, server) = (configured.contains(&node), Endpoint::from(node));
@@ -126,7 +129,7 @@ impl Topology {
         };
         let attempts = self.nodes().into_iter().map(ask).collect();
         let errors = match first_success(attempts, ATTEMPT_DELAY).await {
-            Ok(map) => return self.loaded(map),
+            Ok(map) => return self.adopt(map),
             Err(errors) => errors,
         };
         let mut others = std::mem::take(&mut *others.lock());
@@ -136,9 +139,10 @@ impl Topology {
                 tracing::warn!("the Redis Cluster has new nodes; assuming that it was rebuilt");
                 self.state.lock().primaries.clear();
             }
-            return self.loaded(others.swap_remove(chosen));
+            return self.adopt(others.swap_remove(chosen));
         }
-        // At startup, a node that is down must not hide a wrong password. Later, one node must not end the client.
+        // At startup, prefer a permanent error, so that a node that is down cannot hide a wrong password. Later, prefer
+        // an error that is retried, so that one bad node cannot stop a running client.
         let error = errors
             .into_iter()
             .max_by_key(|error| (is_worth_retrying(error) == has_worked, !error.is_unreachable()));
@@ -157,8 +161,9 @@ impl Topology {
         }
     }
 
-    /// The nodes to ask: the known primaries, and those that the options name. Each time, another one comes
-    /// first, because one that is cut off from the others does not know of a failover.
+    /// Returns the nodes to ask for the slot map: the known primaries, followed by the configured nodes.
+    ///
+    /// The primaries take turns to come first, because a node that is cut off from the others misses failovers.
     fn nodes(&self) -> Vec<Address> {
         let mut state = self.state.lock();
         state.loads += 1;
@@ -171,8 +176,8 @@ impl Topology {
         nodes
     }
 
-    /// Closes the connections to servers that are not primaries any more.
-    fn loaded(&self, map: SlotMap) -> Result<()> {
+    /// Adopts a new slot map, and drops the connections to servers that are no longer primaries.
+    fn adopt(&self, map: SlotMap) -> Result<()> {
         let mut slots = vec![None; SLOTS];
         for range in &map.0 {
             let primary = self.primary_at(&range.primary)?;

@@ -12,16 +12,16 @@ use lock_core::{
 use super::{RedisQuorum, member::Member};
 use crate::error::is_passing_refusal;
 
-/// How much time the other servers have at least after a majority has answered.
+/// The minimum time for which we wait for the remaining servers after a majority has answered.
 pub(super) const TIME_FOR_OTHERS: Duration = Duration::from_millis(5);
 
-/// The answers of the servers, in the order of the servers. `None` if there was none in time.
+/// Each server's answer, by server index. An entry is `None` if that server has not answered in time.
 pub(super) type Answers<T> = Vec<Option<Result<T>>>;
 
-/// The requests that are not answered yet. Each returns the number of its server, and the answer.
+/// The requests in flight. Each resolves to its server's index and the answer.
 pub(super) type Pending<'a, T> = FuturesUnordered<BoxFuture<'a, (usize, Result<T>)>>;
 
-/// One request to all servers. They are sent when somebody waits for the answers.
+/// The same request for every server. Nothing is sent until the caller starts waiting for answers.
 pub(super) struct Broadcast<'a, T> {
     pub(super) answers: Answers<T>,
     pub(super) pending: Pending<'a, T>,
@@ -29,7 +29,7 @@ pub(super) struct Broadcast<'a, T> {
 }
 
 impl<T> Broadcast<'_, T> {
-    /// Waits until the answers are enough, or all servers have answered.
+    /// Collects answers until `are_enough` returns `true`, or all servers have answered.
     pub(super) async fn until(&mut self, are_enough: impl Fn(&Answers<T>) -> bool) {
         while !are_enough(&self.answers) {
             let Some((number, answer)) = self.pending.next().await else { return };
@@ -39,8 +39,8 @@ impl<T> Broadcast<'_, T> {
 }
 
 impl RedisQuorum {
-    /// Sends a request to all servers. Waits for a majority, and [a little longer](Self::wait_for_others). The other
-    /// requests are dropped.
+    /// Sends a request to all servers. Waits for a majority, and [a little longer](Self::wait_for_others). Requests
+    /// that are still unanswered then are cancelled.
     pub(super) async fn ask<'a, T, F: Future<Output = Result<T>> + Send + 'a>(
         &'a self,
         request: impl Fn(&'a Arc<Member>) -> F,
@@ -51,8 +51,9 @@ impl RedisQuorum {
         broadcast.answers
     }
 
-    /// Like [`ask`](Self::ask), but the other requests [go on](super::unfinished::Unfinished).
-    pub(super) async fn tell<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
+    /// Sends a request like [`ask`](Self::ask), but lets unanswered requests
+    /// [finish in the background](super::unfinished::Unfinished).
+    pub(super) async fn ask_and_finish<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
         &self,
         claim: &Claim,
         request: impl Fn(Arc<Member>, Claim) -> F,
@@ -82,13 +83,14 @@ impl RedisQuorum {
         broadcast.until(|answers| successes(answers).count() >= self.majority_size()).await;
     }
 
-    /// Waits for the other servers as long as the first ones took, but at least 5 ms.
+    /// Waits for the remaining servers for as long as the majority took, but for at least 5 ms.
     async fn wait_for_others<T>(&self, broadcast: &mut Broadcast<'_, T>) {
         let so_far = Moment::now().saturating_since(broadcast.began);
         self.within(so_far.max(TIME_FOR_OTHERS), broadcast.until(|_| false)).await;
     }
 
-    /// Works for this long at most. A guard may be released in a runtime without timers.
+    /// Runs `work` with a timeout. The timer belongs to the background thread, because a guard may be released in a
+    /// runtime that has no timers.
     pub(super) async fn within(&self, length: Duration, work: impl Future<Output = ()>) {
         let over = {
             let _inside = self.thread.runtime().enter();
@@ -112,7 +114,7 @@ impl RedisQuorum {
         if answered.len() >= self.majority_size() {
             return Ok(answered);
         }
-        // Repeating the request helps if one of the errors may end by itself.
+        // Prefer an error that the engine retries, because that server may recover and complete the majority.
         let worst = errors.iter().position(is_worth_retrying).unwrap_or(0);
         let (of, answered) = (self.members.len(), answered.len());
         Err(match errors.get(worst) {
@@ -127,7 +129,7 @@ impl RedisQuorum {
     }
 }
 
-/// The answers that are not errors.
+/// Returns the successful answers.
 pub(super) fn successes<T>(answers: &Answers<T>) -> impl Iterator<Item = &T> {
     answers.iter().flatten().flatten()
 }

@@ -1,4 +1,4 @@
-//! Who holds a lock on a quorum, and how to evict the holder.
+//! Finds and evicts the holder of a lock on a quorum.
 
 use std::time::Duration;
 
@@ -17,8 +17,8 @@ use super::{
 const TIME_TO_DECIDE: Duration = Duration::from_secs(1);
 
 impl RedisQuorum {
-    /// A claim counts as the holder if it may have a majority with the servers that do not answer. Nobody else can get
-    /// the lock then.
+    /// Reads a lock's status. A claim counts as the holder unless a majority of the servers report that they lack it,
+    /// because nobody else can acquire the lock until then.
     pub(super) async fn read_status(&self, name: &Name) -> Result<LockStatus> {
         let majority = self.majority_size();
         let is_decided = |answers: &Answers<LockStatus>| {
@@ -33,7 +33,8 @@ impl RedisQuorum {
         Ok(LockStatus::new(claim.filter(|_| without < majority).cloned(), Vec::new()))
     }
 
-    /// Waits until a majority have marked the claim. The holder may not hear the others, if they are far from it.
+    /// Evicts a holder, and waits until a majority of the servers have marked its claim. The holder's renewals could
+    /// miss a mark on a minority, because they do not wait for distant servers.
     pub(super) async fn mark_evicted(&self, name: &Name, owner: Owner) -> Result<bool> {
         let is_decided = |answers: &Answers<bool>| {
             let marked = successes(answers).filter(|marked| **marked).count();
@@ -46,7 +47,7 @@ impl RedisQuorum {
     }
 }
 
-/// Returns the claim that most servers have, how many have it, and how many do not.
+/// Returns the most common holder, the number of servers that report it, and the number that do not.
 fn leading_claim<'a>(
     statuses: impl Iterator<Item = &'a LockStatus>,
 ) -> (Option<&'a ClaimStatus>, usize, usize) {

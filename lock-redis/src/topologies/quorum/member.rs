@@ -55,17 +55,17 @@ pub(super) enum Renewed {
 
 struct Requests {
     primary: Primary,
-    /// What the options say about the server, for people.
+    /// The server's address, for logs and error messages.
     server: String,
     prefix: Prefix,
     scripts: Arc<Scripts>,
     max_lease: Duration,
-    /// The process of each server, to find two that are the same.
+    /// The run ID of each member's server, with which we detect two addresses that lead to the same server.
     run_ids: Arc<Mutex<Vec<Option<String>>>>,
     number: usize,
-    /// Claims that the server was asked to release without an answer, and when their leases end.
+    /// The claims whose release this server has not confirmed, each with the end of its lease.
     unreleased: Mutex<HashMap<Owner, (Claim, Moment)>>,
-    /// Notified when there is one more.
+    /// Notified when a claim is added to `unreleased`.
     one_more: Notify,
 }
 
@@ -77,13 +77,13 @@ struct Scripts {
 }
 
 impl Member {
-    /// Must be called in a runtime. Connects when the first request needs it.
+    /// Creates all members of a quorum, which connect on first use. Must be called in a Tokio runtime.
     pub(super) fn all(options: QuorumOptions) -> Result<Vec<Self>> {
         let scripts = Arc::new(Scripts {
             acquire: LuaScript::new(include_str!("../../scripts/acquire_on_quorum.lua")),
             renew: LuaScript::new(include_str!("../../scripts/renew_on_quorum.lua")),
             restore: LuaScript::new(include_str!("../../scripts/restore_on_quorum.lua")),
-            // The process may end before a far server has answered that it does not know the script.
+            // Always send the text, because this process may exit before a distant server has answered `NOSCRIPT`.
             release: LuaScript::as_text(include_str!("../../scripts/release_on_quorum.lua")),
         });
         let run_ids = Arc::new(Mutex::new(vec![None; options.servers.len()]));
@@ -108,7 +108,7 @@ impl Member {
         Ok(members)
     }
 
-    /// The requests that are the same as on a single server.
+    /// Returns the handle for requests that work the same way as on a single server.
     pub(super) fn primary(&self) -> &Primary {
         &self.requests.primary
     }
@@ -118,8 +118,8 @@ impl Member {
         self.requests.primary.guarantees().await
     }
 
-    /// Takes the lock if it is free, with this token or a larger one. If the claim has it, renews it, and raises its
-    /// token if that is smaller than `smallest`.
+    /// Takes a free lock with `token` or a larger token. If the claim already holds the lock, renews the lease, and
+    /// raises a token that is below `smallest`.
     pub(super) async fn acquire(&self, claim: &Claim, token: u64, smallest: u64) -> Result<Answer> {
         let Requests { prefix, scripts, .. } = &*self.requests;
         self.requests.check_is_released(claim)?;
@@ -154,7 +154,7 @@ impl Member {
         })
     }
 
-    /// Gives the server a lock that it has missed or forgotten, with the token that the others have.
+    /// Recreates a lock that this server has missed or forgotten, with the token that the majority has stored.
     pub(super) async fn restore(&self, claim: &Claim, token: u64) -> Result<()> {
         let Requests { prefix, scripts, .. } = &*self.requests;
         self.requests.check_is_released(claim)?;
@@ -168,12 +168,12 @@ impl Member {
         scripts.restore.ask::<u8>(&route, &[&keys.lock, &keys.fence], &args).await.map(drop)
     }
 
-    /// Removes the claim. `notify` says whether others may have waited for it.
+    /// Removes the claim, and notifies the lock's waiters if `notify` is set.
     pub(super) async fn release(&self, claim: &Claim, notify: bool) -> Result<Release> {
         self.requests.release(claim, notify).await
     }
 
-    /// Removes the claim as soon as the server answers, unless its lease has ended by then.
+    /// Retries the release in the background until the server answers or the lease ends.
     pub(super) fn release_later(&self, claim: &Claim) {
         self.requests.unreleased.lock().insert(claim.owner, (claim.clone(), Moment::now() + claim.lease));
         self.requests.one_more.notify_one();
@@ -188,7 +188,7 @@ impl Member {
 }
 
 impl Requests {
-    /// Returns an error if a release of the claim is still being repeated. It would delete a key that is written now.
+    /// Returns an error if a release of the claim is still being retried, because the retry could delete a new grant.
     fn check_is_released(&self, claim: &Claim) -> Result<()> {
         if !self.unreleased.lock().contains_key(&claim.owner) {
             return Ok(());
@@ -197,7 +197,7 @@ impl Requests {
         Err(Error::new(ErrorKind::Unavailable, text))
     }
 
-    /// Returns an error if the server must not grant locks now.
+    /// Returns a route for granting locks, or an error if the server has restarted too recently or is listed twice.
     async fn route(&self) -> Result<Route> {
         let route = self.primary.route().await?;
         self.note_process(&route)?;
@@ -215,7 +215,7 @@ impl Requests {
         }
     }
 
-    /// Notes which process answers. Returns an error if another member has reached it first, so that it votes once.
+    /// Records the server's run ID. Returns an error if another member has the same ID, so that no server votes twice.
     fn note_process(&self, route: &Route) -> Result<()> {
         let Some(ServerProcess { run_id, .. }) = route.process() else { return Ok(()) };
         let mut run_ids = self.run_ids.lock();
@@ -240,7 +240,7 @@ impl Requests {
         Ok(if removed == 1 { Release::Removed } else { Release::Absent })
     }
 
-    /// Sends releases again that were not answered.
+    /// Retries the releases that the server has not confirmed.
     async fn release_missed(self: Arc<Self>) {
         loop {
             let now = Moment::now();

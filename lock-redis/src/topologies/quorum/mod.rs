@@ -36,17 +36,17 @@ use self::{
 };
 use crate::{failover_risks, guarantees, server_info};
 
-/// Locks on several independent Redis servers, without replication between them.
+/// A backend that stores locks on several independent Redis servers, without replication between them.
 ///
-/// A claim holds a lock while a majority of the servers have it. So locks stay held, and can be acquired and
-/// released, while fewer than half of the servers have failed. The [crate's documentation](crate#quorum) says
-/// what is guaranteed and how to set up the servers.
+/// A claim holds a lock while a majority of the servers store that claim. Locks therefore stay held, and can be
+/// acquired and released, while fewer than half of the servers have failed. `docs/redis-topologies.md` in the
+/// repository explains the guarantees and how to set up the servers.
 ///
 /// # How tokens grow
 ///
-/// A claim is granted once a majority of the servers store it *with the same token*. A server gives each
-/// claim a larger token than all that it has stored for the lock before. Any two majorities have a server in
-/// common. So whoever is granted the lock later has the larger token, even if leases end early on some servers.
+/// A claim is granted once a majority of the servers store it *with the same token*. A server gives each claim a larger
+/// token than any that it has stored for the lock before. Because any two majorities have a server in common, a later
+/// holder always has the larger token, even if leases end early on some servers.
 pub struct RedisQuorum {
     members: Arc<[Arc<Member>]>,
     unfinished: Unfinished,
@@ -62,8 +62,8 @@ impl RedisQuorum {
     ///
     /// - [`ErrorKind::InvalidInput`]: the options are not valid, or two of them lead to the same server.
     /// - [`ErrorKind::NoRuntime`]: there is no Tokio runtime here.
-    /// - Those of [`RedisBackend::connect`](crate::RedisBackend::connect), if fewer than a majority answer, or if one
-    ///   returns an error that a retry cannot fix. A refusal by a minority is only logged.
+    /// - Any error of [`RedisBackend::connect`](crate::RedisBackend::connect), if fewer than a majority answer, or if a
+    ///   server returns a permanent error. A login that only a minority refuses is merely logged.
     ///
     /// # Cancel safety
     ///
@@ -85,13 +85,13 @@ impl RedisQuorum {
         let thread = BackgroundThread::shared()?;
         let unfinished = Unfinished::new(thread.runtime().clone());
         let mut quorum = Self { members, unfinished, max_lease, guarantees: minimum(), thread };
-        // Each server has its timeout for connecting.
+        // Wait for every server. `connect_timeout` limits how long that can take.
         let answers = {
             let mut broadcast = quorum.broadcast(|member| member.guarantees());
             broadcast.until(|_| false).await;
             broadcast.answers
         };
-        // A server that is not what the options say must not be noticed only when others fail.
+        // Report a misconfigured server now, instead of when another server fails and its vote is needed.
         let has_majority = successes(&answers).count() >= quorum.majority_size();
         for error in answers.iter().flatten().filter_map(|answer| answer.as_ref().err()) {
             if has_majority && error.kind() == ErrorKind::Denied {
@@ -113,14 +113,15 @@ impl RedisQuorum {
     }
 }
 
-/// What a quorum guarantees, whatever the configuration of its servers.
+/// Returns the guarantees that every quorum gives, whatever the configuration of its servers.
 pub(crate) fn minimum() -> Guarantees {
     let mut guarantees = guarantees::minimum();
     guarantees.backend = "Redis quorum";
-    // A server that may have forgotten its locks does not count until they have expired. If a server fails, the others
-    // take over, and they know all locks.
+    // A restarted server cannot vote until any locks that it may have forgotten have expired. If a server fails, every
+    // remaining majority still includes a server that knows the lock.
     guarantees.exclusion = guarantees.exclusion.with(Fault::ServerRestart).with(Fault::Failover);
-    // A server without its last token continues from the client's clock, which may be behind that of another client.
+    // Data loss is not listed. The next token then comes from a client's clock, which may be behind the clock of the
+    // previous holder.
     guarantees.fencing = Faults::of(&[
         Fault::HolderCrash,
         Fault::HolderPause,
@@ -155,17 +156,17 @@ impl Backend for RedisQuorum {
             )));
         }
         self.unfinished.stop(claim.owner).await;
-        // Most locks are free, so the first request subscribes to nothing. If the lock is busy, the claim asks
-        // again soon.
+        // Most locks are free, so the first attempt does not subscribe. If the lock is busy, the engine retries soon.
         let released =
             if claim.queue && !claim.fresh { self.subscribe_to_release(&claim.name).await } else { None };
         let (holders, remaining) = match self.request(claim).await? {
             Outcome::Held(grant) => return Ok(Attempt::Held(grant)),
             Outcome::Busy { holders, remaining } => (holders, remaining),
         };
-        // The servers have no queue for the claim.
+        // A quorum has no queue, so remove the claim from any servers that have accepted it.
         self.withdraw(claim, false).await?;
-        // If several claims share the servers, perhaps none holds the lock. All of them ask again after random pauses.
+        // If the vote is split between several claims, there may be no holder whose release we could wait for. Without
+        // a notification, the engine retries after a random pause.
         let notification = released.filter(|_| holders == 1);
         Ok(Attempt::Busy(Busy::new(notification, remaining)))
     }
@@ -182,7 +183,8 @@ impl Backend for RedisQuorum {
             async move { member.renew(&claim).await }
         });
         broadcast.until(is_decided).await;
-        // Not as long again: after a far server, that could use up the time of a renewal that has succeeded.
+        // Wait only briefly for the rest. If a distant server has decided, `wait_for_others` would double a long wait,
+        // and could make a successful renewal time out.
         self.within(TIME_FOR_OTHERS, broadcast.until(|_| false)).await;
         let Broadcast { answers, pending, .. } = broadcast;
         let answered = |renewed: Renewed| successes(&answers).filter(move |answer| **answer == renewed);
@@ -190,7 +192,7 @@ impl Backend for RedisQuorum {
             return Ok(Renewal::Evicted);
         }
         if answered(Renewed::Lost).count() > self.members.len() - self.majority_size() {
-            // What is left on the others would only be in the way.
+            // Remove the claim from the remaining servers, where it would obstruct the next holder.
             self.withdraw(claim, true).await?;
             return Ok(Renewal::Lost);
         }
@@ -244,13 +246,13 @@ impl Backend for RedisQuorum {
     }
 }
 
-/// What became of a request for a lock.
+/// The result of asking all servers for a lock.
 enum Outcome {
     Held(Grant),
     Busy {
         /// How many claims, including this one, have the lock on some of the servers.
         holders: usize,
-        /// When the last of their leases ends.
+        /// The time until the last lease of the other claims ends.
         remaining: Duration,
     },
 }
@@ -260,21 +262,21 @@ impl RedisQuorum {
         self.members.len() / 2 + 1
     }
 
-    /// Asks for the lock until a majority of the servers have the claim with the same token, or too few have it.
+    /// Asks all servers for the lock. Repeats the request if a majority accepts the claim but disagrees on its token.
     async fn request(&self, claim: &Claim) -> Result<Outcome> {
-        // If no earlier token is larger, which is the rule, one round of requests is enough.
+        // Propose the current time as the token. It normally exceeds all earlier tokens, so one round is enough.
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let mut token = u64::try_from(now.as_micros()).unwrap_or(0);
-        // An earlier request of this claim may have got the lock. Then it keeps its token.
+        // The first round accepts any token, so a claim that already holds the lock keeps its token.
         let mut smallest = 0;
         loop {
             let sent = Moment::now();
-            // Unlike a renewal, this does not wait for a slow server that would decide. If that server hangs,
-            // overlapping tries would each keep some of the others, and none would ever get a majority.
+            // Unlike a renewal, an acquire does not wait for a slow server that has the deciding vote. If that server
+            // hung, competing claims would each occupy some of the other servers, and none would get a majority.
             let acquire = move |member: Arc<Member>, claim: Claim| async move {
                 member.acquire(&claim, token, smallest).await
             };
-            let answers = self.require_majority(self.tell(claim, acquire).await)?;
+            let answers = self.require_majority(self.ask_and_finish(claim, acquire).await)?;
             let (mut tokens, mut others, mut remaining) = (Vec::new(), Vec::new(), Duration::ZERO);
             for answer in answers {
                 match answer {
@@ -306,12 +308,11 @@ impl RedisQuorum {
         tokens.iter().copied().find(|token| count(*token) >= self.majority_size())
     }
 
-    /// Gives the lock to servers that have lost it. They did not answer when it was acquired, or have restarted since.
-    /// With their help, the lock survives the failure of others. This goes on in the background, also for the servers
-    /// whose answers to the renewal are still `pending`.
+    /// Recreates the lock on servers that have missed the acquire or have restarted since, so that the lock survives
+    /// the failure of other servers. This runs in the background, and includes servers whose renewal is still
+    /// `pending`.
     ///
-    /// They are a minority. So if a request arrives after the lock was released, it does not keep others from getting
-    /// the lock.
+    /// These servers are a minority, so a request that arrives after the release cannot block the next holder.
     fn restore(
         &self,
         claim: &Claim,
@@ -330,7 +331,7 @@ impl RedisQuorum {
             let (member, claim) = (Arc::clone(&members[number]), claim.clone());
             async move {
                 if matches!(answer, Ok(Renewed::Lost)) {
-                    // If it fails, the next renewal tries again.
+                    // If restoring fails, the next renewal tries again.
                     let _ = member.restore(&claim, token).await;
                 }
             }
@@ -338,13 +339,13 @@ impl RedisQuorum {
         self.unfinished.add(owner, stream::iter(lost).chain(pending).for_each_concurrent(None, restore));
     }
 
-    /// Removes the claim from all servers, from those that do not answer as soon as they do. `notify` says whether
-    /// others may have waited for it.
+    /// Removes the claim from all servers, and retries in the background on servers that do not answer. Notifies the
+    /// lock's waiters if `notify` is set.
     async fn withdraw(&self, claim: &Claim, notify: bool) -> Result<Release> {
         self.unfinished.stop(claim.owner).await;
         let release =
             move |member: Arc<Member>, claim: Claim| async move { member.release(&claim, notify).await };
-        let answers = self.tell(claim, release).await;
+        let answers = self.ask_and_finish(claim, release).await;
         for (member, answer) in self.members.iter().zip(&answers) {
             if !matches!(answer, Some(Ok(_))) {
                 member.release_later(claim);

@@ -30,8 +30,8 @@ impl QuorumOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if their number is even or less than three,
-    /// or if one has the option `replicas` or `keep_unused`.
+    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the number of servers is even or less than
+    /// three, or if a server has the option `replicas` or `keep_unused`.
     pub fn new(servers: impl IntoIterator<Item = RedisOptions>) -> Result<Self> {
         let mut servers: Vec<_> = servers.into_iter().collect();
         for server in &mut servers {
@@ -53,14 +53,15 @@ impl QuorumOptions {
         Ok(Self { servers, max_lease: Duration::from_secs(60) })
     }
 
-    /// Parses `redis-quorum://[user[:password]@]host[:port],host[:port],…[/database][?key=value&…]`, with TLS
-    /// `rediss-quorum://…`. The other parts are those of a URL of [one server](RedisOptions::from_url), and the same
-    /// for all.
+    /// Parses `redis-quorum://[user[:password]@]host[:port],host[:port],…[/database][?key=value&…]`.
+    ///
+    /// For TLS, write `rediss-quorum://`. The login and options are the same as for
+    /// [one server](RedisOptions::from_url), and apply to all servers.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error repeats no
-    /// password.
+    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error never
+    /// contains the password.
     pub fn from_url(mut url: Url) -> Result<Self> {
         let max_lease = url.take_duration("max_lease")?;
         let authority = url.authority_after_last_at()?;
@@ -114,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quorum_without_a_majority_of_its_own_is_refused() {
+    fn an_invalid_quorum_url_is_refused_without_repeating_secrets() {
         for bad in [
             "redis-quorum://",
             "redis-quorum://s3cr3t",

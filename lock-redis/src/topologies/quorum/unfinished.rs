@@ -4,17 +4,17 @@ use lock_core::backend::{Mutex, Owner};
 use tokio::{runtime::Handle, task::JoinSet, time::timeout};
 use tokio_util::task::TaskTracker;
 
-/// How long a request goes on when nobody waits for it. This is enough to connect to a server on another continent, and
-/// to send it a script that it does not know.
+/// How long a request may continue in the background. This is enough to connect to a server on another continent, and
+/// to resend a script after `NOSCRIPT`.
 const TIME_TO_FINISH: Duration = Duration::from_secs(2);
 
-/// How many claims without requests may be left in the map, besides as many as have some.
+/// Finished claims are removed from the map when its size has doubled and grown by this many more.
 const FINISHED_CLAIMS: usize = 64;
 
-/// Requests that go on in the background, because a majority of the servers has answered before them.
+/// Requests that continue in the background after a majority of the servers have answered.
 ///
-/// A server that is further away than the others is always late. If its requests were dropped, it would get none that
-/// needs a new connection or a second round trip, and its connections would count as unresponsive.
+/// A distant server always answers last. If we cancelled its requests, it would never receive a request that needs a
+/// new connection or a second round trip, and its connections would count as unresponsive.
 pub(super) struct Unfinished {
     runtime: Handle,
     state: Mutex<State>,
@@ -24,20 +24,20 @@ pub(super) struct Unfinished {
 #[derive(Default)]
 struct State {
     claims: HashMap<Owner, JoinSet<()>>,
-    /// With how many claims to look for those whose requests have ended.
+    /// The size of `claims` that triggers the next cleanup.
     clean_at: usize,
 }
 
 impl Unfinished {
-    /// The requests go on in this runtime, until the value is dropped.
+    /// Creates an empty set whose requests run on `runtime`. Dropping the set cancels them.
     pub(super) fn new(runtime: Handle) -> Self {
         let tracker = TaskTracker::new();
-        // It still accepts tasks. But only a closed tracker says when it has none.
+        // `TaskTracker::wait` only returns if the tracker is closed. A closed tracker still accepts tasks.
         tracker.close();
         Self { runtime, state: Mutex::default(), tracker }
     }
 
-    /// Goes on with requests of this owner's claim.
+    /// Continues the requests of this owner's claim in the background.
     pub(super) fn add(&self, owner: Owner, requests: impl Future<Output = ()> + Send + 'static) {
         let State { claims, clean_at } = &mut *self.state.lock();
         if claims.len() >= *clean_at {
@@ -53,7 +53,8 @@ impl Unfinished {
         tasks.spawn_on(self.tracker.track_future(limited), &self.runtime);
     }
 
-    /// Drops the requests of this owner's claim. They send nothing after this returns, so none overtakes the next one.
+    /// Cancels the requests of this owner's claim. They send nothing after this returns, so they cannot arrive after
+    /// the claim's next request.
     pub(super) async fn stop(&self, owner: Owner) {
         let tasks = self.state.lock().claims.remove(&owner);
         if let Some(mut tasks) = tasks {

@@ -1,4 +1,4 @@
-//! What differs on the newest versions of Redis and Valkey.
+//! Tests the behaviour that differs on the newest versions of Redis and Valkey.
 
 use lock_conformance::servers::Redis;
 

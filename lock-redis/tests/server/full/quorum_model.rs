@@ -13,7 +13,7 @@ const MAJORITY: usize = SERVERS / 2 + 1;
 /// The token that a claim asks for first. The clocks of the clients stand still, so all ask for the same.
 const CLOCK: u8 = 1;
 
-/// The model ends where a server has given a larger token.
+/// The search stops once a server has issued a token larger than this.
 const LARGEST_TOKEN: u8 = 3;
 
 /// When a claim is granted, and with which token.
@@ -21,7 +21,7 @@ const LARGEST_TOKEN: u8 = 3;
 enum Rule {
     /// Once a majority of the servers have the claim with the same token. This is what polylock does.
     SameToken,
-    /// Once a majority of the servers have the claim. The token is the largest of theirs, and they do not learn it.
+    /// Once a majority of the servers have the claim. The client uses their largest token without writing it back.
     LargestToken,
     /// Once a majority of the servers have the claim with the largest token of the first round, or a larger one.
     LargestTokenOrMore,
@@ -37,13 +37,13 @@ struct Server {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Claim {
     is_asking: bool,
-    /// The token in its requests.
+    /// The token that the claim proposes.
     token: u8,
-    /// The smallest token with which servers may have the claim.
+    /// The smallest token that the claim accepts.
     smallest: u8,
-    /// Where a request has not arrived yet.
+    /// The servers to which a request is still in flight.
     sent_to: [bool; SERVERS],
-    /// The tokens with which servers have the claim, as they answered. 0 if they have another claim.
+    /// The token that each server has answered, or 0 if another claim holds the lock there.
     answers: [Option<u8>; SERVERS],
     granted: Option<u8>,
     /// The largest token that was granted before the claim began to ask.
@@ -54,7 +54,7 @@ struct Claim {
 struct State {
     servers: [Server; SERVERS],
     claims: [Claim; CLAIMS],
-    /// Whether claims have once shared the servers, so that none had a majority.
+    /// Whether the vote has ever been split, so that no claim had a majority.
     was_split: bool,
 }
 
@@ -169,7 +169,7 @@ impl Server {
     }
 }
 
-/// States that differ only in the numbers of the servers, or in a token that nobody is sent any more, are the same.
+/// Treats states as equal if they differ only in the order of the servers, or in a token that is no longer sent.
 impl Representative for State {
     fn representative(&self) -> Self {
         let mut order: [usize; SERVERS] = std::array::from_fn(|server| server);
@@ -197,7 +197,7 @@ impl State {
 }
 
 impl Rule {
-    /// Returns the token with which a claim is granted that a majority of the servers have with these tokens.
+    /// Returns the token that this rule grants, given the `tokens` that a majority of the servers have answered.
     fn grant(self, asked_for: u8, highest: u8, tokens: &[u8]) -> Option<u8> {
         let (token, enough) = match self {
             Self::SameToken => {
