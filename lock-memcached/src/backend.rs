@@ -21,49 +21,48 @@ use crate::{
     stored_claim::{StoredClaim, StoredToken},
 };
 
-/// The longest expiry of an item in seconds. The server takes a larger number for a date.
+/// The longest expiry of an item, in seconds. memcached interprets a larger number as a Unix timestamp.
 const MAX_SECONDS: u64 = 30 * 24 * 60 * 60;
 
-/// By how many seconds an item can expire early. The server counts whole seconds, and about every half an hour it counts two at
-/// once, because its timer is a little slow.
+/// The number of seconds by which an item can expire early. The server's clock counts whole seconds, and skips a second
+/// about every half hour because its timer runs slightly slow.
 const EARLY: u64 = 2;
 
-/// For how many seconds a lock is claimed before it is granted.
-const MOMENT: u64 = EARLY + 1;
+/// The expiry, in seconds, of the item that the first step of an acquire creates.
+const PENDING_SECONDS: u64 = EARLY + 1;
 
-/// The mode `add`.
+/// The flag that selects the `add` mode of the command `ms`.
 const ONLY_IF_ABSENT: &str = "ME";
 
 /// A backend that keeps locks on a memcached server.
 ///
-/// A lock is an item that expires with the lease. The [crate's documentation](crate) lists the guarantees, which are
-/// weak.
+/// A lock is an item that expires with the lease. memcached can forget a held lock, so read the
+/// [crate's documentation](crate) first.
 #[derive(Debug)]
 pub struct MemcachedBackend {
     connections: Connections<ConnectionManager>,
     connector: Arc<Connector>,
     prefix: Prefix,
-    /// The items of the locks that are held here, so that a renewal or release need not read them first, and the ends of their
-    /// leases.
+    /// The item and lease end of each lock that this client holds. This cache saves renewals and releases a read.
     items: Mutex<HashMap<Owner, (Item, Moment)>>,
 }
 
-/// What the server has stored for a claim.
+/// The state of a claim's item on the server.
 #[derive(Clone, Copy, Debug)]
 struct Item {
     /// `None` if the lock is not granted yet.
     token: Option<FencingToken>,
-    /// The server gives an item another CAS value whenever it is stored. After a restart, it begins anew.
+    /// The compare-and-swap value, which changes with every write. The server's counter starts over after a restart.
     cas: u64,
     /// When the server process was started, as in [`Connection`].
     server_started: u64,
 }
 
-/// The item of a lock, which may be another claim's.
+/// A lock's item as read from the server. It may belong to another claim.
 struct Found {
     owner: Owner,
     item: Item,
-    /// In how many seconds it expires.
+    /// The seconds until the item expires.
     remaining: u64,
 }
 
@@ -104,8 +103,8 @@ impl MemcachedBackend {
         self.connections.here().connection().await
     }
 
-    /// Returns the item of this claim: the one that is known here, or what the server has. Returns `None` if the claim does
-    /// not hold the lock.
+    /// Takes the claim's item from the cache, or else reads it from the server. Returns `None` if the claim does not
+    /// hold the lock.
     async fn item(&self, connection: &Connection, key: &str, claim: &Claim) -> Result<Option<Item>> {
         let known = self.items.lock().remove(&claim.owner);
         if let Some((item, _)) = known.filter(|(item, _)| item.server_started == connection.server_started) {
@@ -115,8 +114,8 @@ impl MemcachedBackend {
         Ok(found.filter(|found| found.owner == claim.owner).map(|found| found.item))
     }
 
-    /// Keeps an item for a further lease, and grants the lock if it is not granted yet. Returns `None` if the item has
-    /// changed.
+    /// Extends an item by a full lease, which grants the lock if the item was pending. Returns `None` if the item has
+    /// changed or expired.
     async fn extend(
         &self,
         connection: &Connection,
@@ -125,7 +124,7 @@ impl MemcachedBackend {
         item: Item,
     ) -> Result<Option<Grant>> {
         let (seconds, lease) = expiry_and_lease(claim)?;
-        // The item gets another CAS value, so a token that there is already must be in its value.
+        // This write changes the CAS value, so an existing token must be stored in the item's value.
         let stored = item.token.map_or(StoredToken::Cas, StoredToken::Number);
         let answer = connection.ask(store(key, claim, stored, seconds, &format!("C{}", item.cas))).await?;
         match (answer.code(), answer.flag('c')) {
@@ -139,7 +138,8 @@ impl MemcachedBackend {
         }
     }
 
-    /// Before the map grows, it forgets the items that have expired. A release may not have reached the server in time.
+    /// Caches a claim's item. Removes expired items before the map grows, because a failed release can leave them
+    /// behind.
     fn remember(&self, owner: Owner, item: Item, lease_end: Moment) {
         let mut items = self.items.lock();
         if items.len() == items.capacity() {
@@ -160,13 +160,15 @@ impl Backend for MemcachedBackend {
         self.connection().await.map(drop)
     }
 
-    /// Claims the lock for a moment, and then for the lease. So a request that was given up, and arrives late, takes it only
-    /// for that moment. And the token is made while the lock is held, so it is larger than those of all holders before.
+    /// Creates a short-lived item, and then extends it to the full lease.
+    ///
+    /// With two steps, an abandoned request that arrives late blocks the lock only briefly. The token is also assigned
+    /// while the item already excludes other clients, so it exceeds the tokens of all earlier holders.
     async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
         let connection = self.connection().await?;
         let key = self.prefix.key(&claim.name);
         loop {
-            let claimed = store(&key, claim, StoredToken::Pending, MOMENT, ONLY_IF_ABSENT);
+            let claimed = store(&key, claim, StoredToken::Pending, PENDING_SECONDS, ONLY_IF_ABSENT);
             let answer = connection.ask(claimed).await?;
             let item = match (answer.code(), answer.flag('c')) {
                 ("HD", Some(cas)) => Item { token: None, cas, server_started: connection.server_started },
@@ -175,7 +177,7 @@ impl Backend for MemcachedBackend {
                     Some(found) => {
                         return Ok(Attempt::Busy(Busy::new(None, Duration::from_secs(found.remaining))));
                     }
-                    // It has expired meanwhile, so the lock is free.
+                    // The item has just expired or been released, so try again.
                     None => continue,
                 },
                 _ => return Err(connection.unexpected(&answer)),
@@ -205,7 +207,7 @@ impl Backend for MemcachedBackend {
             match answer.code() {
                 "HD" => return Ok(Release::Removed),
                 "NF" => return Ok(Release::Absent),
-                // A renewal has stored it anew, or the lease has ended.
+                // A renewal or a new holder has rewritten the item, so read it again.
                 "EX" => {}
                 _ => return Err(connection.unexpected(&answer)),
             }
@@ -218,7 +220,7 @@ impl Backend for MemcachedBackend {
     }
 }
 
-/// For how many seconds to store the claim, and the lease that it certainly has then.
+/// Returns the item's expiry in seconds, and the lease that this expiry guarantees.
 fn expiry_and_lease(claim: &Claim) -> Result<(u64, Lease)> {
     let whole = claim.lease.as_secs().saturating_add(u64::from(claim.lease.subsec_nanos() > 0));
     let seconds = whole.saturating_add(EARLY);
@@ -228,7 +230,7 @@ fn expiry_and_lease(claim: &Claim) -> Result<(u64, Lease)> {
     Ok((seconds, Lease::new(Moment::now(), Duration::from_secs(whole))))
 }
 
-/// The command that stores a claim. `condition` says when it may.
+/// Builds the command that stores a claim. `condition` is the flag for the `add` mode or for a CAS comparison.
 fn store(key: &str, claim: &Claim, token: StoredToken, seconds: u64, condition: &str) -> String {
     let value = StoredClaim { owner: claim.owner, token, label: claim.label.to_string() }.to_string();
     format!("ms {key} {} c T{seconds} {condition}\r\n{value}\r\n", value.len())

@@ -19,21 +19,22 @@ use tokio_util::{either::Either, task::AbortOnDropHandle};
 /// A connection is replaced if an answer takes longer than this, and its caller has given up.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How much longer an answer may take while its caller waits. A caller whose future is not polled never gives up.
+/// How much longer an answer may take if its caller is still waiting. This needs a limit, because a future that is no
+/// longer polled never times out.
 const WHILE_CALLER_WAITS: Duration = Duration::from_secs(4);
 
-/// After this time without an answer, a firewall may have forgotten the connection. Renewals with the default ttl come
-/// sooner.
+/// After this time without an answer, a firewall may have forgotten the connection. With the default ttl, renewals are
+/// frequent enough to keep a connection from becoming idle.
 const IDLE: Duration = Duration::from_secs(15);
 
 /// The command that does nothing. It takes no flags, so it has no ID.
 const PING: &str = "mn\r\n";
 
-/// What the server says of its age when it starts.
+/// The uptime, in seconds, that memcached reports immediately after it starts.
 const UPTIME_AT_START: u64 = 2;
 
-/// One connection to the server. The server answers in the order of the requests, whether somebody still waits for an
-/// answer or not. Each request also has an ID, which its answer repeats in the flag `O`.
+/// One connection to the server. The server answers all requests in order, including cancelled ones. Each request also
+/// has an ID, which its answer repeats in the flag `O`.
 ///
 /// Dropping it closes the socket.
 #[derive(Debug)]
@@ -57,18 +58,19 @@ struct Request {
 /// Delivers `None` if the answer that has arrived belongs to another request.
 type AnswerSender = oneshot::Sender<Option<Answer>>;
 
-/// A line such as `VA 5 c17 t30`, and the value behind it.
+/// A status line such as `VA 5 c17 t30`, and the value that follows it.
 #[derive(Debug)]
 pub(crate) struct Answer {
     line: String,
     pub(crate) value: String,
 }
 
-/// A TCP socket, without TLS or with it.
+/// A TCP socket with or without TLS.
 pub(crate) type Socket = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 
 impl Connection {
-    /// Starts the task that reads and writes the socket, on the current runtime. `time` and `uptime` are the server's.
+    /// Starts the task that reads and writes the socket, on the current runtime. `time` and `uptime` come from the
+    /// server's statistics.
     pub(crate) fn new(server: Address, socket: Socket, time: u64, uptime: u64) -> Self {
         let (requests, queued) = mpsc::unbounded_channel();
         let address = server.clone();
@@ -104,7 +106,7 @@ impl Connection {
     pub(crate) async fn ask(&self, text: String) -> Result<Answer> {
         let command = text.split(' ').next().unwrap_or_default().to_owned();
         let (answer, received) = oneshot::channel();
-        // If the connection is closed, the answer never comes.
+        // If the connection is closed, this drops the sender, and the wait below fails.
         let _ = self.requests.send(Request { text, answer });
         let answer = received.await.map_err(|_| {
             let text = format!(
@@ -127,7 +129,7 @@ impl Connection {
         match answer.code() {
             "SERVER_ERROR" => Err(self.refused(ErrorKind::Unavailable, &answer)),
             "ERROR" | "CLIENT_ERROR" => Err(self.refused(ErrorKind::Unsupported, &answer)),
-            // The settings that were checked when connecting may be those of a proxy.
+            // Connecting checks for CAS support too, but a proxy may have reported its own settings then.
             "HD" | "VA" if answer.flag('c') == Some(0) => {
                 let text = format!(
                     "memcached at {} gives its items no CAS values, which locks need; restart it without -C, which \
@@ -140,15 +142,15 @@ impl Connection {
         }
     }
 
-    /// The fencing token of an item with this CAS value.
+    /// Returns the fencing token of an item with this CAS value.
     ///
-    /// Whenever the server stores an item, it gives it the next CAS value, beginning with 1. So tokens also grow through a
-    /// restart, unless the process before stored more than a million items a second.
+    /// CAS values count the server's writes, starting at 1. Adding the start time in microseconds keeps tokens growing
+    /// across a restart, unless the previous process averaged more than a million writes per second.
     pub(crate) fn token(&self, cas: u64) -> FencingToken {
         FencingToken::new(self.server_started * 1_000_000 + cas)
     }
 
-    /// The error for an answer that does not fit the request.
+    /// Returns the error for an answer that this request should never get.
     pub(crate) fn unexpected(&self, answer: &Answer) -> Error {
         self.refused(ErrorKind::Unsupported, answer)
     }
@@ -161,25 +163,27 @@ impl Connection {
 }
 
 impl Answer {
-    /// The first word.
+    /// Returns the status code, such as `HD`.
     pub(crate) fn code(&self) -> &str {
         self.line.split(' ').next().unwrap_or_default()
     }
 
-    /// The number of a flag, such as 17 in `c17`.
+    /// Returns the numeric value of a flag, such as 17 in `c17`.
     pub(crate) fn flag(&self, letter: char) -> Option<u64> {
         self.line.split(' ').skip(1).find_map(|word| word.strip_prefix(letter)?.parse().ok())
     }
 
-    /// An answer that reports a success must repeat the ID. Others, such as errors, may lack it.
+    /// Returns `true` if this can be the answer to the request `id`. A success must repeat the ID, but other answers
+    /// may omit it.
     fn can_belong_to(&self, id: u64) -> bool {
         self.flag('O').map_or_else(|| !matches!(self.code(), "HD" | "VA"), |repeated| repeated == id)
     }
 }
 
-/// Sends requests and receives answers, until the connection is lost or nobody can send any more.
+/// Sends requests and receives answers, until the connection is lost or dropped.
 ///
-/// The socket is the last parameter, so it is dropped first: when the connection counts as lost, the socket is closed.
+/// `socket` must be the last parameter, so that it is dropped before `requests`. The socket is then already closed when
+/// [`Connection::is_open`] starts to return `false`.
 async fn exchange(mut requests: UnboundedReceiver<Request>, mut socket: Socket) -> io::Result<()> {
     let (read, mut write) = tokio::io::split(&mut socket);
     let mut read = BufReader::new(read);
@@ -192,7 +196,7 @@ async fn exchange(mut requests: UnboundedReceiver<Request>, mut socket: Socket) 
             if text != PING {
                 text = text.replacen("\r\n", &format!(" O{id}\r\n"), 1);
             }
-            // What was given up before it was sent need not be sent.
+            // Skip requests that were cancelled while they were queued.
             if !answer.is_closed() && waiting.send((id, answer)).is_ok() {
                 write.write_all(text.as_bytes()).await?;
                 write.flush().await?;
@@ -205,7 +209,7 @@ async fn exchange(mut requests: UnboundedReceiver<Request>, mut socket: Socket) 
             let (id, mut answer) = tokio::select! {
                 biased;
                 Some(next) = next_waiting.recv() => next,
-                // Nothing was requested, so the connection has ended.
+                // No request is pending, so the socket can only be readable if the connection is closed or broken.
                 ended = read.fill_buf() => {
                     return Err(ended.err().unwrap_or_else(|| io::ErrorKind::ConnectionAborted.into()));
                 }

@@ -9,8 +9,8 @@ use tokio::{runtime::Handle, time::sleep};
 
 use crate::{connection::Connection, connector::Connector};
 
-/// How many seconds a server process must have run before it grants locks. Fencing tokens contain the second of its
-/// start, so two processes that grant locks must not be started in the same one.
+/// How many seconds a server must have run before we use it. Fencing tokens are based on the server's start time in
+/// seconds, so a restart within the same second could repeat them.
 const MIN_AGE: u64 = 2;
 
 /// Connects to the server when a request needs it, and again when the connection was lost. An idle connection is
@@ -20,7 +20,7 @@ const MIN_AGE: u64 = 2;
 #[derive(Debug)]
 pub(crate) struct ConnectionManager {
     connector: Arc<Connector>,
-    /// The connection's task runs here.
+    /// The runtime that runs the connection's task.
     runtime: Handle,
     /// The last attempt, and how many have failed in a row before it.
     last_attempt: Mutex<Option<(Attempt, u32)>>,
@@ -29,7 +29,7 @@ pub(crate) struct ConnectionManager {
 type Attempt = SharedAttempt<Arc<Connection>>;
 
 impl ConnectionManager {
-    /// Opens its connections on the current runtime.
+    /// Creates a manager that opens its connections on the current runtime.
     pub(crate) fn new(connector: Arc<Connector>) -> Result<Self> {
         Ok(Self { connector, runtime: current_runtime()?, last_attempt: Mutex::default() })
     }
@@ -74,7 +74,8 @@ async fn connect_after(pause: Duration, connector: &Connector) -> Result<Arc<Con
     Ok(Arc::new(connection))
 }
 
-/// Keeps an idle connection if it answers before a new one is open. Unlike a new one, it needs no name server.
+/// Keeps an idle connection if it answers before a replacement is open. Reusing the connection works even during a DNS
+/// outage.
 async fn test_or_replace(idle: Arc<Connection>, connector: &Connector) -> Result<Arc<Connection>> {
     tokio::select! {
         biased;

@@ -26,7 +26,7 @@ pub(crate) struct Connector {
     logins: Logins,
 }
 
-/// What a server says about itself. Some names are in both parts: `evictions` is a setting and a counter.
+/// A server's settings and counters. They are kept apart because some names, such as `evictions`, occur in both.
 pub(crate) struct Stats {
     pub(crate) settings: Values,
     pub(crate) statistics: Values,
@@ -68,8 +68,8 @@ impl Connector {
 
     async fn greet(&self, tcp: TcpStream, tls: Option<&lock_tls::Connector>) -> Result<(Socket, Stats)> {
         let (limit, address) = (self.login.connect_timeout, tcp.peer_addr());
-        // Closing the socket resets the connection, so the kernel discards what it has not sent. Otherwise, a request that
-        // was given up could arrive after its release.
+        // Closing the socket resets the connection, so the kernel discards what it has not sent. Otherwise, an
+        // abandoned acquire could arrive after its release.
         self.step("the setup of the socket", Ok(tcp.set_zero_linger()))?;
         let mut socket = match tls {
             Some(tls) => {
@@ -89,7 +89,8 @@ impl Connector {
         Ok((socket, self.step("the command `stats`", stats)?))
     }
 
-    /// Tries a handshake. A server with TLS closes other connections without a word.
+    /// Returns `true` if the server responds to a TLS handshake. We have to probe, because a TLS server closes plain
+    /// connections without an error message.
     async fn uses_tls(&self, address: SocketAddr) -> bool {
         let mut unverified = Tls::default();
         unverified.mode = Some(TlsMode::Encrypt);
@@ -125,7 +126,7 @@ impl Connector {
     }
 
     fn explain(&self, problem: Problem) -> Error {
-        // A server that has too many connections says so without TLS.
+        // `NoTls` is transient, because a TLS server at its connection limit refuses clients in plain text.
         let kind = if problem == Problem::NoTls { ErrorKind::Unavailable } else { ErrorKind::Denied };
         Error::new(
             kind,
@@ -150,14 +151,14 @@ impl Connector {
 }
 
 impl Stats {
-    /// The value of a counter.
+    /// Returns the value of a counter.
     pub(crate) fn number(&self, name: &str) -> Option<u64> {
         self.statistics.get(name)?.parse().ok()
     }
 }
 
-/// Returns a connector that knows no earlier TLS session. A memcached that requires client certificates fails the
-/// handshake of a client that tries to resume one.
+/// Returns a connector with an empty TLS session cache. If memcached requires client certificates, it rejects every
+/// attempt to resume a session.
 #[allow(clippy::default_trait_access, reason = "this crate does not depend on rustls")]
 fn without_sessions(tls: &lock_tls::Connector) -> lock_tls::Connector {
     let mut config = tls.config();
@@ -166,7 +167,7 @@ fn without_sessions(tls: &lock_tls::Connector) -> lock_tls::Connector {
 }
 
 async fn read_stats(socket: &mut Socket) -> io::Result<Stats> {
-    // If this fails, so does reading, and that gets the TLS alert which says why.
+    // Ignore a failed write, because the read below then returns the TLS alert that explains the failure.
     let _ = socket.write_all(b"stats settings\r\nstats\r\n").await.and(socket.flush().await);
     let mut read = BufReader::new(socket);
     Ok(Stats { settings: read_values(&mut read).await?, statistics: read_values(&mut read).await? })

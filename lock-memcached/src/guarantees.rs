@@ -10,11 +10,11 @@ pub(crate) const REMEDIES: &[(Promise, &str)] = &[
     (Promise::Exclusion(Fault::DataLoss), OTHER_SERVER),
 ];
 
-/// What every memcached guarantees. No setting adds to it.
+/// Returns memcached's guarantees, which do not depend on its settings.
 pub(crate) fn guarantees() -> Guarantees {
     let mut guarantees = Guarantees::nothing("memcached", Scope::Network);
     guarantees.exclusion = Faults::of(&[Fault::HolderCrash, Fault::HolderPause, Fault::Partition]);
-    // The counter behind the tokens is not an item. So it is neither evicted nor flushed.
+    // Tokens come from the server's CAS counter, which is not an item and so cannot be evicted or flushed.
     guarantees.fencing = Faults::of(&[
         Fault::HolderCrash,
         Fault::HolderPause,
@@ -23,7 +23,7 @@ pub(crate) fn guarantees() -> Guarantees {
         Fault::Eviction,
         Fault::DataLoss,
     ]);
-    // A lease is requested with two seconds more than it needs, and the server looks at its clock once a second.
+    // We add two seconds to every expiry, and the server updates its clock only once a second.
     guarantees.expiry_lag = Duration::from_secs(3);
     guarantees
 }

@@ -2,12 +2,12 @@ use lock_core::{Error, Name, Result};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use sha2::{Digest, Sha256};
 
-/// The longest key of memcached, in bytes.
+/// The maximum length of a memcached key, in bytes.
 const MAX_LENGTH: usize = 250;
-/// Leaves enough of a key for the hash of a name.
+/// This limit leaves room in the key for the hash of a long name.
 const MAX_PREFIX_LENGTH: usize = 100;
 
-/// A key has neither spaces nor control characters.
+/// The characters to percent-encode, because a key must not contain spaces or control characters.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
 /// The prefix of every key.
@@ -29,7 +29,7 @@ impl Prefix {
         &self.0
     }
 
-    /// The key of a lock. No two locks share one.
+    /// Returns the key of a lock. Different names always get different keys.
     ///
     /// A name that is too long is replaced by `%~` and its SHA-256. `%` itself is always escaped, so no other name can
     /// look like that.

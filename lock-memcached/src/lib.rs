@@ -1,5 +1,28 @@
-// The examples in the README use the crate `polylock`, so `tests/manual` compiles them.
-#![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
+//! The memcached backend of polylock, a library for distributed locks.
+//!
+//! **memcached is a cache, and forgets held locks when it restarts, is flushed or runs out of memory.** Use this
+//! backend only if a second holder would merely waste work. It does not support jobs, elections or shared locks.
+//!
+//! Most programs use this crate through the crate `polylock`: enable its feature `memcached`, and pass a `memcached://`
+//! URL to `polylock::connect`. To configure the backend in code instead, create a [`MemcachedBackend`] from
+//! [`MemcachedOptions`]:
+//!
+//! ```no_run
+//! use lock_core::Locks;
+//! use lock_memcached::{MemcachedBackend, MemcachedOptions};
+//!
+//! # async fn example() -> lock_core::Result<()> {
+//! let backend = MemcachedBackend::connect(MemcachedOptions::new("cache.internal")).await?;
+//! let locks = Locks::new(backend)?;
+//!
+//! if let Some(guard) = locks.lock("thumbnails/42")?.try_acquire().await? {
+//!     // Refresh the cache entry. Other processes use the old entry meanwhile.
+//!     guard.release().await?;
+//! }
+//! # Ok(()) }
+//! ```
+//!
+//! `lock-memcached/README.md` in the repository describes the server settings, guarantees and limits.
 
 mod backend;
 mod connection;

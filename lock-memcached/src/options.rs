@@ -30,12 +30,12 @@ impl MemcachedOptions {
         }
     }
 
-    /// Parses a `memcached://` URL. The [crate documentation](crate#setup) lists its options.
+    /// Parses a `memcached://` URL. The methods below name the URL option for each setting.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error repeats no
-    /// password.
+    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error never
+    /// contains a password.
     pub fn from_url(mut url: Url) -> Result<Self> {
         let authority = url.authority()?;
         if authority.user.is_some() || authority.password.is_some() || url.option("password_file").is_some() {

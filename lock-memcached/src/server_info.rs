@@ -1,4 +1,4 @@
-//! What `polylock check` says about a server: its version, and risky settings.
+//! Inspects a server's version and settings for `polylock check`.
 
 use std::{
     collections::HashSet,
@@ -22,7 +22,7 @@ const MORE_MEMORY: &str =
     "restart it with a larger --memory-limit, or move all clients to a memcached for locks alone";
 const ONE_SERVER: &str = "while no lock is held, name the same single server in the URL of every client";
 
-/// Describes the server, on a connection of its own.
+/// Inspects the server over a new connection.
 pub(crate) async fn read(connector: &Connector) -> Result<ServerInfo> {
     let ((_, stats), server) = (connector.open().await?, &connector.server);
     let version = stats.statistics.get("version");
@@ -90,7 +90,8 @@ fn with_restart(remedy: &str) -> String {
     format!("a restart frees all locks and empties the cache, so wait until no lock is held; then {remedy}")
 }
 
-/// One server often has an address of each family, but seldom two of the same.
+/// Returns a finding if the host name seems to lead to several servers. A single server often has both an IPv4 and an
+/// IPv6 address, but rarely two of the same family.
 fn several_servers(server: &Address, addresses: impl Iterator<Item = SocketAddr>) -> Option<Finding> {
     let (four, six): (HashSet<_>, HashSet<_>) =
         addresses.filter(|address| !address.ip().is_loopback()).partition(SocketAddr::is_ipv4);
@@ -102,7 +103,7 @@ fn several_servers(server: &Address, addresses: impl Iterator<Item = SocketAddr>
     (count > 1).then(|| Finding::risk(problem, ONE_SERVER))
 }
 
-/// Takes an argument of `--listen`, with or without a port.
+/// Returns `true` if a value of `--listen`, with or without a port, is a loopback address.
 fn is_loopback(address: &str) -> bool {
     let ip = address.parse::<IpAddr>().or_else(|_| address.parse::<SocketAddr>().map(|address| address.ip()));
     ip.is_ok_and(|ip| ip.is_loopback()) || address.split(':').next() == Some("localhost")
@@ -146,7 +147,7 @@ mod tests {
         let server = Memcached::start_with(&["--disable-flush-all"]).unwrap();
         let connector = connector(&server);
         assert_eq!(read(&connector).await.unwrap().findings, []);
-        // Twice the memory of the server.
+        // Store twice as much data as the server has memory.
         let value = "x".repeat(400_000);
         for number in 0..80 {
             server
@@ -172,7 +173,7 @@ mod tests {
             Connector::new(&MemcachedOptions::from_url(Url::parse(&url).unwrap()).unwrap()).unwrap();
         let (_, mut stats) = connector.open().await.unwrap();
         let all = stats.statistics["limit_maxbytes"].clone();
-        // Test servers listen only on this machine.
+        // Test servers listen only on loopback, so simulate the other settings by editing the stats.
         for (name, value, problem) in [
             ("flush_enabled", "no", None),
             ("inter", "NULL", None),

@@ -15,14 +15,14 @@ pub(crate) struct StoredClaim {
 pub(crate) enum StoredToken {
     /// `?`: the lock is not granted yet.
     Pending,
-    /// `-`: it is made of the item's CAS value, which is not known before the item is stored.
+    /// `-`: the token is derived from the item's CAS value, which the client learns only after storing the item.
     Cas,
     /// The token itself, from the first renewal on.
     Number(FencingToken),
 }
 
 impl StoredClaim {
-    /// Returns `None` if polylock has not written this, or another version of it.
+    /// Parses a lock's value. Returns `None` for foreign data or an unknown format version.
     pub(crate) fn parse(value: &str) -> Option<Self> {
         let (owner, rest) = value.strip_prefix("polylock 1 ")?.split_once(' ')?;
         let (token, label) = rest.split_once(' ')?;

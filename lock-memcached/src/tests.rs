@@ -1,4 +1,4 @@
-//! The backend when its connections go wrong, for example behind a proxy that changes answers or hangs up.
+//! Tests the backend with faulty connections, such as a proxy that changes answers or hangs up.
 
 use std::{fs, net::SocketAddr};
 
