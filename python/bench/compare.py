@@ -29,7 +29,7 @@ Make = Callable[[str], AbstractContextManager[object]]
 CONTENDERS = ["polylock", "redis-py", "redis-py, sleep=1ms"]
 
 ROOT = Path(__file__).parents[2]
-# `cargo xtask bench` writes the first from the second.
+# `cargo xtask bench` generates the page from the template, so both must be updated.
 PAGES = [ROOT / "docs/benchmarks.md", ROOT / "bench/src/suite/page/manual.md.in"]
 
 SECTION = """## Python

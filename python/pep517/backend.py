@@ -1,6 +1,7 @@
-"""What pip calls to build the package from its source: maturin, and before it the program `polylock`.
+"""The build backend that pip calls. It builds the `polylock` command, and then runs maturin.
 
-maturin builds either a module or a program. It takes the program from `SCRIPTS`, where this puts it.
+maturin can build a module or a program, but not both. We therefore copy the command to `SCRIPTS`, whose
+contents maturin adds to the wheel.
 """
 
 import argparse
@@ -25,7 +26,7 @@ build_sdist = maturin.build_sdist
 
 
 def get_requires_for_build_wheel(config_settings: Settings = None) -> list[str]:
-    """pip calls this first, so a missing tool is named before anything is compiled."""
+    """Reports missing build tools. pip calls this hook before anything is compiled."""
     if os.name == "nt":
         sys.exit("polylock's Python package needs Linux or macOS. On Windows, install it in WSL.")
     compiler, *_ = os.environ.get("CC", "").split() or ["cc"]
@@ -58,7 +59,7 @@ get_requires_for_build_editable = get_requires_for_build_wheel
 
 
 def build_program(settings: Settings) -> None:
-    """Uses the package and the profile of the module, so that cargo compiles each dependency once."""
+    """Builds the command with the module's package and profile, so that dependencies compile only once."""
     get_requires_for_build_wheel()
     config = maturin.get_config()
     options = argparse.ArgumentParser()

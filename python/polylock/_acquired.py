@@ -1,4 +1,4 @@
-"""Keeps what `Lock.acquire` has acquired, and finds the acquisition that `Lock.release` means.
+"""Records the acquisitions of `Lock.acquire`, and decides which of them `Lock.release` ends.
 
 An acquisition outlives its thread or task, even a failed one. Other code that has the `Lock` object may be
 working under it, and nothing distinguishes that from a lock that was forgotten. The exception is a guard
@@ -27,7 +27,7 @@ _requesters: weakref.WeakKeyDictionary[asyncio.Task[Any], Requester] = weakref.W
 
 @dataclass(eq=False)
 class _Attempt:
-    """A call of `acquire`. If it is refused, a `release` in its `finally` must not free a rival."""
+    """One call of `acquire`. If it fails, a `release` in its `finally` must not free another holder."""
 
     acquired: weakref.ref[Acquired]
     task: Requester | None
@@ -55,14 +55,14 @@ class Acquired:
         try:
             yield lambda hold: self._add(hold, task)
         except BaseException as error:
-            # Unlike a reference, a number does not keep the exception from being pickled.
+            # Store an ID instead of a reference, so that the exception can still be pickled.
             vars(error)["_polylock_refused_by"] = id(self)
             self._has_refused = True
             for hold in self._holds.copy():
                 hold.has_refused_rival = True
             raise
         attempt.is_refused = False
-        # The caller may have started this task in order to try again.
+        # Clear an inherited refusal too, because the refused caller may have started this task to retry.
         if earlier and earlier.acquired() is self:
             earlier.is_refused = False
 
@@ -74,7 +74,7 @@ class Acquired:
         return own
 
     def watch(self, hold: Hold, guard: object) -> None:
-        """Notes the guard that `acquire` returns, without keeping the guard or the lock alive."""
+        """Tracks the guard that `acquire` returns, without keeping the guard or the lock alive."""
         known = weakref.ref(self)
 
         def when_dropped(_: object) -> None:
@@ -89,7 +89,7 @@ class Acquired:
         self.check_abandoned()
 
     def check_abandoned(self) -> None:
-        """Releases what a finished task has certainly not received from a helper, and warns if in doubt."""
+        """Releases the holds whose guard never reached a task that has ended. Warns if that is unclear."""
         for hold, task in self._holds.copy().items():
             # A running task may still call `release` to clean up, which must not free an earlier hold.
             if not (task and task.has_ended and hold.requester and hold.guard and hold.is_held):
@@ -106,9 +106,10 @@ class Acquired:
                 )
 
     def take_own(self, task: Requester | None, expected: frozenset[Hold] = frozenset()) -> Hold | None:
-        """Removes the caller's last acquisition, if it has any.
+        """Removes and returns the caller's last acquisition, or returns `None` if it has none.
 
-        `expected` is what the task held when it passed this call to a helper that runs no other code.
+        If the task has passed this call to a helper that runs no other code, `expected` contains the holds
+        that the task had at that time.
         """
         own = self._own(task)
         own = [hold for hold in own if hold.is_open] or own
@@ -122,7 +123,7 @@ class Acquired:
         return self._take(own[-1]) if own else None
 
     def take_left_over(self, task: Requester | None) -> Hold:
-        """Removes the acquisition that an earlier hook or call has left, if no other one can be meant."""
+        """Removes and returns the acquisition of an earlier hook or call. Raises if it is ambiguous."""
         holds = {hold: its_task for hold, its_task in self._holds.copy().items() if hold.is_open}
         holds = {hold: its_task for hold, its_task in holds.items() if hold.owner.is_of_this_request} or holds
         left = [hold for hold, its_task in holds.items() if _is_left_to_caller(hold, its_task)]
@@ -133,7 +134,7 @@ class Acquired:
             )
         if passed_on := [hold for hold in inherited() if hold in left]:
             return self._take(passed_on[-1])
-        # In a new context on a shared thread, the hook of a refused request looks like that of the holder.
+        # In a new context on a shared thread, we cannot tell a refused request's hook from the holder's.
         may_be_rival = self._has_refused and not holds[left[-1]] and not left[-1].owner.is_of_this_request
         if not may_be_rival and len({(hold.name, hold.guard.token) for hold in holds if hold.guard}) <= 1:
             return self._take(left[-1])
@@ -197,7 +198,7 @@ def _belongs_to(task: Requester, hold: Hold, its_task: Requester | None) -> bool
     # A guard that another owner has entered with `with` belongs to that owner.
     if not hold.requester:
         return its_task is task and hold.owner.task == task.task
-    # Under a task factory, a helper can have code of its own, so the hold is the helper's until that ends.
+    # Under a task factory, a helper task can run other code too, so it owns the hold until it ends.
     return hold.owner.task == task.task if hold.owner.running_task else its_task is task
 
 
@@ -227,7 +228,7 @@ class Requester:
     def __init__(self, task: asyncio.Task[Any]) -> None:
         self.task, self.loop = weakref.ref(task), weakref.ref(task.get_loop())
         self.refused: weakref.WeakSet[Acquired] = weakref.WeakSet()
-        """Where the last attempt of a helper has failed. The task cannot see that in its own context."""
+        """The locks that a helper has failed to acquire, which the task's own context cannot show."""
         self.used: weakref.WeakSet[Acquired] = weakref.WeakSet()
         task.add_done_callback(self._end, context=Context())
 

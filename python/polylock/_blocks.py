@@ -1,4 +1,4 @@
-"""What `with` and `async with` do for locks, jobs and elections."""
+"""Implements `with` and `async with` for locks, jobs and elections."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ def run(call: _native.Call[T], when_slow: Callable[[], None] | None = None) -> T
         _waiting.wait(call, when_slow=when_slow)
         return result(call)
     except BaseException:
-        # The traceback keeps the call alive.
+        # Cancel explicitly, because the exception's traceback keeps the call alive.
         call.cancel()
         raise
 
@@ -49,7 +49,7 @@ async def run_async(call: _native.Call[T], when_slow: Callable[[], None] | None 
 
 
 def ask(make: Callable[[], _native.Call[T]], when_slow: Callable[[], None] | None = None) -> T:
-    """Runs a call, and makes it again if it is stale."""
+    """Creates and runs a call, and starts over whenever the call raises `Stale`."""
     while True:
         try:
             return run(make(), when_slow)
@@ -66,7 +66,11 @@ async def ask_async(make: Callable[[], _native.Call[T]], when_slow: Callable[[],
 
 
 def result(call: _native.Call[T]) -> T:
-    """Returns the result of a call that has ended. The exit ends a daemon thread without a traceback."""
+    """Returns the result of a finished call.
+
+    During interpreter shutdown, this raises `SystemExit` instead of `Closed` or `LockLost`, so that daemon
+    threads end without a traceback.
+    """
     try:
         return call.result()
     except (Closed, LockLost):
@@ -76,7 +80,7 @@ def result(call: _native.Call[T]) -> T:
 
 
 def is_exiting() -> bool:
-    """Whether another thread has begun to end the interpreter."""
+    """Whether another thread has started to shut down the interpreter."""
     return _exiting is not None and _exiting is not threading.current_thread()
 
 
@@ -84,10 +88,10 @@ def is_exiting() -> bool:
 def _close_all() -> None:
     global _exiting
     _exiting = threading.current_thread()
-    # Nobody needs a warning for each lock that is held until the end.
+    # Stop logging first, to avoid a warning for every lock that is still held at exit.
     with _logs.stopping():
         for call in _native.close_all():
-            # No greenlet may run meanwhile.
+            # Block the whole thread instead of using `run`, which would let other greenlets run.
             while not call.wait(50, is_urgent=True):
                 pass
             for name in call.result():

@@ -42,4 +42,4 @@ class InvalidArgument(Error, ValueError):
 
 
 class Stale(Error):
-    """A call must be made again: it is the parent's, or its grant was not taken in time. It is not public."""
+    """An internal signal to repeat a call that a fork has inherited, or whose grant was not collected."""

@@ -1,4 +1,4 @@
-"""Learns from stack frames how a block was entered.
+"""Inspects stack frames to find out how a block was entered.
 
 If frames are unavailable or their bytecode is unknown, a block counts as one that other code may end. A wait
 for its lock then logs a warning instead of raising `Deadlock`.
@@ -60,7 +60,7 @@ def caller() -> FrameType | None:
 
 
 def is_plain_with(frame: FrameType | None) -> bool:
-    """Whether a frame that looks `__exit__` up on an instance is neither a generator nor an `ExitStack`."""
+    """Whether the frame that looks up `__exit__` belongs to neither a generator nor an `ExitStack`."""
     if frame is None or frame.f_code.co_flags & _GENERATOR:
         return False
     # Since Python 3.15, `ExitStack` also binds `__exit__` to the instance, through a helper in `inspect`.
@@ -68,7 +68,7 @@ def is_plain_with(frame: FrameType | None) -> bool:
 
 
 def wrappers(frame: FrameType | None) -> list[object]:
-    """Returns the objects that pass on a call of `__enter__` or `__exit__`, and a generator that makes it."""
+    """Returns the objects that forward an `__enter__` or `__exit__` call, and any calling generator."""
     found: list[object] = []
     while frame and frame.f_code.co_name in _WRAPPER:
         if "self" in frame.f_locals:

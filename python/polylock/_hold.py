@@ -1,4 +1,4 @@
-"""One acquisition of a lock, from the request to the release, and the ways to find the others."""
+"""Tracks each acquisition of a lock from request to release, and indexes the process's acquisitions."""
 
 from __future__ import annotations
 
@@ -21,24 +21,24 @@ from ._owner import Owner
 K = TypeVar("K")
 
 _MAX_INHERITED = 16
-"""How many holds a context passes on, besides jobs. The limit keeps it cheap to hold thousands of locks."""
+"""How many holds a child context inherits, besides jobs. The limit keeps thousands of held locks cheap."""
 
 
 class Hold:
-    """An acquisition. Its lock is released when nothing refers to it any more."""
+    """One acquisition of a lock. The lock is released when the hold is garbage collected."""
 
     guard: _native.Guard | None = None
     """`None` before the grant, and for a job that is done."""
     is_pending = True
     is_in_block = False
-    """Whether a `with` statement ends it, which no other thread or task can take over."""
+    """Whether the hold belongs to a `with` block that no other thread or task can take over."""
     movable_block: MovableBlock | None = None
     block_guard: weakref.ref[object] | None = None
-    """What `__enter__` has returned."""
+    """The guard that `__enter__` has returned."""
     has_refused_rival = False
     """Whether an `acquire` on the same `Lock` object has failed while this was held."""
     is_paused = False
-    """Whether its block has called `Lock.release`. The block then ends what it has acquired since."""
+    """Whether the block has called `Lock.release`. Its exit then releases any later `acquire` instead."""
     is_borrowed = False
     """Whether it shares the claim of an outer hold."""
     is_discarded = False
@@ -46,9 +46,9 @@ class Hold:
     requester: object = None
     """The task that has passed `acquire` to a helper such as `to_thread`. `owner` is then that helper."""
     returned_guard: weakref.ref[object] | None = None
-    """What `acquire` has returned, until a block takes the hold over."""
+    """The guard that `acquire` has returned, until a `with` block takes over the hold."""
     releaser: weakref.ref[object] | None = None
-    """Lives while a `Lock.release` that the task has passed to a helper may still run."""
+    """This reference is alive while a `Lock.release` that was passed to a helper may still run."""
     _watch: LossWatch | None = None
 
     def __init__(self, server: Hashable, lock: _native.Lock) -> None:
@@ -60,7 +60,7 @@ class Hold:
 
     @property
     def is_open(self) -> bool:
-        """Whether it is asked for, or granted and not yet released."""
+        """Whether the lock is still being requested, or has been granted and not yet released."""
         return self.guard.is_open if self.guard else self.is_pending
 
     @property
@@ -85,14 +85,14 @@ class Hold:
 
     @property
     def needs_its_owner(self) -> bool:
-        """Whether it cannot end unless its owner goes on."""
+        """Whether only the owner can end this hold, so that blocking the owner keeps the lock taken."""
         if self.expects_release:
             return False
         return self.is_pending or self.is_in_block or (self.is_guard_dropped and not self.requester)
 
     @property
     def encloses_caller(self) -> bool:
-        """Whether it is the `with` block of blocking code that has called the current code."""
+        """Whether the current code was called from inside this hold's blocking `with` block."""
         owner = self.owner
         return self.is_in_block and not owner.task and owner.is_on_this_thread and self in inherited()
 
@@ -122,7 +122,8 @@ class Hold:
         return [it for group in groups for it in _open(group) if it is not self and it._peers is group]
 
     def _register(self) -> None:
-        # Only the owner's thread changes this entry, so no mutex is needed that `fork` could inherit.
+        # Only the owner's thread changes this entry. That avoids a mutex, which a forked child could inherit
+        # in the locked state.
         key = self.owner.thread, self.owner.task, self.server, self.name
         self._peers: _Peers = _peers.setdefault(key, _Peers())
         if self._peers:
@@ -140,7 +141,7 @@ class Hold:
             self._watch = LossWatch(task, self.guard)
 
     def leave(self, error: BaseException | None) -> None:
-        """Releases the lock at the end of a block, which has raised `error`."""
+        """Releases the lock at the end of a block. `error` is the block's exception, if any."""
         if call := self._end(error):
             try:
                 run(call)
@@ -166,10 +167,11 @@ class Hold:
         return self.guard.release() if error is None else self.guard.fail(not isinstance(error, Exception))
 
     def _must_raise(self, problem: Error, error: BaseException | None) -> bool:
-        """Whether a problem of the release is raised. It never hides an exception of the block itself."""
+        """Whether to raise an error of the release, which must never hide the block's own exception."""
         if isinstance(problem, LockLost):
             return error is None
-        # The work was done under the lock. But a job that is not marked as done runs again.
+        # A failed release does not invalidate the work. A job's caller must be told, however, because a job
+        # that is not recorded as done runs again.
         if error is None and self.is_job:
             return True
         logger.warning("%s; the release goes on in the background", problem)
@@ -192,7 +194,7 @@ def all_holds() -> set[Hold]:
 
 
 def latest(server: Hashable, name: str) -> Hold | None:
-    """Returns the hold to which this lock was granted last in this process, if that still has it."""
+    """Returns this process's most recent hold of the lock, unless that hold has ended."""
     hold = _latest.get((server, name))
     return hold if hold and hold.is_held else None
 
@@ -205,7 +207,7 @@ def take_interchangeable(table: dict[K, Any], holds: dict[K, Hold], candidates: 
     """
     if len({(hold.name, hold.guard is None) for hold in holds.values()}) > 1:
         return None
-    # The caller may be the one whose hold has ended, and must not free a valid one in its place.
+    # If a hold has ended, the caller may be its owner, and must not release a valid hold instead.
     if any(hold.guard and not hold.is_held and key in table for key, hold in holds.items()):
         return None
     for key in candidates:

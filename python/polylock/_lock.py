@@ -35,7 +35,7 @@ class Lock(Blocks[Guard]):
     _looked_up_by: Requester | None = None
     _held_at_lookup: frozenset[Hold] = frozenset()
     _called_through: Lock | None = None
-    """Set if the task that has looked a method up has also called it. See `_NotingCaller`."""
+    """Set if the same task has both looked up and called a method. See `_NotingCaller`."""
 
     def __init__(self, server: Hashable, lock: _native.Lock, reentrant: bool = False) -> None:
         super().__init__(server, lock)
@@ -96,7 +96,8 @@ class Lock(Blocks[Guard]):
         def __getattribute__(self, name: str) -> Any:
             """Binds `acquire` and `release` to the task that looks them up.
 
-            In `to_thread(lock.acquire)` or `shield(lock.acquire_async())`, nothing else runs in that task.
+            In `to_thread(lock.acquire)` or `shield(lock.acquire_async())`, the method runs elsewhere, so the
+            lookup is our only chance to identify the requesting task.
             """
             value = object.__getattribute__(self, name)
             if name in _FOR_A_TASK and type(value) is MethodType and value.__self__ is self:
@@ -123,7 +124,7 @@ class Lock(Blocks[Guard]):
         return self._called_through is not None or _is_whole_task()
 
     def _requester(self) -> Requester | None:
-        """Returns the task that this call is for. A task that has code of its own is no mere helper."""
+        """Returns the task on whose behalf this call runs. A task with other code acts for itself."""
         if self._looked_up_by and (not current_task() or self._is_passed_to_task()):
             return self._looked_up_by
         return Requester.current()

@@ -21,7 +21,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 _numbers = itertools.count()
 
 closed: weakref.WeakSet[_native.Locks] = weakref.WeakSet()
-"""The plugin for pytest opens these again for the next test."""
+"""The clients that have been closed, which the pytest plugin reopens for the next test."""
 
 
 class _SqlAlchemyUrl(Protocol):

@@ -1,6 +1,6 @@
-"""Passes the records of the native module to the logger `polylock`, and its events to their observers.
+"""Forwards the native module's log records to the logger `polylock`, and its events to observers.
 
-Both happen on a thread of its own.
+A dedicated Python thread does both, because Rust's threads never take the GIL.
 """
 
 import _thread
@@ -21,21 +21,21 @@ from ._reports import Event
 logger = logging.getLogger("polylock")
 
 observers: dict[int, Callable[[Event], object]] = {}
-"""By the number that the native locks have got."""
+"""The observers, keyed by the number that `connect` has passed to the native client."""
 
 _process = 0
 _is_debug = False
 _logs: _native.Logs | None = None
 _events: deque[tuple[int, dict[str, Any]]] = deque()
 _writing = RLock()
-"""`fork` waits for it. Otherwise a child could inherit a file of the log whose buffer is locked for ever."""
+"""Held while logging and during `fork`, so that a child never inherits a log file with a locked buffer."""
 
 _SLOW_HANDLER = 2
-"""For how many seconds `fork` and the exit wait for a handler or an observer."""
+"""How many seconds a fork or the interpreter's exit waits for a log handler or an observer."""
 
 
 def forward() -> None:
-    """Starts the thread of this process if it has none, and follows the level of the logger."""
+    """Starts this process's logging thread if necessary, and passes the logger's level to Rust."""
     global _process, _is_debug, _logs, _writing
     if (process := os.getpid()) != _process:
         _process, _logs, _writing = process, _native.Logs(), RLock()
@@ -51,7 +51,7 @@ def forward() -> None:
 
 @contextlib.contextmanager
 def stopping() -> Iterator[None]:
-    """Logs what is left, and nothing after it: the thread must not write while the interpreter shuts down.
+    """Flushes the log and stops the logging thread, which must not write during interpreter shutdown.
 
     The observers get the last events after the block, for a limited time.
     """
@@ -89,7 +89,7 @@ def _write(logs: _native.Logs) -> None:
 
 
 def _deliver_one(logs: _native.Logs) -> bool:
-    """Returns `False` if there is no event."""
+    """Delivers the next event to its observer. Returns `False` if there is no event."""
     if not _events:
         _events.extend(logs.take_events())
     if not _events:
@@ -104,7 +104,7 @@ def _deliver_one(logs: _native.Logs) -> bool:
 
 
 def _after_fork() -> None:
-    with contextlib.suppress(RuntimeError):  # after the timeout
+    with contextlib.suppress(RuntimeError):  # the lock is not held if acquiring it timed out
         _writing.release()
 
 

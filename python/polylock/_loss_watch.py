@@ -30,14 +30,14 @@ class LossWatch:
                 self._task.cancel()
 
     def _abandon(self) -> None:
-        """The loop is closed, so a task that is inside the block never leaves it."""
+        """Releases the lock when the event loop closes, because the task can no longer leave its block."""
         self._call.cancel()
         task, self._task = self._task, None
         if task and not task.done():
             self._guard.fail(True)
 
     def stop(self) -> Error | None:
-        """Returns the loss if it has cancelled the task, and nobody else has."""
+        """Stops watching. Returns the loss if it was the only reason for cancelling the task."""
         self._stop()
         if (
             sys.version_info >= (3, 11)

@@ -28,7 +28,7 @@ class Filled(NamedTuple):
 
 
 Template = Callable[..., Filled]
-"""Takes the arguments of the decorated function."""
+"""A function that builds a name from the arguments of the decorated function."""
 
 _FORMATTER = string.Formatter()
 _BRACES = re.compile(r"\{\{|\{(?P<root>\w+)(?:[.\[!:](?:[^{}]|\{\w+\})*)?\}|[{}]")
@@ -46,11 +46,14 @@ _EXACT = (
     ipaddress.IPv4Address,
     ipaddress.IPv6Address,
 )
-"""Two values of one of these types have the same text exactly if they are equal."""
+"""The types whose values have the same string form if and only if they are equal."""
 
 
 def of_lock(text: str, work: Callable[..., object]) -> Callable[..., str] | None:
-    """Returns `None` if the name is constant. Each field must name an argument, as in `str.format`."""
+    """Returns a function that builds a lock's name, or `None` if the name is constant.
+
+    Each placeholder must name an argument of `work`, as in `str.format`.
+    """
     if "{" not in text:
         return None
     try:
@@ -73,7 +76,7 @@ def of_lock(text: str, work: Callable[..., object]) -> Callable[..., str] | None
 
 
 def of_job(text: str, work: Callable[..., object]) -> Template | None:
-    """As `of_lock`, but braces around anything except an argument stay, as in a hash tag of Redis."""
+    """Works like `of_lock`, but keeps braces that do not name an argument, such as a Redis hash tag."""
     roots = {match["root"] for match in _BRACES.finditer(text) if match["root"]}
     if not roots:
         return None
@@ -99,11 +102,11 @@ def forget() -> None:
 
 
 class _Parameters:
-    """The names that a function accepts. With `**kwargs`, only a call shows which of them it gets."""
+    """The parameter names of a function. With `**kwargs`, names can only be checked at each call."""
 
     def __init__(self, work: Callable[..., object]) -> None:
-        # Django's `method_decorator` passes a `partial` of the bound method. It claims to wrap the unbound
-        # one, whose `self` would shift all arguments.
+        # Django's `method_decorator` passes a `partial` of the bound method. Its `__wrapped__` is the unbound
+        # method, whose `self` would shift all arguments.
         inner = inspect.unwrap(work, stop=lambda it: isinstance(it, functools.partial))
         if isinstance(inner, functools.partial):
             work = functools.partial(inner.func, *inner.args, **inner.keywords)
@@ -123,7 +126,7 @@ def _escape(text: str) -> str:
 
 
 def _fill(text: str, arguments: dict[str, Any]) -> Filled:
-    """Raises if the name is known to be wrong, and warns if it may be.
+    """Fills in the placeholders. Raises if the name is certainly unreliable, and warns if it may be.
 
     With `!s` or a format, the caller accepts that different values can have the same text.
     """
@@ -156,7 +159,7 @@ class JobArguments:
     """
 
     def __init__(self, origin: Hashable, name: Filled, key: Filled | None) -> None:
-        """Keeps texts and hashes, so that no argument stays alive. `7` and `"7"` do not collide."""
+        """Stores only strings and hashes, to keep no argument alive. `7` and `"7"` count as equal."""
         self._origin = origin
         self._job = f"the job {name.text!r}" + (f" with the key {key.text!r}" if key else "")
         values = name.values + (key.values if key else [])
@@ -204,7 +207,7 @@ def _is_exact(value: object) -> bool:
 
 
 def _differs_by_process(value: Any, conversion: str | None, spec: str | None = None) -> bool:
-    """Whether the text shows an address or the order of a set."""
+    """Whether the value's string form contains a memory address or depends on the order of a set."""
     if _is_exact(value) or (spec and not conversion):
         return False
     if type(value) in (set, frozenset) and len(value) > 1:
@@ -215,7 +218,7 @@ def _differs_by_process(value: Any, conversion: str | None, spec: str | None = N
 
 
 def _runs_into(value: object, separator: str) -> bool:
-    """Whether the first separator in the name comes before the end of the value."""
+    """Whether the separator fails to mark the value's end, as when the value contains the separator."""
     if isinstance(value, int):
         return not separator or separator.isdigit()
     text = format(value)

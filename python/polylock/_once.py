@@ -69,7 +69,7 @@ class Once(Blocks[Job | None]):
             its_key = key_of(*args, **kwargs) if key_of else None
             options = self._options | {"key": its_key.text if its_key else key}
             once = Once(self._server, self._lock_of, its_name.text, options)
-            # The hash stands for the server, so that the cache keeps no private client alive.
+            # Identify the server by its hash, so that the cache does not keep a `memory:` client alive.
             once._arguments = _names.JobArguments((hash(self._server), name, key), its_name, its_key)
             return once
 
@@ -143,7 +143,7 @@ class Once(Blocks[Job | None]):
 
     @contextlib.contextmanager
     def _never_silent(self) -> Iterator[None]:
-        """Nobody may look at the result of the task that repeats."""
+        """Logs why `repeat` has ended, because the program may never look at the task's result."""
         try:
             yield
         except Closed:
@@ -155,7 +155,7 @@ class Once(Blocks[Job | None]):
 
     @contextlib.contextmanager
     def _surviving(self) -> Iterator[_signals.Watch]:
-        """Logs a failure of the work."""
+        """Logs and suppresses a failure of the work, but lets an interruption through."""
         with _signals.watching() as signals:
             try:
                 yield signals
@@ -168,7 +168,7 @@ class Once(Blocks[Job | None]):
 
     @contextlib.contextmanager
     def _exit_is_success(self, signals: _signals.Watch) -> Iterator[None]:
-        """Every command of click ends with `sys.exit(0)`. As a failure, it would run on each worker."""
+        """Treats `sys.exit(0)` as success, because a Click command would otherwise rerun on each worker."""
         try:
             yield
         except SystemExit as error:
@@ -186,7 +186,10 @@ class Once(Blocks[Job | None]):
 
 @contextlib.contextmanager
 def _releasing_if_cancelled(job: Job) -> Iterator[None]:
-    """Blocks for up to a second: uvicorn ends its process before a cancelled task could await a release."""
+    """Releases a cancelled job's lock, blocking for up to a second.
+
+    We cannot await the release, because uvicorn ends its process before a cancelled task could finish.
+    """
     try:
         yield
     except asyncio.CancelledError:
@@ -196,7 +199,7 @@ def _releasing_if_cancelled(job: Job) -> Iterator[None]:
 
 
 def _is_of_the_work(error: BaseException, signals: _signals.Watch) -> bool:
-    """Whether the work has raised this, and nobody wants the thread or task to end."""
+    """Whether the exception is a failure of the work, rather than a request to end the thread or task."""
     if isinstance(error, asyncio.CancelledError):
         return not _is_cancelled()
     if isinstance(error, SystemExit):

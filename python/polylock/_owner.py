@@ -42,7 +42,7 @@ class Owner:
         if task or not self._token:
             return task is not None and self.task is not None and self.task() is task
         try:
-            # A copy of a context has the same values, but it refuses the tokens of the original.
+            # Only the original context accepts the token. Comparing values would also match copies.
             _probe.reset(self._token)
         except (ValueError, RuntimeError):
             return False
@@ -61,7 +61,7 @@ class Owner:
 
     @property
     def is_on_this_thread(self) -> bool:
-        # A new thread can get the number of one that has ended.
+        # The ID alone is not enough, because a new thread can reuse the ID of a finished thread.
         return self.thread == _thread.get_ident() and self.is_at_home
 
     @property
@@ -112,7 +112,7 @@ def _if_running(known: weakref.ref[asyncio.Task[Any]] | None) -> asyncio.Task[An
 
 
 class _ThreadHome:
-    """Only the local storage of one thread refers to this."""
+    """An object in thread-local storage, so that weak references to it expire when the thread ends."""
 
     def __init__(self) -> None:
         worker = _anyio.current_worker()
@@ -121,7 +121,11 @@ class _ThreadHome:
 
 
 def _home() -> object:
-    """AnyIO ends idle workers in the middle of a request, so their event loop stands for all of them."""
+    """Returns an object that represents the current thread.
+
+    All workers of an AnyIO pool are represented by their event loop, because AnyIO can end an idle worker in
+    the middle of a request.
+    """
     if not hasattr(_local, "home"):
         _local.home = _ThreadHome()
     return _local.home.loop or _local.home

@@ -63,7 +63,7 @@ class Request:
         return self.hold
 
     def _reenter(self) -> _native.Guard | None:
-        """Shares a claim if all code that uses it is the caller itself, or is blocked in the call to it."""
+        """Re-enters an existing claim if every user of that claim is the caller or a block around it."""
         if not self.is_reentrant:
             return None
         hold = self.hold
@@ -81,7 +81,7 @@ class Request:
         return outer.encloses_caller and not self.hold.owner.task
 
     def _prepare(self, is_blocking: bool) -> Callable[[], _native.Call[_native.Guard | None]]:
-        """Returns what asks the server. It asks only once if waiting could not help."""
+        """Returns a function that sends the request, with `wait=0` if waiting could not succeed."""
         self._borrowed = self._share_of_outer_reader()
         if not self._borrowed and self._lock.wait != 0:
             self._deadlock = self._find_deadlock(is_blocking)
@@ -104,7 +104,10 @@ class Request:
         self.hold.grant(guard)
 
     def _share_of_outer_reader(self) -> _native.Guard | None:
-        """A nested reader must not queue behind a writer, because that writer waits for the outer reader."""
+        """Shares the claim of an enclosing reader, if there is one.
+
+        A nested reader must not queue behind a writer, because that writer waits for the outer reader.
+        """
         hold = self.hold
         if not hold.is_reader:
             return None
@@ -117,7 +120,7 @@ class Request:
         return None
 
     def _find_deadlock(self, is_blocking: bool) -> Error | None:
-        """Returns an error if no choice can become free during the wait, and warns if that is in doubt."""
+        """Returns an error if none of the requested locks can become free. Warns if that is unclear."""
         stalled = self._stalled_holds() if is_blocking else []
         is_certain = True
         for name in self._lock.names:
@@ -138,7 +141,7 @@ class Request:
         return Deadlock(f"waiting for the lock {name!r} would never end: {cause}")
 
     def _stalled_holds(self) -> list[Hold]:
-        """Returns the holds of the other tasks of this event loop, which stand still while it blocks."""
+        """Returns the holds of this event loop's other tasks, which cannot run during a blocking wait."""
         if not (loop := running_loop()):
             return []
         return [
@@ -159,7 +162,7 @@ class Request:
             return _OWN
         if other.owner.task:
             return _STALLED
-        # Any other code in the event loop could give the wait up, and so let the outer block end.
+        # If the event loop runs other code, that code could cancel the wait and let the outer block end.
         stops_thread = is_blocking or (self.is_whole_task and len(asyncio.all_tasks()) == 1)
         return _OUTER if stops_thread and other.encloses_caller else None
 

@@ -45,7 +45,7 @@ def watching() -> Iterator[Watch]:
 
 
 class Watch:
-    """The signals of one run. It has no listener outside the main thread, where no handler runs."""
+    """Watches for signals during one run. Only the main thread runs handlers and needs a listener."""
 
     def __init__(self, listener: _Listener | None) -> None:
         self._listener = listener
@@ -54,7 +54,7 @@ class Watch:
 
     @property
     def has_seen_signal(self) -> bool:
-        """A child of `fork` counts as signalled, so that its exit ends it."""
+        """Whether a signal has arrived. Always true in a forked child, so that `sys.exit` ends it."""
         listener = self._listener
         return listener is not None and (listener is not _listener or listener.count() != self._count)
 
@@ -91,7 +91,7 @@ def _handlers() -> set[CodeType | None]:
 
 
 def _has_call_of_handler(frames: list[FrameType]) -> bool:
-    """Python passes the interrupted frame to a signal handler as its last argument."""
+    """Whether a frame is a signal handler, which receives the interrupted frame as an argument."""
     for caller, frame in itertools.pairwise(frames):
         names, rest, _, values = inspect.getargvalues(frame)
         more = values.get(rest or "")
@@ -113,14 +113,14 @@ class _Listener:
 
     def __init__(self) -> None:
         self.loops: list[asyncio.AbstractEventLoop | None] = []
-        """Has an entry for each running job."""
+        """The event loop of each running job, or `None` for a job without a loop."""
         self._reader = self._writer = self._previous = -1
         self._count = self._count_of_asyncio = 0
         self.gaps = 0
         """How often the descriptor was taken over from other code."""
 
     def start(self, loop: asyncio.AbstractEventLoop | None) -> bool:
-        """Returns `False` outside the main thread, where no handler runs."""
+        """Starts listening for one job. Returns `False` outside the main thread, where no handler runs."""
         if self._writer < 0:
             # The pipe is never closed, because other code may have saved its number to restore it later.
             reader, writer = os.pipe()
@@ -158,7 +158,7 @@ class _Listener:
 
     def count(self) -> int:
         """Returns a number that grows with each signal."""
-        # eventlet patches `os.read` so that it waits for data.
+        # Use `posix.read`, because eventlet patches `os.read` to wait for data.
         with contextlib.suppress(BlockingIOError):
             while numbers := posix.read(self._reader, 4096):
                 self._count += sum(number not in _HARMLESS for number in numbers)
@@ -170,7 +170,7 @@ class _Listener:
         self._count_of_asyncio += number not in _HARMLESS
 
     def is_installed(self) -> bool:
-        """Python only reveals the descriptor when it is replaced."""
+        """Whether our pipe is the wakeup descriptor, which Python only reveals when it is replaced."""
         if (current := self._install()) != self._writer:
             signal.set_wakeup_fd(current)
         return current == self._writer

@@ -18,7 +18,7 @@ class Statement:
     """One execution of `with`, or one entry of an `ExitStack`."""
 
     wrappers: Sequence[Callable[[], object]] = ()
-    """References to what has called `__enter__`, if the statement `is_manual`."""
+    """References to the objects that have called `__enter__`. Only set if `is_manual` is true."""
 
     def __init__(self, stays_with_owner: bool, is_manual: bool = False) -> None:
         self.is_manual = is_manual

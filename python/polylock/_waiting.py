@@ -1,7 +1,8 @@
 """Waits for the calls of the native module.
 
-A thread waits inside that module, and needs no descriptor. An event loop, of asyncio or of greenlets, has one
-pair of sockets for all of its calls. Each call looks anew where it runs, so gevent may patch at any time.
+A thread blocks inside the native module, and needs no file descriptor. An asyncio or greenlet event loop uses
+one socket pair for all its calls. The method is chosen for each call, so gevent can apply its monkey patches
+at any time.
 """
 
 from __future__ import annotations
@@ -24,10 +25,10 @@ from typing import Any, NamedTuple
 from . import _native
 
 _SIGNALS = 50
-"""After how many milliseconds the main thread lets signal handlers run."""
+"""The interval, in milliseconds, at which a waiting main thread lets signal handlers run."""
 
 SLOW = 5
-"""After how many seconds a wait counts as slow."""
+"""The number of seconds after which a wait counts as slow."""
 
 _numbers = itertools.count()
 
@@ -59,7 +60,7 @@ def _green_library() -> str | None:
 
 
 class _Hub:
-    """Wakes the greenlets of one thread. It lives for as long as some of them wait."""
+    """Wakes the waiting greenlets of one thread. A hub exists only while a greenlet is waiting."""
 
     def __init__(self, library: str) -> None:
         self.completions = _native.Completions()
@@ -119,7 +120,7 @@ _hubs: dict[int, _Hub] = {}
 
 
 def _wake_inherited_greenlets() -> None:
-    """They live on in a child of `fork`, where their calls never end."""
+    """Wakes the greenlets that a forked child has inherited, because their calls would never end."""
     while _hubs:
         waiting = _hubs.popitem()[1].waiting
         while waiting:
@@ -135,12 +136,12 @@ class _Callbacks(NamedTuple):
 
 
 class _Reader:
-    """Runs callbacks in one loop of asyncio. Only that loop refers to it, until it is closed."""
+    """Runs completion callbacks in an asyncio loop. Only the loop keeps this object alive."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.waiting: dict[int, _Callbacks] = {}
         self.completions = _native.Completions()
-        # The loop would keep the context of the first caller, and the locks that it refers to.
+        # Use an empty context. The loop would otherwise keep the first caller's context and its locks alive.
         contextvars.Context().run(loop.add_reader, self.completions.descriptor, self._dispatch)
 
     def _dispatch(self) -> None:

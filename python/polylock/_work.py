@@ -1,4 +1,4 @@
-"""What the decorators know about a function."""
+"""Wraps and validates the functions that the decorators receive."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ _LAZY = Iterator, AsyncIterator, contextlib.AbstractContextManager, contextlib.A
 
 
 def decorate(work: Callable[..., Any], block: Callable[..., Blocks[Any]]) -> Callable[..., Any]:
-    """Returns a function that calls `work` inside `block`, if that gives a guard. Both get its arguments."""
+    """Wraps `work` in the context manager that `block` builds from the same arguments.
+
+    The wrapper skips `work` if the context manager yields no guard.
+    """
 
     async def guarded_async(*args: Any, **kwargs: Any) -> Any:
         async with block(*args, **kwargs) as guard:

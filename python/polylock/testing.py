@@ -49,7 +49,7 @@ def polylock_memory(_polylock_fresh_memory: list[Memory]) -> Memory:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Runs before the fixtures of all scopes. Its choice lasts until the next test, to cover teardown."""
+    """Selects the stores before any fixture runs. The choice lasts until the next test, for teardown."""
     _names.forget()
     while _locks.closed:
         _locks.closed.pop().reopen()
@@ -65,7 +65,7 @@ def pytest_unconfigure() -> None:
 
 @pytest.fixture(autouse=True)
 def _polylock_fresh_memory() -> Iterator[list[Memory]]:
-    """Yields a list that keeps the store of `polylock_memory`, if the test has one, for all its fixtures."""
+    """Yields a list that keeps the store of `polylock_memory` alive for all of the test's fixtures."""
     earlier = all_holds()
     if _has_all_urls or not _is_memory_in_use():
         _use_new_store(_has_all_urls)
@@ -91,7 +91,7 @@ def _use_own_stores() -> None:
 
 
 def _is_memory_in_use() -> bool:
-    """A new store would give a second holder the lock that a worker or a fixture of a wider scope has."""
+    """Whether a worker or a wider-scoped fixture uses a lock, which a new store would grant again."""
     return any(_is_in_memory(hold) and (hold.is_held or _is_of_a_worker(hold)) for hold in all_holds())
 
 
@@ -100,7 +100,7 @@ def _is_in_memory(hold: Hold) -> bool:
 
 
 def _is_of_a_worker(hold: Hold) -> bool:
-    """Whether its owner is a task or another thread that is still running."""
+    """Whether the hold's owner is a task or another thread that is still running."""
     owner = hold.owner
     if owner.task:
         return (task := owner.running_task) is not None and not task.get_loop().is_closed()

@@ -1,4 +1,4 @@
-//! Reads arguments. Every exception names its argument.
+//! Converts Python arguments to Rust values. Every exception names the invalid argument.
 
 use std::{fmt, time::Duration};
 
@@ -16,7 +16,7 @@ pub(crate) type Argument<'a, 'py> = &'a Bound<'py, PyAny>;
 /// The longest duration: a hundred years.
 const LONGEST: Duration = Duration::from_hours(100 * 365 * 24);
 
-/// The value is never shown, because it may be a URL with a password.
+/// Reads a string. Errors never include the value, because it may be a URL with a password.
 pub(crate) fn text(argument: &str, value: Argument<'_, '_>) -> PyResult<String> {
     let text = value.cast::<PyString>().map_err(|_| wrong_type(argument, "a str", value))?;
     Ok(text.to_str().map_err(|_| Failure::invalid(argument, "it has a lone surrogate"))?.into())
@@ -87,7 +87,7 @@ pub(crate) fn invalid<E: fmt::Display>(argument: &str) -> impl FnOnce(E) -> PyEr
     move |problem| Failure::invalid(argument, problem).into()
 }
 
-/// `wait=True` is a mistake, and not one second.
+/// Returns `true` for an `int` that is not a `bool`, so that `wait=True` is an error instead of one second.
 fn is_int(value: Argument<'_, '_>) -> bool {
     value.is_instance_of::<PyInt>() && !value.is_instance_of::<PyBool>()
 }

@@ -24,14 +24,15 @@ pub(crate) struct Call(ProcessBound<Inner>);
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Kind {
-    /// Its future is dropped if the caller gives up.
+    /// The call's future is dropped if the caller stops waiting.
     Cancellable,
-    /// It is cancellable, and returns a guard. An event loop that stands still for this time does not get it, so that
-    /// the lock is not renewed for ever.
+    /// A cancellable call that returns a guard. If an event loop does not collect the guard within this time, the lock
+    /// is released, so that a stalled loop cannot keep it forever.
     Claim(Duration),
-    /// It goes on if the caller gives up.
+    /// The call runs to completion even if the caller stops waiting.
     Uninterrupted,
-    /// It is cancellable, and mostly sleeps. So it leaves the runtime to calls that are in a hurry.
+    /// A cancellable call that mostly sleeps. Its caller does not drive the runtime, which stays available to
+    /// latency-sensitive calls.
     Idle,
 }
 
@@ -73,9 +74,11 @@ impl Call {
 
 #[pymethods]
 impl Call {
-    /// Blocks without the GIL for up to this time. Returns whether the call has ended.
+    /// Starts the call if necessary, and waits for up to `milliseconds` with the GIL released. Returns whether the call
+    /// has ended.
     ///
-    /// An urgent caller takes no turn for the GIL: at the exit, daemon threads may keep their turns for ever.
+    /// An urgent caller skips the queue for the GIL, because daemon threads may never leave that queue during
+    /// interpreter shutdown.
     fn wait(&self, py: Python<'_>, milliseconds: u64, is_urgent: bool) -> Result<bool> {
         let inner = self.inner()?;
         inner.start(None, || inner.ended.clone().drop_guard());
@@ -111,7 +114,7 @@ impl Call {
         answer.ok_or_else(|| Failure::bug("a call has ended without a result"))?(py)
     }
 
-    /// Gives up the call. Whatever it has got is released in the background.
+    /// Cancels the call. If it has already acquired a lock, that lock is released in the background.
     fn cancel(&self) {
         if let Some(inner) = self.0.get() {
             inner.cancel();
@@ -120,7 +123,9 @@ impl Call {
 }
 
 impl Inner {
-    /// Starts the call if it is new. What `announcer` returns is dropped at its end, so also after a panic.
+    /// Starts the call unless it has already started.
+    ///
+    /// The value that `announcer` returns signals completion by being dropped, which also works after a panic.
     fn start<A: Send + 'static>(&self, expiry: Option<Duration>, announcer: impl FnOnce() -> A) {
         let mut state = self.state.lock();
         *state = match std::mem::take(&mut *state) {
@@ -128,7 +133,7 @@ impl Inner {
                 let (announcer, answer) = (announcer(), Arc::<Mutex<Option<Answer>>>::default());
                 let place = answer.clone();
                 let task = self.runner.handle().spawn(async move {
-                    // If nobody takes the answer, the drop of a guard in it releases the lock.
+                    // If the answer contains a guard and is never collected, dropping it releases the lock.
                     let answer = future.await;
                     *place.lock() = Some(answer);
                     drop(announcer);

@@ -1,5 +1,7 @@
-//! How an event loop learns that a call has ended. `pyo3-async-runtimes` would take the GIL on a thread of Rust for that,
-//! and so stall renewals while Python is busy, or crash while it shuts down.
+//! Notifies a Python event loop of finished calls through a socket.
+//!
+//! We avoid `pyo3-async-runtimes`, because it takes the GIL on a Rust thread. That could stall renewals while Python is
+//! busy, or crash during interpreter shutdown.
 
 use std::{
     io::{Read, Write},
@@ -23,7 +25,7 @@ use crate::{
 #[pyclass(frozen)]
 pub(crate) struct Completions {
     queue: ProcessBound<Arc<Queue>>,
-    /// Readable when there is something to take.
+    /// The file descriptor that becomes readable when a call has ended.
     #[pyo3(get)]
     descriptor: RawFd,
 }
@@ -48,10 +50,12 @@ impl Completions {
         Ok(Self { queue: ProcessBound::new(queue), descriptor })
     }
 
-    /// A child of `fork` gets nothing, and leaves the signal to its parent.
+    /// Removes and returns the numbers of the finished calls. A forked child gets an empty list, and does not read from
+    /// the socket that it shares with its parent.
     fn take(&self) -> Vec<u64> {
         let Some(queue) = self.queue.get() else { return Vec::new() };
-        // In this order, no signal for a later number is lost.
+        // Drain the socket first. In the opposite order, we could consume the wakeup for a number that we have not
+        // taken.
         let _ = (&queue.reader).read(&mut [0; 64]);
         mem::take(&mut queue.numbers.lock())
     }

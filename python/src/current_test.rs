@@ -5,7 +5,7 @@ use polylock::backend::Mutex;
 /// This is locked only while the GIL is held, so a child of `fork` never inherits it locked.
 static CURRENT: Mutex<Option<Test>> = Mutex::new(None);
 
-/// While a test runs, locks in memory have sessions and stores of that test.
+/// A running test, which gets its own sessions and in-memory stores.
 #[derive(Clone, Copy)]
 pub(crate) struct Test {
     pub(crate) number: u64,

@@ -24,7 +24,7 @@ pub(crate) struct Observer {
     lock: Py<Lock>,
 }
 
-/// The call returns a [`Guard`].
+/// Returns a call that waits for the leadership, and resolves to a [`Guard`].
 #[pyfunction]
 pub(crate) fn campaign(lock: &Lock, address: Argument<'_, '_>) -> PyResult<Call> {
     let address = text("address", address)?;
@@ -37,7 +37,7 @@ pub(crate) fn campaign(lock: &Lock, address: Argument<'_, '_>) -> PyResult<Call>
     })?)
 }
 
-/// The call returns the address and the token of the leader.
+/// Returns a call that resolves to the leader's address and token, if there is a leader.
 #[pyfunction]
 pub(crate) fn leader(lock: &Lock) -> Result<Call> {
     lock.ask(async |lock| Ok(Election::new(lock).leader().await?.map(fields)))

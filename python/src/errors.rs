@@ -5,7 +5,7 @@ use std::{error::Error as _, io, iter};
 use polylock::{Error, ErrorKind, Name};
 use pyo3::prelude::*;
 
-/// An exception that is not made yet, because that needs the GIL.
+/// The description of a Python exception. Unlike the exception itself, it can be created without the GIL.
 pub(crate) struct Failure {
     class: &'static str,
     text: String,
@@ -76,7 +76,7 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// Only threads of the interpreter may use this.
+/// This conversion takes the GIL, so only Python's own threads may use it.
 impl From<Failure> for PyErr {
     fn from(Failure { class, text }: Failure) -> Self {
         Python::attach(|py| {

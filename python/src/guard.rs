@@ -22,7 +22,7 @@ pub(crate) struct Guard {
     name: Name,
     #[pyo3(get)]
     token: u64,
-    /// How often a job was started for its slot.
+    /// The number of this attempt for a job's slot, or 0 if this is not a job.
     #[pyo3(get)]
     attempt: u32,
     /// `None` after the release.
@@ -31,7 +31,7 @@ pub(crate) struct Guard {
 
 #[derive(Clone)]
 struct Held {
-    /// Reentrant guards share it, and so does a call that publishes an address.
+    /// Shared between reentrant guards, and with any `proclaim` call in flight.
     holder: Arc<Holder>,
     session: Arc<Session>,
     /// Whether this is a job, or a lock that a running job has taken.
@@ -72,7 +72,8 @@ impl Guard {
         held.lock().clone().ok_or_else(|| Failure::lost(&self.name, "it was released"))
     }
 
-    /// Returns `None` if there is nothing to release. A job that is not done has an `outcome`.
+    /// Returns a call that releases the lock, or `None` if there is nothing to release. For a job, `outcome` describes
+    /// its failure, and `None` marks it as done.
     fn end(&self, outcome: Option<Outcome>) -> Option<Call> {
         let (held, name) = (self.held.get()?.lock().take()?, self.name.clone());
         Some(Call::new(held.session.runner, Kind::Uninterrupted, async move {
@@ -80,7 +81,7 @@ impl Guard {
             let (was_held, ended) = (holder.is_held(), holder.ended());
             let ended = match Arc::into_inner(holder) {
                 Some(holder) => holder.end(outcome).await?,
-                // The last of those who share it releases the lock.
+                // The claim is still shared, and its last user releases the lock.
                 None if was_held => Ended::Released,
                 None => ended.await,
             };
@@ -101,7 +102,7 @@ impl Guard {
         self.get().is_ok_and(|held| held.is_held())
     }
 
-    /// Whether this process has yet to release it, even if it is lost.
+    /// Returns `true` until this process releases the guard, even if the lock has been lost.
     #[getter]
     fn is_open(&self) -> bool {
         self.held.get().is_some_and(|held| held.lock().is_some())
@@ -127,7 +128,7 @@ impl Guard {
         self.get().map(|held| Self::of(held.holder, &held.session, held.is_for_job))
     }
 
-    /// The call raises when the lock is lost or released, and returns after `time`.
+    /// Returns a call that sleeps for `time`, but raises as soon as the lock is lost or released.
     fn sleep(&self, time: Argument<'_, '_>) -> PyResult<Call> {
         let (time, held) = (duration("time", time)?, self.get()?);
         let (ended, name) = (held.ended(), self.name.clone());
@@ -136,7 +137,7 @@ impl Guard {
         }))
     }
 
-    /// The call raises when the lock is lost, and never ends after a release.
+    /// Returns a call that raises when the lock is lost. If the lock is released instead, the call never ends.
     fn lost(&self) -> Result<Call> {
         let held = self.get()?;
         let (ended, name) = (held.ended(), self.name.clone());
@@ -161,14 +162,14 @@ impl Guard {
         self.end(None)
     }
 
-    /// Releases the lock of a job whose work has raised an exception.
+    /// Releases the lock after the work has raised an exception. A job is recorded as failed or interrupted.
     fn fail(&self, is_interrupted: bool) -> Option<Call> {
         self.end(Some(if is_interrupted { Outcome::Interrupted } else { Outcome::Failed(None) }))
     }
 }
 
 impl Held {
-    /// What tells the holder to stop when the session is closed. A job is left to finish.
+    /// Returns the token that tells the holder to stop when the session closes. Jobs get no token, so they can finish.
     fn closed(&self) -> Option<&CancellationToken> {
         (!self.is_for_job).then_some(&self.session.closed)
     }

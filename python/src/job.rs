@@ -38,7 +38,7 @@ pub(crate) enum Rule {
 
 #[pymethods]
 impl Job {
-    /// `options` is a dict with the arguments of `Locks.once` that describe the job.
+    /// Creates a job from a dict with the arguments of `Locks.once`.
     #[new]
     fn new(options: Argument<'_, '_>) -> PyResult<Self> {
         let given = (
@@ -75,7 +75,7 @@ impl Job {
         Ok(Self { rule, is_listed, is_stopped: AtomicBool::new(false), stopped: PerProcess::new() })
     }
 
-    /// The call returns a [`Guard`] if this process must do the job, and otherwise `None`.
+    /// Returns a call that resolves to a [`Guard`] if this process must run the job, and otherwise to `None`.
     fn begin(&self, lock: &Lock) -> Result<Call> {
         let slot = self.slot()?;
         lock.claim(async move |session, request| {
@@ -106,7 +106,7 @@ impl Job {
         lock.ask(async move |lock| Ok(DryRun::new(&lock.dry_run(&slot).await?, times)))
     }
 
-    /// Ends all tickers of this job, also later ones.
+    /// Stops all current and future tickers of this job.
     fn stop(&self) {
         self.is_stopped.store(true, Relaxed);
         self.stopped();

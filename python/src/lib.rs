@@ -1,8 +1,10 @@
 //! The module `polylock._native`, on which the Python package is built.
 //!
-//! No thread of polylock ever takes the GIL. So renewals go on while the interpreter is busy, and nothing calls into an
-//! interpreter that is shutting down. Whatever needs the server is a `Call`, which the `Runner` runs. A thread waits for
-//! it inside this module, without the GIL. An event loop learns of its end through `Completions`.
+//! Rust's threads never take the GIL. Renewals therefore continue while the interpreter is busy, and nothing calls into
+//! an interpreter that is shutting down.
+//!
+//! Every operation that needs the server is a `Call`, which the `Runner` executes. A Python thread waits for a call
+//! inside this module, with the GIL released. An event loop is notified through `Completions` instead.
 #![cfg(unix)]
 
 mod arguments;

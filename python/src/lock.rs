@@ -17,17 +17,17 @@ use crate::{
     session::{Session, texts},
 };
 
-/// The pause after the first connection has failed.
+/// The pause between attempts to open the first connection.
 const RECONNECT: Duration = Duration::from_millis(250);
 
-/// A lock, and how to acquire it. It belongs to no process.
+/// A lock's name and options. This contains no connection, so it stays usable after a fork.
 #[pyclass(frozen)]
 pub(crate) struct Lock {
     pub(crate) locks: Py<Locks>,
     pub(crate) request: Request,
 }
 
-/// What a call needs of a [`Lock`].
+/// The fields of a [`Lock`] that a call can use without the GIL.
 #[derive(Clone)]
 pub(crate) struct Request {
     pub(crate) name: Name,
@@ -47,7 +47,7 @@ enum Part {
         take: u32,
         of: u32,
     },
-    /// Any one of these locks. The name of the request is the first.
+    /// Any one of these locks. `Request::name` is the first of them.
     OneOf(Arc<[Name]>),
 }
 
@@ -89,7 +89,7 @@ impl Lock {
         Ok(lock)
     }
 
-    /// The locks to choose from, or else the only one.
+    /// Returns all names for `lock_any`, and otherwise the lock's single name.
     #[getter]
     fn names(&self) -> Vec<String> {
         texts(self.request.names())
@@ -105,7 +105,8 @@ impl Lock {
         self.request.wait.map(|wait| wait.as_secs_f64())
     }
 
-    /// Which part of the lock a guard has. Guards fit together if their parts add up to 1 at most.
+    /// Returns the fraction of the lock that one guard takes. Guards can coexist if their fractions add up to at most
+    /// 1.
     #[getter]
     fn part(&self) -> f64 {
         let shares = match self.request.part {
@@ -121,7 +122,8 @@ impl Lock {
         matches!(self.request.part, Part::Reader)
     }
 
-    /// Returns this lock for use inside `job`. A job that has ended, or has another connection, changes nothing.
+    /// Returns a copy of this lock that stays usable while `close` waits for `job`. This has no effect if the job has
+    /// ended or belongs to another session.
     fn within(&self, py: Python<'_>, job: &Guard) -> Result<Self> {
         let is_running = job.is_held_in(&self.locks.get().session()?);
         Ok(self.with(py, |request| request.is_for_job |= is_running))
@@ -137,13 +139,13 @@ impl Lock {
         Ok(self.with(permits.py(), |request| request.part = part))
     }
 
-    /// `None` changes nothing.
+    /// Returns a copy with another timeout. `None` keeps the current timeout.
     fn with_wait(&self, wait: Argument<'_, '_>) -> PyResult<Self> {
         let time = optional("wait", wait, duration)?.or(self.request.wait);
         Ok(self.with(wait.py(), |request| request.wait = time))
     }
 
-    /// The call returns a [`Guard`].
+    /// Returns a call that acquires the lock, and resolves to a [`Guard`].
     fn acquire(&self) -> Result<Call> {
         self.claim(async |session, request| {
             let since = Moment::now();
@@ -156,7 +158,7 @@ impl Lock {
         })
     }
 
-    /// The call returns whether somebody holds the lock, or each of its choices.
+    /// Returns a call that checks whether the lock has a holder. For `lock_any`, every name must have a holder.
     fn is_locked(&self) -> Result<Call> {
         self.call(Kind::Cancellable, async |session, request| {
             let locks = session.locks().await?;
@@ -182,12 +184,12 @@ impl Lock {
         Ok(self.ask(async move |lock| Ok(lock.pause(time).await.map(drop)?))?)
     }
 
-    /// The call returns whether the job was paused.
+    /// Returns a call that resumes the job, and reports whether it was paused.
     fn resume(&self) -> Result<Call> {
         self.ask(async |lock| Ok(lock.resume().await?.is_some()))
     }
 
-    /// The call returns whether the job was listed.
+    /// Returns a call that removes the job from the list of jobs, and reports whether it was listed.
     fn forget(&self) -> Result<Call> {
         self.claim(async |session, request| {
             let lock = request.lock(&session).await?;
@@ -198,7 +200,7 @@ impl Lock {
         })
     }
 
-    /// The call returns whether the target's tokens are larger now.
+    /// Returns a call that copies the job, and reports whether the target's tokens now exceed the source's.
     fn copy_to(&self, target: &Locks) -> Result<Call> {
         let target = target.session()?;
         self.claim(async move |session, request| {
@@ -263,7 +265,7 @@ impl Request {
         self.max_hold.map_or_else(|| Ok(locks.clone()), |max_hold| locks.with_max_hold(max_hold))
     }
 
-    /// Connects if necessary.
+    /// Returns the engine's lock for this request, connecting first if necessary.
     pub(crate) async fn lock(&self, session: &Session) -> polylock::Result<polylock::Lock> {
         let locks = self.locks(session).await?;
         let lock = match self.part {
@@ -277,7 +279,7 @@ impl Request {
         }
     }
 
-    /// As [`lock`](Self::lock), but waits for a server that is down, for as long as a connected process would.
+    /// Works like [`lock`](Self::lock), but retries while the server is down: until the timeout, or else for one ttl.
     pub(crate) async fn wait_for_server(&self, session: &Session, since: Moment) -> Result<polylock::Lock> {
         let deadline = since + self.wait.unwrap_or_else(|| self.ttl(session));
         let mut has_warned = false;
@@ -300,7 +302,7 @@ impl Request {
         self.ttl.unwrap_or(session.options.ttl)
     }
 
-    /// What is left of the time to wait, which counts from `since`.
+    /// Returns the remainder of a timeout that started at `since`.
     pub(crate) fn time_left(&self, since: Moment) -> Option<Duration> {
         self.wait.map(|wait| (since + wait).saturating_since(Moment::now()))
     }

@@ -23,13 +23,14 @@ pub(crate) struct Locks {
     driver: &'static Driver,
     url: Url,
     options: Options,
-    /// The number by which Python knows the observer.
+    /// The observer's key in `_logs.observers`.
     observer: Option<u64>,
     #[pyo3(get)]
     masked_url: String,
     session: PerProcess<Arc<Session>>,
     session_of_test: PerProcess<Arc<Session>>,
-    /// Also has the sessions of earlier tests, which background workers may still use. Only locked with the GIL.
+    /// All live sessions, including any from earlier tests that background workers still use. This mutex is only locked
+    /// while the GIL is held.
     all_sessions: Mutex<Vec<ProcessBound<Weak<Session>>>>,
 }
 
@@ -59,7 +60,7 @@ impl Locks {
         Ok(Self { driver, url, options, observer, masked_url, session, session_of_test, all_sessions })
     }
 
-    /// Whether no other `Locks` can have the same locks.
+    /// Returns `true` for an unnamed `memory:` store, which no other client can reach.
     #[getter]
     fn is_private(&self) -> bool {
         self.is_memory() && self.url.rest().is_empty()
@@ -78,14 +79,14 @@ impl Locks {
         Ok(self.session()?.connected().map(|locks| locks.statistics()).unwrap_or_default().into())
     }
 
-    /// Closes the locks of this process. The call returns the names whose release was not confirmed.
+    /// Returns a call that closes this process's sessions, and resolves to the names whose release was not confirmed.
     ///
-    /// `stalled_jobs` cannot go on while the caller waits. If one of them needs the time to `wait`, the locks are closed
-    /// in the background, and there is no call.
+    /// `stalled_jobs` are the jobs that cannot run while the caller waits. If closing has to wait for such a job, it
+    /// continues in the background, and this returns `None`.
     fn close(&self, wait: Argument<'_, '_>, stalled_jobs: Vec<Py<Guard>>) -> PyResult<Option<Call>> {
         let (wait, session) = (duration("wait", wait)?, self.session()?);
         let all: Vec<_> = self.all_sessions.lock().iter().filter_map(|it| it.get()?.upgrade()).collect();
-        // A call that closes a session goes on when it is dropped.
+        // Dropping these calls lets them run in the background.
         for other in all.iter().filter(|other| !Arc::ptr_eq(other, &session)) {
             drop(other.close(wait));
         }
@@ -125,7 +126,7 @@ impl Locks {
         })
     }
 
-    /// Makes a call that gets the connected locks.
+    /// Creates a call that connects if necessary, and passes the client to `call`.
     fn call<T, F>(&self, call: impl FnOnce(polylock::Locks) -> F + Send + 'static) -> Result<Call>
     where
         T: for<'py> IntoPyObject<'py> + Send + 'static,

@@ -27,10 +27,10 @@ use crate::{
     runner::Runner,
 };
 
-/// How many records, and how many events, wait for a busy interpreter. Later ones are dropped.
+/// The capacity of the queues for log records and for events. Further records are dropped, and further events wait.
 const MAX_RECORDS: usize = 10_000;
 
-/// A level of the module `logging`, and a text.
+/// A level of Python's `logging` module, and a message.
 type Record = (u8, String);
 
 static CURRENT: ArcSwapOption<ProcessBound<Arc<Queue>>> = ArcSwapOption::const_empty();
@@ -43,7 +43,7 @@ pub(crate) struct Logs(Arc<ProcessBound<Arc<Queue>>>);
 #[derive(Default)]
 struct Queue {
     records: Mutex<Vec<Record>>,
-    /// Each with the number of its observer.
+    /// The events, each with the number of its observer.
     events: Mutex<Vec<(u64, reports::Event)>>,
     added: Notify,
 }
@@ -56,7 +56,7 @@ impl Logs {
     fn new() -> Self {
         let queue = Arc::new(ProcessBound::new(Arc::default()));
         CURRENT.store(Some(queue.clone()));
-        // A child of `fork` has it already.
+        // This fails harmlessly in a forked child, which has inherited the subscriber.
         let _ = tracing::subscriber::set_global_default(tracing_subscriber::registry().with(ToPython));
         Self(queue)
     }
@@ -66,7 +66,7 @@ impl Logs {
         IS_DEBUG.store(is_debug, Relaxed);
     }
 
-    /// The call ends when there is something to take.
+    /// Returns a call that ends when a record or an event has been queued.
     fn added(&self) -> Result<Call> {
         let queue = self.0.get().ok_or_else(Failure::inherited)?.clone();
         Ok(Call::new(Runner::current()?, Kind::Idle, async move {
@@ -84,7 +84,8 @@ impl Logs {
     }
 }
 
-/// Runs on the observer's thread. It waits for room, so that the engine counts the events that are dropped.
+/// Queues an event for Python. If the queue is full, this blocks the engine's observer thread, so that the engine drops
+/// and counts further events.
 pub(crate) fn add_event(observer: u64, event: events::Event) {
     let current = CURRENT.load_full();
     if let Some(queue) = current.as_deref().and_then(ProcessBound::get)
@@ -131,7 +132,7 @@ impl<S: Subscriber> Layer<S> for ToPython {
     }
 }
 
-/// The events of the servers' client libraries are left out: they may show credentials.
+/// Returns `true` for polylock's own events. The drivers' events are excluded, because they may contain credentials.
 fn is_ours(metadata: &Metadata<'_>) -> bool {
     metadata.is_event() && ["lock_", "polylock"].iter().any(|ours| metadata.target().starts_with(ours))
 }

@@ -4,17 +4,18 @@ use polylock::backend::Mutex;
 
 use crate::errors::Result;
 
-/// A value that only the process that made it may use or drop.
+/// A value that only the process that created it may use or drop.
 ///
-/// A child of `fork` shares sockets and files with its parent, and its mutexes may be locked by threads that it does not
-/// have. A drop there could release the parent's locks, or wait for ever.
+/// A forked child shares sockets and files with its parent, and may inherit locked mutexes. Dropping the value in the
+/// child could therefore release the parent's locks or hang, so the child leaks it instead.
 pub(crate) struct ProcessBound<T> {
     process: u32,
     /// `None` only inside `drop`.
     value: Option<T>,
 }
 
-/// A value that each process makes for itself. Only used with the GIL, so never during a fork.
+/// A value that each process initialises separately. It is only accessed with the GIL held, so its mutex is never
+/// locked during a fork.
 pub(crate) struct PerProcess<T>(Mutex<Option<ProcessBound<T>>>);
 
 impl<T> ProcessBound<T> {
@@ -22,7 +23,7 @@ impl<T> ProcessBound<T> {
         Self { process: process::id(), value: Some(value) }
     }
 
-    /// Returns `None` in a child.
+    /// Returns the value, or `None` in a forked child.
     pub(crate) fn get(&self) -> Option<&T> {
         self.value.as_ref().filter(|_| self.process == process::id())
     }

@@ -1,4 +1,4 @@
-//! What describes locks and jobs. Each struct becomes a dict with the fields of its namesake in `polylock/_reports.py`.
+//! Reports about locks and jobs. Each struct becomes a dict for the class of the same name in `polylock/_reports.py`.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -93,7 +93,7 @@ impl Event {
         let (kind, outcome) = match event.kind {
             EventKind::Acquired => ("acquired", None),
             EventKind::Busy => ("busy", None),
-            // As for `with`, which raises nothing then.
+            // Closing the client counts as a release, because a `with` block raises no exception for it either.
             EventKind::Released | EventKind::Lost(Loss::Closed) => ("released", None),
             EventKind::Lost(_) => ("lost", None),
             EventKind::Job(outcome) => ("job", Some(outcome.as_str())),

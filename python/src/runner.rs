@@ -19,18 +19,19 @@ use crate::{errors::Result, process_bound::PerProcess};
 /// The runner's own thread takes over again when no blocking call has begun for this long.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// How many threads whose calls have ended may wait for the GIL. Each such thread wakes every 5 ms, so a thousand of
-/// them would leave no processor time for renewals. The others sleep until it is their turn.
+/// How many threads with finished calls may wait for the GIL at once. Further threads sleep until it is their turn.
+///
+/// A thread that waits for the GIL wakes every 5 ms, so a thousand of them would leave no CPU time for renewals.
 const WAITING_FOR_GIL: usize = 8;
 
 static CURRENT: PerProcess<&'static Runner> = PerProcess::new();
 
-/// Runs the calls of this process, on what the engine knows as the application's runtime.
+/// Runs this process's calls on a Tokio runtime, which the engine treats as the application's runtime.
 ///
-/// Renewals have another runtime and other connections, so no number of calls delays them.
+/// Renewals use a separate runtime and separate connections, so calls cannot delay them.
 ///
-/// A single blocking call runs the runtime on its own thread, because two changes of threads would take as long as a
-/// request to a fast server. At all other times, the thread `polylock-calls` runs it.
+/// If there is only one blocking call, the calling thread drives the runtime, because two thread switches would take as
+/// long as a request to a fast server. At all other times, the thread `polylock-calls` drives the runtime.
 pub(crate) struct Runner {
     runtime: Runtime,
     thread: OnceLock<Thread>,
@@ -38,22 +39,22 @@ pub(crate) struct Runner {
     step_aside: Notify,
     /// Locked by the blocking call that may run the runtime.
     alone: Mutex<()>,
-    /// Counts those calls.
+    /// How many blocking calls have locked `alone` so far.
     blocking: AtomicUsize,
-    /// How many [`Unattended`] there are.
+    /// The current number of [`Unattended`] calls.
     unattended: AtomicUsize,
     turns: Semaphore,
-    /// Closes the connections that nothing refers to any more.
+    /// The tasks that close the connections of dropped sessions.
     pub(crate) dropped: TaskTracker,
-    /// Keeps the thread for renewals, so that short-lived connections need not start one each.
+    /// Keeps the renewal thread alive, so that each short-lived connection does not have to restart it.
     _background: Arc<BackgroundThread>,
 }
 
-/// A call whose caller does not run the runtime. While there is one, the runner's thread does not step aside.
+/// Marks a call whose caller does not drive the runtime. While such a call exists, the runner's thread keeps driving.
 pub(crate) struct Unattended(&'static Runner);
 
 impl Runner {
-    /// The runner of this process. The first call starts it, and it never ends.
+    /// Returns this process's runner, which starts on first use and never stops.
     pub(crate) fn current() -> Result<&'static Self> {
         CURRENT.get_or_try_init(|| {
             let runner: &Self = Box::leak(Box::new(Self {
@@ -73,7 +74,7 @@ impl Runner {
         })
     }
 
-    /// The runner of this process, if it has one.
+    /// Returns this process's runner if it has been started.
     pub(crate) fn started() -> Option<&'static Self> {
         CURRENT.get()
     }
@@ -82,9 +83,9 @@ impl Runner {
         self.runtime.handle()
     }
 
-    /// Waits for a future. A call that is alone runs the runtime meanwhile.
+    /// Blocks on a future. Unless another blocking call is doing so, the calling thread drives the runtime meanwhile.
     pub(crate) fn block_on<T>(&'static self, future: impl Future<Output = T>) -> T {
-        // Many threads would pass the runtime on after each answer.
+        // Only one caller may drive the runtime, which would otherwise change threads after every answer.
         let Ok(_alone) = self.alone.try_lock() else {
             let _unattended = self.unattended();
             return self.handle().block_on(future);
@@ -96,7 +97,7 @@ impl Runner {
         self.runtime.block_on(future)
     }
 
-    /// Blocks until few other threads wait for the GIL. Drop the result once this thread has it.
+    /// Waits for permission to compete for the GIL. Drop the permit once this thread holds the GIL.
     pub(crate) fn turn_for_gil(&self) -> Option<SemaphorePermit<'_>> {
         self.handle().block_on(self.turns.acquire()).ok()
     }

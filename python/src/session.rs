@@ -22,7 +22,7 @@ use crate::{
 /// How long the exit waits for the releases of connections that were dropped.
 const LAST_RELEASES: Duration = Duration::from_secs(2);
 
-/// Only locked with the GIL, so never during a fork.
+/// All sessions. This mutex is only locked while the GIL is held, so it is never locked during a fork.
 static SESSIONS: Mutex<Vec<ProcessBound<Weak<Session>>>> = Mutex::new(Vec::new());
 
 /// The connection of one process. It is opened by the first call that needs it.
@@ -30,11 +30,11 @@ pub(crate) struct Session {
     pub(crate) server: Server,
     pub(crate) options: Options,
     observer: Option<u64>,
-    /// The number of the [test](crate::testing) that it belongs to.
+    /// The number of the [test](crate::testing) that this session belongs to.
     pub(crate) test: Option<u64>,
     connection: LazyConnection<polylock::Locks>,
     pub(crate) closed: CancellationToken,
-    /// Has a token for each guard.
+    /// Counts the open guards, so that `close` can wait for them.
     pub(crate) guards: TaskTracker,
     pub(crate) runner: &'static Runner,
 }
@@ -47,7 +47,7 @@ pub(crate) enum Server {
 }
 
 impl Server {
-    /// The store of the other sessions with this name and test, or else a new one.
+    /// Returns the in-memory store that other sessions use for this name and test, or creates a new store.
     pub(crate) fn memory(name: &str, test: Option<u64>) -> Self {
         let is_same = |other: &Arc<Session>| {
             other.test == test
@@ -81,7 +81,7 @@ impl Session {
         Ok(session)
     }
 
-    /// All sessions of this process.
+    /// Returns all sessions of this process.
     pub(crate) fn all() -> Vec<Arc<Self>> {
         SESSIONS.lock().iter().filter_map(|session| session.get()?.upgrade()).collect()
     }
@@ -99,7 +99,8 @@ impl Session {
         })
     }
 
-    /// Connects, unless that is done or under way. After a failure, the next call tries again.
+    /// Returns the client, connecting if necessary. Concurrent callers share one attempt, and the next call after a
+    /// failure tries again.
     pub(crate) async fn locks(&self) -> polylock::Result<polylock::Locks> {
         self.connection.get_or_connect(|| self.connect()).await
     }
@@ -109,16 +110,16 @@ impl Session {
         self.connection.get()
     }
 
-    /// The call returns the names whose release was not confirmed.
+    /// Returns a call that closes the session, and resolves to the names whose release was not confirmed.
     ///
-    /// The engine would tell all holders to stop. So it is closed last, and a job can finish undisturbed.
+    /// Closing the engine tells all holders to stop. We therefore wait for the guards first, so that jobs can finish.
     pub(crate) fn close(self: &Arc<Self>, wait: Duration) -> Call {
         let session = self.clone();
         session.closed.cancel();
         session.guards.close();
         Call::new(self.runner, Kind::Uninterrupted, async move {
             let _ = timeout(wait, session.guards.wait()).await;
-            // The connection stays, so that a second call waits for the releases, too.
+            // Keep the connection, so that a second `close` also waits for the releases.
             let Some(locks) = session.connected() else { return Ok(Vec::new()) };
             Ok(texts(&locks.close(Duration::ZERO).await))
         })
@@ -140,7 +141,7 @@ impl Session {
     }
 }
 
-/// The last handle of the locks would wait for its releases here, with the GIL.
+/// Closes the client in the background. Dropping its last handle here would wait for the releases with the GIL held.
 impl Drop for Session {
     fn drop(&mut self) {
         if let Some(locks) = self.connected() {

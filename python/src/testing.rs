@@ -1,4 +1,4 @@
-//! What the plugin for pytest needs.
+//! Native functions for the pytest plugin.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use crate::{
     session::{Server, Session},
 };
 
-/// How long [`revoke`] waits for a holder, which may have lost the lock before.
+/// How long [`revoke`] waits for holders to report the loss. A holder that has already lost the lock never reports it
+/// again.
 const LOST_BEFORE: Duration = Duration::from_secs(5);
 
 #[pyfunction]
@@ -21,13 +22,14 @@ pub(crate) fn begin_test(number: u64, has_all_urls: bool) {
     Test { number, has_all_urls }.begin();
 }
 
-/// The sessions of the test stay open for as long as a background worker uses them.
+/// Ends the current test. Its sessions stay open for as long as a background worker uses them.
 #[pyfunction]
 pub(crate) fn end_test() {
     Test::end();
 }
 
-/// Takes a lock in memory away from its holders. When they know it, the call returns whether there were any.
+/// Returns a call that takes an in-memory lock away from its holders, and waits until they have noticed. The call
+/// reports whether the lock had any holders.
 #[pyfunction]
 pub(crate) fn revoke(lock: &Lock) -> Result<Call> {
     let (mut sessions, test) = (Session::all(), Test::current().map(|test| test.number));

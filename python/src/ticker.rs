@@ -19,7 +19,7 @@ use crate::{
     session::Session,
 };
 
-/// The pause after the server could not be reached, or has refused.
+/// The pause before a retry if the server is unreachable or has refused the client.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Waits for the times at which this process must do a job.
@@ -54,9 +54,9 @@ impl Ticker {
         Ok(Self { schedule: schedule.clone(), job, lock, state: PerProcess::new() })
     }
 
-    /// The call returns `true` at the next time of the job, and `false` when the job is stopped.
+    /// Returns a call that resolves to `true` at the job's next scheduled time, or to `false` if the job is stopped.
     ///
-    /// It takes no lock, because the event loop that waits for it may stand still by then.
+    /// The call does not acquire the lock, because the waiting event loop may have stalled by then.
     fn next(&self) -> Result<Call> {
         let (state, stopped) = (self.state()?, self.job.get().stopped());
         Ok(state.session.clone().call(Kind::Idle, async move |_| {
@@ -64,7 +64,8 @@ impl Ticker {
         }))
     }
 
-    /// The call returns a [`Guard`] if this process must do the job for that time, and otherwise `None`.
+    /// Returns a call that resolves to a [`Guard`] if this process must run the slot from `next`, and otherwise to
+    /// `None`.
     fn begin(&self) -> Result<Call> {
         let (state, stopped) = (self.state()?, self.job.get().stopped());
         let kind = Kind::Claim(state.request.ttl(&state.session));

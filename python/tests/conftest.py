@@ -21,7 +21,7 @@ from support import PASSWORD, PATIENCE, Server, free_port, running, until
 OPTIONS = "request_timeout=60s&connect_timeout=60s"
 NOBODY = 65534
 
-# A shell's `&` makes its programs and their children ignore these, and the tests send them.
+# A shell makes background jobs and their children ignore these signals, but the tests rely on them.
 signal.signal(signal.SIGQUIT, signal.SIG_DFL)
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
@@ -33,13 +33,13 @@ def folder() -> Iterator[Path]:
 
 
 def guarded(*options: str) -> list[str]:
-    """The start of a command that does not outlive the tests."""
+    """Returns a command prefix that kills the command when the tests exit."""
     return ["setpriv", *options, "--pdeathsig=KILL"] if sys.platform == "linux" else []
 
 
 @contextlib.contextmanager
 def serving(command: list[str], port_option: str, data: Path, ready: str) -> Iterator[int]:
-    """Runs a server until the block ends. Another program may take its port first; then it gets a new one."""
+    """Runs a server until the block ends. Retries with a new port if another program takes the first."""
     log = data / "log"
     while True:
         port = free_port()
@@ -67,7 +67,7 @@ def redis() -> Iterator[Server]:
 
 @pytest.fixture
 def stoppable_redis() -> Iterator[tuple[Server, contextlib.ExitStack]]:
-    """A server for one test, and what stops it."""
+    """Yields a server for one test, and the `ExitStack` that stops it."""
     with contextlib.ExitStack() as stack:
         yield stack.enter_context(redis_server()), stack
 

@@ -1,4 +1,4 @@
-"""Starts processes, and looks at the server through the command of the wheel."""
+"""Starts processes, and inspects the server with the wheel's `polylock` command."""
 
 import asyncio
 import contextlib
@@ -20,7 +20,7 @@ T = TypeVar("T")
 PASSWORD = "s3cr3t-of-the-test"
 PROGRAMS = Path(sys.executable).parent
 PATIENCE = 120
-"""After how many seconds a test gives up. Only a test that fails waits for so long."""
+"""The tests' timeout in seconds. Only a failing test waits this long."""
 
 
 def until(condition: Callable[[], T]) -> T:
@@ -86,7 +86,7 @@ class Server:
         return len(self.json("status", name)["waiting"])
 
     def outcomes(self, name: str) -> list[str]:
-        """How the runs of a job have ended, in alphabetical order."""
+        """Returns the outcomes of a job's runs, in alphabetical order."""
         return sorted(run["result"] for run in self.json("jobs", name)["runs"])
 
     def assert_renewed(self, name: str, process: int) -> None:
@@ -107,11 +107,11 @@ class Server:
         return running(*command, env=self.environment, cwd=cwd, **pipes)
 
     def python(self, source: str, name: str) -> Any:
-        """Starts an interpreter that has `locks` and `name`."""
+        """Starts a Python script in which `locks` and `name` are predefined."""
         return self.start("python", "-u", "-c", _PRELUDE + textwrap.dedent(source), name)
 
     def run_python(self, source: str, name: str) -> str:
-        """Runs such an interpreter, which must succeed without a warning. Returns what it has printed."""
+        """Runs a script with `locks` and `name`, and returns its output. It must not fail or warn."""
         command = ["python", "-u", "-c", _PRELUDE + textwrap.dedent(source), name]
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
         with running(*command, env=self.environment, cwd="/", **pipes) as process:

@@ -1,4 +1,4 @@
-"""A decorator protects the body under a name that identifies the arguments, or it refuses."""
+"""Tests that a decorator either locks a name that identifies the arguments, or raises an error."""
 
 import asyncio
 import contextlib

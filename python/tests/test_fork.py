@@ -3,7 +3,7 @@ from pathlib import Path
 
 from support import Server, lines, until
 
-# What a server imports before it forks. Its workers call `work`.
+# The module that a server imports before it forks. The server's workers call `work`.
 APPLICATION = """
 import os, polylock
 

@@ -1,4 +1,4 @@
-"""What users of threading, redis-py, filelock and asyncio write."""
+"""Tests the idioms that users bring from threading, redis-py, filelock and asyncio."""
 
 import asyncio
 import contextlib

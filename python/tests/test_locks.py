@@ -151,5 +151,5 @@ def test_loops_threads_and_connections_leave_no_descriptors(redis: Server, name:
     before = descriptors()
     for _ in range(20):
         asyncio.run(use())
-    # The records of the log and the background thread keep a few.
+    # Logging and the background thread keep a few descriptors open.
     until(lambda: descriptors() < before + 15)

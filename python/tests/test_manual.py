@@ -129,7 +129,7 @@ def test_celery(redis: Server, folder: Path) -> None:
         assert celery.wait() == 0
     assert redis.holders("kept") == []
     assert log.read_text().count("syncing account 7") == 1
-    # It runs twice only if a day has ended in between.
+    # The job runs twice only if midnight has passed between the two calls.
     slots = [run["slot"] for run in redis.json("jobs", "digest")["runs"]]
     assert log.read_text().count("sending the digest") == len(set(slots)) > 0
 

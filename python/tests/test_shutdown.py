@@ -1,4 +1,4 @@
-"""Closing, stopping, and staying up."""
+"""Tests `close` and `stop`, and the failures that a repeating job must survive."""
 
 import asyncio
 import contextlib

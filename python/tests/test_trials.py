@@ -18,7 +18,7 @@ from support import PATIENCE, Server, examples, lines, running, until
 pytestmark = pytest.mark.trial
 
 PERIOD = 2
-"""The seconds between two times of the job."""
+"""The seconds between two scheduled runs of the job."""
 
 WORK = f"""
     slot = time.time() // {PERIOD}
@@ -30,7 +30,7 @@ WORK = f"""
 
 
 def test_four_uvicorn_workers_through_ten_rolling_restarts(server: Server, name: str, tmp_path: Path) -> None:
-    """In each restart, all four are replaced in turn. The first of them gets TERM while it runs the job."""
+    """Each restart replaces all four workers in turn. The first gets TERM while it runs the job."""
     source = (
         examples()["scheduled_api.py"]
         .replace("0 9 * * 1-5", f"*/{PERIOD} * * * * *")
@@ -85,7 +85,7 @@ def test_four_uvicorn_workers_through_ten_rolling_restarts(server: Server, name:
 
 @pytest.fixture(params=["redis", "postgres", *os.environ.get("POLYLOCK_TRIAL_URLS", "").split()])
 def url(request: pytest.FixtureRequest) -> str:
-    """With the default timeouts. POLYLOCK_TRIAL_URLS adds servers of your own."""
+    """Returns a server's URL with the default timeouts. POLYLOCK_TRIAL_URLS adds your own servers."""
     if ":" in request.param:
         return str(request.param)
     return str(request.getfixturevalue(request.param).url.split("request_timeout")[0].rstrip("?&"))

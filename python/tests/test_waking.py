@@ -1,4 +1,4 @@
-"""Threads, greenlets and children of `fork` wait without costing each other anything."""
+"""Tests that waiting threads, greenlets and forked children do not interfere with each other."""
 
 import os
 import threading

@@ -1,4 +1,5 @@
-//! The program `polylock` of the wheel. In one package with the module, it shares the build of every dependency.
+//! The `polylock` command that the wheel includes. It is in the same package as the native module, so that their
+//! dependencies are compiled only once.
 
 fn main() -> std::process::ExitCode {
     polylock_cli::main()
