@@ -183,9 +183,9 @@ impl Journal {
 
     /// Notes that the job is retired. A replica that brings it back finds no schedule, and so catches nothing up.
     pub(crate) fn retire(&mut self) {
-        self.listed = None;
+        (self.since, self.listed) = (None, None);
         if self.repeats {
-            (self.since, self.introduced, self.rule) = (None, None, None);
+            (self.introduced, self.rule) = (None, None);
             (self.next_slot, self.is_done) = (None, true);
         }
     }
