@@ -41,7 +41,7 @@ pub(crate) fn start(format: Format, verbose: u8, always_warn: bool) {
     match format {
         Format::Text => registry.with(layer.with_writer(|| Events::Text)).with(shown).init(),
         Format::Json => registry
-            .with(layer.json().flatten_event(true).with_span_list(false).with_writer(|| Events::Json))
+            .with(layer.json().event_format(json_format()).with_writer(|| Events::Json))
             .with(shown.with_targets([MESSAGES, RUNS].map(|target| (target, LevelFilter::INFO))))
             .init(),
     }
@@ -49,4 +49,26 @@ pub(crate) fn start(format: Format, verbose: u8, always_warn: bool) {
 
 pub(crate) fn is_json() -> bool {
     FORMAT.get() == Some(&Format::Json)
+}
+
+/// Returns the format of JSON events. It omits spans, because the name of a span and the name of its lock would both
+/// have the key `name`, and some log collectors reject duplicate keys.
+fn json_format() -> fmt::format::Format<fmt::format::Json> {
+    fmt::format().json().flatten_event(true).with_current_span(false).with_span_list(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_json_event_inside_a_span_repeats_no_key() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let layer = fmt::layer().json().event_format(json_format()).with_writer(file.reopen().unwrap());
+        tracing::subscriber::with_default(tracing_subscriber::registry().with(layer), || {
+            tracing::debug_span!("acquire", name = "n").in_scope(|| tracing::debug!("sent"));
+        });
+        let line = std::fs::read_to_string(file.path()).unwrap();
+        assert!(line.contains("sent") && line.matches(r#""name":"#).count() <= 1, "{line}");
+    }
 }
