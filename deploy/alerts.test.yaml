@@ -77,6 +77,21 @@ tests:
           - { labels: '{alertname="PolylockMetricsMissing", job="shop"}', value: 1 }
           - { labels: '{alertname="PolylockScrapeFailed", job="polylock-new"}', value: 1 }
 
+  # One node_exporter publishes the files of two servers. Each alert names the server that has the problem.
+  - interval: 1m
+    input_series:
+      - { series: 'polylock_job_list_timestamp_seconds{instance="n", server="redis://a", list="1"}', values: 0+0x30 }
+      - { series: 'polylock_job_list_timestamp_seconds{instance="n", server="redis://b", list="2"}', values: 0+60x30 }
+      - { series: 'polylock_job_list_full{instance="n", server="redis://a", list="1"}', values: 0+0x30 }
+      - { series: 'polylock_job_list_full{instance="n", server="redis://b", list="2"}', values: 1+0x30 }
+      - { series: 'polylock_job_paused{instance="n", name="report"}', values: 0+0x30 }
+    promql_expr_test:
+      - expr: count by (alertname, server) (ALERTS)
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PolylockMetricsStale", server="redis://a"}', value: 1 }
+          - { labels: '{alertname="PolylockJobListFull", server="redis://b"}', value: 1 }
+
   # Prometheus has never been told to scrape polylock.
   - promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})

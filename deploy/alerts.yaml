@@ -85,7 +85,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The metrics on {{ $labels.instance }} are out of date, because `polylock jobs --prometheus` fails or no longer runs."
+          summary: "The metrics{{ with $labels.server }} of {{ . }}{{ end }} on {{ $labels.instance }} are out of date, because `polylock jobs --prometheus` fails or no longer runs."
       - alert: PolylockJobUnreadable
         expr: |
           max by (name) (polylock_job_unreadable)
@@ -97,7 +97,7 @@ groups:
         annotations:
           summary: "The records of {{ $labels.name }} are missing or unreadable. Check the replicas' logs and permissions."
       - alert: PolylockJobListFull
-        expr: max by (job) (polylock_job_list_full) == 1
+        expr: max by (job, server) (polylock_job_list_full) == 1
         labels:
           severity: warning
         annotations:

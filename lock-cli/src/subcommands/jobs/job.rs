@@ -9,7 +9,7 @@ use std::{
 use lock_core::__private::{history_and_past_times, lacks_result, time_before};
 use polylock::{
     Lock, Name,
-    recipes::{History, Outcome, Run, Schedule},
+    recipes::{History, Next, Outcome, Run, Schedule},
 };
 
 /// How long a problem stays visible although later runs have succeeded, so that an alert has time to fire.
@@ -20,14 +20,26 @@ pub(super) struct Job {
     pub(super) history: History,
     /// The latest scheduled time that has passed without a success, unless the job has recovered long ago.
     pub(super) last_missed: Option<SystemTime>,
+    /// The time after which the job counts as late.
+    pub(super) next_due: Option<SystemTime>,
 }
 
 impl Job {
     /// Returns `None` if the server has no record of the job.
     pub(super) async fn read(lock: &Lock) -> polylock::Result<Option<Self>> {
         let (history, past_times) = history_and_past_times(lock).await?;
-        let last_missed = past_times.and_then(|times| last_missed(&history, &times));
-        Ok((history != History::default()).then(|| Self { name: lock.name().clone(), history, last_missed }))
+        if history == History::default() {
+            return Ok(None);
+        }
+        let last_missed = past_times.as_ref().and_then(|times| last_missed(&history, times));
+        let next_due = match history.next {
+            // Only a reset leaves a job waiting for a first attempt. Cron may not start it before its next slot.
+            Some(Next::Attempt { number: 1, .. }) => {
+                past_times.map(|times| times.end).or_else(|| time_after_last_run(&history))
+            }
+            _ => super::next_time(&history),
+        };
+        Ok(Some(Self { name: lock.name().clone(), history, last_missed, next_due }))
     }
 
     /// Returns the latest run whose result is known.
@@ -63,6 +75,16 @@ fn last_missed(history: &History, past_times: &Range<SystemTime>) -> Option<Syst
         }
     }
     None
+}
+
+/// Reconstructs the next scheduled time, which a reset discards if a machine with a wrong clock has recorded it.
+///
+/// Runs for future slots count only if there are no others. If the schedule is unknown, returns the slot of the run.
+fn time_after_last_run(history: &History) -> Option<SystemTime> {
+    let latest = history.runs.first()?.slot?;
+    let mut slots = history.runs.iter().filter_map(|run| run.slot);
+    let slot = slots.find(|slot| *slot <= SystemTime::now()).unwrap_or(latest);
+    schedule(history).map_or(Some(slot), |schedule| schedule.times_after(slot).next())
 }
 
 fn schedule(history: &History) -> Option<Schedule> {

@@ -47,7 +47,9 @@ pub(crate) fn jobs(what: &args::Jobs) -> Result<u8, Failure> {
             Ok(exit::NO)
         }
         _ if what.json => print(|out| jobs.iter().try_for_each(|job| writeln!(out, "{}", json::job(job)))),
-        _ if what.prometheus => print(|out| out.write_all(Metrics::of(&overview).into_text().as_bytes())),
+        _ if what.prometheus => {
+            print(|out| out.write_all(Metrics::of(&overview, Some(&location.url)).into_text().as_bytes()))
+        }
         ([], None) => {
             exit::complain(&format!("no job has run with --schedule, --once-per or --once{hint}"));
             Ok(0)
@@ -59,7 +61,7 @@ pub(crate) fn jobs(what: &args::Jobs) -> Result<u8, Failure> {
 
 /// Returns what `polylock jobs --prometheus` prints, including these jobs even if they are not listed.
 pub(crate) async fn metrics(locks: &Locks, own: &Schedules) -> Result<Metrics, Failure> {
-    Ok(Metrics::of(&Overview::of_all(locks, own).await?))
+    Ok(Metrics::of(&Overview::of_all(locks, own).await?, None))
 }
 
 /// When the job starts next, if it has a time for that.

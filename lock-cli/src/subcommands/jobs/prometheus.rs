@@ -2,7 +2,10 @@
 
 use std::{fmt::Write, time::SystemTime};
 
-use polylock::recipes::Outcome;
+use polylock::{
+    backend::Url,
+    recipes::{Outcome, stable_hash},
+};
 
 use super::{job::Job, overview::Overview};
 use crate::output::time::unix_time;
@@ -26,9 +29,7 @@ const GAUGES: [Gauge; 9] = [
     ("job_last_success_timestamp_seconds", "When the job was last completed, or 0.", |job| {
         Some(job.history.last_done.as_ref().map_or(0.0, |done| seconds(done.at)))
     }),
-    ("job_next_timestamp_seconds", "When the job is due again.", |job| {
-        super::next_time(&job.history).map(seconds)
-    }),
+    ("job_next_timestamp_seconds", "When the job is due again.", |job| job.next_due.map(seconds)),
     ("job_last_missed_timestamp_seconds", "The last scheduled time that passed without a success.", |job| {
         job.last_missed.map(seconds)
     }),
@@ -41,7 +42,9 @@ const GAUGES: [Gauge; 9] = [
 pub(crate) struct Metrics(String);
 
 impl Metrics {
-    pub(super) fn of(Overview { jobs, unreadable, is_list_full }: &Overview) -> Self {
+    /// Formats the gauges of the jobs. Pass the server's `url` if the text may be merged with that of other servers.
+    pub(super) fn of(overview: &Overview, url: Option<&Url>) -> Self {
+        let Overview { jobs, unreadable, is_list_full } = overview;
         let mut metrics = Self(String::new());
         for (metric, help, value) in GAUGES {
             metrics.gauge_of_jobs(
@@ -50,7 +53,6 @@ impl Metrics {
                 jobs.iter().filter_map(|job| Some((job.name.as_str(), value(job)?))),
             );
         }
-        // Users may export single jobs to several files, in which gauges without a label would collide.
         if let Some(is_list_full) = *is_list_full {
             let unreadable = unreadable.iter().map(|name| (name.as_str(), 1.0));
             metrics.gauge_of_jobs(
@@ -58,20 +60,22 @@ impl Metrics {
                 "1 if the job's records are missing or unreadable.",
                 unreadable,
             );
-            metrics.gauge(
-                "job_list_full",
-                "1 if the list of jobs has no room for a new job.",
-                is_list_full.into(),
-            );
+            let labels = url.map(|url| list_labels(url, overview)).unwrap_or_default();
             let now = seconds(SystemTime::now());
-            metrics.gauge("job_list_timestamp_seconds", "When these metrics were read from the server.", now);
+            for (metric, help, value) in [
+                ("job_list_full", "1 if the list of jobs has no room for a new job.", is_list_full.into()),
+                ("job_list_timestamp_seconds", "When these metrics were read from the server.", now),
+            ] {
+                metrics.describe(metric, help);
+                metrics.sample(metric, &labels, value);
+            }
         }
         metrics
     }
 
     pub(crate) fn gauge(&mut self, metric: &str, help: &str, value: f64) {
         self.describe(metric, help);
-        let _ = writeln!(self.0, "polylock_{metric} {value}");
+        self.sample(metric, "", value);
     }
 
     pub(crate) fn gauge_of_jobs<'a>(
@@ -82,9 +86,7 @@ impl Metrics {
     ) {
         self.describe(metric, help);
         for (name, value) in values {
-            // A name has no line breaks.
-            let name = name.replace('\\', r"\\").replace('"', "\\\"");
-            let _ = writeln!(self.0, "polylock_{metric}{{name=\"{name}\"}} {value}");
+            self.sample(metric, &format!("{{name={}}}", quoted(name)), value);
         }
     }
 
@@ -95,6 +97,27 @@ impl Metrics {
     fn describe(&mut self, metric: &str, help: &str) {
         let _ = writeln!(self.0, "# HELP polylock_{metric} {help}\n# TYPE polylock_{metric} gauge");
     }
+
+    fn sample(&mut self, metric: &str, labels: &str, value: f64) {
+        let _ = writeln!(self.0, "polylock_{metric}{labels} {value}");
+    }
+}
+
+/// Returns the labels that distinguish one list of jobs from another, because node_exporter rejects a series that
+/// appears in two files.
+///
+/// `server` is the URL without its login and options. `list` is a hash that also covers the options, such as a prefix,
+/// but no password. The hash includes the name of the first job, because a variable such as `KUBECONFIG` can point the
+/// same URL at different servers.
+fn list_labels(url: &Url, overview: &Overview) -> String {
+    let server = quoted(url.to_string().split('?').next().unwrap_or_default());
+    let first_job = overview.jobs.first().map_or("", |job| job.name.as_str());
+    let list = stable_hash(&format!("{} {first_job}", url.masked()));
+    format!("{{server={server},list=\"{list:016x}\"}}")
+}
+
+fn quoted(label: &str) -> String {
+    format!("\"{}\"", label.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n"))
 }
 
 fn seconds(time: SystemTime) -> f64 {

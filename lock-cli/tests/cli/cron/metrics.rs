@@ -1,5 +1,7 @@
 //! The metrics show the runs that failed or did not happen.
 
+use std::collections::BTreeSet;
+
 use jiff::{Timestamp, ToSpan};
 
 use super::*;
@@ -90,4 +92,57 @@ fn a_replica_exports_its_unlisted_jobs_and_an_edit_that_it_has_not_loaded() {
     assert!(scrape("\npolylock_cron_file_changed 1\n").contains("polylock_job_paused{name=\"n\"} 0"));
     replica.signal(Signal::HUP);
     scrape("\npolylock_cron_file_changed 0\n");
+}
+
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn the_exports_of_different_namespaces_share_no_series_and_show_no_password() {
+    let redis = Redis::start_with(Some("s3cr3t"));
+    let url = redis.url().replace("//", "//:s3cr3t@");
+    let mut series = BTreeSet::new();
+    for namespace in ["/1", "/2", "/2?prefix=a", "/2?prefix=b"] {
+        let (code, text) = ask(&format!("{url}{namespace}"), &["jobs", "--prometheus"]);
+        assert!(code == 0 && !text.contains("s3cr3t"), "{text}");
+        let samples = text.lines().filter(|line| line.starts_with("polylock_"));
+        series.extend(samples.map(|line| line.rsplit_once(' ').unwrap().0.to_owned()));
+    }
+    assert_eq!(series.len(), 4 * 2, "{series:#?}");
+}
+
+#[test]
+fn a_job_that_was_reset_keeps_its_next_time() {
+    let place = Place::new();
+    assert_eq!(ask(&place.url(), &["run", "n", "--schedule=0 0 29 2 *", "true"]).0, 0);
+    let next = metric(&place, "next_timestamp_seconds").unwrap();
+    assert_eq!(ask(&place.url(), &["reset", "n"]).0, 0);
+    assert_eq!(metric(&place, "next_timestamp_seconds"), Some(next));
+    assert_eq!(ask(&place.url(), &["pause", "n"]).0, 0);
+    assert_eq!(metric(&place, "next_timestamp_seconds"), None);
+}
+
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn a_job_that_was_reset_after_a_wrong_clock_is_due_after_its_last_real_run() {
+    let redis = Redis::start();
+    assert_eq!(ask(&redis.url(), &["run", "n", "--once-per=1h", "true"]).0, 0);
+    let ahead = (Timestamp::now() + 1000.hours()).as_millisecond();
+    let runs = [ahead, 3_600_000].map(|at| format!(r"\nrun {at} 5 done 1 1 a:1 {at}")).concat();
+    let history = format!(r"polylock-runs 1\nstate done\nsince 0\nnext {ahead}\nrule every 1h{runs}");
+    assert!(redis.ask(&format!("SET polylock:{{n}}:record:runs \"1:1.1:{history}\" XX")).starts_with("+OK"));
+    assert_eq!(ask(&redis.url(), &["reset", "n"]).0, 0);
+    let text = ask(&redis.url(), &["jobs", "--prometheus"]).1;
+    assert!(text.contains("polylock_job_next_timestamp_seconds{name=\"n\"} 7200\n"), "{text}");
+}
+
+#[test]
+fn a_forgotten_job_that_returns_has_missed_nothing() {
+    let place = Place::new();
+    // On a busy machine, a slot of one second can be over before the job starts.
+    let run = || until("the job runs", || ask(&place.url(), &["run", "n", "--once-per=1s", "true"]).0 == 0);
+    run();
+    assert_eq!(ask(&place.url(), &["forget", "n"]).0, 0);
+    let returns = Timestamp::now() + 3.seconds();
+    until("a time has passed", || Timestamp::now() >= returns);
+    run();
+    assert_eq!((metric(&place, "paused"), metric(&place, MISSED)), (Some(0), None));
 }
