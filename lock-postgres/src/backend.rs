@@ -1,10 +1,28 @@
-use std::sync::Arc;
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
-use lock_core::{Result, backend::current_runtime};
-use lock_sql::SqlBackend;
+use async_trait::async_trait;
+use lock_core::{
+    FencingToken, Result,
+    backend::{Attempt, Claim, Lease, Moment, Owner, Release, Renewal, current_runtime},
+};
+use lock_sql::{LockRequests, Renew, Retries, Retry as _, SqlBackend};
 use sqlx::PgPool;
 
-use crate::{PostgresOptions, connector::Connector, pool::Pools, requests::Requests, setup::set_up};
+use crate::{
+    PostgresOptions,
+    connector::Connector,
+    error::Failure,
+    pending_acquires::PendingAcquire,
+    pool::{Pool, Pools, send},
+    requests::Requests,
+    setup::set_up,
+};
 
 /// A backend that keeps locks in a PostgreSQL database.
 ///
@@ -74,3 +92,73 @@ impl PostgresBackend {
 }
 
 lock_core::forward_backend!(impl for PostgresBackend, self => self.0);
+
+// `SqlBackend` decides which claims share a batch. These two traits lead it to `algorithm.rs` for a single claim, and to
+// `requests/batches.rs` for several.
+impl LockRequests for Requests {
+    type Pending = PendingAcquire;
+
+    fn begin(&self, claims: &[Claim], sent: Arc<AtomicBool>) -> PendingAcquire {
+        self.takes_locks.store(true, Relaxed);
+        self.acquires.begin(claims, sent)
+    }
+
+    fn may_batch(&self, claim: &Claim) -> bool {
+        !self.acquires.contains(claim.owner)
+    }
+
+    fn acquire(
+        &self,
+        claim: &Claim,
+        since: Moment,
+        pending: &Self::Pending,
+    ) -> impl Future<Output = Result<Attempt>> + Send {
+        self.acquire_alone(claim, since, pending)
+    }
+
+    async fn must_wait(&self, claim: &Claim) -> Result<bool, Failure> {
+        let connection = self.pool().checkout().await?;
+        Ok(!send(connection, self.statements.must_wait(claim), claim.lease).await?.is_empty())
+    }
+
+    fn release(&self, claim: &Claim, sent: &AtomicBool) -> impl Future<Output = Result<Release>> + Send {
+        self.release_alone(claim, sent)
+    }
+
+    async fn try_acquire_batch(
+        &self,
+        claims: &[Claim],
+        pending: &Self::Pending,
+    ) -> Result<HashMap<Owner, FencingToken>, Failure> {
+        self.acquire_together(claims, pending).await
+    }
+
+    async fn try_release_batch(
+        &self,
+        claims: &[Claim],
+        sent: &AtomicBool,
+    ) -> Result<HashSet<Owner>, Failure> {
+        self.release_together(claims, sent).await
+    }
+}
+
+#[async_trait]
+impl Renew for Requests {
+    type Connector = Connector;
+
+    fn pool(&self) -> &Arc<Pool> {
+        self.background()
+    }
+
+    async fn renew_batch(&self, claims: &[Claim], sent: &AtomicBool) -> Result<HashMap<Owner, Lease>> {
+        self.retry(Retries::IDEMPOTENT, || self.try_renew_batch(claims, sent)).await
+    }
+
+    async fn renew(&self, claim: &Claim, sent: &AtomicBool) -> Result<Renewal> {
+        self.renew_alone(claim, sent).await
+    }
+
+    async fn renew_shares(&self, claims: &[Claim], sent: &AtomicBool) -> Result<HashMap<Owner, Renewal>> {
+        self.retry(Retries::IDEMPOTENT.about(&claims[0]), || self.try_renew_shares(claims, sent)).await
+    }
+}

@@ -1,6 +1,7 @@
 // The examples in the README use the crate `polylock`, so `tests/manual` compiles them.
 #![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
 
+mod algorithm;
 mod backend;
 mod catalog;
 mod check;

@@ -1,52 +1,23 @@
+//! Acquires, renews and releases many claims with one statement.
+
 use std::{
     collections::{HashMap, HashSet},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use lock_core::{
     FencingToken, Result,
-    backend::{Attempt, Claim, Moment, Owner, Release},
+    backend::{Claim, Lease, Owner, Renewal},
 };
-use lock_sql::LockRequests;
-use sqlx::Row;
+use lock_sql::{RowRequests as _, lease};
+use sqlx::{Row, postgres::PgRow};
 
 use super::{Requests, owner_in};
 use crate::{error::Failure, pending_acquires::PendingAcquire, pool::send};
 
-impl LockRequests for Requests {
-    type Pending = PendingAcquire;
-
-    fn begin(&self, claims: &[Claim], sent: Arc<AtomicBool>) -> PendingAcquire {
-        self.takes_locks.store(true, Relaxed);
-        self.acquires.begin(claims, sent)
-    }
-
-    fn may_batch(&self, claim: &Claim) -> bool {
-        !self.acquires.contains(claim.owner)
-    }
-
-    fn acquire(
-        &self,
-        claim: &Claim,
-        since: Moment,
-        pending: &Self::Pending,
-    ) -> impl Future<Output = Result<Attempt>> + Send {
-        self.acquire_alone(claim, since, pending)
-    }
-
-    async fn must_wait(&self, claim: &Claim) -> Result<bool, Failure> {
-        let connection = self.pool().checkout().await?;
-        Ok(!send(connection, self.statements.must_wait(claim), claim.lease).await?.is_empty())
-    }
-
-    fn release(&self, claim: &Claim, sent: &AtomicBool) -> impl Future<Output = Result<Release>> + Send {
-        self.release_alone(claim, sent)
-    }
-
-    async fn try_acquire_batch(
+impl Requests {
+    /// Acquires the locks that are free and have no waiters, and returns the token of each new holder.
+    pub(crate) async fn acquire_together(
         &self,
         claims: &[Claim],
         pending: &PendingAcquire,
@@ -70,7 +41,35 @@ impl LockRequests for Requests {
         Ok(tokens)
     }
 
-    async fn try_release_batch(
+    /// Renews exclusive claims. Skips a claim that is lost or evicted, or whose row another transaction has locked.
+    pub(crate) async fn try_renew_batch(
+        &self,
+        claims: &[Claim],
+        sent: &AtomicBool,
+    ) -> Result<HashMap<Owner, Lease>, Failure> {
+        let connection = self.background().checkout_for_renewal().await?;
+        let (rows, since) = self.send_renewal(connection, self.statements.renew_batch(claims), sent).await?;
+        let lease = lease(&claims[0], since);
+        rows.iter().map(|row| Ok((owner_in(row)?, lease))).collect()
+    }
+
+    /// Renews claims that share one lock. The result omits the claims that have lost the lock.
+    pub(crate) async fn try_renew_shares(
+        &self,
+        claims: &[Claim],
+        sent: &AtomicBool,
+    ) -> Result<HashMap<Owner, Renewal>, Failure> {
+        let connection = self.checkout_to_renew(&claims[0].name).await?;
+        let (rows, since) = self.send_renewal(connection, self.statements.renew_shares(claims), sent).await?;
+        let kept = Renewal::Kept(lease(&claims[0], since));
+        let renewal = |row: &PgRow| {
+            Ok((owner_in(row)?, if row.try_get_unchecked(1)? { Renewal::Evicted } else { kept }))
+        };
+        rows.iter().map(renewal).collect()
+    }
+
+    /// Releases the locks that have no waiters, and returns their owners.
+    pub(crate) async fn release_together(
         &self,
         claims: &[Claim],
         sent: &AtomicBool,

@@ -1,22 +1,25 @@
-//! The requests of a backend, as statements.
+//! The state and the helpers behind [the algorithm](crate::algorithm), and all other requests of a backend.
 
-mod acquire;
 mod batches;
 mod inspection;
 mod records;
-mod release;
-mod renew;
 
-use std::sync::{Arc, atomic::AtomicBool};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use lock_core::{
     Name, Result,
-    backend::{Address, Claim, Owner},
+    backend::{Address, Claim, Moment, Owner},
     guarantees::{Guarantees, Wakeup},
 };
 use lock_sql::{__private::NewNames, Retries, Retry, RowRequests, UnusedRows};
-use sqlx::{Row, postgres::PgRow};
+use sqlx::{AssertSqlSafe, Execute, Row, postgres::PgRow};
 
 use crate::{
     connector::Connector,
@@ -24,8 +27,8 @@ use crate::{
     error::{Failure, unexpected_answer},
     keys::Key,
     notifications::Notifications,
-    pending_acquires::PendingAcquires,
-    pool::{Pool, PooledConnection, Pools},
+    pending_acquires::{PendingAcquire, PendingAcquires},
+    pool::{Pool, PooledConnection, Pools, fetch, send},
     prepared::Prepared,
     replication::Replication,
     setup,
@@ -41,16 +44,16 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Requests {
     pools: Pools,
-    statements: Arc<Statements>,
-    prepared: Prepared,
-    replication: Replication,
-    acquires: Arc<PendingAcquires>,
+    pub(crate) statements: Arc<Statements>,
+    pub(crate) prepared: Prepared,
+    pub(crate) replication: Replication,
+    pub(crate) acquires: Arc<PendingAcquires>,
     /// `None` if they would be lost.
-    notifications: Option<Notifications>,
-    new_names: NewNames,
+    pub(crate) notifications: Option<Notifications>,
+    pub(crate) new_names: NewNames,
     unused_rows: Arc<UnusedRows>,
     /// Whether this client has asked for a lock. Until then it can start no job, so its reads may be stale.
-    takes_locks: AtomicBool,
+    pub(crate) takes_locks: AtomicBool,
 }
 
 impl Requests {
@@ -85,8 +88,36 @@ impl Requests {
         self.pools.background()
     }
 
+    /// Sends a request to acquire, and notes whether it was answered.
+    pub(crate) async fn send_acquire(
+        &self,
+        connection: PooledConnection,
+        statements: impl Execute<'static, sqlx::Postgres> + 'static,
+        lease: Duration,
+        pending: &PendingAcquire,
+    ) -> Result<Vec<PgRow>, Failure> {
+        pending.set_sent();
+        let rows = self.replication.confirmed(|| send(connection, statements, lease)).await;
+        if !rows.as_ref().is_err_and(Failure::is_disconnect) {
+            pending.set_answered();
+        }
+        rows
+    }
+
+    /// Returns the rows, and when the statement was sent.
+    pub(crate) async fn send_renewal(
+        &self,
+        connection: PooledConnection,
+        text: AssertSqlSafe<String>,
+        sent: &AtomicBool,
+    ) -> Result<(Vec<PgRow>, Moment), Failure> {
+        sent.store(true, Relaxed);
+        let since = Moment::now();
+        Ok((self.replication.confirmed(|| fetch(connection, text)).await?, since))
+    }
+
     /// Records whether an acquire has inserted the row of its lock.
-    fn tried_insert(&self, claim: &Claim, was_new: bool) {
+    pub(crate) fn tried_insert(&self, claim: &Claim, was_new: bool) {
         self.new_names.record(&claim.name, was_new);
         if was_new {
             self.row_added();

@@ -1,0 +1,286 @@
+//! The lock algorithm: acquire, renew and release.
+//!
+//! A lock is one row with an owner, a deadline by the server's clock, and a fencing token. The row lock of the database
+//! makes each step atomic, but is never held between two requests.
+//!
+//! Acquire and release each call a stored procedure. While nobody waits, the procedure runs one guarded `UPDATE`, or one
+//! `INSERT` for a new name. A busy connection skips the procedure, and sends that step as a prepared statement.
+//!
+//! A claim that has to wait gets a row in the table `queue`, with a *ticket* that gives its position. A release hands
+//! the lock to the unexpired claim with the lowest ticket, and wakes that claim's process with `NOTIFY`. PostgreSQL
+//! serialises the commits of transactions that notify, so the procedures commit their writes first, and then notify in
+//! a second transaction.
+//!
+//! The comments below abbreviate the SQL, and name the files in `statements/` that contain it. Shared claims take the
+//! same path, but call the procedures in `statements/shares/`. `requests/batches.rs` has the variants for many claims.
+
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
+
+use lock_core::{
+    FencingToken, Result,
+    backend::{Attempt, Busy, Claim, Grant, Moment, Release, Renewal},
+};
+use lock_sql::{Retries, Retry as _, RowRequests as _, is_shared, lease};
+use sqlx::{Row, postgres::PgRow};
+use tokio::time::timeout;
+
+use crate::{
+    error::{Failure, unexpected_answer},
+    notifications::{HandOver, Notifications, Subscription},
+    pending_acquires::PendingAcquire,
+    pool::{PooledConnection, send},
+    prepared::Query,
+    requests::Requests,
+};
+
+// Acquire
+impl Requests {
+    /// Acquires the lock, or enters the queue. `since` is a time before the call. The lease counts from then,
+    /// even if this takes two requests.
+    pub(crate) async fn acquire_alone(
+        &self,
+        claim: &Claim,
+        since: Moment,
+        pending: &PendingAcquire,
+    ) -> Result<Attempt> {
+        self.retry(Retries::IDEMPOTENT.about(claim), || self.try_acquire(claim, since, pending)).await
+    }
+
+    /// Takes a free lock with a prepared statement if that is likely to succeed, and otherwise calls the procedure.
+    ///
+    /// ```sql
+    /// -- prepared/acquire.sql
+    /// UPDATE locks SET owner = :me, deadline = :now + :lease, token = greatest(token + 1, :now)
+    /// WHERE name = :name AND deadline <= :now AND NOT queued
+    /// -- prepared/acquire_new.sql
+    /// INSERT INTO locks (name, owner, deadline, token) VALUES (:name, :me, :now + :lease, :now)
+    /// ON CONFLICT (name) DO NOTHING
+    /// ```
+    async fn try_acquire(
+        &self,
+        claim: &Claim,
+        since: Moment,
+        pending: &PendingAcquire,
+    ) -> Result<Attempt, Failure> {
+        let held = |token| Ok(Attempt::Held(Grant::new(FencingToken::new(token), lease(claim, since))));
+        let mut connection = self.checkout_for(&claim.name).await?;
+        if self.prepared.is_for_claim(&mut connection, claim).await? {
+            if let Some(token) =
+                self.ask_prepared(connection, self.prepared.acquire(claim), claim, pending).await?
+            {
+                return held(token);
+            }
+            connection = self.checkout_for(&claim.name).await?;
+        } else if self.new_names.is_likely(claim) && self.prepared.is_for(&mut connection).await? {
+            let token =
+                self.ask_prepared(connection, self.prepared.acquire_new(claim), claim, pending).await?;
+            self.tried_insert(claim, token.is_some());
+            if let Some(token) = token {
+                self.prepared.set_uncontended(claim, true);
+                return held(token);
+            }
+            connection = self.checkout_for(&claim.name).await?;
+        }
+        // Subscribes before it asks, so that it is notified of every hand-over after the answer.
+        let subscription = if claim.queue { self.subscribe(claim) } else { None };
+        let answer = self.ask(connection, claim, subscription.as_ref(), pending).await?;
+        self.prepared
+            .set_uncontended(claim, claim.fresh && answer.token.is_some() && answer.ticket.is_none());
+        if let Some(token) = answer.token {
+            return held(token);
+        }
+        if !claim.queue {
+            return Ok(Attempt::Busy(Busy::new(None, answer.free_in)));
+        }
+        // Boxed, so that the future of an uncontended acquire stays small.
+        Box::pin(self.wait(claim, since, pending, subscription, answer)).await
+    }
+
+    /// Sends a prepared acquire. Returns the fencing token, or `None` if the procedure has to decide.
+    async fn ask_prepared(
+        &self,
+        connection: PooledConnection,
+        query: Query,
+        claim: &Claim,
+        pending: &PendingAcquire,
+    ) -> Result<Option<u64>, Failure> {
+        let rows = self.send_acquire(connection, query, claim.lease, pending).await;
+        let rows = self.prepared.unless_refused(rows)?.unwrap_or_default();
+        Ok(rows.first().map(|row| row.try_get_unchecked(0)).transpose()?.map(i64::cast_unsigned))
+    }
+
+    /// Calls the procedure in `schema/acquire.sql`. The procedure first tries the two statements above, and continues as
+    /// follows if neither changes a row:
+    ///
+    /// ```sql
+    /// SELECT * FROM locks WHERE name = :name FOR UPDATE;
+    /// INSERT INTO queue …;          -- unless this claim already holds the lock
+    /// UPDATE locks SET owner = …;   -- if the lock is free: the first claim in the queue, which may be this one
+    /// ```
+    async fn ask(
+        &self,
+        connection: PooledConnection,
+        claim: &Claim,
+        subscription: Option<&Subscription>,
+        pending: &PendingAcquire,
+    ) -> Result<Answer, Failure> {
+        let text = self.statements.acquire(claim, subscription.map(Subscription::channel));
+        let rows = self.send_acquire(connection, text, claim.lease, pending).await?;
+        let answer = Answer::read(rows.first().ok_or_else(unexpected_answer)?)?;
+        if answer.is_new {
+            self.tried_insert(claim, true);
+        }
+        Ok(answer)
+    }
+
+    /// Returns the notification of a claim that is in the queue.
+    async fn wait(
+        &self,
+        claim: &Claim,
+        since: Moment,
+        pending: &PendingAcquire,
+        mut subscription: Option<Subscription>,
+        mut answer: Answer,
+    ) -> Result<Attempt, Failure> {
+        let mut connecting = None;
+        if subscription.is_none() {
+            // Only a claim that has to wait needs the listener. If it takes long to connect, the claim waits
+            // without it at first.
+            connecting = self.notifications.as_ref().and_then(Notifications::connect);
+            if let Some(connected) = &mut connecting
+                && timeout(claim.lease / 24, connected).await.is_ok()
+            {
+                connecting = None;
+                subscription = self.subscribe(claim);
+                let connection = self.checkout_for(&claim.name).await?;
+                answer = self.ask(connection, claim, subscription.as_ref(), pending).await?;
+            }
+        }
+        let grant = |token| Grant::new(FencingToken::new(token), lease(claim, since));
+        if let Some(token) = answer.token {
+            return Ok(Attempt::Held(grant(token)));
+        }
+        // Every waiting claim asks again when the holder's lease ends, not only the first one: that may be
+        // gone.
+        let mut busy = Busy::new(None, answer.free_in.min(claim.lease / 3));
+        busy.notification = match (subscription, connecting) {
+            // These claims ask again. A shared claim may have been handed the whole lock, and must leave the rest to
+            // others. And a notification does not say whether the synchronous standby has confirmed the hand-over.
+            (Some(subscription), _) if is_shared(claim) || self.replication.is_synchronous() => {
+                Some(Box::pin(async move { subscription.notified().await.and(None) }))
+            }
+            (Some(subscription), _) => {
+                // The lease counts from this request. A hand-over with another ticket is older, and its lease has
+                // ended.
+                let (ticket, lease) = (answer.ticket, lease(claim, since));
+                Some(Box::pin(async move {
+                    let HandOver { token, .. } =
+                        subscription.notified().await.filter(|hand_over| Some(hand_over.ticket) == ticket)?;
+                    Some(Grant::new(token, lease))
+                }))
+            }
+            // The claim asks again, and subscribes, once the listener is connected or has failed.
+            (None, Some(connected)) => Some(Box::pin(async move { connected.await.ok().and(None) })),
+            (None, None) => None,
+        };
+        Ok(Attempt::Busy(busy))
+    }
+
+    fn subscribe(&self, claim: &Claim) -> Option<Subscription> {
+        self.notifications.as_ref()?.subscribe(claim.owner)
+    }
+}
+
+// Renew
+impl Requests {
+    /// Extends the lease, or reports that the claim has lost the lock.
+    pub(crate) async fn renew_alone(&self, claim: &Claim, sent: &AtomicBool) -> Result<Renewal> {
+        self.retry(Retries::IDEMPOTENT, || self.try_renew(claim, sent)).await
+    }
+
+    /// Runs `renew.sql`, which never revives a lease that has ended, and does not extend the lease of an evicted holder.
+    ///
+    /// ```sql
+    /// UPDATE locks SET deadline = :now + :lease WHERE name = :name AND owner = :me AND deadline > :now RETURNING evicted
+    /// ```
+    async fn try_renew(&self, claim: &Claim, sent: &AtomicBool) -> Result<Renewal, Failure> {
+        let connection = self.checkout_to_renew(&claim.name).await?;
+        let (rows, since) = self.send_renewal(connection, self.statements.renew(claim), sent).await?;
+        Ok(match rows.first().map(|row| row.try_get_unchecked(0)).transpose()? {
+            Some(true) => Renewal::Evicted,
+            Some(false) => Renewal::Kept(lease(claim, since)),
+            None => Renewal::Lost,
+        })
+    }
+}
+
+// Release
+impl Requests {
+    /// Releases the lock, or leaves the queue. If a request to acquire may still arrive, the server refuses it then.
+    pub(crate) async fn release_alone(&self, claim: &Claim, sent: &AtomicBool) -> Result<Release> {
+        let (pending, retries) = (self.acquires.contains(claim.owner), Retries::NOT_AFTER_DISCONNECT);
+        let released = self.retry(retries.about(claim), || self.try_release(claim, pending, sent)).await?;
+        self.acquires.forget(claim.owner);
+        Ok(released)
+    }
+
+    /// Frees the lock with `prepared/release.sql`, or with the procedure in `schema/release.sql`. The row stays, because
+    /// it has the last token.
+    ///
+    /// ```sql
+    /// UPDATE locks SET owner = NULL, deadline = 'epoch'
+    /// WHERE name = :name AND owner = :me AND deadline > :now AND NOT queued;
+    /// -- If no row matches, the procedure continues:
+    /// SELECT * FROM locks WHERE name = :name FOR UPDATE;
+    /// DELETE FROM queue WHERE name = :name AND owner IN (:me, :first);
+    /// UPDATE locks SET owner = :first, token = greatest(token + 1, :now) WHERE name = :name;
+    /// COMMIT;
+    /// NOTIFY …   -- wakes the process of that claim
+    /// ```
+    ///
+    /// `pending` means that an acquire of this claim may still arrive. The procedure then leaves a queue row that is
+    /// marked as `released`, which makes that acquire fail.
+    async fn try_release(&self, claim: &Claim, pending: bool, sent: &AtomicBool) -> Result<Release, Failure> {
+        let mut connection = self.checkout_for(&claim.name).await?;
+        sent.store(true, Relaxed);
+        if !pending && self.prepared.is_for_claim(&mut connection, claim).await? {
+            let rows = send(connection, self.prepared.release(claim), claim.lease).await;
+            if self.prepared.unless_refused(rows.map_err(Failure::from))?.is_some_and(|rows| !rows.is_empty())
+            {
+                return Ok(Release::Removed);
+            }
+            self.prepared.set_uncontended(claim, false);
+            connection = self.checkout_for(&claim.name).await?;
+        }
+        let rows = send(connection, self.statements.release(claim, pending), claim.lease).await?;
+        let row = rows.first().ok_or_else(unexpected_answer)?;
+        Ok(if row.try_get_unchecked(0)? { Release::Removed } else { Release::Absent })
+    }
+}
+
+/// What the procedure `acquire` returns.
+struct Answer {
+    /// The fencing token if the claim holds the lock.
+    token: Option<u64>,
+    is_new: bool,
+    ticket: Option<i64>,
+    /// How much is left of another holder's lease.
+    free_in: Duration,
+}
+
+impl Answer {
+    fn read(row: &PgRow) -> Result<Self, Failure> {
+        let token: Option<i64> = row.try_get_unchecked(0)?;
+        // Negative if the lease has ended.
+        let free_in: Option<i64> = row.try_get_unchecked(3)?;
+        Ok(Self {
+            token: token.map(i64::cast_unsigned),
+            is_new: row.try_get_unchecked::<Option<bool>, _>(1)?.unwrap_or(false),
+            ticket: row.try_get_unchecked(2)?,
+            free_in: Duration::from_micros(free_in.and_then(|left| u64::try_from(left).ok()).unwrap_or(0)),
+        })
+    }
+}
