@@ -27,7 +27,9 @@ use crate::{
         pool::{PooledConnection, or_put_back, prepare},
     },
     requests::{
-        Requests, busy,
+        Requests,
+        answers::{AcquireAnswer, LockRow, ReleaseAnswer},
+        busy,
         notifications::Subscription,
         pending_acquires::PendingAcquire,
         transaction::{Committed, Transaction, put_back_after},
@@ -203,29 +205,23 @@ impl Requests {
             let late = |committed: Committed| put_back_after(committed.notified);
             self.answer_or_kill(connection, pending, |connection| transaction.run(connection), late).await
         };
-        // 0 if the lock has no row, 1 if it had one, and 2 if the transaction has created it.
-        let row_exists = |committed: &Committed| committed.row.try_get_unchecked::<i64, _>(3);
 
         // Others have waited for a contended lock, so it has a row.
         let create_row = !self.contended.contains(&claim.name);
         let mut committed = send(connection, create_row).await?;
-        let mut exists = row_exists(&committed)?;
-        if !create_row && exists == 0 {
+        if !create_row && AcquireAnswer::read(&committed.row)?.lock_row == LockRow::Missing {
             let (connection, _) = committed.notified.await;
             committed = send(connection, true).await?;
-            exists = row_exists(&committed)?;
         }
-        let row = self.finish(claim, committed).await?;
-        if exists > 1 {
+        let answer = AcquireAnswer::read(&self.finish(claim, committed).await?)?;
+        if answer.lock_row == LockRow::Created {
             self.tried_insert(claim, true);
         }
-
-        let is_granted = row.try_get_unchecked::<i64, _>(0)? != 0;
-        if is_granted {
-            return held(claim, row.try_get_unchecked(1)?, since);
+        if let Some(token) = answer.token {
+            return held(claim, token, since);
         }
         self.contended.set(&claim.name, claim.queue || self.contended.contains(&claim.name));
-        Ok(busy(claim, row.try_get_unchecked(2)?))
+        Ok(busy(claim, answer.free_in))
     }
 }
 
@@ -372,16 +368,14 @@ impl Requests {
             claim: claim.clone(),
             listener: self.notifications.listener(),
         };
-        let row = self.send_release(connection, transaction, claim).await?;
-        let has_blocked_readers = row.try_get_unchecked::<i64, _>(1)? != 0;
-        if has_blocked_readers {
+        let answer = ReleaseAnswer::read(&self.send_release(connection, transaction, claim).await?)?;
+        if answer.may_admit_readers {
             let admit = async { self.release_shares(self.checkout_for(&claim.name).await?, claim).await };
             if let Err(error) = admit.await {
                 debug!(?error, "could not admit the waiting readers; they will poll");
             }
         }
-        let was_there: i64 = row.try_get_unchecked(0)?;
-        Ok(if was_there != 0 { Release::Removed } else { Release::Absent })
+        Ok(if answer.was_removed { Release::Removed } else { Release::Absent })
     }
 }
 

@@ -1,5 +1,6 @@
 //! The state and the helpers behind [the algorithm](crate::algorithm), and all other requests of a backend.
 
+pub(crate) mod answers;
 mod batches;
 mod contended_names;
 mod inspection;
