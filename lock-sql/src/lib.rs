@@ -12,6 +12,7 @@ mod findings;
 mod handshake;
 mod keep_unused;
 mod lease;
+mod listener;
 mod listener_tasks;
 mod lock_batches;
 mod locked_rows;
@@ -67,6 +68,7 @@ pub mod __private {
     pub use crate::failure::unsupported_product;
     pub use crate::findings::RECENT_ROWS;
     pub use crate::keep_unused::KeepUnused;
+    pub use crate::listener::{Listen, ListenerHandle};
     pub use crate::new_names::NewNames;
     pub use crate::pool::maintenance::KEEPALIVE_INTERVAL;
 }

@@ -1,14 +1,17 @@
 use std::{sync::Arc, time::Duration};
 
-use lock_core::{Result, backend::Moment};
-use lock_sql::Connector as _;
+use async_trait::async_trait;
+use lock_core::Result;
+use lock_sql::{__private::Listen, Connector as _, Subscriptions};
 use sqlx::{Acquire, Connection, PgPool, postgres::PgListener};
-use tokio::time::{interval, timeout};
-use tokio_util::sync::CancellationToken;
+use tokio::{
+    sync::oneshot,
+    time::{interval, timeout},
+};
 use tracing::debug;
 
-use super::Shared;
-use crate::connector::Connector;
+use super::{HandOver, Shared};
+use crate::{connector::Connector, pool::Pool};
 
 /// How long the connection stays open without subscribers.
 const KEEP_OPEN: Duration = Duration::from_secs(2);
@@ -17,7 +20,7 @@ const KEEP_OPEN: Duration = Duration::from_secs(2);
 const TEST_EVERY: u32 = 15;
 
 /// The connection that receives notifications.
-struct Listener {
+pub(super) struct Listener {
     channel: Arc<str>,
     connection: PgListener,
     /// The pool of this one connection.
@@ -31,33 +34,43 @@ impl Listener {
         let (connection, pool) = connector.listen(&channel).await?;
         Ok(Self { channel, connection, pool })
     }
+}
 
-    /// Ends the connection with a goodbye.
-    async fn close(self) {
-        drop(self.connection);
-        self.pool.close().await;
+#[async_trait]
+impl Listen for Shared {
+    type Id = Arc<str>;
+    type Subscriber = oneshot::Sender<HandOver>;
+    type Connection = Listener;
+    type Connector = Connector;
+
+    fn pool(&self) -> &Pool {
+        &self.pool
+    }
+
+    fn subscriptions(&self) -> &Subscriptions<Self::Id, Self::Subscriber> {
+        &self.subscriptions
+    }
+
+    async fn open(&self) -> Option<(Self::Id, Self::Connection)> {
+        let opened = Listener::connect(self.pool.connector()).await;
+        let listener = opened
+            .inspect_err(|error| debug!(?error, "no connection for notifications; waiting claims poll"))
+            .ok()?;
+        Some((listener.channel.clone(), listener))
+    }
+
+    async fn receive(&self, listener: &mut Self::Connection) {
+        let ended = self.listen(&mut listener.connection).await;
+        debug!(?ended, "the connection for notifications has ended");
+    }
+
+    async fn close(&self, listener: Listener) {
+        drop(listener.connection);
+        listener.pool.close().await;
     }
 }
 
 impl Shared {
-    /// Connects the listener, unless there is one.
-    pub(super) async fn connect(self: &Arc<Self>) {
-        let _only_one = self.connecting.lock().await;
-        if self.subscriptions.listener().is_some() {
-            return;
-        }
-        match Listener::connect(self.pool.connector()).await {
-            Ok(listener) => {
-                self.subscriptions.set_connected(Some(listener.channel.clone()));
-                self.tasks.spawn(self.pool.runtime(), |stop| run(self.clone(), listener, stop));
-            }
-            Err(error) => {
-                debug!(?error, "no connection for notifications; waiting claims poll");
-                self.subscriptions.set_connected(None);
-            }
-        }
-    }
-
     /// Receives notifications until the connection fails, or there are no subscribers for a while.
     async fn listen(&self, connection: &mut PgListener) -> sqlx::Result<()> {
         let mut ticks = interval(KEEP_OPEN);
@@ -85,17 +98,4 @@ impl Shared {
             }
         }
     }
-}
-
-/// Runs until the connection ends. All subscribers ask again then.
-async fn run(shared: Arc<Shared>, mut listener: Listener, stop: CancellationToken) {
-    let connected_at = Moment::now();
-    tokio::select! {
-        () = stop.cancelled() => {}
-        ended = shared.listen(&mut listener.connection) => {
-            debug!(?ended, "the connection for notifications has ended");
-        }
-    }
-    shared.subscriptions.set_ended(&listener.channel, connected_at);
-    let _ = timeout(shared.pool.connector().timeout(), listener.close()).await;
 }

@@ -12,7 +12,7 @@ mod listener;
 use std::sync::Arc;
 
 use lock_core::{FencingToken, backend::Owner};
-use lock_sql::ListenerTasks;
+use lock_sql::__private::ListenerHandle;
 use tokio::sync::oneshot;
 
 use crate::{pool::Pool, sql_text::from_uuid};
@@ -21,6 +21,7 @@ use crate::{pool::Pool, sql_text::from_uuid};
 #[derive(Debug)]
 pub(crate) struct Notifications {
     shared: Arc<Shared>,
+    handle: ListenerHandle,
 }
 
 #[derive(Debug)]
@@ -28,9 +29,6 @@ struct Shared {
     pool: Arc<Pool>,
     /// The listener is found by its channel.
     subscriptions: Arc<lock_sql::Subscriptions<Arc<str>, oneshot::Sender<HandOver>>>,
-    /// Held by the one task that connects a listener.
-    connecting: tokio::sync::Mutex<()>,
-    tasks: ListenerTasks,
 }
 
 /// Waits until a lock is handed to its claim, or the listener's connection ends.
@@ -51,13 +49,8 @@ pub(crate) struct HandOver {
 impl Notifications {
     /// The listener will belong to the runtime of `pool`.
     pub(crate) fn new(pool: Arc<Pool>) -> Self {
-        let shared = Shared {
-            pool,
-            subscriptions: Arc::default(),
-            connecting: tokio::sync::Mutex::default(),
-            tasks: ListenerTasks::default(),
-        };
-        Self { shared: Arc::new(shared) }
+        let shared = Shared { pool, subscriptions: Arc::default() };
+        Self { shared: Arc::new(shared), handle: ListenerHandle::default() }
     }
 
     /// Subscribes a claim that is about to enter the queue. Returns `None` if there is no listener.
@@ -67,32 +60,13 @@ impl Notifications {
         Some(Subscription { subscription, notified })
     }
 
-    /// Connects the listener in the background. The receiver resolves when it is connected, or could not be.
-    /// Returns `None` if it has failed a moment ago.
+    /// Opens the listener in the background. See [`ListenerHandle::connect`].
     pub(crate) fn connect(&self) -> Option<oneshot::Receiver<()>> {
-        if !self.shared.subscriptions.may_connect() {
-            return None;
-        }
-        let (done, connected) = oneshot::channel();
-        let shared = self.shared.clone();
-        self.shared.pool.runtime().spawn(async move {
-            shared.connect().await;
-            let _ = done.send(());
-        });
-        Some(connected)
+        self.handle.connect(&self.shared)
     }
 
-    /// Closes the listener gracefully. Claims that wait ask again, and connect another one.
     pub(crate) async fn close(&self) {
-        let _not_connecting = self.shared.connecting.lock().await;
-        self.shared.tasks.close().await;
-        self.shared.subscriptions.set_closed();
-    }
-}
-
-impl Drop for Notifications {
-    fn drop(&mut self) {
-        self.shared.tasks.stop();
+        self.handle.close(&*self.shared).await;
     }
 }
 

@@ -1,24 +1,25 @@
-use std::{
-    sync::{Arc, atomic::Ordering::SeqCst},
-    time::Duration,
-};
+use std::{sync::atomic::Ordering::SeqCst, time::Duration};
 
+use async_trait::async_trait;
 use futures_util::TryStreamExt;
 use lock_core::{
     Error, ErrorKind, FencingToken, Result,
     backend::{Grant, Lease, Moment, Owner},
 };
-use lock_sql::{__private::KEEPALIVE_INTERVAL, Class, Connector as _};
+use lock_sql::{
+    __private::{KEEPALIVE_INTERVAL, Listen},
+    Class, Connector as _, Subscriptions,
+};
 use sqlx::{Connection as _, Either, Executor, MySqlConnection, Row, mysql::MySqlRow};
 use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use super::Shared;
+use super::{Shared, Subscriber};
 use crate::connection::{
     Connection,
     connector::Connector,
     error::{Failure, unexpected_answer},
+    pool::Pool,
     session_lock::SessionLock,
 };
 
@@ -33,7 +34,7 @@ const WAIT: Duration = Duration::from_mins(1);
 const OVERLAP: Duration = Duration::from_millis(500);
 
 /// The connection that waits for notifications.
-struct Listener {
+pub(super) struct Listener {
     /// By which others find it while it waits.
     lock: SessionLock,
     connection: MySqlConnection,
@@ -51,35 +52,54 @@ impl Listener {
             .ok_or_else(|| Error::new(ErrorKind::Unsupported, "MySQL refuses GET_LOCK"))?;
         Ok((Self { lock: SessionLock::random()?, connection: connection.mysql, taken }, blocker))
     }
+}
 
-    /// Ends both connections with a goodbye. They are closed in any case.
-    async fn close(mut self, blocker: Connection) {
-        // This frees the lock for which the last statement waits. The server must be able to send its answer.
+#[async_trait]
+impl Listen for Shared {
+    type Id = SessionLock;
+    type Subscriber = Subscriber;
+    type Connection = (Listener, Connection);
+    type Connector = Connector;
+
+    fn pool(&self) -> &Pool {
+        &self.pool
+    }
+
+    fn subscriptions(&self) -> &Subscriptions<Self::Id, Self::Subscriber> {
+        &self.subscriptions
+    }
+
+    async fn open(&self) -> Option<(Self::Id, Self::Connection)> {
+        let opened = Listener::connect(self.pool.connector()).await;
+        let (listener, blocker) = opened
+            .inspect_err(|error| debug!(?error, "no connection for notifications; waiting claims poll"))
+            .ok()?;
+        Some((listener.lock.clone(), (listener, blocker)))
+    }
+
+    async fn receive(&self, (listener, blocker): &mut Self::Connection) {
+        tokio::select! {
+            () = keep_alive(self.pool.connector(), blocker) => debug!("the listener's second connection has failed"),
+            ended = self.listen(listener) => {
+                if let Err(error) = ended {
+                    debug!(?error, "the connection for notifications has failed");
+                    // The table of shared claims may have been dropped. Exclusive claims can be notified without it.
+                    self.shares_exist.store(false, SeqCst);
+                }
+            }
+        }
+    }
+
+    async fn close(&self, (mut listener, blocker): Self::Connection) {
+        // Closing the blocker ends the listener's wait. The ping then reads the answer to that wait, which the server
+        // must be able to send before the connection closes.
         let _ = blocker.mysql.close().await;
-        let _ = self.connection.ping().await;
-        let _ = self.connection.close().await;
+        let _ = listener.connection.ping().await;
+        let _ = listener.connection.close().await;
     }
 }
 
 impl Shared {
-    /// Connects the listener, unless there is one.
-    pub(super) async fn connect(self: &Arc<Self>) {
-        let _only_one = self.connecting.lock().await;
-        if self.subscriptions.listener().is_some() {
-            return;
-        }
-        match Listener::connect(self.pool.connector()).await {
-            Ok((listener, blocker)) => {
-                self.subscriptions.set_connected(Some(listener.lock.clone()));
-                self.tasks.spawn(self.pool.runtime(), |stop| run(self.clone(), listener, blocker, stop));
-            }
-            Err(error) => {
-                debug!(?error, "no connection for notifications; waiting claims poll");
-                self.subscriptions.set_connected(None);
-            }
-        }
-    }
-
     /// Waits for notifications until the connection breaks, or there are no subscribers for a while.
     async fn listen(&self, listener: &mut Listener) -> Result<(), Failure> {
         let mut last_read = Moment::now();
@@ -166,24 +186,6 @@ impl Shared {
             }
         }
     }
-}
-
-/// Runs until the connection ends. All subscribers ask again then.
-async fn run(shared: Arc<Shared>, mut listener: Listener, mut blocker: Connection, stop: CancellationToken) {
-    let connected_at = Moment::now();
-    tokio::select! {
-        () = stop.cancelled() => {}
-        () = keep_alive(shared.pool.connector(), &mut blocker) => debug!("the listener's second connection has failed"),
-        ended = shared.listen(&mut listener) => {
-            if let Err(error) = ended {
-                debug!(?error, "the connection for notifications has failed");
-                // The table may be gone. Exclusive claims do not need it.
-                shared.shares_exist.store(false, SeqCst);
-            }
-        }
-    }
-    shared.subscriptions.set_ended(&listener.lock, connected_at);
-    let _ = timeout(shared.pool.connector().timeout(), listener.close(blocker)).await;
 }
 
 /// Keeps an idle connection from reaching its `wait_timeout`. Resolves when the connection is dead.

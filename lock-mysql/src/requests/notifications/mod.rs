@@ -31,7 +31,7 @@ use lock_core::{
     Name,
     backend::{Claim, Grant, Owner},
 };
-use lock_sql::{ListenerTasks, is_shared};
+use lock_sql::{__private::ListenerHandle, is_shared};
 use tokio::sync::{Notify, oneshot};
 
 use crate::{
@@ -44,6 +44,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Notifications {
     shared: Arc<Shared>,
+    handle: ListenerHandle,
 }
 
 #[derive(Debug)]
@@ -55,9 +56,6 @@ struct Shared {
     subscribed: Notify,
     /// Whether the listener can read the table of shared claims.
     shares_exist: AtomicBool,
-    /// Held by the one task that connects a listener.
-    connecting: tokio::sync::Mutex<()>,
-    tasks: ListenerTasks,
 }
 
 #[derive(Debug)]
@@ -87,10 +85,8 @@ impl Notifications {
             subscriptions: Arc::default(),
             subscribed: Notify::new(),
             shares_exist: AtomicBool::new(false),
-            connecting: tokio::sync::Mutex::default(),
-            tasks: ListenerTasks::default(),
         };
-        Self { shared: Arc::new(shared) }
+        Self { shared: Arc::new(shared), handle: ListenerHandle::default() }
     }
 
     /// Returns the current listener, if there is one.
@@ -116,32 +112,13 @@ impl Notifications {
         Some(Subscription { subscription, notified })
     }
 
-    /// Connects the listener in the background. The receiver resolves when it is connected, or could not be.
-    /// Returns `None` if it has failed a moment ago.
+    /// Opens the listener in the background. See [`ListenerHandle::connect`].
     pub(crate) fn connect(&self) -> Option<oneshot::Receiver<()>> {
-        if !self.shared.subscriptions.may_connect() {
-            return None;
-        }
-        let (done, connected) = oneshot::channel();
-        let shared = self.shared.clone();
-        self.shared.pool.runtime().spawn(async move {
-            shared.connect().await;
-            drop(done);
-        });
-        Some(connected)
+        self.handle.connect(&self.shared)
     }
 
-    /// Closes the listener gracefully. Claims that wait ask again, and connect another one.
     pub(crate) async fn close(&self) {
-        let _not_connecting = self.shared.connecting.lock().await;
-        self.shared.tasks.close().await;
-        self.shared.subscriptions.set_closed();
-    }
-}
-
-impl Drop for Notifications {
-    fn drop(&mut self) {
-        self.shared.tasks.stop();
+        self.handle.close(&*self.shared).await;
     }
 }
 
