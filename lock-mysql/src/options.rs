@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_can_set_every_option() {
+    fn a_url_names_the_server_the_login_and_the_database() {
         let options = parse("mariadb://me@127.0.0.1/app").unwrap();
         assert_eq!(
             (options.server.to_string().as_str(), options.sql.login.tls.mode),
@@ -259,20 +259,45 @@ mod tests {
         );
         assert_eq!((options.sql.user(), options.sql.database.as_str()), ("me", "app"));
         assert_eq!(options.table, Table::default());
-        let options = parse(
-            "mysql://me:a%40b%3Ac@[::1]:7000/my%2Fapp?table=locks&tls=verify&ca=/ca.pem&connections=3\
-             &connect_timeout=5s",
-        )
-        .unwrap();
+        let options = parse("mysql://me:a%40b%3Ac@[::1]:7000/my%2Fapp").unwrap();
         assert_eq!(
             (options.server.to_string().as_str(), options.sql.database.as_str()),
             ("[::1]:7000", "my/app")
         );
         assert_eq!(options.sql.login.password.as_ref().unwrap().read().unwrap(), "a@b:c");
-        let tls = options.sql.login.tls;
-        assert_eq!((tls.mode, tls.ca), (Some(TlsMode::Verify), Some("/ca.pem".into())));
-        assert_eq!(options.table, Table::new("locks").unwrap());
-        assert_eq!((options.sql.connections, options.sql.login.connect_timeout), (3, Duration::from_secs(5)));
+    }
+
+    #[test]
+    fn a_url_can_set_every_option() {
+        let mut keys = Vec::new();
+        let mut with = |query: &'static str| {
+            keys.extend(query.split('&').map(|pair| pair.split_once('=').unwrap().0));
+            parse(&format!("mysql://me@db/app?{query}")).unwrap()
+        };
+        assert_eq!(with("connect_timeout=5s").sql.login.connect_timeout, Duration::from_secs(5));
+        assert_eq!(with("connections=3").sql.connections, 3);
+        assert_eq!(with("keep_unused=7d").sql.keep_unused.days(), 7);
+        assert_eq!(with("socket=/run/mysql.sock").server.host, "/run/mysql.sock");
+        assert_eq!(with("table=locks").table.locks(), "locks");
+        assert_eq!(with("user=you").sql.user(), "you");
+        assert_eq!(with("password=a%40b").sql.login.password.unwrap().read().unwrap(), "a@b");
+        let password = with("password_file=/secret").sql.login.password;
+        assert!(matches!(password, Some(Password::File(path)) if path == Path::new("/secret")));
+        // Each mode differs from the mode that its certificate files alone would imply.
+        for (query, mode) in [
+            ("tls=verify-ca&ca=/ca.pem&cert=/me.pem&key=/me.key", TlsMode::VerifyCa),
+            ("ssl-mode=VERIFY_IDENTITY&ssl-ca=/ca.pem&ssl-cert=/me.pem&ssl-key=/me.key", TlsMode::Verify),
+        ] {
+            let tls = with(query).sql.login.tls;
+            assert_eq!((tls.mode, tls.ca), (Some(mode), Some("/ca.pem".into())), "{query}");
+            let client = tls.client.unwrap();
+            assert_eq!((client.certificate, client.key), ("/me.pem".into(), "/me.key".into()), "{query}");
+        }
+        assert_eq!(with("tls=verify").sql.login.tls.mode, Some(TlsMode::Verify));
+        assert_eq!(with("ssl-mode=REQUIRED").sql.login.tls.mode, Some(TlsMode::Encrypt));
+        keys.sort_unstable();
+        keys.dedup();
+        assert_eq!(keys, MysqlOptions::URL_KEYS, "this test must cover every option");
     }
 
     #[test]
