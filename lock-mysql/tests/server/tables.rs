@@ -7,7 +7,10 @@ use lock_mysql::MysqlBackend;
 use sqlx::{Connection, MySqlConnection};
 use tokio::task::JoinSet;
 
-use crate::support::{Kind, Server, TIMEOUT, busy, claim, held, until};
+use crate::{
+    support::{Kind, Server, TIMEOUT, busy, claim, held, until},
+    unused_names::avoid_midnight,
+};
 
 on_both!(many_clients_can_create_the_tables_at_once, flavor = "multi_thread", worker_threads = 2);
 async fn many_clients_can_create_the_tables_at_once(kind: Kind) {
@@ -44,6 +47,7 @@ on_both!(rows_of_unused_locks_are_deleted);
 async fn rows_of_unused_locks_are_deleted(kind: Kind) {
     let server = Server::start(kind, &[]);
     let backend = server.backend().await;
+    avoid_midnight().await;
     let (free, recent, kept) = (claim("free"), claim("recent"), claim("held"));
     let token = held(&backend, &free).await.token;
     for claim in [&recent, &kept] {

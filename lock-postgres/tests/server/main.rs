@@ -61,6 +61,9 @@ use tokio::{
     time::timeout,
 };
 
+/// Gives `psql` the same `current_date` as the backend, whose sessions always use UTC.
+const UTC: &str = "timezone=UTC";
+
 fn options(server: &Postgres, user: &str, schema: &str) -> PostgresOptions {
     let options = PostgresOptions::new("127.0.0.1", "locks", user).port(server.address().port());
     options.password("secret").without_tls().schema(schema).unwrap()
@@ -124,7 +127,7 @@ async fn a_dropped_schema_is_created_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_documented_rights_are_enough() {
-    let server = &Postgres::start(&[]).unwrap();
+    let server = &Postgres::start(&[UTC]).unwrap();
     let options = options(server, "guest", "rights");
     server.sql("CREATE ROLE guest LOGIN PASSWORD 'secret'").unwrap();
     let error = PostgresBackend::connect(options.clone()).await.unwrap_err();
@@ -206,9 +209,10 @@ async fn the_settings_of_a_role_do_not_matter() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_that_nobody_uses_are_deleted() {
-    let server = &Postgres::start(&[]).unwrap();
+    let server = &Postgres::start(&[UTC]).unwrap();
     let old = backend(server, "unused").await;
     let (free, recent, kept) = (claim("free"), claim("recent"), claim("held"));
+    unused_names::avoid_midnight().await;
     let token = held(&old, &free).await.token;
     for claim in [&recent, &kept] {
         let version = RecordVersion::new(held(&old, claim).await.token, 1);

@@ -1,6 +1,6 @@
 //! Checks of locks whose names are used only once. They are the same on all SQL servers.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use futures_util::future::join_all;
 use lock_conformance::support::{TIMEOUT, busy, held, until};
@@ -17,6 +17,21 @@ pub(crate) const DAY: u64 = 86_400_000_000;
 
 fn claim(name: &str) -> Claim {
     Claim::new(Name::new(name).unwrap(), Owner::random().unwrap(), 4 * TIMEOUT).fresh(true)
+}
+
+/// Returns the microseconds since the Unix epoch.
+fn now() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap().as_micros().try_into().unwrap()
+}
+
+/// Waits for the next day if midnight (UTC) is less than two minutes away. Call this before the test acquires a lock.
+///
+/// A row stores only the date of its last use, so a row that is just young enough to keep becomes too old at midnight.
+/// The tests must finish within two minutes in any case, because their leases are no longer than that.
+pub(crate) async fn avoid_midnight() {
+    while Duration::from_micros(DAY - now() % DAY) < 4 * TIMEOUT {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 pub(crate) async fn lock_and_unlock(backend: &impl Backend, name: &str) -> FencingToken {
@@ -64,6 +79,7 @@ pub(crate) async fn the_cleanup_deletes_only_what_nobody_needs<B: Backend>(
     expire: impl Fn(&str),
     names: impl Fn() -> String,
 ) {
+    avoid_midnight().await;
     let (backend, job, waiter) = (connect().await, claim("job"), claim("queued").queued(true));
     let token = held(&backend, &job).await.token;
     let done = RecordWrite::new("", b"done".as_slice(), RecordVersion::new(token, 1));
@@ -73,8 +89,7 @@ pub(crate) async fn the_cleanup_deletes_only_what_nobody_needs<B: Backend>(
     busy(&backend, &waiter).await;
     expire("queued");
     // After three days, the clock has passed this token by only one.
-    let now = u64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_micros()).unwrap();
-    backend.raise_token(&Name::new("copied").unwrap(), FencingToken::new(now + 2 * DAY)).await.unwrap();
+    backend.raise_token(&Name::new("copied").unwrap(), FencingToken::new(now() + 2 * DAY)).await.unwrap();
     age();
     lock_and_unlock(&backend, "recent").await;
     age();
