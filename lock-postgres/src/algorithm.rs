@@ -67,16 +67,16 @@ impl Requests {
     ) -> Result<Attempt, Failure> {
         let held = |token| Ok(Attempt::Held(Grant::new(FencingToken::new(token), lease(claim, since))));
         let mut connection = self.checkout_for(&claim.name).await?;
-        if self.prepared.is_for_claim(&mut connection, claim).await? {
+        if self.prepared.should_use_for(&mut connection, claim).await? {
             if let Some(token) =
-                self.ask_prepared(connection, self.prepared.acquire(claim), claim, pending).await?
+                self.acquire_prepared(connection, self.prepared.acquire(claim), claim, pending).await?
             {
                 return held(token);
             }
             connection = self.checkout_for(&claim.name).await?;
-        } else if self.new_names.is_likely(claim) && self.prepared.is_for(&mut connection).await? {
+        } else if self.new_names.is_likely(claim) && self.prepared.should_use(&mut connection).await? {
             let token =
-                self.ask_prepared(connection, self.prepared.acquire_new(claim), claim, pending).await?;
+                self.acquire_prepared(connection, self.prepared.acquire_new(claim), claim, pending).await?;
             self.tried_insert(claim, token.is_some());
             if let Some(token) = token {
                 self.prepared.set_uncontended(claim, true);
@@ -86,7 +86,7 @@ impl Requests {
         }
         // Subscribes before it asks, so that it is notified of every hand-over after the answer.
         let subscription = if claim.queue { self.subscribe(claim) } else { None };
-        let answer = self.ask(connection, claim, subscription.as_ref(), pending).await?;
+        let answer = self.acquire_or_queue(connection, claim, subscription.as_ref(), pending).await?;
         self.prepared
             .set_uncontended(claim, claim.fresh && answer.token.is_some() && answer.ticket.is_none());
         if let Some(token) = answer.token {
@@ -96,11 +96,11 @@ impl Requests {
             return Ok(Attempt::Busy(Busy::new(None, answer.free_in)));
         }
         // Boxed, so that the future of an uncontended acquire stays small.
-        Box::pin(self.wait(claim, since, pending, subscription, answer)).await
+        Box::pin(self.prepare_to_wait(claim, since, pending, subscription, answer)).await
     }
 
     /// Sends a prepared acquire. Returns the fencing token, or `None` if the procedure has to decide.
-    async fn ask_prepared(
+    async fn acquire_prepared(
         &self,
         connection: PooledConnection,
         query: Query,
@@ -120,7 +120,7 @@ impl Requests {
     /// INSERT INTO queue …;          -- unless this claim already holds the lock
     /// UPDATE locks SET owner = …;   -- if the lock is free: the first claim in the queue, which may be this one
     /// ```
-    async fn ask(
+    async fn acquire_or_queue(
         &self,
         connection: PooledConnection,
         claim: &Claim,
@@ -137,7 +137,7 @@ impl Requests {
     }
 
     /// Returns the notification of a claim that is in the queue.
-    async fn wait(
+    async fn prepare_to_wait(
         &self,
         claim: &Claim,
         since: Moment,
@@ -156,7 +156,7 @@ impl Requests {
                 connecting = None;
                 subscription = self.subscribe(claim);
                 let connection = self.checkout_for(&claim.name).await?;
-                answer = self.ask(connection, claim, subscription.as_ref(), pending).await?;
+                answer = self.acquire_or_queue(connection, claim, subscription.as_ref(), pending).await?;
             }
         }
         let grant = |token| Grant::new(FencingToken::new(token), lease(claim, since));
@@ -246,7 +246,7 @@ impl Requests {
     async fn try_release(&self, claim: &Claim, pending: bool, sent: &AtomicBool) -> Result<Release, Failure> {
         let mut connection = self.checkout_for(&claim.name).await?;
         sent.store(true, Relaxed);
-        if !pending && self.prepared.is_for_claim(&mut connection, claim).await? {
+        if !pending && self.prepared.should_use_for(&mut connection, claim).await? {
             let rows = send(connection, self.prepared.release(claim), claim.lease).await;
             if self.prepared.unless_refused(rows.map_err(Failure::from))?.is_some_and(|rows| !rows.is_empty())
             {

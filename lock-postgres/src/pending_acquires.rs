@@ -22,7 +22,7 @@ pub(crate) struct PendingAcquires(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     /// How many acquires of each owner have not ended.
-    under_way: HashMap<Owner, u32>,
+    in_flight: HashMap<Owner, u32>,
     /// When an acquire last ended without an answer.
     unanswered: HashMap<Owner, Moment>,
     /// At this length, `unanswered` is searched for owners whose release never succeeded.
@@ -44,14 +44,14 @@ impl PendingAcquires {
         let owners: Vec<_> = claims.iter().map(|claim| claim.owner).collect();
         let mut state = self.0.lock();
         for owner in &owners {
-            *state.under_way.entry(*owner).or_default() += 1;
+            *state.in_flight.entry(*owner).or_default() += 1;
         }
         PendingAcquire { acquires: self.clone(), owners, sent, unanswered: AtomicU32::new(0) }
     }
 
     pub(crate) fn contains(&self, owner: Owner) -> bool {
         let state = self.0.lock();
-        state.under_way.contains_key(&owner) || state.unanswered.contains_key(&owner)
+        state.in_flight.contains_key(&owner) || state.unanswered.contains_key(&owner)
     }
 
     /// Forgets an owner whose claim was released, and that the server refuses from now on.
@@ -90,7 +90,7 @@ impl Drop for PendingAcquire {
             if self.unanswered.load(Relaxed) > 0 {
                 state.add_unanswered(*owner, Moment::now());
             }
-            if let Entry::Occupied(mut count) = state.under_way.entry(*owner) {
+            if let Entry::Occupied(mut count) = state.in_flight.entry(*owner) {
                 *count.get_mut() -= 1;
                 if *count.get() == 0 {
                     count.remove();
@@ -122,7 +122,7 @@ mod tests {
         answered.set_answered();
         given_up.set_sent();
         drop((unsent, answered));
-        assert!(acquires.contains(owner), "one is under way");
+        assert!(acquires.contains(owner), "one acquire is in flight");
         drop(given_up);
         assert!(acquires.contains(owner), "its request may still arrive");
         let late = acquires.begin(&claim(owner), Arc::default());
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn only_time_makes_it_forget_an_unanswered_request() {
+    fn unanswered_acquires_are_pruned_by_age_and_not_by_number() {
         let acquires = Arc::new(PendingAcquires::default());
         let owners = (0..20_000_u128).map(|number| Owner::from_bytes(number.to_be_bytes()));
         for owner in owners.clone() {

@@ -84,7 +84,7 @@ impl Prepared {
     /// # Errors
     ///
     /// The session could not be set up. The request was not sent.
-    pub(crate) async fn is_for(&self, connection: &mut PooledConnection) -> Result<bool, Failure> {
+    pub(crate) async fn should_use(&self, connection: &mut PooledConnection) -> Result<bool, Failure> {
         let Some(requests) = connection.inner().count_request().filter(|_| self.is_on.load(Relaxed)) else {
             return Ok(false);
         };
@@ -96,12 +96,12 @@ impl Prepared {
     }
 
     /// The same for a request about one claim.
-    pub(crate) async fn is_for_claim(
+    pub(crate) async fn should_use_for(
         &self,
         connection: &mut PooledConnection,
         claim: &Claim,
     ) -> Result<bool, Failure> {
-        Ok(!is_shared(claim) && self.uncontended.contains(&claim.name) && self.is_for(connection).await?)
+        Ok(!is_shared(claim) && self.uncontended.contains(&claim.name) && self.should_use(connection).await?)
     }
 
     /// Notes whether a claim had its lock to itself.

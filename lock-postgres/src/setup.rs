@@ -248,12 +248,12 @@ async fn remedy(connection: &mut PgConnection, schema: &Schema, catalog: &Catalo
         sqlx::raw_sql(on_primary("SELECT quote_ident(current_database()), quote_ident(current_user)"));
     let names = names.fetch_one(connection).await?;
     let (database, user): (&str, &str) = (names.try_get_unchecked(0)?, names.try_get_unchecked(1)?);
-    let right = if catalog.has_schema {
+    let privilege = if catalog.has_schema {
         format!("USAGE, CREATE ON SCHEMA {}", schema.quoted())
     } else {
         format!("CREATE ON DATABASE {database}")
     };
-    let grant = format!("to create the tables, the user needs `GRANT {right} TO {user}`");
+    let grant = format!("to create the tables, the user needs `GRANT {privilege} TO {user}`");
     Ok(if schema.is_scratch() { grant } else { format!("{grant}. Or let the database's owner {migrate}") })
 }
 

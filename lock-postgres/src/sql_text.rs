@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_written_so_that_nothing_in_it_ends_it() {
+    fn a_string_cannot_break_out_of_its_literal() {
         for plain in ["", "orders/42", "a b", "?\"$1--"] {
             assert_eq!(text(plain), format!("'{plain}'"));
         }

@@ -12,7 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// For how long a locked row is remembered. polylock repeats a failed request sooner.
-const MEMORY: Duration = Duration::from_secs(5);
+const REMEMBER_FOR: Duration = Duration::from_secs(5);
 
 /// What the requests of a backend have found out about locked rows.
 #[derive(Debug, Default)]
@@ -73,7 +73,7 @@ impl LockedRows {
 }
 
 fn is_recent(at: Moment, now: Moment) -> bool {
-    now.saturating_since(at) < MEMORY
+    now.saturating_since(at) < REMEMBER_FOR
 }
 
 #[cfg(test)]
@@ -90,8 +90,8 @@ mod tests {
         assert!(!rows.are_known());
         assert_eq!(found(Some(2), 2 * TIMEOUT), Some(TIMEOUT));
         assert!(rows.0.lock().timed_out.is_some());
-        assert_eq!(found(Some(2), 2 * TIMEOUT + MEMORY), Some(Duration::ZERO), "it may have been free");
-        assert_eq!(found(None, 2 * TIMEOUT + MEMORY), None);
+        assert_eq!(found(Some(2), 2 * TIMEOUT + REMEMBER_FOR), Some(Duration::ZERO), "it may have been free");
+        assert_eq!(found(None, 2 * TIMEOUT + REMEMBER_FOR), None);
         assert!(!rows.contains(&name));
     }
 }

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_batch_has_one_lease_and_exclusive_claims_or_those_of_one_lock() {
+    async fn only_compatible_renewals_share_a_batch() {
         let renewals = Renewals(Arc::new(Requests(Pool::new(Arc::new(Unreachable), 1))));
         let reader = |name| claim(name).sharing(Shares::new(1).unwrap());
         let mut longer = claim("b");

@@ -21,13 +21,13 @@ pub(crate) const MAX_CLAIMS: usize = 100;
 
 /// The most bytes of their names together. A text has each name up to eight times over, and must pass a server whose
 /// packets are limited to 128 kB.
-const MAX_NAMES: usize = 8 * 1024;
+const MAX_NAME_BYTES: usize = 8 * 1024;
 
 /// Returns `true` if these claims are few enough for one batch.
 pub(crate) fn is_small<'a>(claims: impl Iterator<Item = &'a Claim>) -> bool {
     let (count, bytes) =
         claims.fold((0, 0), |(count, bytes), claim| (count + 1, bytes + claim.name.as_str().len()));
-    count <= MAX_CLAIMS && bytes <= MAX_NAMES
+    count <= MAX_CLAIMS && bytes <= MAX_NAME_BYTES
 }
 
 /// Starts a request on this thread, which usually sends it, and leaves the rest to a task on the pool's runtime. So

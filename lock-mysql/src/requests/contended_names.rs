@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_that_was_notified_is_the_first_once() {
+    fn a_notified_claim_is_first_in_line_for_one_request() {
         let (names, notified, other) = (ContendedNames::default(), claim("a"), claim("a"));
         assert!(!names.has_others_before(&notified) && !names.contains(&notified.name));
         names.set(&notified.name, true);

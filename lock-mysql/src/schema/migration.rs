@@ -60,7 +60,7 @@ const STEPS: &[Step] = &[
 const RETRIES: u32 = 3;
 
 /// How often the format of the tables is read before it counts as unknown.
-const LOOKS: u32 = 10;
+const FORMAT_READS: u32 = 10;
 
 /// Converts the tables of locks and of queues. Changes nothing unless both have a format that polylock knows.
 ///
@@ -106,8 +106,8 @@ async fn pending_steps(
     table: &Table,
 ) -> Result<Vec<&'static Step>, Failure> {
     // `information_schema` leaves out a table, or its columns, at the moment when another client replaces it.
-    for _ in 0..LOOKS {
-        if let Some(steps) = look(connection, table).await? {
+    for _ in 0..FORMAT_READS {
+        if let Some(steps) = read_pending_steps(connection, table).await? {
             return Ok(steps);
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -116,7 +116,7 @@ async fn pending_steps(
 }
 
 /// Reads the formats once. Returns `None` if one of them is unknown.
-async fn look(
+async fn read_pending_steps(
     connection: &mut PooledConnection,
     table: &Table,
 ) -> Result<Option<Vec<&'static Step>>, Failure> {

@@ -25,7 +25,7 @@ use crate::{
 const KEEP: &str = "-- Set it in the server's configuration, too.";
 
 /// Each right, and a statement that needs only that one. They are prepared, and never run.
-const RIGHTS: [(&str, &str); 5] = [
+const PRIVILEGES: [(&str, &str); 5] = [
     ("CREATE", "CREATE TABLE ? (name INT)"),
     ("SELECT", "SELECT name FROM ?"),
     ("INSERT", "INSERT INTO ? (name) VALUES (0)"),
@@ -75,11 +75,11 @@ async fn describe(connection: &mut MySqlConnection, statements: &Statements) -> 
     ] {
         // Most users need no shared locks.
         let finding = if table == shares { Finding::risk } else { Finding::error };
-        let rights = missing_rights(connection, table).await?.join(", ");
-        if !rights.is_empty() {
+        let privileges = missing_privileges(connection, table).await?.join(", ");
+        if !privileges.is_empty() {
             info.findings.push(finding(
-                format!("the user lacks {rights} on `{table}`, which {purpose} need"),
-                format!("GRANT {rights} ON `{database}`.`{table}` TO '{user}'@'{host}';"),
+                format!("the user lacks {privileges} on `{table}`, which {purpose} need"),
+                format!("GRANT {privileges} ON `{database}`.`{table}` TO '{user}'@'{host}';"),
             ));
         }
     }
@@ -90,14 +90,19 @@ async fn describe(connection: &mut MySqlConnection, statements: &Statements) -> 
 }
 
 /// Asks the server itself, because rights may come from roles and patterns.
-async fn missing_rights(connection: &mut MySqlConnection, table: &str) -> Result<Vec<&'static str>, Failure> {
+async fn missing_privileges(
+    connection: &mut MySqlConnection,
+    table: &str,
+) -> Result<Vec<&'static str>, Failure> {
     let mut missing = Vec::new();
     // The first request that needs a table creates it. The user sees a table only with some right on it.
     let exists = !existing_tables(connection, [table]).await?.is_empty();
-    for (right, statement) in RIGHTS.into_iter().filter(|(right, _)| !exists || *right != "CREATE") {
+    for (privilege, statement) in
+        PRIVILEGES.into_iter().filter(|(privilege, _)| !exists || *privilege != "CREATE")
+    {
         let text = format!("PREPARE polylock_check FROM '{}'", statement.replace('?', &format!("`{table}`")));
         match sqlx::raw_sql(AssertSqlSafe(text)).execute(&mut *connection).await.map_err(Failure::from) {
-            Err(failure) if failure.class() == Class::MissingRight => missing.push(right),
+            Err(failure) if failure.class() == Class::MissingRight => missing.push(privilege),
             Err(failure) if failure.is_disconnect() => return Err(failure),
             _ => {}
         }

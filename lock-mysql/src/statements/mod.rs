@@ -337,7 +337,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_claim_may_wait_or_not_and_expect_the_row() {
+    fn the_acquire_transaction_has_variants_without_queueing_and_without_the_insert() {
         for dialect in [Dialect::MariaDb, Dialect::MySql] {
             let statements = Statements::new(&Table::default(), dialect, KeepUnused::default());
             let Statements { acquire_contended, try_acquire_contended, .. } = &statements;

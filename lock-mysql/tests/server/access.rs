@@ -47,9 +47,9 @@ fn readme() -> String {
     include_str!("../../README.md").split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-on_both!(the_documented_rights_are_enough);
-async fn the_documented_rights_are_enough(kind: Kind) {
-    assert!(readme().contains(LEAST), "the README has other rights");
+on_both!(the_documented_permissions_are_enough);
+async fn the_documented_permissions_are_enough(kind: Kind) {
+    assert!(readme().contains(LEAST), "the README has other grants");
     let server = restricted(kind, LEAST);
     let (backend, other) = (server.backend().await, server.backend().await);
     assert_eq!(backend.guarantees().wakeup, Wakeup::Push);
@@ -63,9 +63,9 @@ async fn the_documented_rights_are_enough(kind: Kind) {
     assert_eq!(other.release(&waiter).await.unwrap(), Release::Removed);
 }
 
-on_both!(only_records_need_another_right);
-async fn only_records_need_another_right(kind: Kind) {
-    assert!(readme().contains(FOR_RECORDS), "the README has another right");
+on_both!(only_records_need_another_grant);
+async fn only_records_need_another_grant(kind: Kind) {
+    assert!(readme().contains(FOR_RECORDS), "the README has another grant");
     let server = restricted(kind, LEAST);
     let backend = server.backend().await;
     let ours = claim("a");
@@ -87,8 +87,8 @@ async fn only_records_need_another_right(kind: Kind) {
     assert_eq!(backend.read_record(&ours.name, "").await.unwrap().unwrap().value, b"done");
 }
 
-on_both!(each_finding_has_the_statement_that_mends_it);
-async fn each_finding_has_the_statement_that_mends_it(kind: Kind) {
+on_both!(each_finding_has_the_statement_that_fixes_it);
+async fn each_finding_has_the_statement_that_fixes_it(kind: Kind) {
     let server = restricted(kind, &LEAST.replacen("INSERT, UPDATE, ", "", 1));
     server.sql("SET GLOBAL innodb_flush_log_at_trx_commit = 0");
     let backend = server.backend().await;
@@ -138,8 +138,8 @@ async fn the_advice_after_an_upgrade_gives_records_and_shared_locks(kind: Kind) 
     }
 }
 
-on_both!(the_advice_for_a_log_of_statements_gives_locks);
-async fn the_advice_for_a_log_of_statements_gives_locks(kind: Kind) {
+on_both!(the_advice_for_a_statement_binlog_makes_locks_work);
+async fn the_advice_for_a_statement_binlog_makes_locks_work(kind: Kind) {
     follow_advice(&Server::start(kind, &["--log-bin=log", "--binlog-format=STATEMENT"])).await;
 }
 
@@ -165,15 +165,15 @@ async fn a_user_who_may_not_create_the_tables_gets_the_statements(kind: Kind) {
     assert!(error.to_string().contains("`polylock schema`"), "{error}");
 }
 
-on_both!(the_right_to_create_the_tables_of_locks_is_enough);
-async fn the_right_to_create_the_tables_of_locks_is_enough(kind: Kind) {
+on_both!(permission_to_create_the_lock_tables_is_enough);
+async fn permission_to_create_the_lock_tables_is_enough(kind: Kind) {
     let server = restricted(kind, &LEAST.replace("DELETE", "DELETE, CREATE"));
     server.sql("DROP TABLE polylock, polylock_queue, polylock_record, polylock_fence");
     held(&server.backend().await, &claim("a")).await;
 }
 
-on_both!(a_missing_right_is_a_permanent_error);
-async fn a_missing_right_is_a_permanent_error(kind: Kind) {
+on_both!(a_missing_permission_is_a_permanent_error);
+async fn a_missing_permission_is_a_permanent_error(kind: Kind) {
     let server = restricted(kind, LEAST);
     let backend = server.backend().await;
     server.sql("REVOKE UPDATE ON app.polylock FROM 'locks'@'127.0.0.1'");

@@ -47,7 +47,7 @@ async fn an_earlier_holder_may_not_write_any_more(kind: Kind) {
     server
         .sql("CREATE TABLE balance AS SELECT 0 AS amount; GRANT ALL ON app.balance TO 'others'@'127.0.0.1'");
     server.sql("REVOKE ALL ON app.* FROM 'others'@'127.0.0.1'");
-    assert!(include_str!("../../README.md").contains(FOR_FENCES), "the README has another right");
+    assert!(include_str!("../../README.md").contains(FOR_FENCES), "the README has another grant");
     server.sql(&FOR_FENCES.replace("'locks'@'%'", "'others'@'127.0.0.1'"));
     let pool = MySqlPoolOptions::new().connect_with(login(&server, "others")).await.unwrap();
 

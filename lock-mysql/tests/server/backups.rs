@@ -13,8 +13,8 @@ use tokio::time::timeout;
 
 use crate::support::{Kind, Server, TIMEOUT, busy, held, lasting};
 
-on_both!(the_table_lock_of_a_backup_is_named_with_the_ways_out);
-async fn the_table_lock_of_a_backup_is_named_with_the_ways_out(kind: Kind) {
+on_both!(the_error_for_a_backups_table_lock_lists_the_remedies);
+async fn the_error_for_a_backups_table_lock_lists_the_remedies(kind: Kind) {
     let server = Server::start(kind, &[]);
     server.sql("GRANT RELOAD ON *.* TO 'others'@'127.0.0.1'");
     let mut backup = server.application().await;

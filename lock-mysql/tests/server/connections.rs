@@ -31,8 +31,8 @@ async fn a_holder_renews_although_no_connection_is_left(kind: Kind) {
     assert!(error.to_string().contains("more connections"), "{error}");
 }
 
-on_both!(connections_end_with_a_goodbye);
-async fn connections_end_with_a_goodbye(kind: Kind) {
+on_both!(connections_are_closed_gracefully);
+async fn connections_are_closed_gracefully(kind: Kind) {
     let server = Server::start(kind, &[]);
     let (backend, mut ours) = (server.backend().await, claim("a"));
     ours.lease = 4 * TIMEOUT;

@@ -72,8 +72,8 @@ async fn no_request_matches_the_rule_of_proxysql_for_reads(kind: Kind) {
     assert!(texts.is_empty(), "{texts:#?}");
 }
 
-on_both!(a_client_that_takes_locks_believes_no_read_only_server);
-async fn a_client_that_takes_locks_believes_no_read_only_server(kind: Kind) {
+on_both!(a_client_that_takes_locks_distrusts_a_read_only_server);
+async fn a_client_that_takes_locks_distrusts_a_read_only_server(kind: Kind) {
     let server = Server::start(kind, &[]);
     server.sql("GRANT ALL ON *.* TO 'locks'@'127.0.0.1'");
     let (backend, ours) = (server.backend().await, lasting("a"));

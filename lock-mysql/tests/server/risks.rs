@@ -6,8 +6,8 @@ use lock_core::backend::Backend;
 
 use crate::support::{Kind, Server, claim, held, until};
 
-on_both!(what_makes_locks_fail_later_is_named);
-async fn what_makes_locks_fail_later_is_named(kind: Kind) {
+on_both!(risks_of_later_failures_are_reported);
+async fn risks_of_later_failures_are_reported(kind: Kind) {
     let server = Server::start(kind, &["--log-bin=log", "--server-id=1", "--binlog-format=ROW"]);
     let backend = server.backend().await;
     held(&backend, &claim("a")).await;

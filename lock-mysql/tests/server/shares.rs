@@ -20,7 +20,7 @@ async fn readers_and_writers_take_turns(kind: Kind) {
     shared_locks::all_who_fit_are_notified(&clients).await;
     let lasts = "SELECT deadline > UTC_TIMESTAMP() + INTERVAL 1 DAY FROM polylock WHERE name = 'renewed'";
     shared_locks::the_stand_in_has_the_latest_deadline(&clients[0], || server.sql(lasts) == "1\n").await;
-    shared_locks::each_of_a_batch_gets_its_own_answer(&clients[0]).await;
+    shared_locks::each_claim_in_a_batch_gets_its_own_answer(&clients[0]).await;
     shared_locks::the_permit_of_a_dead_holder_passes_on(&clients[0]).await;
     shared_locks::evicting_the_stand_in_evicts_its_holders(&clients[0]).await;
 
@@ -53,5 +53,5 @@ async fn a_user_who_may_not_create_their_table_keeps_exclusive_locks(kind: Kind)
     server.sql(&server.options().migration());
     shared_locks::only_exclusive_locks_work(&backend).await;
     grant("polylock_share");
-    shared_locks::each_of_a_batch_gets_its_own_answer(&connect(server).await).await;
+    shared_locks::each_claim_in_a_batch_gets_its_own_answer(&connect(server).await).await;
 }

@@ -73,8 +73,8 @@ async fn the_urls_of_hosting_services_work(kind: Kind) {
     ]);
 }
 
-on_both!(protection_is_obeyed_or_refused);
-async fn protection_is_obeyed_or_refused(kind: Kind) {
+on_both!(security_options_are_obeyed_or_rejected);
+async fn security_options_are_obeyed_or_rejected(kind: Kind) {
     if try_url(&DRIVER).await {
         return;
     }

@@ -23,7 +23,7 @@ impl Requests {
         pending: &PendingAcquire,
     ) -> Result<HashMap<Owner, FencingToken>, Failure> {
         let (mut connection, lease) = (self.pool().checkout().await?, claims[0].lease);
-        let rows = if self.prepared.is_for(&mut connection).await? {
+        let rows = if self.prepared.should_use(&mut connection).await? {
             let rows =
                 self.send_acquire(connection, self.prepared.acquire_batch(claims), lease, pending).await;
             self.prepared.unless_refused(rows)?.unwrap_or_default()
@@ -76,7 +76,7 @@ impl Requests {
     ) -> Result<HashSet<Owner>, Failure> {
         let (mut connection, lease) = (self.pool().checkout().await?, claims[0].lease);
         sent.store(true, Relaxed);
-        let rows = if self.prepared.is_for(&mut connection).await? {
+        let rows = if self.prepared.should_use(&mut connection).await? {
             let rows = send(connection, self.prepared.release_batch(claims), lease).await;
             self.prepared.unless_refused(rows.map_err(Failure::from))?.unwrap_or_default()
         } else {

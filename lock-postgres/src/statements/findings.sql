@@ -5,15 +5,15 @@ SELECT true, format('the user may not use the schema %I', nspname),
 FROM ours WHERE NOT has_schema_privilege(oid, 'USAGE')
 UNION ALL
 SELECT relname <> 'shared_claims',
-    format('the user lacks %s on %I.%I, which %s need', rights, nspname, relname,
+    format('the user lacks %s on %I.%I, which %s need', privileges, nspname, relname,
         CASE relname WHEN 'records' THEN 'records, scheduled jobs and elections'
             WHEN 'shared_claims' THEN 'readers and semaphores' ELSE 'locks' END),
-    format('GRANT %s ON %I.%I TO %I;', rights, nspname, relname, current_user)
+    format('GRANT %s ON %I.%I TO %I;', privileges, nspname, relname, current_user)
 FROM ours JOIN pg_class ON relnamespace = ours.oid, LATERAL (
     SELECT string_agg(name, ', ') FROM unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) name
     WHERE NOT has_table_privilege(pg_class.oid, name)
-) missing (rights)
-WHERE relname IN ('locks', 'queue', 'records', 'shared_claims') AND rights IS NOT NULL
+) missing (privileges)
+WHERE relname IN ('locks', 'queue', 'records', 'shared_claims') AND privileges IS NOT NULL
 UNION ALL
 SELECT NOT is_for_shares,
     format('the user may not call %I.%I, which %s need', nspname, proname,

@@ -43,11 +43,11 @@ async fn a_lock_with_trouble_harms_no_other_in_its_batch() {
     lock_batches::a_lock_with_trouble_harms_no_other(backends, expire, lock_row).await;
 
     // The procedures may have rights that their caller lacks.
-    let rights = "CREATE ROLE guest LOGIN PASSWORD 'secret';
+    let grants = "CREATE ROLE guest LOGIN PASSWORD 'secret';
         GRANT USAGE ON SCHEMA polylock TO guest;
         ALTER PROCEDURE polylock.acquire SECURITY DEFINER;
         ALTER PROCEDURE polylock.release SECURITY DEFINER";
-    server.sql(rights).unwrap();
+    server.sql(grants).unwrap();
     let guest = backend(server, "guest").await;
     let ours = claims("guest");
     acquire_all(&guest, &ours).await;

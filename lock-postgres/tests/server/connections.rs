@@ -37,7 +37,7 @@ async fn a_holder_renews_although_no_connection_is_left() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_end_with_a_goodbye() {
+async fn connections_are_closed_gracefully() {
     let server = &Postgres::start(&[]).unwrap();
     let (backend, ours) = (backend(server, "polylock").await, claim("a"));
     for _ in 0..2 {

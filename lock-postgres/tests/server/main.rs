@@ -126,9 +126,9 @@ async fn a_dropped_schema_is_created_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_documented_rights_are_enough() {
+async fn the_documented_permissions_are_enough() {
     let server = &Postgres::start(&[UTC]).unwrap();
-    let options = options(server, "guest", "rights");
+    let options = options(server, "guest", "restricted");
     server.sql("CREATE ROLE guest LOGIN PASSWORD 'secret'").unwrap();
     let error = PostgresBackend::connect(options.clone()).await.unwrap_err();
     let text = error.to_string();
@@ -138,15 +138,15 @@ async fn the_documented_rights_are_enough() {
     server.sql(&options.migration()).unwrap();
     let grants = include_str!("../../README.md").lines().filter(|line| line.starts_with("GRANT "));
     let grants: Vec<_> =
-        grants.map(|line| line.replace("polylock", "rights").replace("locks;", "guest;")).collect();
+        grants.map(|line| line.replace("polylock", "restricted").replace("locks;", "guest;")).collect();
     assert_eq!(grants.len(), 5, "{grants:?}");
     server.sql(&grants[..2].concat()).unwrap();
-    server.sql("INSERT INTO rights.locks (name, used) VALUES ('unused', current_date - 31)").unwrap();
+    server.sql("INSERT INTO restricted.locks (name, used) VALUES ('unused', current_date - 31)").unwrap();
     let (holder, waiter) = (
         PostgresBackend::connect(options.clone()).await.unwrap(),
         PostgresBackend::connect(options).await.unwrap(),
     );
-    assert_eq!(server.sql("SELECT name FROM rights.locks").unwrap(), "", "unused locks are deleted");
+    assert_eq!(server.sql("SELECT name FROM restricted.locks").unwrap(), "", "unused locks are deleted");
     let (ours, theirs) = (claim("a"), claim("a"));
     let token = held(&holder, &ours).await.token;
     let notification = busy(&waiter, &theirs).await.notification.unwrap();

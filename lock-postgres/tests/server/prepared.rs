@@ -38,7 +38,7 @@ fn has_prepared(server: &Postgres, text: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn they_leave_contended_locks_to_the_procedures() {
+async fn contended_locks_use_the_procedures() {
     let server = &Postgres::start(&["default_transaction_isolation=serializable"]).unwrap();
     let (warm, other) = (backend(server, "polylock").await, backend(server, "polylock").await);
     warm_up(&warm, "a").await;
@@ -56,7 +56,7 @@ async fn they_leave_contended_locks_to_the_procedures() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn they_do_not_wait_long_for_a_locked_table_and_survive_a_new_schema() {
+async fn prepared_statements_time_out_on_a_locked_table_and_survive_a_new_schema() {
     let server = &Postgres::start(&[]).unwrap();
     let backend = backend(server, "polylock").await;
     warm_up(&backend, "a").await;
@@ -69,14 +69,14 @@ async fn they_do_not_wait_long_for_a_locked_table_and_survive_a_new_schema() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_who_may_only_call_the_procedures_keeps_to_them() {
+async fn a_user_without_table_permissions_falls_back_to_the_procedures() {
     let server = &Postgres::start(&[]).unwrap();
     drop(backend(server, "polylock").await);
-    let rights = "CREATE ROLE guest LOGIN PASSWORD 'secret';
+    let grants = "CREATE ROLE guest LOGIN PASSWORD 'secret';
         GRANT USAGE ON SCHEMA polylock TO guest;
         ALTER PROCEDURE polylock.acquire SECURITY DEFINER;
         ALTER PROCEDURE polylock.release SECURITY DEFINER";
-    server.sql(rights).unwrap();
+    server.sql(grants).unwrap();
     warm_up(&PostgresBackend::connect(options(server, "guest", "polylock")).await.unwrap(), "a").await;
 }
 

@@ -37,7 +37,7 @@ fn follow(server: &Postgres, findings: &[Finding]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_finding_has_the_statement_that_mends_it() {
+async fn each_finding_has_the_statement_that_fixes_it() {
     let server = &Postgres::start(&[]).unwrap();
     let flaws = "ALTER ROLE guest SET synchronous_commit = off;
         GRANT SELECT, INSERT, UPDATE, DELETE ON polylock.queue TO guest; GRANT SELECT ON polylock.locks TO guest;
@@ -59,11 +59,11 @@ async fn each_finding_has_the_statement_that_mends_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_advice_after_an_upgrade_gives_shared_locks() {
     let server = &Postgres::start(&[]).unwrap();
-    let rights =
+    let grants =
         "GRANT USAGE ON SCHEMA polylock TO guest; GRANT ALL ON ALL TABLES IN SCHEMA polylock TO guest;
         ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON ROUTINES FROM PUBLIC";
     let migration = guest(server).migration();
-    server.sql(&format!("{GUEST} SET ROLE locks; {migration} {WITHOUT_SHARES}; {rights}")).unwrap();
+    server.sql(&format!("{GUEST} SET ROLE locks; {migration} {WITHOUT_SHARES}; {grants}")).unwrap();
     // Its first shared claim would add what is missing.
     assert_eq!(findings(&crate::backend(server, "polylock").await).await, []);
 
@@ -81,7 +81,7 @@ async fn the_advice_after_an_upgrade_gives_shared_locks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_advised_right_is_enough_to_create_the_schema() {
+async fn the_advised_grant_is_enough_to_create_the_schema() {
     let server = &Postgres::start(&[]).unwrap();
     server.sql(&format!("{GUEST} CREATE SCHEMA empty")).unwrap();
     for schema in ["empty", "absent"] {
@@ -93,7 +93,7 @@ async fn the_advised_right_is_enough_to_create_the_schema() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_setting_is_mended_where_it_was_set() {
+async fn a_setting_is_fixed_where_it_was_set() {
     let server = &Postgres::start(&[]).unwrap();
     let backend = crate::backend(server, "polylock").await;
     let role = "ALTER ROLE locks IN DATABASE locks SET";
@@ -228,7 +228,7 @@ async fn the_session_has_the_name_and_the_options_of_the_url() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_makes_locks_fail_or_slow_later_is_named() {
+async fn risks_of_later_failures_and_slowdowns_are_reported() {
     let server = &Postgres::start(&[]).unwrap();
     server.act(ServerAction::StepClock(0)).unwrap();
     let backend = crate::backend(server, "polylock").await;

@@ -30,7 +30,7 @@ async fn readers_and_writers_take_turns_at_any_isolation_level() {
     let lasts = "SELECT deadline > now() + interval '1 day' FROM polylock.locks WHERE name = 'renewed'";
     shared_locks::the_stand_in_has_the_latest_deadline(&clients[0], || server.sql(lasts).unwrap() == "t\n")
         .await;
-    shared_locks::each_of_a_batch_gets_its_own_answer(&clients[0]).await;
+    shared_locks::each_claim_in_a_batch_gets_its_own_answer(&clients[0]).await;
     shared_locks::the_permit_of_a_dead_holder_passes_on(&clients[0]).await;
     shared_locks::evicting_the_stand_in_evicts_its_holders(&clients[0]).await;
 }
@@ -67,7 +67,7 @@ async fn a_user_who_may_not_migrate_keeps_exclusive_locks() {
     server.sql(&migration).unwrap();
     shared_locks::only_exclusive_locks_work(&backend).await;
     server.sql(grants.iter().find(|grant| grant.contains("shared_claims")).unwrap()).unwrap();
-    shared_locks::each_of_a_batch_gets_its_own_answer(&backend).await;
+    shared_locks::each_claim_in_a_batch_gets_its_own_answer(&backend).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -75,7 +75,7 @@ async fn the_urls_of_hosting_services_work() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn protection_is_obeyed_or_refused() {
+async fn security_options_are_obeyed_or_rejected() {
     if try_url(&DRIVER).await {
         return;
     }
@@ -111,7 +111,7 @@ async fn protection_is_obeyed_or_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn this_machine_gets_a_password_as_from_psql() {
+async fn a_password_for_localhost_has_the_same_tls_defaults_as_in_psql() {
     if try_url(&DRIVER).await {
         return;
     }

@@ -178,19 +178,19 @@ impl<C: Connector> Pool<C> {
     pub async fn close(&self) {
         self.state.lock().is_closed = true;
         let closing = async {
-            self.say_goodbye().await;
+            self.close_idle_gracefully().await;
             // The requests of a runtime that shuts down never end. And no renewal may have to wait behind this.
             if !self.is_shut_down() {
                 drop(
                     self.permits.regular.acquire_many(u32::try_from(self.max_idle).unwrap_or(u32::MAX)).await,
                 );
-                self.say_goodbye().await;
+                self.close_idle_gracefully().await;
             }
         };
         let _ = timeout(self.connector.timeout(), closing).await;
     }
 
-    async fn say_goodbye(&self) {
+    async fn close_idle_gracefully(&self) {
         self.state.lock().last_success = None;
         while let Some(idle) = self.take_idle() {
             self.connector.close(idle.connection).await;

@@ -78,7 +78,7 @@ pub(crate) async fn the_stand_in_has_the_latest_deadline(
     assert!(!stand_in_lasts());
 }
 
-pub(crate) async fn each_of_a_batch_gets_its_own_answer(backend: &impl Backend) {
+pub(crate) async fn each_claim_in_a_batch_gets_its_own_answer(backend: &impl Backend) {
     let claims = [reader("batch"), reader("batch"), reader("batch"), reader("other"), writer("alone")];
     for claim in &claims {
         held(backend, claim).await;
