@@ -3,7 +3,7 @@
 CREATE TABLE IF NOT EXISTS `polylock_record` (
   name VARBINARY(255) NOT NULL,
   record_key VARBINARY(255) NOT NULL,                -- which record of the lock, often empty
-  format TINYINT UNSIGNED NOT NULL,                  -- of this row: 1
+  format TINYINT UNSIGNED NOT NULL,                  -- the format of this row, currently 1
   token BIGINT UNSIGNED NOT NULL,                    -- the fencing token of the guard that wrote the value
   write_number INT UNSIGNED NOT NULL,                -- counts the writes of that guard
   value VARBINARY(4096) NOT NULL,

@@ -12,7 +12,7 @@ CREATE TABLE IF NOT EXISTS `polylock` (
   version BIGINT UNSIGNED NOT NULL DEFAULT 0,        -- grows with every change
   used DATE NOT NULL DEFAULT '1970-01-01',           -- when somebody last tried to acquire the lock
   nonce CHAR(16) CHARACTER SET ascii COLLATE ascii_bin NULL, -- the process that was last notified, or `evicted`
-  called BIGINT UNSIGNED NULL,                       -- the token with which it was handed the lock, or evicted
+  called BIGINT UNSIGNED NULL,                       -- the token of the hand-over or eviction that set `nonce`
   KEY unused (used),
   KEY calls (nonce, called)
 ) ENGINE=InnoDB COMMENT='polylock, format 2';
@@ -22,9 +22,9 @@ CREATE TABLE IF NOT EXISTS `polylock_queue` (
   name VARBINARY(255) NOT NULL,
   owner BINARY(16) NOT NULL,
   label VARCHAR(64) CHARACTER SET ascii COLLATE ascii_bin NOT NULL,
-  ticket BIGINT UNSIGNED NOT NULL,                   -- the place in the queue, a version of the lock
+  ticket BIGINT UNSIGNED NOT NULL,                   -- the place in the queue: the lock's `version` on entry
   deadline DATETIME(6) NOT NULL,
-  nonce CHAR(16) CHARACTER SET ascii COLLATE ascii_bin NULL, -- how its process is notified
+  nonce CHAR(16) CHARACTER SET ascii COLLATE ascii_bin NULL, -- the listener of the claim's process
   PRIMARY KEY (name, owner),
   KEY turn (name, ticket),
   KEY due (name, deadline)

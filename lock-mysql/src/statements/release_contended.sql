@@ -8,16 +8,16 @@ SET
     @me = ?,                -- the owner of this claim
     @label = ?,
     @lease = ?,             -- in microseconds
-    @my_nonce = ?,          -- the nonce by which this process is notified, or NULL
+    @my_nonce = ?,          -- the nonce of this client's listener, or NULL
     @known = 0,             -- whether the lock has a row
     @held = 0,              -- whether somebody holds the lock
     @mine = 0,              -- whether this claim holds it
-    @shared = 0,            -- whether the holder stands for claims that share the lock
+    @shared = 0,            -- whether shared claims hold the lock
     @waiting = 0,           -- how many claims are in the queue
     @first = NULL,          -- the claim that gets the lock if it is free: the first in the queue
     @their_label = NULL,
     @until = NULL,          -- when the lease of @first ends
-    @nonce = NULL;          -- the nonce by which the process of @first is notified
+    @nonce = NULL;          -- the nonce of the listener of @first
 
 START TRANSACTION;
 

@@ -16,7 +16,7 @@ SET
     @format = 1,            -- the format and the version of the record; 0, 0 if there is none
     @present_token = 0,
     @present_write = 0,
-    @written = 0;           -- 1 if the record is new, 2 if it was there
+    @written = 0;           -- 1 if the record is new, 2 if it was updated
 
 START TRANSACTION;
 

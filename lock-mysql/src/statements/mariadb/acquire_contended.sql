@@ -17,7 +17,7 @@ SET
     @me = ?,                -- the owner of this claim
     @label = ?,
     @lease = ?,             -- in microseconds
-    @my_nonce = ?,          -- the nonce by which this process is notified, or NULL
+    @my_nonce = ?,          -- the nonce of this client's listener, or NULL
     @queue = 1,             -- whether this claim waits
     @known = 0,             -- whether the lock has a row
     @held = 0,              -- whether somebody holds the lock
@@ -29,8 +29,8 @@ SET
     @other = NULL,          -- @first, or NULL if that is this claim
     @their_label = NULL,
     @until = NULL,          -- when the lease of @first ends
-    @nonce = NULL,          -- the nonce by which the process of @first is notified
-    @placed = 0,            -- 1 if this claim has entered the queue, more if it was there
+    @nonce = NULL,          -- the nonce of the listener of @first
+    @placed = 0,            -- 1 if this claim has entered the queue, 2 if it was already queued
     @gone = 0,              -- how many expired claims were removed from the queue
     @new = 0;               -- 1 if the row was created
 

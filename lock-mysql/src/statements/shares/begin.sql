@@ -7,13 +7,13 @@ SET
     @me = ?,                -- the owner of this claim
     @label = ?,
     @lease = ?,             -- in microseconds
-    @my_nonce = ?,          -- the nonce by which this process is notified, or NULL
-    @sharers = X'00000000000000000000000000000000',
+    @my_nonce = ?,          -- the nonce of this client's listener, or NULL
+    @sharers = X'00000000000000000000000000000000', -- the stand-in owner of a shared lock
     @removed = 0,           -- whether `leave.sql` has found this claim
     @first = NULL,          -- the exclusive claim that gets the lock
     @their_label = NULL,
     @other = NULL,          -- the first other claim that gets the lock
-    @nonce = NULL;          -- the nonce by which its process is notified
+    @nonce = NULL;          -- the nonce of the listener of @other
 
 START TRANSACTION;
 

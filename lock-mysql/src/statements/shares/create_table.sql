@@ -10,7 +10,7 @@ CREATE TABLE IF NOT EXISTS `polylock_share` (
   token BIGINT UNSIGNED NULL,                        -- its fencing token, or NULL while it waits
   deadline DATETIME(6) NOT NULL,                     -- UTC
   evicted BOOLEAN NOT NULL DEFAULT FALSE,            -- whether it has to give up the lock
-  nonce CHAR(16) CHARACTER SET ascii COLLATE ascii_bin NULL, -- how its process is notified
+  nonce CHAR(16) CHARACTER SET ascii COLLATE ascii_bin NULL, -- the listener of the claim's process
   PRIMARY KEY (name, owner),
   KEY calls (nonce, token)
 ) ENGINE=InnoDB COMMENT='polylock';
