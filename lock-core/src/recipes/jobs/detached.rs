@@ -31,7 +31,7 @@ impl DetachedJob {
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the outcome may be recorded or not.
+    /// If the future is dropped, the outcome may or may not have been recorded.
     pub async fn end(self, outcome: Outcome) -> bool {
         Stopwatch::stop(self.stopwatch, EventKind::Job(outcome));
         let Some(lock) = self.lock else { return false };
@@ -59,7 +59,7 @@ pub(super) async fn record_end(
     let record = async {
         let guard = lock.acquire_within(timeout / 2).await.ok()??;
         let mut journal = Journal::read(&guard).await?;
-        // This flag is about the latest slot, which may be another one by now.
+        // Preserve `is_done`, because it describes the latest slot, which may no longer be the slot of this run.
         let is_done = journal.is_done;
         journal.end(token, outcome, ended_at);
         journal.is_done = is_done;

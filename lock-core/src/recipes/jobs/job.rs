@@ -24,8 +24,8 @@ const RECORDING_A_LOSS: Duration = Duration::from_secs(1);
 
 /// A job that this process must do now. It holds the lock, and can be used as its [`Guard`].
 ///
-/// If it is dropped without [`complete`](Self::complete), the next machine does the job. Call
-/// [`fail`](Self::fail) then, so that the [history](Lock::history) tells why.
+/// If you drop the job without calling [`complete`](Self::complete), the next machine runs it. After a failure, prefer
+/// calling [`fail`](Self::fail), so that the [history](Lock::history) shows the reason.
 #[must_use = "dropping it leaves the job to the next machine"]
 pub struct Job {
     guard: Guard,
@@ -35,12 +35,12 @@ pub struct Job {
 struct State {
     slot: Slot,
     progress: Progress,
-    /// `None` if it could not be read. The job runs without a history then.
+    /// The job's history, or `None` if it could not be read, in which case the run is not added to it.
     journal: Option<Journal>,
     /// `None` unless the job is still being added to the list of jobs.
     listing: Option<Listing>,
     lock: Option<Lock>,
-    /// When the job was to start next, before this run began.
+    /// The next due time that the history showed before this run began.
     #[cfg_attr(not(feature = "schedule"), allow(dead_code, reason = "only a ticker tells of missed times"))]
     was_due: Option<WallTime>,
     /// Measures the run, if there is an observer.
@@ -79,17 +79,18 @@ impl Job {
 
     /// Marks the job as done, and releases the lock.
     ///
-    /// If many new jobs start together, this one may not be in the [list of jobs](crate::Locks::jobs) yet. Then this
-    /// waits for that, up to a minute and not beyond the end of the slot.
+    /// If many new jobs start together, this job may not be in the [list of jobs](crate::Locks::jobs) yet. In that
+    /// case, this method waits up to a minute for the job to be listed, but not beyond the end of the slot.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Lost`](crate::ErrorKind::Lost) if the lock was lost before. The next machine does the job
-    /// again then.
+    /// Returns [`ErrorKind::Lost`](crate::ErrorKind::Lost) if the lock has been lost. The next machine then runs the
+    /// job again.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the job may be marked or not. The lock is released in the background.
+    /// If the future is dropped, the job may or may not have been marked as done. The lock is released in the
+    /// background.
     pub async fn complete(mut self) -> Result<()> {
         let listed = self.take_wait_for_list();
         let Self { guard, mut state } = self.mark().await?;
@@ -110,7 +111,8 @@ impl Job {
     ///
     /// # Errors
     ///
-    /// As [`complete`](Self::complete). Do not start the work then, because another machine may do so.
+    /// Returns the same errors as [`complete`](Self::complete). Do not start the work after an error, because another
+    /// machine may do so.
     ///
     /// # Cancel safety
     ///
@@ -145,8 +147,9 @@ impl Job {
     /// Records the failed attempt in the [history](Lock::history) and releases the lock, so that another machine can
     /// retry the job.
     ///
-    /// After a loss, this acquires the lock again for a moment. If it is busy, the run shows as [`Outcome::Abandoned`].
-    /// It waits for the list of jobs as [`complete`](Self::complete) does, unless the job was interrupted.
+    /// If the lock was lost, this method briefly acquires it again to write the history. If the lock is busy, the run
+    /// shows as [`Outcome::Abandoned`]. The method waits for the list of jobs as [`complete`](Self::complete) does,
+    /// unless the job was interrupted.
     ///
     /// # Errors
     ///
@@ -154,7 +157,7 @@ impl Job {
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the outcome may be recorded or not. The lock is released in the background.
+    /// If the future is dropped, the outcome may or may not have been recorded. The lock is released in the background.
     pub async fn fail(mut self, outcome: Outcome) -> Result<Ended> {
         let listed = self.take_wait_for_list();
         let ended = self.state.record_failure(self.guard, outcome).await?;
@@ -195,7 +198,7 @@ impl Job {
         &self.state.slot
     }
 
-    /// When the job was to start, if that is before its slot, and the run before this one.
+    /// Returns the time at which the job was due and the previous run, if the job was already due before this slot.
     #[cfg(feature = "schedule")]
     pub(super) fn overdue_since(&self) -> Option<(WallTime, Option<&Run>)> {
         let State { slot, journal, was_due, .. } = &*self.state;
@@ -226,7 +229,7 @@ impl State {
     }
 }
 
-/// What a replica does after this run has failed.
+/// Describes for the log what happens after this run has failed.
 fn after_failure(slot: &Slot, run: &Run) -> String {
     match RetryRule::of(slot).after(run.attempt, Some(run)) {
         Retry::UsedUp => "no attempts are left".into(),

@@ -16,12 +16,13 @@ use super::{
 };
 use crate::{Error, ErrorKind, Lock, Name, Result, engine::Requests};
 
-/// Adds a job to the [index](job_index) in a task of its own, so that the job need not wait for all that start with it.
+/// Adds a job to the [index](job_index) in a separate task, so that jobs that start together need not wait for each
+/// other.
 #[derive(Debug)]
 pub(super) struct Listing {
     name: Name,
     requests: Arc<Requests>,
-    /// Returns `true` if the job is listed. It goes on if this is dropped.
+    /// The task, which returns `true` once the job is listed. It keeps running if the `Listing` is dropped.
     task: JoinHandle<bool>,
 }
 
@@ -29,7 +30,7 @@ pub(super) struct Listing {
 /// process can hold the lock of the index.
 const AFTER_THE_JOB: Duration = Duration::from_secs(60);
 
-/// How long the task tries. Later runs of the job begin their own.
+/// How long the task keeps trying. Later runs of the job start a new task.
 const LONGEST: Duration = Duration::from_secs(3600);
 
 const RETRY: Duration = Duration::from_secs(1);
@@ -54,7 +55,8 @@ impl Listing {
                 () = lock.engine.requests.sleep(LONGEST) => Err(Error::busy()),
             };
             match &added {
-                // An administrator has decided that, and need not be told at each run.
+                // An administrator has chosen to deny access, so avoid the log target that the command prints at every
+                // run.
                 Err(error) if error.kind() == ErrorKind::Denied => {
                     warn!(name = %lock.name(), %error, "{NOT_LISTED}")
                 }
@@ -68,7 +70,7 @@ impl Listing {
         Some(Self { name, requests, task })
     }
 
-    /// Returns whether the job is listed, or `None` if the task goes on after `timeout`.
+    /// Returns whether the job is listed, or `None` if the task is still running after `timeout`.
     pub(super) async fn wait(&mut self, timeout: Duration) -> Option<bool> {
         tokio::select! {
             biased;
@@ -77,7 +79,7 @@ impl Listing {
         }
     }
 
-    /// Never waits beyond `slot_end`, so that it delays no later run.
+    /// Waits for the listing after the job has ended. The wait stops at `slot_end`, so that it delays no later run.
     pub(super) async fn wait_after_the_job(mut self, slot_end: WallTime) {
         let in_slot = slot_end.since(now(&self.requests));
         if self.wait(in_slot.min(AFTER_THE_JOB)).await.is_none() {
@@ -91,7 +93,8 @@ impl Listing {
 }
 
 impl Journal {
-    /// Adds the job to the index if it is new, or if its entry has grown old. Returns the listing if that goes on.
+    /// Adds the job to the index if it is new, or if its entry has grown old. Returns the listing if it is still in
+    /// progress.
     pub(super) async fn keep_listed(&mut self, lock: &Lock, slot: &Slot, now: WallTime) -> Option<Listing> {
         if self.listed.is_some_and(|listed| job_index::is_fresh(listed, now)) {
             return None;
@@ -108,7 +111,7 @@ impl Journal {
 
 async fn add_despite_outages(job: &Lock, kind: Kind, now: WallTime) -> Result<()> {
     loop {
-        // Reading the index works after `close`, and would be repeated for as long as the server is gone.
+        // Reads still work after `close`, so without this check the loop would continue throughout an outage.
         job.engine.check_open()?;
         match job_index::add(job, kind, now).await {
             Err(error) if error.is_worth_retrying() || error.kind() == ErrorKind::Lost => {

@@ -63,5 +63,5 @@ pub use self::{
 pub use self::{repeat::Attempt, ticker::Ticker, time::schedule::Schedule};
 pub use crate::outcome::Outcome;
 
-/// The target of the log events that say why a job is left out. The command always prints them.
+/// The target of the log events that say why a job is skipped. The command always prints them.
 const MESSAGES: &str = "polylock::jobs";

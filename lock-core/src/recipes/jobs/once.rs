@@ -43,9 +43,9 @@ pub enum Once {
 impl Lock {
     /// Waits until either another process has completed the job for this slot, or it is this process's turn to run it.
     ///
-    /// Call this on every machine. One gets [`Once::Due`] and does the job, while the others wait. When it has
-    /// called [`Job::complete`], they get [`Once::Done`]. If it fails, dies or loses the lock, the next one
-    /// takes over, after the [delay](Slot::with_retry_after) if there is one.
+    /// Call this method on every machine. One machine gets [`Once::Due`] and runs the job, while the others wait. Once
+    /// that machine has called [`Job::complete`], the others get [`Once::Done`]. If it fails, dies or loses the lock,
+    /// the next machine takes over, after the [retry delay](Slot::with_retry_after) if you have set one.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -69,15 +69,16 @@ impl Lock {
     /// # async fn send_report() -> std::io::Result<()> { Ok(()) }
     /// ```
     ///
-    /// If a process dies after the job was done and before it was marked, the job is done again. Nothing can
-    /// prevent that, unless the job itself notices.
+    /// If a process dies after finishing the work but before recording its completion, the job runs again. No lock can
+    /// prevent that, so the work should be safe to repeat.
     ///
     /// If every order or user has its own lock name, use an [unlisted](Slot::unlisted) slot.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire), and [`ErrorKind::Unsupported`](crate::ErrorKind::Unsupported) if the
-    /// backend has no [records](crate::guarantees::Promise::Records).
+    /// Returns the same errors as [`acquire`](Self::acquire), and
+    /// [`ErrorKind::Unsupported`](crate::ErrorKind::Unsupported) if the backend has no
+    /// [records](crate::guarantees::Promise::Records).
     ///
     /// # Cancel safety
     ///
@@ -115,7 +116,7 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// Those of `acquire` and of [`once`](Self::once).
+    /// Returns any error from `acquire`, and the same errors as [`once`](Self::once).
     ///
     /// # Cancel safety
     ///
@@ -138,7 +139,7 @@ impl Lock {
             match self.completion(slot).await {
                 Ok(Some(completion)) => return Ok(Some(Once::Done(completion))),
                 Ok(None) => {}
-                // `acquire` waits for a server that does not answer.
+                // Continue, because `acquire` waits for an unavailable server to return.
                 Err(error) if error.is_worth_retrying() => {
                     info!(%error, "could not read whether the job is done")
                 }
@@ -169,7 +170,8 @@ impl Lock {
     /// Starts the job for a slot, using a guard that you have already acquired for this lock. Releases the lock if the
     /// job is not due.
     ///
-    /// [`once`](Self::once) does this after it has acquired the lock. Use it to acquire the lock in another way.
+    /// [`once`](Self::once) calls this method after it has acquired the lock. Call it yourself if you need to acquire
+    /// the lock in another way.
     ///
     /// # Errors
     ///
@@ -187,8 +189,9 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// As [`read_record`](Self::read_record), and [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if
-    /// another machine has another time zone or a wrong clock.
+    /// Returns the same errors as [`read_record`](Self::read_record), and
+    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if another machine uses a different time zone or has
+    /// a wrong clock.
     ///
     /// # Cancel safety
     ///
@@ -223,9 +226,9 @@ impl Guard {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Lost`](crate::ErrorKind::Lost) if the lock was lost.
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if another machine runs the job by the
-    /// days of another time zone.
+    /// Returns [`ErrorKind::Lost`](crate::ErrorKind::Lost) if the lock was lost, and
+    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if another machine runs the job in a time zone that
+    /// gives its slots different boundaries.
     ///
     /// # Cancel safety
     ///
@@ -252,7 +255,7 @@ async fn begin(guard: Guard, slot: &Slot, lock: Option<&Lock>) -> Result<Once> {
     Ok(answer)
 }
 
-/// Keeps the history true, and on the server, while a job is left out.
+/// Records a skipped slot in the history. For a paused job, also keeps the pause and the list entry from expiring.
 async fn record_skip(guard: &Guard, slot: &Slot, lock: Option<&Lock>, records: Records, skip: &Skip) {
     let Records { progress, journal: Some(mut journal), pause, .. } = records else { return };
     let (before, now) = (journal.clone(), now(&guard.lock.requests));

@@ -31,10 +31,10 @@ impl Lock {
     /// Runs `work` on a schedule until `stop` resolves. If several replicas call this method, one of them runs the work
     /// at each scheduled time.
     ///
-    /// If the work returns an error or panics, or its replica dies, another replica takes over. Each tries once for each time,
-    /// unless the schedule has [retries](Schedule::with_retry_after).
-    /// If all of them have missed times, the latest one is caught up. A new job waits for its next time, and so does
-    /// one whose schedule was changed.
+    /// If the work returns an error or panics, or its replica dies, another replica takes over. Each replica makes one
+    /// attempt per scheduled time, unless the schedule has [retries](Schedule::with_retry_after). If scheduled times
+    /// passed while no replica was running, only the latest time is caught up. A new job waits for its next time, and
+    /// so does a job whose schedule was changed.
     ///
     /// The work is dropped if the lock is lost. When `stop` resolves, work that has begun is finished first.
     /// A run that hangs keeps the lock and blocks all later runs, unless you limit it with
@@ -60,8 +60,8 @@ impl Lock {
     /// # Errors
     ///
     /// Returns an error if the locks are closed, if the machine's time zone cannot be loaded, or if the server refuses
-    /// the job at startup, for example because of a wrong password. Other errors, including the errors and panics of the
-    /// work, are logged with `tracing`, and the job continues. It waits out an outage of any length.
+    /// the job at startup, for example because of a wrong password. Other errors, including the errors and panics of
+    /// the work, are logged with `tracing`, and the job continues. The job waits out an outage of any length.
     ///
     /// # Cancel safety
     ///
@@ -114,11 +114,11 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// The same as for [`repeat`](Self::repeat).
+    /// Returns the same errors as [`repeat`](Self::repeat).
     ///
     /// # Cancel safety
     ///
-    /// The same as for [`repeat`](Self::repeat).
+    /// Cancellation has the same effect as for [`repeat`](Self::repeat).
     pub fn repeat_mut<E: fmt::Display>(
         &self,
         schedule: &Schedule,

@@ -32,7 +32,7 @@ impl RetryRule {
         Self { max_attempts: slot.max_attempts, first_delay: slot.retry_after, slot_end: slot.end }
     }
 
-    /// The rule under which the latest run was started.
+    /// Returns the rule under which the latest run was started.
     pub(super) fn recorded_in(journal: &Journal) -> Self {
         Self {
             max_attempts: journal.max_attempts,
@@ -41,7 +41,8 @@ impl RetryRule {
         }
     }
 
-    /// Decides what follows this many attempts. Without the `last` of them, there is nothing to count a delay from.
+    /// Decides when the next attempt may start. The delay counts from the `last` run, so there is no delay if that run
+    /// is unknown.
     pub(super) fn after(self, attempts: u32, last: Option<&Run>) -> Retry {
         if self.max_attempts.is_some_and(|most| attempts >= most) {
             return Retry::UsedUp;

@@ -56,7 +56,7 @@ pub enum Skip {
 }
 
 impl fmt::Display for Verdict {
-    /// The reason, such as `it is done, by web-2:4711, 12m ago`.
+    /// Formats the reason, such as `it is done, by web-2:4711, 12m ago`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Due(attempt) => write!(f, "attempt {attempt} is due"),
@@ -110,12 +110,12 @@ impl Lock {
     }
 }
 
-/// All that the server knows about a job.
+/// The stored records that decide whether a job is due.
 pub(super) struct Records {
     pub(super) progress: Progress,
-    /// Somebody has asked for another run.
+    /// Whether the job has been reset, which requests another run.
     is_reset: bool,
-    /// `None` if it could not be read. The job runs without a history then.
+    /// The job's history, or `None` if it could not be read, in which case the run is not added to it.
     pub(super) journal: Option<Journal>,
     pub(super) pause: Option<PauseRecord>,
     /// The version of the record that `progress` was read from.
@@ -192,7 +192,7 @@ impl Records {
     /// Returns the latest attempt for this slot, if the history has it.
     fn last_attempt(&self, slot: &Slot, now: WallTime) -> Option<&Run> {
         let run = self.journal.as_ref()?.latest_run_of(slot)?;
-        // A run that is far ahead has had a wrong clock, and must not stop the job for so long.
+        // A run far in the future comes from a wrong clock, and must not delay the retry until then.
         let is_known =
             run.attempt == self.progress.attempts(slot) && run.ended() <= now.system_time() + CLOCK_SKEW;
         is_known.then_some(run)

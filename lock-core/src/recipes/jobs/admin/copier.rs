@@ -16,7 +16,7 @@ use crate::{
 #[derive(Debug)]
 pub struct Copier {
     source: Locks,
-    /// Empty if the backend can list the records of a lock without a scan.
+    /// The results of the scan. The map is empty if the backend can list a lock's records without a scan.
     scanned: HashMap<Name, Scanned>,
 }
 
@@ -35,7 +35,7 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// The server refused a request or did not answer.
+    /// Returns an error if the server refused a request or did not answer.
     ///
     /// # Cancel safety
     ///

@@ -38,19 +38,19 @@ impl Lock {
     /// Copies this job's completions, history and pause to another server, so that no run is repeated when you move
     /// there. If the target supports it, this also raises the lock's fencing tokens above those of the source.
     ///
-    /// The copy holds the lock on both servers, and returns `None` if one of them stays busy for `timeout`. You can
-    /// repeat it: it never sets a mark of the target back, and it updates the lock's own [record](Guard::write_record)
-    /// only if that has changed on the source.
+    /// The copy holds the lock on both servers, and returns `None` if one of them stays busy for `timeout`. Copying
+    /// again is safe: it never undoes a job's progress on the target, and it updates the lock's own
+    /// [record](Guard::write_record) only if the record has changed on the source.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire), [`read_record`](Self::read_record) and [`Guard::write_record`]. Returns
-    /// [`ErrorKind::ForeignData`] if the lock's own record has changed on both servers. Everything else has been copied
-    /// in that case.
+    /// Returns the same errors as [`acquire`](Self::acquire), [`read_record`](Self::read_record) and
+    /// [`Guard::write_record`]. Returns [`ErrorKind::ForeignData`] if the lock's own record has changed on both
+    /// servers. Everything else has been copied in that case.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, a part may be copied.
+    /// If the future is dropped, some of the records may have been copied.
     pub async fn copy_to(&self, target: &Locks, timeout: Duration) -> Result<Option<Copied>> {
         self.copy_with_keys(target, timeout, self.engine.record_keys(self.name())).await
     }
@@ -79,10 +79,11 @@ impl Lock {
         Ok(Some(copied))
     }
 
-    /// The token is not above `floor` if the server cannot raise it.
+    /// Acquires the lock with a fencing token above `floor`, or with any token if the server cannot raise its tokens.
     async fn acquire_above(&self, floor: FencingToken, timeout: Duration) -> Result<Option<Guard>> {
         let requests = &self.engine.requests;
-        // A server may do nothing while another client holds the lock.
+        // Try several times, because a server may ignore the request to raise the token while another client holds the
+        // lock.
         for _ in 0..3 {
             match self.acquire_within(timeout).await? {
                 Some(guard) if guard.fencing_token() <= floor => guard.release_quietly().await,
@@ -115,7 +116,8 @@ impl Lock {
                 let is_ahead = Progress::of(Some(ours.clone()))?.is_ahead_of(&Progress::of(theirs)?);
                 is_ahead.then_some(ours.value)
             } else {
-                // Other records, such as the address of a leader, end with their holder.
+                // Other records, such as the address of a leader, are meaningless once their writer has released the
+                // lock.
                 None
             };
             if let Some(value) = value {
@@ -126,8 +128,8 @@ impl Lock {
         Ok(copied)
     }
 
-    /// The value is opaque, and the tokens of two servers cannot be compared. Only the value that was copied last can
-    /// show which side has changed.
+    /// Copies the application's record, and returns the number of records written. The value is opaque, and the tokens
+    /// of two servers cannot be compared. Only the value that was copied last can show which side has changed.
     async fn copy_own_record(&self, to: &Guard) -> Result<usize> {
         let Some(ours) = self.read_record_of(OWN).await?.map(|record| record.value) else { return Ok(0) };
         let theirs = to.lock.read_record(OWN).await?.map(|record| record.value);
@@ -151,7 +153,8 @@ impl Lock {
 
     /// Lists the job on the target if the source lists it, or if replicas run it on a schedule.
     async fn copy_listing(&self, journal: &Journal, target: &Self) -> Result<()> {
-        // The history saves reading the list, but lacks the time of a listing that was slow or was made by a copy.
+        // Checking the history avoids reading the whole list. However, the history does not show that the job is listed
+        // if the listing was slow or was made by a copy.
         let was_listed = Journal::of(self.read_record_of(Journal::KEY).await?)?.listed.is_some();
         if !was_listed && !journal.repeats && !job_index::contains(self).await? {
             return Ok(());

@@ -89,8 +89,8 @@ impl Lock {
     ///
     /// # Errors
     ///
-    /// As [`read_record`](Self::read_record), and [`ErrorKind::ForeignData`](crate::ErrorKind::ForeignData) if a
-    /// record is not that of a job.
+    /// Returns the same errors as [`read_record`](Self::read_record), and
+    /// [`ErrorKind::ForeignData`](crate::ErrorKind::ForeignData) if a record does not belong to a job.
     ///
     /// # Cancel safety
     ///
@@ -102,7 +102,7 @@ impl Lock {
     /// See [`crate::__private::history_and_past_times`].
     pub(crate) async fn history_and_past_times(&self) -> Result<(History, Option<Range<SystemTime>>)> {
         let in_context = |error: Error| error.during("reading the history of", self.name());
-        // In this order, a run that ends in between shows as done.
+        // Read the history before the mark, so that a run that ends between the two reads shows as done.
         let record = self.read_record_of(Journal::KEY).await?;
         let progress = Progress::of(self.read_record_of(TIMED).await?).map_err(in_context)?;
         let holder = record.as_ref().filter(|record| record.writer_holds).map(|record| record.version.token);
@@ -114,12 +114,12 @@ impl Lock {
             }
         }
         let now = now(&self.engine.requests);
-        // Most locks are no jobs, and need no third request.
+        // Most locks are not jobs, so skip the request for the pause if there is no history.
         let pause = if journal == Journal::default() { None } else { self.read_pause().await? };
         let past_times = past_times(&journal, pause.as_ref().map(|record| &record.pause));
         let pause = pause.and_then(|record| record.at(now));
         let (next, retry_at) = next(&journal, now.system_time());
-        // Without retries, each replica has had its turn.
+        // Without a retry delay, each replica makes only one attempt, so only a new replica would try this slot again.
         let (next, attempt_of_new_replica) = match next {
             Some(Next::Attempt { number: number @ 2.., .. }) if journal.repeats && retry_at.is_none() => {
                 (journal.next_slot.map(WallTime::system_time).map(Next::At), Some(number))
@@ -146,14 +146,14 @@ impl Lock {
     }
 }
 
-/// `last_pause` may be over.
+/// Returns the span in which every scheduled time should have a run. `last_pause` may have ended already.
 fn past_times(journal: &Journal, last_pause: Option<&Pause>) -> Option<Range<SystemTime>> {
     let scheduled = journal.introduced.as_ref().map(|(since, _)| *since).max(journal.since)?.system_time();
     let resumed = last_pause.map_or(Some(scheduled), |pause| pause.until)?;
     Some(scheduled.max(resumed)..journal.next_slot?.system_time())
 }
 
-/// Also returns the time of a retry.
+/// Returns when the job is next due, and the time of its retry if that is delayed.
 fn next(journal: &Journal, now: SystemTime) -> (Option<Next>, Option<SystemTime>) {
     let next_slot = journal.next_slot.map(WallTime::system_time);
     let ended = journal.runs.first().filter(|run| run.outcome != Outcome::Running);

@@ -9,9 +9,10 @@ impl Locks {
     /// Returns the sorted names of the jobs that were started with [`Lock::once`]. Use [`Lock::history`] to see a job's
     /// runs. The history is empty if the job has not run for [100 days](crate::state::Record::LIFETIME).
     ///
-    /// The names are in the records of the lock `polylock.jobs`, and beyond some hundred also of locks whose names
-    /// begin with that. A job that may not acquire these runs, but is not listed. There is room for at least 5,000.
-    /// Jobs with an [unlisted](crate::recipes::Slot::unlisted) slot are left out.
+    /// The names are stored in the records of the lock `polylock.jobs`. Beyond a few hundred names, the list continues
+    /// in further locks with that prefix. A job without permission to acquire these locks still runs, but is not
+    /// listed. There is room for at least 5,000 jobs. Jobs with an [unlisted](crate::recipes::Slot::unlisted) slot are
+    /// left out.
     ///
     /// # Errors
     ///
@@ -29,18 +30,18 @@ impl Lock {
     /// Removes a retired job from the [list of jobs](Locks::jobs). You must pass a guard for this lock. Returns `false`
     /// if the job was not listed.
     ///
-    /// Its marks and its history stay. So a machine that still has the job repeats nothing, and lists it again with its
-    /// next run. A repeating job that comes back later counts as new, and waits for its next time.
+    /// The job's completions and history stay on the server. A machine that still has the job therefore repeats no
+    /// work, and lists the job again at its next run. A repeating job that comes back later counts as new, and waits
+    /// for its next scheduled time.
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire) and [`Guard::write_record`], and
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) for the guard of
-    /// another lock.
+    /// Returns the same errors as [`acquire`](Self::acquire) and [`Guard::write_record`], and
+    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) for the guard of another lock.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the job may be listed or not.
+    /// If the future is dropped, the job may or may not have been removed.
     pub async fn forget(&self, guard: &Guard) -> Result<bool> {
         if guard.name() != self.name() {
             return Err(

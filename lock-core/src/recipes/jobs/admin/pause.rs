@@ -14,17 +14,17 @@ impl Lock {
     /// Prevents this job from starting on any machine, either for a given duration or until you [resume](Self::resume)
     /// it.
     ///
-    /// A run that has begun goes on. The times of a schedule that pass meanwhile are not caught up. The pause is kept
-    /// under the lock `NAME.polylock-pause`: a process that may not read its records does not obey it. It ends if the job is
-    /// not started for [100 days](crate::state::Record::LIFETIME).
+    /// A run that is in progress continues. Scheduled times that pass during the pause are not caught up. The pause is
+    /// stored under the lock `NAME.polylock-pause`, so a process without permission to read that lock's records ignores
+    /// the pause. The pause expires if nothing tries to start the job for [100 days](crate::state::Record::LIFETIME).
     ///
     /// # Errors
     ///
-    /// As [`acquire`](Self::acquire) and [`Guard::write_record`](crate::Guard::write_record).
+    /// Returns the same errors as [`acquire`](Self::acquire) and [`Guard::write_record`](crate::Guard::write_record).
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the job may be paused or not.
+    /// If the future is dropped, the job may or may not have been paused.
     pub async fn pause(&self, duration: Option<Duration>) -> Result<Pause> {
         let guard = self.pause_lock()?.acquire().await?;
         let now = now(&self.engine.requests);
@@ -42,7 +42,7 @@ impl Lock {
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the job may be resumed or not.
+    /// If the future is dropped, the job may or may not have been resumed.
     pub async fn resume(&self) -> Result<Option<Pause>> {
         let guard = self.pause_lock()?.acquire().await?;
         let now = now(&self.engine.requests);

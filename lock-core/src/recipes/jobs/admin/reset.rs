@@ -22,12 +22,12 @@ impl Guard {
     ///
     /// # Errors
     ///
-    /// As [`write_record`](Self::write_record), and [`ErrorKind::ForeignData`](crate::ErrorKind::ForeignData) if the
-    /// record is not that of a job.
+    /// Returns the same errors as [`write_record`](Self::write_record), and
+    /// [`ErrorKind::ForeignData`](crate::ErrorKind::ForeignData) if the record does not belong to a job.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the job may be reset or not.
+    /// If the future is dropped, the job may or may not have been reset.
     pub async fn reset_slots(&self) -> Result<Option<Forgotten>> {
         self.reset(&Slot::of_times(WallTime::EPOCH, WallTime::EPOCH)).await
     }
@@ -36,11 +36,11 @@ impl Guard {
     ///
     /// # Errors
     ///
-    /// As [`reset_slots`](Self::reset_slots) and [`Slot::key`].
+    /// Returns the same errors as [`reset_slots`](Self::reset_slots) and [`Slot::key`].
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the job may be reset or not.
+    /// If the future is dropped, the job may or may not have been reset.
     pub async fn reset_key(&self, key: &str) -> Result<Option<Forgotten>> {
         self.reset(&Slot::key(key)?).await
     }

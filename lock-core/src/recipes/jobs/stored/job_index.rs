@@ -1,8 +1,8 @@
-//! The names of all jobs, because servers find a record only by its lock and key.
+//! The list of all jobs. It is stored explicitly, because a server can find a record only by its lock and key.
 //!
-//! They are in *pages*, the records `jobs/0`, `jobs/1`, … of a reserved lock. After `polylock-jobs 1`, each line has the
-//! time of an entry and a name. When that lock is full, it gets the record `jobs/more`. From then on, entries go to the
-//! pages of a *shard*, one of the locks `polylock.jobs/0` to `polylock.jobs/15`.
+//! The names are stored in *pages*, the records `jobs/0`, `jobs/1`, … of a reserved lock. After `polylock-jobs 1`, each
+//! line has the time of an entry and a name. When that lock is full, it gets the record `jobs/more`. From then on,
+//! entries go to the pages of a *shard*, one of the locks `polylock.jobs/0` to `polylock.jobs/15`.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::{
 const LOCK: &str = "polylock.jobs";
 const FORMAT: &str = "polylock-jobs 1";
 
-/// The key of the record that says that there are shards. Its value is the time at which it was written.
+/// The key of the record whose presence shows that the list has shards. Its value is the time at which it was written.
 const MORE: &str = "jobs/more";
 
 const SHARDS: u64 = 16;
@@ -26,17 +26,17 @@ const SHARDS: u64 = 16;
 /// How many pages the first lock gets: as many as 0.1.2 can write on Kubernetes and S3.
 const FIRST_PAGES: usize = 12;
 
-/// How many pages a shard gets. All together have room for 5,000 of the longest names.
+/// The number of pages in a shard. Together, the shards have room for 5,000 names of the maximum length.
 const SHARD_PAGES: usize = 32;
 
 /// How many further pages of a shard only scheduled jobs may use, so that jobs with a name for each order cannot push
 /// them out of the metrics. A shard must still fit into one document on Kubernetes and S3.
 const RESERVED_PAGES: usize = 8;
 
-/// How many pages 0.1.2 gives the first lock at most.
+/// The maximum number of pages to read, which is the most that 0.1.2 writes to the first lock.
 const MAX_PAGES: usize = 100;
 
-/// How old the entry of a job grows before the job writes it again.
+/// The age at which a job rewrites its entry, so that the entry does not expire.
 const REFRESH: Duration = Duration::from_secs(7 * 24 * 3600);
 
 type Page = Vec<(WallTime, Name)>;
@@ -134,10 +134,10 @@ pub(crate) fn is_fresh(listed: WallTime, now: WallTime) -> bool {
     now.abs_diff(listed) < REFRESH
 }
 
-/// Returns `false` if the name needs more than `most` pages.
+/// Adds the name to the pages of `index`. Returns `false` if there is no room within `most` pages.
 async fn add_to(index: &Lock, most: usize, name: &Name, now: WallTime) -> Result<bool> {
     let mut pages = read(index).await?;
-    // An earlier run may have added it too late to note that in its journal.
+    // An earlier run may have added the name, but too late to record the listing in its journal.
     if pages.iter().flatten().any(|(at, listed)| listed == name && is_fresh(*at, now)) {
         return Ok(true);
     }
@@ -147,7 +147,8 @@ async fn add_to(index: &Lock, most: usize, name: &Name, now: WallTime) -> Result
     let guard = index.acquire().await?;
     let mut pages = read(index).await?;
     let changed = insert(&mut pages, most, name, now);
-    // Readers stop at a page that is missing, so none may expire long before a later one.
+    // Readers stop at the first missing page, so refresh the earlier pages to keep them from expiring long before this
+    // page.
     let is_recent = |page: &Page| page.iter().any(|(at, _)| now.abs_diff(*at) < REFRESH / 7);
     for (number, page) in pages.iter().enumerate().take(changed.map_or(0, |changed| changed + 1)) {
         if Some(number) == changed || !is_recent(page) {
@@ -172,7 +173,8 @@ async fn remove_from(index: &Lock, name: &Name) -> Result<bool> {
     Ok(was_listed)
 }
 
-/// Returns the number of the page that has the name now.
+/// Inserts or refreshes the name, and removes expired entries. Returns the number of the name's page, or `None` if
+/// there is no room.
 fn insert(pages: &mut Vec<Page>, most: usize, name: &Name, now: WallTime) -> Option<usize> {
     // A generous limit, so that a clock that is a year ahead does not remove the other jobs.
     let oldest = now - Record::LIFETIME * 5;
@@ -197,7 +199,7 @@ async fn has_shards_since(first: &Lock) -> Result<Option<WallTime>> {
 }
 
 fn shard_of(first: &Lock, job: &Name) -> Result<Lock> {
-    // The low bits of this hash depend only on the low bits of each byte.
+    // Reduce modulo a prime first, because the low bits of this hash depend only on the low bits of each byte.
     shard(first, (stable_hash(job.as_str()) % 1_000_003) % SHARDS)
 }
 

@@ -18,28 +18,28 @@ use crate::{
 
 const FORMAT: &str = "polylock-runs 1";
 
-/// How many bytes are kept of the key of an earlier run, so that all runs fit into a record.
+/// The length in bytes to which the keys of earlier runs are truncated, so that all runs fit into a record.
 const SHORT_KEY: usize = 32;
 
 /// The record behind a job's [`History`].
 ///
-/// It never decides whether a job is done: [`Progress`] does. A job runs even if this cannot be written.
+/// Only [`Progress`] decides whether a job is done, so a job runs even if its journal cannot be written.
 ///
-/// After `polylock-runs 1`, each line begins with a word that says what it is. Readers skip lines that they do not know.
+/// After `polylock-runs 1`, each line begins with a keyword. Readers skip lines that they do not know.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Journal {
-    /// When the job first became known.
+    /// When the job first became known, or returned after it was forgotten.
     pub(crate) since: Option<WallTime>,
-    /// When its name was last written to the [index](job_index).
+    /// When the job's name was last written to the [index](job_index).
     pub(crate) listed: Option<WallTime>,
-    /// The time of the last completion in [`Progress`] that is among the runs.
+    /// The time of the last completion in [`Progress`] that `runs` already includes.
     marked: Option<WallTime>,
     /// When the job's schedule was last changed, and its rule since then.
     pub(crate) introduced: Option<(WallTime, String)>,
     pub(crate) last_done: Option<Completion>,
-    /// The latest first.
+    /// The recent runs, the latest first.
     pub(crate) runs: Vec<Run>,
-    // The rest is about the slot of the latest run.
+    // The remaining fields describe the slot of the latest run.
     pub(crate) rule: Option<String>,
     pub(crate) time_zone: Option<String>,
     pub(crate) next_slot: Option<WallTime>,
@@ -48,7 +48,8 @@ pub(crate) struct Journal {
     pub(crate) retry_after: Option<Duration>,
     /// Whether replicas start the job themselves.
     pub(crate) repeats: bool,
-    /// Whether its process has looked for a pause. Earlier releases do not, and some users may not.
+    /// Whether the process of the latest run checked for a pause. Earlier releases do not check, and some users lack
+    /// the permission.
     pub(crate) obeys_pauses: bool,
     /// Whether nothing is due before `next_slot`: the slot is done, or was passed over.
     pub(crate) is_done: bool,
@@ -90,7 +91,7 @@ impl Journal {
         Ok(journal)
     }
 
-    /// Returns `None` if the record cannot be read. It must not be replaced then.
+    /// Reads the journal. Returns `None` if the record cannot be read, in which case the caller must not overwrite it.
     pub(crate) async fn read(guard: &Guard) -> Option<Self> {
         Some(Self::read_with_version(guard).await?.0)
     }
@@ -107,7 +108,7 @@ impl Journal {
             .ok()
     }
 
-    /// The value of the record. With the longest rules, labels and keys, the oldest runs do not fit.
+    /// Returns the value to store. If very long rules, labels and keys make it too large, the oldest runs are dropped.
     pub(crate) fn encode(&self) -> String {
         let mut text = self.to_string();
         if text.len() > Record::MAX_LEN {
@@ -123,13 +124,14 @@ impl Journal {
         written.inspect_err(|error| warn!(%error, "could not write the job's history")).is_ok()
     }
 
-    /// The rule of the latest start in `progress`, unless an earlier release has made that start.
+    /// Returns the rule of the latest attempt in `progress`, or `None` if that attempt came from a release without a
+    /// journal.
     fn rule_of(&self, progress: &Progress) -> Option<&str> {
         let (run, started) = (self.runs.first()?, progress.started.as_ref()?);
         self.rule.as_deref().filter(|_| run.slot == Some(started.slot.system_time()))
     }
 
-    /// Since when the job has the rule of this slot. `None` if it had another one last, or that is not recorded.
+    /// Returns when this slot's rule took effect, or `None` if the job's latest rule is different or unknown.
     pub(crate) fn rule_since(&self, slot: &Slot, progress: &Progress) -> Option<WallTime> {
         let (since, rule) = self.latest_rule(progress)?;
         let has_moved = matches!(slot.origin, Origin::Ticker { has_own_zone: true, .. })
@@ -137,13 +139,14 @@ impl Journal {
         (slot.rule.as_deref() == Some(rule) && !has_moved).then_some(since)
     }
 
-    /// Returns when a rule takes effect that is first seen at `now`. A scheduled time of both the old and the new rule
-    /// stays due.
+    /// Returns the time at which a new rule, first seen at `now`, takes effect. A scheduled time that the old and the
+    /// new rule share stays due.
     pub(crate) fn begins(&self, slot: &Slot, now: WallTime) -> WallTime {
         if self.next_slot == Some(slot.start) { slot.start.min(now) } else { now }
     }
 
-    /// Returns an error if another machine has another time zone, unless the job was given this one since.
+    /// Returns an error if another machine uses a different time zone, unless the job has since been moved to this
+    /// slot's zone on purpose.
     pub(crate) fn check_time_zone(&self, progress: &Progress, slot: &Slot, name: &Name) -> Result<()> {
         let is_edit = matches!(slot.origin, Origin::Ticker { has_own_zone: true, .. })
             && self.introduced.is_some()
@@ -163,14 +166,14 @@ impl Journal {
         })
     }
 
-    /// The rule to show. A job that has changed to keys has none.
+    /// Returns the rule to show to users, or `None` if the job now runs for keys.
     pub(crate) fn present_rule(&self) -> Option<&str> {
         let introduced =
             self.introduced.as_ref().filter(|_| self.runs.first().is_none_or(|run| run.key.is_none()));
         introduced.map(|(_, rule)| rule.as_str()).or(self.rule.as_deref())
     }
 
-    /// Notes that the job has had the rule of this slot since then.
+    /// Records that this slot's rule took effect at `since`.
     pub(crate) fn introduce(&mut self, slot: &Slot, since: WallTime) {
         self.introduced = slot.rule.as_deref().map(|rule| (since, rule.into()));
         self.note_settings(slot);
@@ -181,7 +184,8 @@ impl Journal {
         (self.next_slot, self.is_done) = (slot.end, true);
     }
 
-    /// Notes that the job is retired. A replica that brings it back finds no schedule, and so catches nothing up.
+    /// Records that the job is retired, so that the times until it returns do not count as missed. A replica that
+    /// brings back a repeating job finds no schedule, and therefore catches nothing up.
     pub(crate) fn retire(&mut self) {
         (self.since, self.listed) = (None, None);
         if self.repeats {
@@ -201,8 +205,8 @@ impl Journal {
         Self { listed: None, ..self }
     }
 
-    /// Adds a completion that only the record of the slots of time knows. An earlier release has made it, or a process
-    /// that was killed between its two writes.
+    /// Adds a completion that is in `progress` but missing from the journal. Such a completion comes from an earlier
+    /// release, or from a process that was killed between writing the two records.
     pub(crate) fn catch_up(&mut self, progress: &Progress) {
         let Some(completed) = progress.completed.as_ref().filter(|done| Some(done.at) != self.marked) else {
             return;
@@ -212,7 +216,7 @@ impl Journal {
         self.marked = Some(completed.at);
         let attempt = progress.started.as_ref().map_or(1, |started| started.attempts);
         match self.runs.first_mut() {
-            // Runs for keys have followed it.
+            // The job has run for a key since this completion.
             Some(run) if run.key.is_some() && run.started > at => {
                 self.last_done.get_or_insert(Completion { by, at });
                 return;
@@ -229,7 +233,7 @@ impl Journal {
         (self.last_done, self.is_done) = (Some(Completion { by, at }), true);
     }
 
-    /// Adds a run. `progress` does not count it yet.
+    /// Adds a run that is starting. Call this before the attempt is counted in `progress`.
     pub(crate) fn start(&mut self, slot: &Slot, progress: &Progress, guard: &Guard, now: WallTime) {
         let (since, latest) = (self.rule_since(slot, progress), self.latest_rule(progress));
         // A manual run, or one by an old replica during a rollout, must not replace the schedule of the replicas.
@@ -283,7 +287,8 @@ impl Journal {
         }
     }
 
-    /// Notes that the latest run goes on without the lock. Readers would take it for killed if it still showed as running.
+    /// Records that the latest run continues without the lock. The run is stored as done, because readers report a
+    /// running job without a lock as abandoned.
     pub(crate) fn detach(&mut self) {
         self.is_done = true;
         if let Some(run) = self.runs.first_mut() {
@@ -291,14 +296,15 @@ impl Journal {
         }
     }
 
-    /// Notes the time of a completion in [`Progress`], so that it is not taken for another run.
+    /// Remembers the time of a completion in [`Progress`], so that `catch_up` does not add it as a separate run.
     pub(crate) fn marked(&mut self, slot: &Slot, at: WallTime) {
         if slot.end.is_some() {
             self.marked = Some(at);
         }
     }
 
-    /// Follows a reset of the record of this slot.
+    /// Updates the journal after this slot's mark has been reset, and discards times that came from a clock that is
+    /// ahead.
     pub(crate) fn reset(&mut self, slot: &Slot, now: WallTime) {
         let is_ahead = |at| at > now.system_time() + CLOCK_SKEW;
         self.last_done.take_if(|done| is_ahead(done.at));
@@ -334,7 +340,7 @@ fn parse_completion(text: &str) -> Option<Completion> {
     Some(Completion { by: by.into(), at: at.parse::<WallTime>().ok()?.system_time() })
 }
 
-/// `STARTED TOOK OUTCOME ATTEMPT TOKEN LABEL SLOT`, with `=KEY` in the place of a slot.
+/// Parses `STARTED TOOK OUTCOME ATTEMPT TOKEN LABEL SLOT`, with `=KEY` in the place of a slot.
 fn parse_run(text: &str) -> Option<Run> {
     let words: Vec<_> = text.splitn(7, ' ').collect();
     let [started, took, outcome, attempt, token, by, slot] = words[..] else { return None };

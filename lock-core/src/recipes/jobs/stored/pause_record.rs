@@ -1,7 +1,7 @@
 //! The record that pauses a job.
 //!
-//! Only its holder can write a record, and a job must be paused while it runs. So the pause is a record of a second
-//! lock. After `polylock-pause 1`, each line begins with a word that says what it is.
+//! Only the holder of a lock can write its records, but operators must be able to pause a job while it is running. The
+//! pause is therefore stored under a second lock. After `polylock-pause 1`, each line begins with a keyword.
 
 use std::{fmt, time::SystemTime};
 
@@ -20,14 +20,14 @@ use crate::{
 const FORMAT: &str = "polylock-pause 1";
 const KEY: &str = "pause";
 
-/// Follows the name of the job, so that a user who may use a prefix may use both locks.
+/// The suffix that turns a job's name into the name of its pause lock. Permissions for a prefix thus cover both locks.
 const SUFFIX: &str = ".polylock-pause";
 
 /// The details of a job's [pause](Lock::pause).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Pause {
-    /// The [label](crate::Options::label) of the process.
+    /// The [label](crate::Options::label) of the process that paused the job.
     pub by: String,
     /// When the pause began, by the clock of that process.
     pub since: SystemTime,
@@ -39,7 +39,7 @@ pub struct Pause {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PauseRecord {
     pub(crate) pause: Pause,
-    /// It is over, whatever a clock says.
+    /// Whether the job was resumed explicitly, which ends the pause regardless of any clock.
     pub(crate) is_resumed: bool,
     pub(crate) written: WallTime,
 }
@@ -53,7 +53,7 @@ impl Lock {
         PauseRecord::of(self.pause_lock()?.read_record_of(KEY).await)
     }
 
-    /// Writes an old pause again, so that the server does not forget it.
+    /// Rewrites the record of a long pause, so that it does not expire on the server.
     pub(crate) async fn keep_paused(&self, record: &PauseRecord, now: WallTime) {
         let refresh = async {
             let Some(guard) = self.pause_lock()?.try_acquire().await? else { return Ok(()) };
@@ -73,7 +73,7 @@ impl Lock {
 impl PauseRecord {
     /// Reads the pause of the job whose lock this guard holds.
     ///
-    /// Also returns whether this user may read it.
+    /// Also returns whether this user has permission to read the pause.
     pub(crate) async fn read(job: &Guard) -> Result<(Option<Self>, bool)> {
         let record = job.lock.read_record_of_lock(&lock_name(job.name())?, KEY).await;
         let may_read = record.is_ok();
@@ -88,7 +88,7 @@ impl PauseRecord {
     fn of(record: Result<Option<Record>>) -> Result<Option<Self>> {
         let record = match record {
             Ok(Some(record)) => record,
-            // A user who may use only the lock of the job still runs it.
+            // A user who has access only to the job's own lock must still be able to run the job.
             Err(error) if error.kind() != ErrorKind::Denied => return Err(error),
             Ok(None) | Err(_) => return Ok(None),
         };
@@ -112,7 +112,7 @@ impl PauseRecord {
         }
     }
 
-    /// Writes the record under a guard of the [`pause_lock`](Lock::pause_lock), and releases that.
+    /// Writes the record under a guard of the [`pause_lock`](Lock::pause_lock), and releases that lock.
     pub(crate) async fn write(&self, guard: Guard) -> Result<()> {
         let Pause { by, since, until } = &self.pause;
         let state = if self.is_resumed { "resumed" } else { "paused" };
@@ -124,13 +124,13 @@ impl PauseRecord {
         Ok(())
     }
 
-    /// The pause, unless it is over.
+    /// Returns the pause if it is still in effect at `now`.
     pub(crate) fn at(&self, now: WallTime) -> Option<Pause> {
         let lasts = !self.is_resumed && self.pause.until.is_none_or(|until| now.system_time() < until);
         lasts.then(|| self.pause.clone())
     }
 
-    /// Returns `true` if the pause has ended after this time. An end far ahead comes from a wrong clock.
+    /// Returns `true` if the pause ended after `at`. An end far in the future comes from a wrong clock, and is ignored.
     pub(crate) fn has_ended_after(&self, at: WallTime, now: WallTime) -> bool {
         self.pause
             .until
@@ -147,7 +147,7 @@ fn lock_name(job: &Name) -> Result<Name> {
 }
 
 impl fmt::Display for Pause {
-    /// For example `paused by web-2:4711 at 2026-12-17T14:00:00Z until 2026-12-17T16:00:00Z`.
+    /// Formats the pause, for example `paused by web-2:4711 at 2026-12-17T14:00:00Z until 2026-12-17T16:00:00Z`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "paused by {} at {}", self.by, shown(self.since))?;
         self.until.map_or(Ok(()), |until| write!(f, " until {}", shown(until)))

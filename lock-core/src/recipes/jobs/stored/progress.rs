@@ -13,7 +13,7 @@ use crate::{
     state::Record,
 };
 
-/// By how much the clocks of two machines may differ before people are told.
+/// The largest difference between two machines' clocks that does not count as a wrong clock.
 pub(crate) const CLOCK_SKEW: Duration = Duration::from_secs(60);
 
 /// A record of which process completed a job, and when.
@@ -27,7 +27,7 @@ pub struct Completion {
 }
 
 impl fmt::Display for Completion {
-    /// For example `web-2:4711, 12m ago`.
+    /// Formats the completion, for example `web-2:4711, 12m ago`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.at.elapsed().map_err(|ahead| ahead.duration()) {
             Err(ahead) if ahead > CLOCK_SKEW => {
@@ -38,11 +38,11 @@ impl fmt::Display for Completion {
     }
 }
 
-/// What is recorded of a job that runs once per slot.
+/// A job's *mark*: the record of the last slot that was started and the last slot that was completed.
 ///
-/// The value of the record is a line: `polylock-once 1`, the time zone, the last completed slot with who
-/// completed it and when, and the last started slot with the number of attempts. `-` stands for what is not
-/// there. Earlier releases refuse a line with other fields, so all else is in the [`Journal`](super::journal::Journal).
+/// The value of the record is a line: `polylock-once 1`, the time zone, the last completed slot with who completed it
+/// and when, and the last started slot with the number of attempts. `-` stands for a missing value. Earlier releases
+/// refuse a line with other fields, so everything else is in the [`Journal`](super::journal::Journal).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
     pub(crate) time_zone: Option<String>,
@@ -72,12 +72,13 @@ impl Progress {
         record.map_or_else(|| Ok(Self::default()), |record| Self::parse(&record.value))
     }
 
-    /// Returns `true` if a reset has emptied this record. A server that has lost its data has none instead.
+    /// Returns `true` if a reset has emptied this record. A server that has lost its data has no record at all.
     pub(crate) fn is_reset(record: Option<&Record>) -> bool {
         record.is_some_and(|record| Self::parse(&record.value).is_ok_and(|parsed| parsed == Self::default()))
     }
 
-    /// Returns `true` if this has completed a later slot, or has started one, or the same more often.
+    /// Returns `true` if `self` has a later completion than `other`. Ties are decided by the started slot, and then by
+    /// its attempts.
     pub(crate) fn is_ahead_of(&self, other: &Self) -> bool {
         let rank = |Self { completed, started, .. }: &Self| {
             (
@@ -133,7 +134,7 @@ impl Progress {
         })
     }
 
-    /// Who completed the slot or a later one.
+    /// Returns the completion of this slot or of a later slot.
     pub(crate) fn completion(&self, slot: &Slot) -> Option<Completion> {
         let completed = self.completed.as_ref()?;
         let is_done = match slot.part {
@@ -148,7 +149,7 @@ impl Progress {
         Some(Completion { by: completed.by.clone(), at: completed.at.system_time() })
     }
 
-    /// How often the job was started for the slot.
+    /// Returns how often the job was started for the slot.
     pub(crate) fn attempts(&self, slot: &Slot) -> u32 {
         self.started
             .as_ref()
@@ -158,7 +159,8 @@ impl Progress {
 
     pub(crate) fn start(&mut self, slot: &Slot, by: &str) {
         let attempts = self.attempts(slot).saturating_add(1);
-        // Earlier releases compare names. So the name stays if it is one for the same days.
+        // Earlier releases compare time zones by name, so keep the recorded name if our zone gives the same slot
+        // boundaries.
         if self.time_zone.is_none() || slot.time_zone.is_none() || !self.has_limits_of(slot) {
             self.time_zone = slot.time_zone.as_deref().map(Into::into);
         }
@@ -167,7 +169,8 @@ impl Progress {
 
     /// Marks the slot as done, and returns the time that is recorded.
     pub(crate) fn complete(&mut self, slot: &Slot, by: &str, now: WallTime) -> WallTime {
-        // Only this time tells the two parts of a period apart.
+        // Both parts of a split period are stored as the same slot, so the completion time must show which part is
+        // done.
         let at = match slot.part {
             Part::Whole => now,
             Part::Before(split) => now.min(split - Duration::from_millis(1)),
@@ -178,8 +181,8 @@ impl Progress {
         at
     }
 
-    /// Returns an error if a slot was completed that is still to come. Then a clock is wrong, nobody would run this
-    /// job, and nobody would notice.
+    /// Returns an error if a future slot has been completed. That means that a clock is wrong, and without the error
+    /// every machine would silently skip the job.
     pub(crate) fn check_clock(&self, slot: &Slot, name: &Name, now: WallTime) -> Result<()> {
         let (Some(completed), Some(end)) = (&self.completed, slot.end) else { return Ok(()) };
         if completed.slot <= now + end.since(slot.start) {
@@ -194,8 +197,8 @@ impl Progress {
         )))
     }
 
-    /// The latest start, if it is recent and for a slot with other limits. Either the job's period was changed, or
-    /// another machine has another time zone.
+    /// Returns the latest start if it is recent and its slot has different boundaries than `slot`. In that case, either
+    /// the job's period was changed, or another machine uses a different time zone.
     ///
     /// A start before the previous slot does not count, so that the time zone of all machines can be changed.
     pub(crate) fn start_with_other_limits(&self, slot: &Slot) -> Option<&Started> {
@@ -209,14 +212,15 @@ impl Progress {
         self.started.as_ref().is_some_and(|started| limits.contains(&Some(started.slot)))
     }
 
-    /// Returns an error if another machine has started the job in a time zone that gives its slots other limits.
+    /// Returns an error if another machine has started the job in a time zone that gives its slots different
+    /// boundaries.
     ///
     /// `their_rule` is the period or cron expression of that start, if it is known.
     pub(crate) fn check_time_zone(&self, slot: &Slot, name: &Name, their_rule: Option<&str>) -> Result<()> {
         let Some(started) = self.start_with_other_limits(slot) else { return Ok(()) };
         let (theirs, ours) = (self.time_zone.as_deref(), slot.time_zone.as_deref());
         let is_other_zone = match (their_rule, slot.rule.as_deref()) {
-            // 0.1.2 finds other times for some expressions.
+            // The boundaries can differ within one zone, because 0.1.2 computes different times for some expressions.
             _ if theirs.is_some() && theirs == ours => false,
             (Some(theirs), Some(ours)) => slot.is_local && theirs == ours,
             _ => theirs.is_some() && ours.is_some() && theirs != ours,
@@ -237,7 +241,7 @@ impl Progress {
     }
 }
 
-/// The command that forgets the slots of a job, as a shell takes it.
+/// Returns the `polylock reset` command for this job, quoted for a shell.
 fn reset_command(name: &Name) -> String {
     let name = name.as_str();
     let dashes = if name.starts_with('-') { "-- " } else { "" };

@@ -2,7 +2,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::{outcome::Outcome, state::Record};
 
-/// Keeps a job that fails immediately from using up a processor.
+/// The minimum retry delay, which keeps a job that fails immediately from running in a busy loop.
 pub(crate) const MIN_DELAY: Duration = Duration::from_millis(100);
 
 /// One run of a job, as listed in its [`History`](crate::recipes::History).
@@ -34,7 +34,8 @@ impl Run {
         self.started + self.took.unwrap_or_default()
     }
 
-    /// When the attempt after this one may start. See [`Slot::with_retry_after`](crate::recipes::Slot::with_retry_after).
+    /// Returns when the attempt after this one may start. See
+    /// [`Slot::with_retry_after`](crate::recipes::Slot::with_retry_after).
     pub(crate) fn retry_at(&self, first_delay: Duration) -> SystemTime {
         if self.outcome == Outcome::Interrupted {
             return self.ended();

@@ -1,4 +1,4 @@
-//! Recording since when a job has had its schedule, so that no earlier scheduled time is caught up.
+//! Records when a job's schedule took effect, so that no earlier scheduled time is caught up.
 
 use std::time::Duration;
 
@@ -21,12 +21,12 @@ use crate::{
 const LOCK_WAIT: Duration = Duration::from_secs(1);
 
 impl Ticker {
-    /// Since when the job has this schedule. This is recorded for a new one, so that its first time is caught up like
-    /// any other.
+    /// Returns when this schedule took effect. A new schedule is recorded on the server, so that its first scheduled
+    /// time can be caught up like any other.
     pub(super) async fn recorded_since(&self, slot: &Slot) -> Result<WallTime> {
         loop {
             let progress = Progress::of(self.lock.read_record_of(TIMED).await?)?;
-            // A job runs even if its journal is that of another program.
+            // A job must run even if another program has written its journal.
             let Ok(journal) = Journal::of(self.lock.read_record_of(Journal::KEY).await?) else {
                 return Ok(self.since);
             };
@@ -48,7 +48,8 @@ impl Ticker {
         }
     }
 
-    /// What was due under the earlier schedule stays due only if this one has that time, too.
+    /// Records a new schedule in the journal. A time that was due under the old schedule stays due only if the new
+    /// schedule includes it.
     fn introduce(&self, journal: &mut Journal, progress: &Progress, slot: &Slot, since: WallTime) {
         journal.catch_up(progress);
         let unfinished = progress.started.as_ref().filter(|_| !journal.is_done).map(|started| started.slot);

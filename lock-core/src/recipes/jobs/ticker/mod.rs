@@ -22,14 +22,14 @@ use super::{
 };
 use crate::{Error, ErrorKind, Guard, Lock, Result, state::RecordVersion};
 
-/// How often a waiting ticker reads the clock, which may be set meanwhile, and asks whether the job was reset. With a
-/// shorter ttl, it does so in each ttl.
+/// How often a waiting ticker checks whether the clock was changed or the job was reset. If the ttl is shorter, the
+/// ticker checks once per ttl.
 const LOOK: Duration = Duration::from_secs(10);
 
-/// The pause after the server has not answered.
+/// The delay before a request is retried during an outage.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// How long a job that has its lock may still take to begin after it was told to stop.
+/// How long a job that has already acquired its lock may take to begin after the ticker was told to stop.
 const BEGIN_AFTER_STOP: Duration = Duration::from_secs(1);
 
 /// A timer that waits for a job's scheduled times. See [`Lock::ticker`].
@@ -37,7 +37,7 @@ const BEGIN_AFTER_STOP: Duration = Duration::from_secs(1);
 pub struct Ticker {
     lock: Lock,
     schedule: Schedule,
-    /// Since when the job has this schedule. No earlier time is returned, even if the clock is set back.
+    /// When this schedule took effect. No earlier time is returned, even if the clock is set back.
     since: WallTime,
     state: State,
     /// The version of the mark that last triggered a rerun. It keeps `next` from returning the same slot in a busy loop.
@@ -53,7 +53,7 @@ pub struct Ticker {
 enum State {
     /// The ticker has not yet asked the server when the job got this schedule.
     New,
-    /// The slot with this start was returned last, if any was.
+    /// The ticker is running. The value is the start of the slot that it returned last, if any.
     After(Option<WallTime>),
     /// The latest slot is returned again after this pause.
     Retrying(Duration),
@@ -90,7 +90,7 @@ impl Ticker {
     ///
     /// # Errors
     ///
-    /// As those two.
+    /// Returns the same errors as [`next`](Self::next) and [`start`](Self::start).
     ///
     /// # Cancel safety
     ///
@@ -107,17 +107,17 @@ impl Ticker {
     /// Like [`Lock::once`], but for a slot that [`next`](Self::next) has returned. Returns `None` if this process does
     /// not need to run the job now, or if `stop` is cancelled.
     ///
-    /// It logs errors, each time that is left out, and the beginning and the end of an outage, with the target
+    /// This method logs errors, skipped times, and the beginning and the end of an outage, with the target
     /// `polylock::jobs`. After an outage or a refusal, `next` returns the slot again.
     ///
     /// # Errors
     ///
-    /// Only [`ErrorKind::Closed`].
+    /// Returns [`ErrorKind::Closed`] if the locks are closed. All other errors are logged.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, this process leaves out the slot, and an attempt may have been counted. `stop` lets a
-    /// job begin that has its lock already.
+    /// If the future is dropped, this process skips the slot, and an attempt may have been counted. Cancelling `stop`
+    /// instead lets a job begin if it has already acquired its lock.
     pub async fn start(&mut self, slot: &Slot, stop: &CancellationToken) -> Result<Option<Job>> {
         let acquired = tokio::select! {
             biased;
@@ -157,17 +157,17 @@ impl Ticker {
 
     /// Waits for the next scheduled time and returns its slot.
     ///
-    /// If times have passed since the last call, this returns the latest one immediately. So does the first call, unless
-    /// the job, or this schedule of it, is newer than that time. A new job is added to
+    /// If scheduled times have passed since the last call, this method returns the latest one immediately. So does the
+    /// first call, unless the job or its schedule is newer than that time. A new job is added to
     /// [`Locks::jobs`](crate::Locks::jobs).
     ///
-    /// It returns the same slot again for each [retry](Schedule::with_retry_after), and within ten seconds after a
-    /// [reset](Guard::reset_slots).
+    /// The ticker returns the same slot again for each [retry](Schedule::with_retry_after), and within ten seconds
+    /// after a [reset](Guard::reset_slots).
     ///
     /// # Errors
     ///
-    /// As [`Schedule::slot`]. The first call also returns the permanent errors of [`Lock::once`], and waits for a server
-    /// that does not answer.
+    /// Returns the same errors as [`Schedule::slot`]. The first call also returns the permanent errors of
+    /// [`Lock::once`], and waits for a server that does not answer.
     ///
     /// # Cancel safety
     ///
@@ -224,7 +224,7 @@ impl Ticker {
 
     /// Makes [`next`](Self::next) return the latest slot after a short pause, even if it was returned before.
     ///
-    /// Call it if the job could not be started, because the server did not answer.
+    /// Call this method if the job could not be started because the server did not answer.
     pub fn retry(&mut self) {
         self.retry_after(RETRY);
     }
@@ -234,7 +234,7 @@ impl Ticker {
     ///
     /// # Errors
     ///
-    /// As [`Lock::dry_run`] and [`Schedule::slot`].
+    /// Returns the same errors as [`Lock::dry_run`] and [`Schedule::slot`].
     ///
     /// # Cancel safety
     ///
@@ -272,7 +272,7 @@ impl Ticker {
             guard = lock.acquire_for(slot.time_left_at(now(&lock.engine.requests))) => guard?,
             never = self.watch_server() => match never {},
         };
-        // Otherwise another replica has begun it, or a later time.
+        // Report the slot as skipped only if no other replica has started this slot or a later one.
         if guard.is_none()
             && Progress::of(lock.read_record_of(TIMED).await?)?
                 .started
@@ -283,7 +283,7 @@ impl Ticker {
         Ok(guard)
     }
 
-    /// Waiting for a lock goes on through an outage without an error.
+    /// Polls the server so that outages are logged, because a waiting acquire does not report them.
     async fn watch_server(&mut self) -> Infallible {
         loop {
             self.lock.engine.requests.sleep(self.look_every()).await;
@@ -300,7 +300,7 @@ impl Ticker {
             let Some(mark) = self.lock.read_record_of(TIMED).await? else { return Ok(None) };
             let (version, is_reset) = (mark.version, Progress::is_reset(Some(&mark)));
             let progress = Progress::of(Some(mark))?;
-            // It may have begun under an earlier schedule.
+            // An unfinished attempt may have begun under an earlier schedule.
             let is_unfinished = progress.attempts(slot) > 0 && progress.completion(slot).is_none();
             let has_a_turn = slot.retry_after.is_some() || self.state != State::After(Some(slot.start));
             if !(is_reset || is_unfinished && has_a_turn) {
@@ -326,7 +326,7 @@ impl Ticker {
         }
     }
 
-    /// Returns only the error that ends the loop.
+    /// Logs an error, and schedules a retry if that can help. Returns the error only if the locks are closed.
     fn go_on_after(&mut self, error: Error, slot: &Slot) -> Result<()> {
         if error.kind() == ErrorKind::Closed {
             return Err(error);

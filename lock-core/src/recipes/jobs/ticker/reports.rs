@@ -34,7 +34,7 @@ impl Ticker {
         self.after_refusal.unwrap_or_else(|| self.look_every()).min(left)
     }
 
-    /// Returns `true` if a later request may succeed.
+    /// Tracks and logs an outage. Returns `true` if a later request may succeed.
     pub(super) fn note_outage(&mut self, error: &Error) -> bool {
         if !error.is_worth_retrying() && error.kind() != ErrorKind::Lost {
             return false;
@@ -66,7 +66,8 @@ impl Ticker {
         warn!(target: MESSAGES, name = %self.lock.name(), "the job is not retried for {time}: {why}");
     }
 
-    /// Only the replica that begins the next run knows that no other has run the times before it.
+    /// Logs the scheduled times that were missed before this run. Only the replica that starts the next run can know
+    /// that no other replica has run them.
     pub(super) fn report_missed_times(&self, job: &Job) {
         let Some((first, before)) = job.overdue_since() else { return };
         let last = job.slot().previous;

@@ -21,9 +21,9 @@ use crate::{Error, Name, Result, backend::time_of_day};
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Slot {
-    /// Which record of the lock tells whether the job has run.
+    /// The key of the record that stores whether the job has run.
     pub(crate) record: String,
-    /// The slot of a key starts in 1970, and has no end.
+    /// When the slot begins. The slot of a key starts in 1970, and has no end.
     pub(crate) start: WallTime,
     pub(crate) end: Option<WallTime>,
     pub(crate) time_zone: Option<Arc<str>>,
@@ -35,7 +35,7 @@ pub struct Slot {
     pub(crate) previous: WallTime,
     /// The period or cron expression that the slot comes from.
     pub(crate) rule: Option<Arc<str>>,
-    /// Whether the rule gives other limits in another time zone.
+    /// Whether the slot's boundaries depend on the time zone.
     pub(crate) is_local: bool,
     pub(crate) part: Part,
     pub(crate) again: bool,
@@ -44,16 +44,17 @@ pub struct Slot {
     pub(crate) origin: Origin,
 }
 
-/// Where a slot comes from. Slots are equal whatever this says.
+/// Where a slot comes from. The origin is ignored when slots are compared.
 #[derive(Clone, Copy, Debug)]
 #[cfg_attr(not(feature = "schedule"), allow(dead_code, reason = "only a schedule has times"))]
 pub(crate) enum Origin {
     /// A period or a key, for which the job may start at any time.
     Period,
-    /// A cron expression. A start is punctual if cron could have made it for that time.
+    /// A cron expression. A start is punctual if it is so close to the scheduled time that cron could have triggered
+    /// it.
     Cron { is_punctual: bool },
-    /// A ticker, which knows since when the job has its schedule. Its time zone is a part of that, unless it is the
-    /// machine's.
+    /// A ticker, which knows when the schedule took effect. An explicitly set time zone counts as a part of the
+    /// schedule.
     Ticker { since: WallTime, has_own_zone: bool },
 }
 
@@ -66,7 +67,8 @@ impl PartialEq for Origin {
 impl Eq for Origin {}
 
 /// When the clocks are set forward, cron starts a job twice within one period. That period has two parts, and the job
-/// runs once in each. Both are recorded with the start of the whole period, so they are one slot to other time zones.
+/// runs once in each. Both are recorded with the start of the whole period, so machines in other time zones see a
+/// single slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(not(feature = "schedule"), allow(dead_code, reason = "only a schedule knows the time zone"))]
 pub(crate) enum Part {
@@ -75,7 +77,7 @@ pub(crate) enum Part {
     From(WallTime),
 }
 
-/// The key of the record of all slots of time.
+/// The key of the record that all time slots of a job share.
 pub(crate) const TIMED: &str = "once";
 
 impl Slot {
@@ -91,18 +93,18 @@ impl Slot {
     /// Returns the current slot for a job that runs once per period. Periods are counted from the Unix epoch, so all
     /// machines agree on their boundaries.
     ///
-    /// A slot begins [a little early](Self::tolerance). So a job that a timer starts at 13:59:59 is that of
+    /// A slot begins [a little early](Self::tolerance), so a job that a timer starts at 13:59:59 belongs to the slot of
     /// 14:00.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the period is shorter than a second or
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the period is shorter than a second or
     /// longer than 31 days.
     pub fn every(period: Duration) -> Result<Self> {
         Self::period_at(period, WallTime::from(time_of_day()), Self::tolerance(period))
     }
 
-    /// The period that contains `now`, or begins at most `early` after it.
+    /// Returns the period that contains `now`, or begins at most `early` after it.
     pub(crate) fn period_at(period: Duration, now: WallTime, early: Duration) -> Result<Self> {
         if !(Self::MIN_PERIOD..=Self::MAX_PERIOD).contains(&period) {
             return Err(Error::invalid_input(format!(
@@ -126,7 +128,7 @@ impl Slot {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if it does not end after its start.
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the slot does not end after its start.
     pub fn between(start: SystemTime, end: SystemTime) -> Result<Self> {
         let (start, end) = (WallTime::from(start), WallTime::from(end));
         if end <= start {
@@ -140,7 +142,7 @@ impl Slot {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the key is empty, has a control
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the key is empty, has a control
     /// character, or is longer than [`MAX_KEY_LEN`](Self::MAX_KEY_LEN).
     pub fn key(key: impl AsRef<str>) -> Result<Self> {
         let key = key.as_ref();
@@ -176,8 +178,8 @@ impl Slot {
     /// Sets how long all machines wait before retrying a failed job. The delay is at least 100 ms, and doubles after
     /// each further attempt, up to 64 times the initial delay.
     ///
-    /// A run that was [interrupted](crate::recipes::Outcome::Interrupted) is repeated immediately. No attempt is put off
-    /// beyond the end of its slot.
+    /// A run that was [interrupted](crate::recipes::Outcome::Interrupted) is repeated immediately. No attempt is
+    /// delayed beyond the end of its slot.
     #[must_use]
     pub fn with_retry_after(mut self, delay: Duration) -> Self {
         self.retry_after = Some(delay);
@@ -230,7 +232,7 @@ impl Slot {
     /// Returns how much time is left to start the job, or `None` for a key. A job can start until the end of the
     /// following slot.
     ///
-    /// Whoever still waits for the lock then gives up, so that slow jobs do not pile up.
+    /// A process that is still waiting for the lock at that time gives up, so that slow jobs do not pile up.
     #[must_use]
     pub fn time_left_to_start(&self) -> Option<Duration> {
         self.time_left_at(WallTime::from(time_of_day()))
@@ -253,7 +255,8 @@ impl Slot {
         }
     }
 
-    /// Returns `true` if the slot stands for the moment at which it begins, and not for its whole length.
+    /// Returns `true` if the slot represents a scheduled time, rather than a period during which the job may start at
+    /// any time.
     pub(crate) fn is_a_time(&self) -> bool {
         !matches!(self.origin, Origin::Period)
     }

@@ -1,7 +1,8 @@
 //! Cron expressions, read as crontab(5) and cronie read them.
 //!
-//! croner finds the times. It gets each field as a list of numbers, because its own reading differs from cron's, and
-//! its errors do not name the field. Only its extensions for days, such as `L` and `5#2`, are left to it.
+//! The `croner` crate computes the times. We expand each field to a list of numbers first, because `croner` interprets
+//! some fields differently from cron, and its errors do not name the field. Only its extensions for days, such as `L`
+//! and `5#2`, are passed on unchanged.
 
 use croner::{
     Cron,
@@ -43,7 +44,7 @@ const NICKNAMES: [(&str, &str); 7] = [
     ("@annually", "0 0 1 1 *"),
 ];
 
-/// The error says what is wrong, for people.
+/// Parses a cron expression. The error is a message for the user.
 pub(super) fn parse(expression: &str) -> Result<Cron, String> {
     let expression = expression.to_lowercase();
     let nickname = NICKNAMES.iter().find(|(name, _)| *name == expression);
@@ -92,7 +93,7 @@ impl Field {
         Ok(items?.join(","))
     }
 
-    /// The values of one item of a list, with commas between them.
+    /// Expands one item of a list, such as `1-5/2`, to comma-separated values.
     fn values(&self, item: &str) -> Result<String, String> {
         let (name, is_weekday) = (self.name, self.name == WEEKDAY.name);
         let is_extension =

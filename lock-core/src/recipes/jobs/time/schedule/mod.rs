@@ -20,13 +20,14 @@ use crate::{Error, Result, backend::time_of_day};
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// Cron starts a job within the minute of its time. A short slot allows only a tenth of its length.
+/// How late a start may be and still count as punctual, because cron starts a job within a minute of its scheduled
+/// time. For a short slot, the limit is a tenth of the slot's length.
 const PUNCTUAL: Duration = Duration::from_secs(60);
 
 /// The times at which a job is to run: a cron expression or a period, in a time zone.
 ///
-/// It gives the [`Slot`] of a time, for [`Lock::once`](crate::Lock::once). [`Lock::repeat`](crate::Lock::repeat) also
-/// starts the job at each time.
+/// A schedule computes the [`Slot`] to pass to [`Lock::once`](crate::Lock::once). [`Lock::repeat`](crate::Lock::repeat)
+/// also starts the job at each scheduled time.
 ///
 /// ```
 /// # fn main() -> lock_core::Result<()> {
@@ -38,8 +39,9 @@ const PUNCTUAL: Duration = Duration::from_secs(60);
 /// # }
 /// ```
 ///
-/// The time zone is that of the machine, unless it is [set](Self::in_time_zone). Machines agree about a job if its slots
-/// have the same limits, whatever their zones are called. Otherwise the second machine gets an error.
+/// The schedule uses the machine's time zone, unless you [set one](Self::in_time_zone). All machines must compute the
+/// same slot boundaries for a job, although their zones may have different names. Otherwise, the second machine gets an
+/// error.
 #[derive(Clone, Debug)]
 pub struct Schedule {
     times: Times,
@@ -54,7 +56,7 @@ pub struct Schedule {
 #[derive(Clone, Debug)]
 enum Times {
     Cron(Arc<Cron>),
-    /// Below a day.
+    /// A period that is shorter than a day.
     Period(Duration),
     Day,
     Week,
@@ -64,13 +66,15 @@ impl Schedule {
     /// Creates a schedule from a cron expression, such as `0 9,17 * * 1-5` or `@daily`. If there are six fields, the
     /// first one specifies seconds.
     ///
-    /// It means what it means to cron. A day must match both of its fields if one of them begins with `*`, and otherwise
-    /// either. When the clocks change, the times in a skipped hour give one run at its end, and those in a repeated hour
-    /// run in its first pass. If the minute or the hour begins with `*`, the job follows the new clock instead.
+    /// The expression has the same meaning as in cron. If the day of the month or the day of the week begins with `*`,
+    /// a date must match both fields. Otherwise, matching either field is enough. When the clocks change, the times in
+    /// a skipped hour cause one run at the end of that hour, and the times in a repeated hour run only in its first
+    /// pass. If the minute or the hour begins with `*`, the job follows the new clock instead.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the expression is not valid, or matches no time.
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the expression is not valid, or matches
+    /// no time.
     pub fn cron(expression: &str) -> Result<Self> {
         let rule = rule_of(expression)?;
         let cron = expression::parse(&rule);
@@ -96,13 +100,14 @@ impl Schedule {
     /// Creates a schedule that runs once per period. The period can be a day, a week (starting on Monday), or less than
     /// a day.
     ///
-    /// Shorter periods are those of [`Slot::every`], and so the same in all time zones. But when the clocks are set
-    /// forward, a local timer fires twice within one of them. That period has two slots, so that no run is skipped.
+    /// Periods shorter than a day are counted as in [`Slot::every`], so they are the same in all time zones. But when
+    /// the clocks are set forward, a local timer fires twice within one period. That period has two slots, so that no
+    /// run is skipped.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the period is below a second, or longer than a
-    /// day and not a week.
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the period is below a second, or longer
+    /// than a day and not a week.
     pub fn every(period: Duration) -> Result<Self> {
         let times = match period {
             DAY => Times::Day,
@@ -121,7 +126,7 @@ impl Schedule {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the machine does not have this zone.
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the machine does not have this zone.
     pub fn in_time_zone(self, name: &str) -> Result<Self> {
         Ok(Self { zone: Some(zone::named(name)?), ..self })
     }
@@ -160,7 +165,8 @@ impl Schedule {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the time zone of the machine cannot be loaded.
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the time zone of the machine cannot be
+    /// loaded.
     pub fn slot(&self) -> Result<Slot> {
         self.slot_at(time_of_day())
     }
@@ -169,7 +175,8 @@ impl Schedule {
     ///
     /// # Errors
     ///
-    /// As [`slot`](Self::slot), and if the time is outside the calendar.
+    /// Returns the same errors as [`slot`](Self::slot), and an error if the time is outside the supported range of
+    /// dates.
     pub fn slot_at(&self, time: SystemTime) -> Result<Slot> {
         let time = WallTime::from(time);
         let mut slot = self.containing(time)?;
@@ -190,7 +197,7 @@ impl Schedule {
         Ok(slot)
     }
 
-    /// The slot from the latest time of the schedule to the next one.
+    /// Returns the slot that contains `time`, without any tolerance for early starts.
     pub(crate) fn containing(&self, time: WallTime) -> Result<Slot> {
         let zone = self.zone()?;
         let outside = || Error::invalid_input("the date is outside the supported range");
@@ -241,7 +248,7 @@ fn rule_of(expression: &str) -> Result<String> {
     Ok(rule)
 }
 
-/// The two latest times of a cron expression, and the next one.
+/// Returns the two latest times of a cron expression, and the next one.
 fn occurrences(cron: &Cron, now: &ZonedDateTime) -> Option<[ZonedDateTime; 3]> {
     let start = cron.find_previous_occurrence(now, true).ok()?;
     Some([
@@ -251,7 +258,8 @@ fn occurrences(cron: &Cron, now: &ZonedDateTime) -> Option<[ZonedDateTime; 3]> {
     ])
 }
 
-/// The same for periods of so many `days`, of which the latest began `days_ago`.
+/// Returns the starts of the previous, current and next period. Each period lasts `days` days, and the current period
+/// began `days_ago`.
 fn midnights(now: &ZonedDateTime, days_ago: i64, days: i64) -> Option<[ZonedDateTime; 3]> {
     let midnight = |periods: i64| {
         let date = now.date().checked_add((periods * days - days_ago).days()).ok()?;

@@ -56,7 +56,8 @@ fn lines() -> Vec<Line> {
     ]
 }
 
-/// When cron starts a line. A fixed time that is skipped runs at the change, and one that is repeated runs once.
+/// Returns the times at which cron starts a line. A fixed time in a skipped hour runs when the clocks change, and a
+/// fixed time in a repeated hour runs once.
 fn starts(line: &Line, zone: &TimeZone) -> BTreeSet<u64> {
     let is_wild = line.cron.split(' ').take(2).any(|field| field.starts_with('*'));
     let mut starts = Vec::new();
@@ -82,7 +83,7 @@ fn time(millis: u64) -> SystemTime {
     WallTime::from_millis(millis).system_time()
 }
 
-/// What `Lock::once` decides at this time. Returns `true` if the job runs.
+/// Simulates what `Lock::once` decides at this time. Returns `true` if the job runs.
 fn runs(progress: &mut Progress, slot: &Slot, name: &Name, now: u64) -> bool {
     let now = WallTime::from_millis(now);
     progress.check_clock(slot, name, now).unwrap();

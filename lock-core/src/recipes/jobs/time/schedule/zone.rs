@@ -12,7 +12,7 @@ use crate::{
 
 const UTC: [&str; 2] = ["UTC", "Etc/UTC"];
 
-/// How many bytes the file of a zone may have. The largest of tzdata has less than 4 KiB.
+/// The maximum size of a time zone file. The largest file in tzdata is smaller than 4 KiB.
 const MAX_FILE: u64 = 256 * 1024;
 
 pub(super) fn named(name: &str) -> Result<TimeZone> {
@@ -32,7 +32,7 @@ pub(super) fn of_machine() -> Result<TimeZone> {
     let setting = setting.to_string_lossy();
     let setting = setting.strip_prefix(':').unwrap_or(&setting);
     check_file_in_tzdir(setting.rsplit("zoneinfo/").next().unwrap_or(setting))?;
-    // What is not the name of a zone may be a path.
+    // If the setting is not the name of a zone, it may be a path.
     if TimeZone::get(setting).is_err() {
         check_file(Path::new(setting))?;
     }
@@ -68,12 +68,12 @@ fn check_file(path: &Path) -> Result<()> {
     Err(Error::invalid_input(format!("cannot load the time zone in {}: {problem}", path.display())))
 }
 
-/// The name that is recorded. A zone such as `TZ=CET-1CEST` has none.
+/// Returns the name to record for a zone. A zone such as `TZ=CET-1CEST` has no name.
 pub(super) fn name(zone: &TimeZone) -> Option<&str> {
     zone.iana_name().map(|name| if UTC.contains(&name) { "UTC" } else { name })
 }
 
-/// Where to divide a period in which the clocks are set forward.
+/// Returns where to divide a period in which the clocks are set forward.
 ///
 /// Two starts that are one period apart by the local clock are then closer in real time, by the length of the shift. If
 /// both are in this period, the second is after the change, and at most one shift before the period's end.
