@@ -1,5 +1,5 @@
-//! `polylock`, the command: runs a command under a distributed lock, shows what locks promise, and measures
-//! what they cost.
+//! The `polylock` command, which runs programs under a distributed lock and manages scheduled jobs. To use locks from
+//! Rust, depend on the crate `polylock` instead. This library exports only [`main`].
 //!
 //! Each folder imports only those below it in this table.
 //!
@@ -32,10 +32,10 @@ use subcommands::{
 };
 
 /// How long the last messages may hold up the exit when nobody reads them.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Runs the command with the arguments of this process. It must be all that a program's `main` does, because the command
-/// starts that program again.
+/// Runs the command with the arguments of this process. Your program's `main` must do nothing else, because the command
+/// re-executes the program to start its helper processes.
 #[must_use]
 pub fn main() -> ExitCode {
     #[cfg(feature = "bench")]
@@ -43,7 +43,7 @@ pub fn main() -> ExitCode {
         return code;
     }
     let exit = run();
-    stderr::flush(LAST_WORDS);
+    stderr::flush(FLUSH_TIMEOUT);
     if let Exit::Signal(signal) = exit {
         process::die_of(signal);
     }
@@ -61,7 +61,8 @@ fn run() -> Exit {
 }
 
 fn act(args: Args) -> Result<Exit, Failure> {
-    // Warnings about a server, such as a version with a known bug, limit what it guarantees.
+    // Always show warnings for `guarantees`, because a problem such as a server version with a known bug limits the
+    // guarantees.
     log::start(args.log_format, args.verbose, matches!(args.action, Action::Guarantees(_)));
     let code = match args.action {
         Action::Run(what) => return run::run(&what),

@@ -1,4 +1,4 @@
-//! The value of `--one-of`: words and ranges of numbers, between commas.
+//! Parses the value of `--one-of`, a comma-separated list of words and numeric ranges.
 
 use polylock::recipes::AnyLock;
 
@@ -6,7 +6,7 @@ use polylock::recipes::AnyLock;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Choices {
     pub(crate) all: Vec<String>,
-    /// There is one, and it is no range. `4` and `gpu0-3` are more likely mistakes.
+    /// Whether the value is a single word, such as `4` or `gpu0-3`, which is probably a mistake.
     pub(crate) is_one_word: bool,
 }
 
@@ -14,7 +14,7 @@ const HOW: &str = "write them as in 0,1,2,3 or 0-31";
 
 pub(super) fn parse(text: &str) -> Result<Choices, String> {
     let mut choices = Vec::new();
-    // `"$(nvidia-smi --query-gpu=index --format=csv,noheader)"` has a line for each.
+    // Accept line breaks too, because `nvidia-smi --query-gpu=index --format=csv,noheader` prints one choice per line.
     for item in text.trim().split([',', '\n']).map(str::trim) {
         match range(item) {
             _ if item.is_empty() => return Err(format!("a choice is empty; {HOW}")),
@@ -36,13 +36,14 @@ pub(super) fn parse(text: &str) -> Result<Choices, String> {
     Ok(Choices { is_one_word: choices.len() == 1 && range(text).is_none(), all: choices })
 }
 
-/// As one choice, it would exclude nobody who writes the list correctly.
+/// Returns `true` for a list in the wrong syntax. Treated as a single choice, it would not exclude the processes that
+/// spell the list correctly.
 fn looks_like_a_list(item: &str) -> bool {
     let is_separator = |c: char| c.is_whitespace() || "{}[];|–—…".contains(c);
     item.contains(is_separator) || item.contains("..") || item.starts_with('-') || item.ends_with('-')
 }
 
-/// The first and the last number of `08-12`, and how many digits each has at least.
+/// Parses a range such as `08-12` into its first number, its last number and the minimum number of digits.
 fn range(item: &str) -> Option<(u128, u128, usize)> {
     let (first, last) = item.split_once('-')?;
     Some((first.trim().parse().ok()?, last.trim().parse().ok()?, first.trim().len()))

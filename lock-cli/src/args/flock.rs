@@ -1,4 +1,5 @@
-//! What people type who know flock(1): `--wait 10`, a command without `--`, and `--` before a name with a dash.
+//! Accepts the syntax that users know from flock(1): `--wait 10`, a command without `--`, and `--` before a name that
+//! begins with a dash.
 
 use std::ffi::OsString;
 
@@ -6,14 +7,14 @@ use clap::{Arg, CommandFactory};
 
 use super::{Args, duration};
 
-/// A command line of `polylock run`, as clap takes it.
+/// A command line of `polylock run`, rewritten so that clap can parse it.
 pub(super) struct Line {
     pub(super) words: Vec<OsString>,
-    /// A name that clap would take for an option. `words` has another one in its place.
+    /// A name that clap would mistake for an option. `words` has a placeholder in its place.
     pub(super) dashed_name: Option<String>,
 }
 
-/// Returns `None` for other commands than `run`.
+/// Rewrites a flock-style command line. Returns `None` if the subcommand is not `run`, or the line cannot be rewritten.
 pub(super) fn rewrite(words: &[OsString]) -> Option<Line> {
     let (before, rest) = words.split_at(after_run(words)?);
     let mut line = Line { words: before.into(), dashed_name: None };
@@ -22,7 +23,8 @@ pub(super) fn rewrite(words: &[OsString]) -> Option<Line> {
     while let Some(word) = rest.next() {
         match &*text(&word) {
             "--" => {
-                // Any other word there is more likely a command whose NAME was forgotten.
+                // Only a word with a leading dash counts as the name. Any other word is probably a command whose NAME
+                // was forgotten.
                 if let Some(name) = rest.next_if(|name| !has_name && text(name).starts_with('-')) {
                     line.dashed_name = Some(name.into_string().ok()?);
                     line.words.push("NAME".into());
@@ -43,7 +45,7 @@ pub(super) fn rewrite(words: &[OsString]) -> Option<Line> {
                 has_name = true;
                 line.words.push(word);
             }
-            // A URL without `--url`. As a command that is not found, it would be printed with its password.
+            // This is a URL without `--url`. If we ran it as a command, the error message would show its password.
             command if command.contains("://") => return None,
             _ => {
                 line.words.extend(["--".into(), word]);
@@ -55,7 +57,8 @@ pub(super) fn rewrite(words: &[OsString]) -> Option<Line> {
     Some(line)
 }
 
-/// A word that begins with a digit is a duration with a mistake. As a name or a command, it would run the wrong thing.
+/// Returns `true` if the word is meant as a duration. That includes any word that begins with a digit, because treating
+/// a mistyped duration as the name or the command would run the wrong program.
 fn is_time(word: &str) -> bool {
     duration(word).is_ok() || word.starts_with(|c: char| c.is_ascii_digit())
 }
@@ -66,13 +69,13 @@ pub(super) fn has_dashed_name(words: &[OsString]) -> bool {
     dashes == "--" && name.len() > 2 && name.to_string_lossy().starts_with('-')
 }
 
-/// The position of the subcommand.
+/// Returns the position of the subcommand.
 pub(super) fn action_at(words: &[OsString]) -> Option<usize> {
     (1..words.len())
         .find(|&at| !words[at].to_string_lossy().starts_with('-') && words[at - 1] != "--log-format")
 }
 
-/// The position of the word after `run`.
+/// Returns the position of the word after `run`.
 fn after_run(words: &[OsString]) -> Option<usize> {
     let action = action_at(words)?;
     (words[action] == "run").then_some(action + 1)

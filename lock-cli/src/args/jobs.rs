@@ -155,7 +155,7 @@ pub(crate) enum Dialect {
     Supercronic,
 }
 
-// What a comment can set for one line of a crontab, and a flag for all.
+// The options that a comment can set for one line of a crontab, and that flags can set for all lines.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Parser)]
 pub(crate) struct LineOptions {
     /// Maximum number of attempts for each scheduled time; use 1 to behave like cron [default: unlimited]
@@ -179,7 +179,7 @@ pub(crate) struct LineOptions {
 }
 
 impl LineOptions {
-    /// Takes what is not set here from `defaults`.
+    /// Fills the unset options from `defaults`.
     pub(crate) fn or(&self, defaults: &Self) -> Self {
         Self {
             attempts: self.attempts.or(defaults.attempts),

@@ -214,7 +214,8 @@ impl Args {
         })
     }
 
-    /// The habits from flock(1) come second, so they never change the meaning of a line that is valid without them.
+    /// Parses the words. The syntax of flock(1) is only a fallback, so it never changes the meaning of a valid command
+    /// line.
     fn of(words: &[OsString]) -> Result<Self, clap::Error> {
         Self::try_parse_from(words).or_else(|error| {
             let Some(line) = flock::rewrite(words) else { return Err(error) };
@@ -237,7 +238,7 @@ impl Args {
     }
 }
 
-/// `exclusion:failover`, `fencing:data-loss`, `notified` and so on.
+/// Parses the name of a guarantee, such as `exclusion:failover`, `fencing:data-loss` or `notified`.
 fn promise(text: &str) -> Result<Promise, String> {
     let despite =
         |guarantee: &str, fault: &Fault| format!("{guarantee}:{}", fault.to_string().replace(' ', "-"));
@@ -261,7 +262,7 @@ fn promise(text: &str) -> Result<Promise, String> {
     }
 }
 
-/// Prints the help or an error, which repeats arguments: but not the user and password of a URL among them.
+/// Prints the help or an error. If the error quotes a URL from the arguments, its user and password are hidden.
 fn print(error: &clap::Error) {
     let text = error.render().to_string();
     let arguments = std::env::args_os().skip(1).map(|argument| argument.to_string_lossy().into_owned());
@@ -269,11 +270,11 @@ fn print(error: &clap::Error) {
         Some(secret) => text.replace(secret, "://…@"),
         None => text,
     });
-    // Standard output, where help goes, may be closed; there is nobody to tell then.
+    // If the stream is closed, there is nowhere to report the error.
     let _ = if hidden == text { error.print() } else { io::stderr().write_all(hidden.as_bytes()) };
 }
 
-/// `://user:password@`
+/// Returns the `://user:password@` part of an argument.
 fn secret(argument: &str) -> Option<&str> {
     argument.get(argument.find("://")?..=argument.rfind('@')?)
 }

@@ -1,4 +1,4 @@
-//! The runtime of every subcommand, and the connection of those that make a few requests and exit.
+//! Creates the runtime for the subcommands, and connects the subcommands that make a few requests and exit.
 
 use std::{
     convert::identity,
@@ -21,7 +21,7 @@ pub(crate) fn with_locks<T>(
     with_options(source, identity, work)
 }
 
-/// The same, with other options than those of the URL.
+/// Like [`with_locks`], but lets `change` adjust the options from the URL.
 pub(crate) fn with_options<T>(
     source: Source,
     change: impl FnOnce(Options) -> Options + Send,
@@ -48,11 +48,11 @@ pub(crate) async fn connect(
     location: &Location,
     change: impl FnOnce(Options) -> Options + Send,
 ) -> Result<Locks, Failure> {
-    // The URL is often set only in the crontab.
+    // The URL is often set only in the crontab, so a user at a terminal may be looking at the wrong locks.
     if location.found_in.is_none() && io::stderr().is_terminal() {
         exit::complain("no server is set, so polylock uses the locks of this machine and user; see --url");
     }
-    // Operators wait for a slow server, too.
+    // An operator would rather wait for a slow server than get a timeout.
     let timeout = location.options.request_timeout.unwrap_or_default().max(Duration::from_secs(10));
     let options = change(location.options.clone().with_request_timeout(timeout));
     let backend = location.open().await?;

@@ -1,4 +1,4 @@
-//! What to tell the user to look at after a request has failed.
+//! The troubleshooting advice that follows a failed request.
 
 use std::{error::Error as _, io, iter};
 

@@ -35,9 +35,10 @@ pub(crate) const NO: u8 = 1;
 pub(crate) const BENCH_FAILURE: u8 = 1;
 pub(crate) const BENCH_USAGE: u8 = 2;
 
-/// The codes that are not those of COMMAND, for the help and the manual.
+/// The exit codes of polylock itself, as the help and the manual list them.
 ///
-/// 64, 69, 70 and 75 are from sysexits.h, 124 is that of timeout(1), and 126 to 128+n are those of shells. Few programs use 76 to 79.
+/// 64, 69, 70 and 75 are from sysexits.h, 124 is from timeout(1), and 126 to 128+n follow the shells. Few programs use
+/// 76 to 79.
 pub(crate) const TABLE: &[(u8, &str)] = &[
     (USAGE, "usage error: an argument, the name or the URL is not valid"),
     (UNAVAILABLE, "the server cannot be reached or refuses the user"),
@@ -56,16 +57,16 @@ pub(crate) const TABLE: &[(u8, &str)] = &[
     (SIGNALLED, "128+n: COMMAND was killed by signal n, or polylock was interrupted while it waited"),
 ];
 
-/// How `polylock run` ends: as COMMAND did, if nothing else is to be told.
+/// How `polylock run` exits. It exits as COMMAND did, unless polylock has a problem of its own to report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
     Code(u8),
-    /// By the signal of this number.
+    /// The process dies of the signal with this number.
     Signal(i32),
 }
 
 impl Exit {
-    /// The code as a shell shows it.
+    /// Returns the code as a shell shows it.
     pub(crate) fn code(self) -> u8 {
         match self {
             Self::Code(code) => code,
@@ -74,12 +75,12 @@ impl Exit {
     }
 }
 
-/// The code for a process that was killed by this signal.
+/// Returns the code for a process that was killed by this signal.
 pub(crate) fn signalled(signal: i32) -> u8 {
     u8::try_from(signal).map_or(SIGNALLED, |signal| SIGNALLED.saturating_add(signal))
 }
 
-/// The code of a COMMAND that has ended by itself, as a shell shows it.
+/// Returns the code of a COMMAND that has ended by itself, as a shell shows it.
 pub(crate) fn of_outcome(outcome: Outcome) -> Option<u8> {
     match outcome {
         Outcome::Done => Some(0),
@@ -89,7 +90,7 @@ pub(crate) fn of_outcome(outcome: Outcome) -> Option<u8> {
     }
 }
 
-/// The table for `--help`.
+/// Formats the exit codes for `--help`.
 pub(crate) fn help() -> String {
     let mut text = String::from("Exit codes of `polylock run`, besides those of COMMAND:\n");
     for (code, meaning) in TABLE {
@@ -105,7 +106,7 @@ pub(crate) fn help() -> String {
 pub(crate) struct Failure {
     code: u8,
     text: String,
-    /// What to look at, in a line of its own.
+    /// Troubleshooting advice, which is printed on a separate line.
     advice: Option<Advice>,
     is_worth_retrying: bool,
     /// The lock that the text names, if any.
@@ -162,7 +163,7 @@ impl Failure {
         self.is_worth_retrying
     }
 
-    /// The same with another code.
+    /// Replaces the exit code.
     #[cfg(feature = "bench")]
     pub(crate) fn with_code(self, code: u8) -> Self {
         Self { code, ..self }
@@ -217,7 +218,7 @@ pub(crate) fn inform(text: &str) {
 
 /// Prints a message in one line on stderr, because stdout belongs to COMMAND. Only JSON shows the level and the name.
 ///
-/// Parts of it come from servers or are names of files, so control characters are escaped.
+/// Parts of the message come from servers or are names of files, so control characters are escaped.
 fn print(level: Level, name: Option<&str>, text: &str) {
     match level {
         _ if !log::is_json() => stderr::write(format!("polylock: {}\n", stderr::escape(text))),
@@ -227,7 +228,7 @@ fn print(level: Level, name: Option<&str>, text: &str) {
     }
 }
 
-/// An error and its causes, except those that it quotes itself.
+/// Formats an error and its causes, omitting any cause that the text already contains.
 pub(crate) fn chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
@@ -260,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cause_is_told_once() {
+    fn a_cause_is_printed_once() {
         let told = |text| chain(&polylock::Error::invalid_input(text).with_source(io::Error::other("full")));
         assert_eq!(
             [told("no write"), told("no write: full; clean up")],

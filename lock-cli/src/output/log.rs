@@ -25,7 +25,7 @@ pub(crate) enum Format {
     Json,
 }
 
-/// Sends the events of the library and of this command to stderr, as far as `-v` asks for them.
+/// Sends the events of the library and of this command to stderr, at the level that `-v` selects.
 pub(crate) fn start(format: Format, verbose: u8, always_warn: bool) {
     FORMAT.get_or_init(|| format);
     let level = match verbose {

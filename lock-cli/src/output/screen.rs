@@ -1,11 +1,11 @@
-//! Fits text into a terminal. A pipe or a file gets whole lines, so that grep and awk find all of a record in one.
+//! Fits text into a terminal. A pipe or a file gets whole lines, so that grep and awk see each record on a single line.
 
 use std::io;
 
-/// The width of the help, and of a terminal that does not tell its own.
+/// The width of the help, and of a terminal that does not report its size.
 pub(crate) const COLUMNS: usize = 80;
 
-/// How many columns standard output has. There is no limit unless it is a terminal.
+/// Returns the width of standard output, which is unlimited unless it is a terminal.
 pub(crate) fn width() -> usize {
     match rustix::termios::tcgetwinsize(io::stdout()) {
         Ok(size) if size.ws_col == 0 => COLUMNS,

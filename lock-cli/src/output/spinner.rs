@@ -1,4 +1,4 @@
-//! What a waiting user sees.
+//! The spinner that a terminal shows while polylock waits.
 
 use std::{
     convert::Infallible,
@@ -14,7 +14,7 @@ use tokio::time::{Instant, interval};
 
 use crate::output::{log, stderr};
 
-/// Long enough for a free lock to be taken without a flicker.
+/// The delay before the spinner appears, so that acquiring a free lock causes no flicker.
 pub(crate) const DELAY: Duration = Duration::from_millis(300);
 /// How long COMMAND's start waits for the line to be cleared. The terminal may be stopped by Ctrl-S.
 const CLEARING: Duration = Duration::from_millis(100);
@@ -34,7 +34,8 @@ pub(crate) fn describe(holders: &[ClaimStatus]) -> Option<String> {
     })
 }
 
-/// Shows a spinner on standard error until it is dropped, if that is a terminal. It names the holders.
+/// Shows a spinner that names the lock's holders until the future is dropped. Shows nothing unless standard error is a
+/// terminal.
 pub(crate) async fn show(lock: &Lock, holders: Option<String>) -> Infallible {
     let holders = Mutex::new(holders);
     let look_up = async {
@@ -73,7 +74,7 @@ pub(crate) async fn during<T: Send>(
     }
 }
 
-/// `line` gets the whole seconds that the user has waited.
+/// Animates the spinner. `line` receives the time waited so far, in whole seconds, and returns the text to show.
 async fn spin(line: impl Fn(Duration) -> String + Send) -> Infallible {
     if log::is_json()
         || !io::stderr().is_terminal()

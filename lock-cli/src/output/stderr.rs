@@ -1,4 +1,4 @@
-//! Standard error, written by a thread of its own: nobody else ever waits for whoever reads it.
+//! Writes to standard error from a dedicated thread, so that a slow reader never blocks the rest of polylock.
 
 use std::{
     io::{self, Write},
@@ -13,10 +13,10 @@ use std::{
 use nix::sys::signal::{SigSet, Signal};
 use tokio::sync::Mutex;
 
-/// How many messages wait for a slow reader. What comes then is dropped.
+/// The number of messages that can wait for a slow reader. Further messages are dropped.
 const QUEUE: usize = 1024;
 
-/// `None`: there is no thread to be had.
+/// The queue of the writer thread, or `None` if the thread could not be started.
 static WRITER: OnceLock<Option<SyncSender<Message>>> = OnceLock::new();
 
 fn start() -> Option<SyncSender<Message>> {
@@ -28,7 +28,7 @@ fn start() -> Option<SyncSender<Message>> {
         let _ = background.thread_block();
         for message in messages {
             match message {
-                // A closed or full standard error leaves nobody to tell.
+                // If standard error is closed or full, there is nowhere to report the error.
                 Message::Text(text) => drop(write_in_turn(text.as_bytes())),
                 Message::Flush(reached) => drop(reached.send(())),
             }
@@ -42,7 +42,7 @@ enum Message {
     Flush(SyncSender<()>),
 }
 
-/// Makes control characters visible: a server's error text must not steer the terminal, or look like ours.
+/// Escapes control characters, so that text from a server can neither control the terminal nor imitate our messages.
 pub(crate) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
@@ -69,7 +69,7 @@ pub(crate) fn write_in_turn(line: &[u8]) -> io::Result<()> {
     io::stderr().write_all(line)
 }
 
-/// Writes text as it is.
+/// Queues text for standard error, without escaping it.
 pub(crate) fn write(text: String) {
     match WRITER.get_or_init(start) {
         Some(queue) => drop(queue.try_send(Message::Text(text))),
@@ -77,7 +77,7 @@ pub(crate) fn write(text: String) {
     }
 }
 
-/// Waits until all is written, but no longer than this.
+/// Waits up to `limit` for the queued messages to be written.
 pub(crate) fn flush(limit: Duration) {
     let (reached, flushed) = sync_channel(1);
     if let Some(Some(queue)) = WRITER.get()

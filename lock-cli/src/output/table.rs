@@ -6,7 +6,7 @@ use crate::output::{screen::wrap, stderr::escape};
 
 const GAP: usize = 2;
 
-/// Rows with the same number of cells. The first ones have the titles.
+/// Rows with the same number of cells. The first rows contain the titles.
 pub(crate) struct Table {
     rows: Vec<Vec<String>>,
     /// What is written below each row.
@@ -14,7 +14,7 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// Cells may come from a server, so control characters are escaped.
+    /// Creates a table. Cells may come from a server, so control characters are escaped.
     pub(crate) fn new(rows: impl IntoIterator<Item: IntoIterator<Item: AsRef<str>>>) -> Self {
         let rows = rows.into_iter().map(|row| row.into_iter().map(|cell| escape(cell.as_ref())).collect());
         Self { rows: rows.collect(), notes: Vec::new() }
@@ -43,7 +43,7 @@ impl Table {
         self
     }
 
-    /// A first cell that would make its row wider than `width` gets a line of its own.
+    /// Writes the table. A first cell that would make its row wider than `width` gets a line of its own.
     pub(crate) fn write(&self, out: &mut dyn Write, width: usize) -> io::Result<()> {
         let mut widths = self.widths();
         widths[0] = widths[0].min(width.saturating_sub(after_first(&widths))).max(self.title_width(0));
@@ -74,7 +74,7 @@ impl Table {
     }
 }
 
-/// The width of all columns after the first.
+/// Returns the width of all columns after the first.
 fn after_first(widths: &[usize]) -> usize {
     widths[1..].iter().map(|width| GAP + width).sum()
 }

@@ -7,12 +7,12 @@ use jiff::{Timestamp, tz::TimeZone};
 pub(crate) struct Zone(TimeZone);
 
 impl Zone {
-    /// The zone that a job has recorded. UTC if it has none, or this machine lacks it.
+    /// Returns the zone that a job has recorded, or UTC if the job has no zone or this machine cannot load it.
     pub(crate) fn recorded(name: Option<&str>) -> Self {
         Self(name.and_then(|name| TimeZone::get(name).ok()).unwrap_or(TimeZone::UTC))
     }
 
-    /// The zone of a job that is started here.
+    /// Returns the zone for a job that starts on this machine, which defaults to the local zone.
     pub(crate) fn of_job(name: Option<&str>) -> Self {
         match name {
             Some(_) => Self::recorded(name),
@@ -20,19 +20,19 @@ impl Zone {
         }
     }
 
-    /// For example ` in Europe/Berlin`, or nothing if the zone has no name.
+    /// Returns a phrase such as ` in Europe/Berlin`, or an empty string if the zone has no name.
     pub(crate) fn suffix(&self) -> String {
         self.0.iana_name().map(|name| format!(" in {name}")).unwrap_or_default()
     }
 
-    /// For example `Mon 2026-12-28 09:00 CET`, with seconds if there are any.
+    /// Formats a time like `Mon 2026-12-28 09:00 CET`, with seconds if there are any.
     pub(crate) fn for_people(&self, time: SystemTime) -> String {
         let local = whole_second(time).to_zoned_datetime(self.0.clone());
         let format = if local.second() == 0 { "%a %Y-%m-%d %H:%M %Z" } else { "%a %Y-%m-%d %H:%M:%S %Z" };
         local.strftime(format).to_string()
     }
 
-    /// For example `2026-12-28T09:00:00+01:00`.
+    /// Formats a time like `2026-12-28T09:00:00+01:00`.
     pub(crate) fn for_programs(&self, time: SystemTime) -> String {
         let time = whole_second(time);
         match self.0.to_offset(time) {
@@ -42,12 +42,12 @@ impl Zone {
     }
 }
 
-/// For example `2026-12-17T14:00:00Z`.
+/// Formats a time like `2026-12-17T14:00:00Z`.
 pub(crate) fn timestamp(time: SystemTime) -> String {
     Timestamp::try_from(time).unwrap_or(Timestamp::MAX).to_string()
 }
 
-/// Seconds since 1970.
+/// Returns the seconds since 1970.
 pub(crate) fn unix_time(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }

@@ -37,7 +37,7 @@ impl Account {
 }
 
 impl Accounts {
-    /// A missing file counts as an empty one, because some container images have none.
+    /// Reads the accounts. A missing file counts as empty, because some container images lack these files.
     pub(crate) fn read() -> io::Result<Self> {
         let read = |path: &str| match fs::read(path) {
             Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
@@ -59,7 +59,7 @@ impl Accounts {
     }
 }
 
-/// To the kernel, the largest number means "leave the id as it is".
+/// Parses a user or group ID. Rejects `u32::MAX`, which tells the kernel to leave the ID unchanged.
 pub(super) fn parse_id(text: &str) -> Option<u32> {
     text.parse().ok().filter(|id| *id != u32::MAX)
 }

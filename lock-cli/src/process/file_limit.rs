@@ -1,4 +1,4 @@
-//! The limit on open files. Each running command needs three, so `polylock cron` raises its own.
+//! The limit on open files. Each running command needs three descriptors, so `polylock cron` raises its own limit.
 //!
 //! Commands get the original limit back, because programs that use `select` break with a higher one.
 

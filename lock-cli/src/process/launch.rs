@@ -22,23 +22,24 @@ pub(crate) struct Process {
     pub(crate) command: Vec<OsString>,
     /// Added to the environment of polylock.
     pub(crate) variables: Environment,
-    /// The working directory, if it is not that of polylock.
+    /// The working directory, or `None` to inherit it.
     pub(crate) directory: Option<PathBuf>,
-    /// The user, if it is not that of polylock. Another user inherits only a few variables.
+    /// The user to run as, if different from polylock's user. Another user inherits only a few variables.
     pub(crate) user: Option<Account>,
     pub(crate) streams: Streams,
-    /// How long COMMAND may run. Zero means no limit, too.
+    /// How long COMMAND may run. Both `None` and zero mean no limit.
     pub(crate) timeout: Option<Duration>,
-    /// How long COMMAND may continue after TERM. Without this, it receives the signal.
+    /// How long COMMAND may continue after TERM. If this is `None`, TERM is forwarded to COMMAND.
     pub(crate) drain: Option<Duration>,
 }
 
 /// The input and output of COMMAND.
 #[derive(Debug)]
 pub(crate) enum Streams {
-    /// COMMAND is the only one, and uses the streams and the terminal of polylock.
+    /// COMMAND runs alone, and uses the streams and the terminal of polylock.
     Inherited,
-    /// COMMAND runs beside others. It reads `input`, and each line of its output begins with `name` unless `is_raw`.
+    /// COMMAND runs alongside other commands. It reads `input`, and each line of its output begins with `name` unless
+    /// `is_raw`.
     Piped { input: Option<Vec<u8>>, name: String, is_raw: bool },
 }
 
@@ -54,7 +55,8 @@ impl Process {
         Ok(Some(reader.into()))
     }
 
-    /// Sets the user, the directory, the output and the variables, to which those of this run are added.
+    /// Sets the user, directory, output and environment of `command`. `of_run` contains additional variables for this
+    /// run.
     pub(crate) fn prepare(
         &self,
         command: &mut Command,

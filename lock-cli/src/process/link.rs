@@ -1,7 +1,7 @@
 //! The socket between `polylock run` and its supervisor.
 //!
-//! Nobody ever waits to send: a message that does not fit is dropped. The end of the stream tells each side
-//! that the other one is gone.
+//! Sending never blocks: a message that does not fit into the socket's buffer is dropped. The end of the stream tells
+//! each side that the other process has exited.
 
 use std::{
     io::{self, IoSlice, IoSliceMut},
@@ -29,15 +29,15 @@ use crate::output::exit::Exit;
 /// What `polylock run` tells the supervisor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
-    /// The lock is held until this deadline. One in the past ends COMMAND and all that it started.
+    /// The lock is held until this deadline. A deadline in the past terminates COMMAND and its descendants.
     Until(Deadline),
-    /// Stop `polylock run` and its job until COMMAND goes on, if it is still stopped.
+    /// If COMMAND is still stopped, also stop the process group of `polylock run` until COMMAND continues.
     Stop,
-    /// COMMAND has ended. Leave alone what it left running.
+    /// COMMAND has ended. Exit without terminating its background processes.
     Leave,
 }
 
-/// Until when the lock is held, and when to kill what has not ended by then.
+/// The time until which the lock is held, and the later time at which any remaining processes are killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Deadline {
     pub(crate) until: Moment,
@@ -45,7 +45,8 @@ pub(crate) struct Deadline {
 }
 
 impl Deadline {
-    /// The server keeps the lock for the grace after it is lost. The last quarter is for processes to die in.
+    /// Schedules the kill after three quarters of the grace, so that the processes have time to die before the server
+    /// frees the lock.
     pub(crate) fn new(until: Moment, grace: Duration) -> Self {
         Self { until, kill: until + grace.mul_f64(0.75) }
     }
@@ -54,7 +55,7 @@ impl Deadline {
 /// What the supervisor tells `polylock run`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
-    /// COMMAND could not be started; the system's number of the error.
+    /// COMMAND could not be started. The value is the `errno`.
     Failed(i32),
     /// COMMAND runs, and leads the process group of this id.
     Started(Pid),
@@ -62,9 +63,9 @@ pub(crate) enum Event {
     Stopped(Signal),
     /// COMMAND ended, by itself or by a signal.
     Ended(Exit),
-    /// The last deadline that the supervisor has heard of has passed, so it ends COMMAND.
+    /// The last deadline that the supervisor received has passed, so the supervisor is terminating COMMAND.
     Overdue,
-    /// Nobody is left who must not outlive the lock. The last event, unless the supervisor is killed.
+    /// All processes that must end with the lock have ended. This is the last event, unless the supervisor is killed.
     Done,
 }
 
@@ -83,7 +84,7 @@ impl Link {
     }
 
     pub(crate) fn send(&self, message: impl Into<u128>) {
-        // Rust ignores SIGPIPE.
+        // Sending to a closed socket is harmless, because Rust ignores SIGPIPE.
         let _ = send(&self.stream, &message.into().to_le_bytes(), SendFlags::empty());
     }
 

@@ -1,9 +1,9 @@
-//! COMMAND and all that it starts: supervised by a process of its own, and ended by the lock's deadline.
+//! Starts COMMAND under a supervisor process, which terminates COMMAND and its descendants before the lock expires.
 //!
-//! Three processes take part. `polylock run` holds and renews the lock. It starts the
-//! [supervisor](supervisor), tells it each new deadline through a [socket](link), and is told what becomes of
-//! COMMAND. The supervisor starts the [shim](shim), which asks the kernel for a death signal and becomes
-//! COMMAND. Both are this binary, executed anew.
+//! Three processes take part. `polylock run` holds and renews the lock. It starts the [supervisor](supervisor), tells
+//! it each new deadline through a [socket](link), and receives COMMAND's status in return. The supervisor starts the
+//! [shim](shim), which asks the kernel for a parent-death signal and then executes COMMAND. The supervisor and the shim
+//! are re-executions of this binary.
 //!
 //! | who is killed or stopped | who ends COMMAND |
 //! | --- | --- |
@@ -11,7 +11,7 @@
 //! | the supervisor | `polylock run`, which adopts the [tree](tree) of processes |
 //! | both are killed | the kernel, but only COMMAND itself |
 //!
-//! Outside Linux, nobody adopts processes and there is no death signal, see [`system`].
+//! Outside Linux, orphans cannot be adopted and there is no parent-death signal. See [`system`].
 
 mod account;
 mod environment;
@@ -45,7 +45,7 @@ pub(crate) use supervisor::start;
 pub(crate) use terminal::{Stop, Terminal};
 pub(crate) use tree::{Tree, reap};
 
-/// Acts as one of the helpers, if the arguments say so.
+/// Runs a helper process, such as the supervisor, if the first argument names one. Returns its exit code.
 pub(crate) fn reexecuted(mut args: impl Iterator<Item = OsString>) -> Option<u8> {
     match args.next()?.to_str()? {
         shim::ARGUMENT => Some(shim::become_command(args)),

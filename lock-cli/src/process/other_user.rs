@@ -18,14 +18,14 @@ use super::{
     system,
 };
 
-/// The id of the user and those of its groups, separated by commas.
+/// The variable that contains the user ID and the group IDs, separated by commas.
 const IDS: &str = "POLYLOCK_SHIM_IDS";
 const DIRECTORY: &str = "POLYLOCK_SHIM_DIRECTORY";
 /// Precedes the name of each of COMMAND's variables.
 const VARIABLE: &str = "POLYLOCK_SHIM_SET_";
 
-/// What another user inherits besides `LC_*`. Any other variable might hold credentials. The runner replaces a
-/// `POLYLOCK_URL` that has a password.
+/// The variables that another user inherits besides `LC_*`. Any other variable might hold credentials. The runner
+/// replaces a `POLYLOCK_URL` that has a password.
 const INHERITED: [&str; 5] = ["PATH", "TZ", "LANG", "POLYLOCK_URL", "POLYLOCK_URL_FILE"];
 
 /// Asks the shim to change the user. Call this after all of COMMAND's variables have been set on the supervisor.
@@ -77,13 +77,14 @@ pub(super) fn enter(command: &mut Command) -> io::Result<()> {
     Ok(())
 }
 
-/// One of them may be a URL file, or belong to a directory of locks. The shim has opened no file itself.
+/// Closes all descriptors above standard error, because they may refer to a URL file or a lock directory. The shim has
+/// opened no file itself.
 fn close_inherited_files() -> io::Result<()> {
     let entries = fs::read_dir("/proc/self/fd")?;
     let open: Vec<RawFd> =
         entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()).collect();
     for descriptor in open.into_iter().filter(|descriptor| *descriptor > 2) {
-        // That of the listing is closed already.
+        // Ignore errors, because the descriptor that was used to list the directory is already closed.
         let _ = nix::unistd::close(descriptor);
     }
     Ok(())

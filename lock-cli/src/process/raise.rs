@@ -10,20 +10,19 @@ use crate::output::exit;
 
 pub(super) const ARGUMENT: &str = "__raise";
 
-/// Ends this process by a signal that it may catch. Returns if that is not possible.
+/// Terminates this process with a signal, even if a handler is installed for it. Returns only on failure.
 pub(crate) fn die_of(signal: i32) {
     // Only `exec` gives a signal its default action back without `unsafe`.
     let _ = super::this_binary().arg(ARGUMENT).arg(signal.to_string()).exec();
 }
 
-/// What is executed: `__raise SIGNAL`. Returns if the signal is ignored, as by the first process of a
-/// container.
+/// Runs `__raise SIGNAL`. Returns if the signal is ignored, as it is in the first process of a container.
 pub(super) fn raise(mut args: impl Iterator<Item = OsString>) -> u8 {
     let Some(signal) = args.next().and_then(|signal| signal.to_str()?.parse().ok()) else {
         return exit::USAGE;
     };
     if let Some(signal) = Signal::from_named_raw(signal) {
-        // The core of COMMAND is enough.
+        // Avoid a second core dump in addition to COMMAND's.
         super::system::leave_no_core();
         let _ = kill_process(getpid(), signal);
     }

@@ -1,9 +1,9 @@
-//! Copies the output of commands that run side by side to that of polylock, line by line.
+//! Copies the output of concurrent commands to polylock's own output, line by line.
 //!
 //! A task reads each pipe, and one thread for each of our two streams does the writes, which may block. While the queue
-//! between them is full, a command that prints has to wait. Soon after it has ended, the rest of its output is dropped,
-//! so that finished runs do not pile up. A process that the command has left in the background can print much later, so
-//! that time limit starts again whenever a good part of the queue has been copied.
+//! between them is full, a command that prints has to wait. Soon after the command has ended, the rest of its output is
+//! dropped, so that finished runs do not pile up. A process that the command has left in the background can print much
+//! later, so that time limit starts again whenever half of the queue has been copied.
 
 use std::{
     collections::VecDeque,
@@ -174,7 +174,7 @@ impl Stream {
         Self { write, room: Semaphore::const_new(QUEUE), queue: OnceLock::new() }
     }
 
-    /// Starts the thread on first use.
+    /// Returns the queue of the writer thread, and starts the thread on first use.
     fn queue(&'static self) -> io::Result<Queue> {
         if let Some(queue) = self.queue.get() {
             return Ok(queue.clone());
@@ -190,7 +190,8 @@ impl Stream {
     }
 }
 
-/// After `2>&1`, the two streams must take turns, because a pipe mixes long writes that happen at the same time.
+/// Writes a line to standard output. After `2>&1`, the two streams must take turns, because a pipe mixes long writes
+/// that happen at the same time.
 fn write_to_stdout(line: &[u8]) -> io::Result<()> {
     static IS_STDERR: LazyLock<bool> = LazyLock::new(|| {
         identity(io::stdout().as_fd()).is_some_and(|stdout| Some(stdout) == identity(io::stderr().as_fd()))

@@ -1,4 +1,4 @@
-//! The step between us and COMMAND: asks the kernel to kill it when we die, and becomes it.
+//! The shim, which asks the kernel to kill it when the supervisor dies, and then executes COMMAND.
 
 use std::{
     env,
@@ -14,19 +14,19 @@ use super::{file_limit, other_user, system, terminal};
 use crate::output::{exit, log};
 
 pub(super) const ARGUMENT: &str = "__shim";
-/// The argument that has COMMAND's group take the terminal.
+/// The argument that makes COMMAND's process group the terminal's foreground group.
 pub(super) const FOREGROUND: &str = "foreground";
 /// This variable is set if the shim is to report its errors as JSON.
 pub(super) const LOGS_JSON: &str = "POLYLOCK_SHIM_LOGS_JSON";
 
-/// The command that starts COMMAND as a child of `parent`, which is killed when `parent` is.
+/// Builds the command that starts the shim, so that COMMAND is killed when `parent` dies.
 pub(super) fn command(parent: Pid, foreground: &OsStr, command: &[OsString]) -> Command {
     let mut shim = super::this_binary();
     shim.arg(ARGUMENT).arg(parent.as_raw_nonzero().to_string()).arg(foreground).args(command);
     shim
 }
 
-/// What the shim does: `__shim PARENT FOREGROUND COMMAND…`. Returns only if COMMAND cannot be executed.
+/// Runs the shim, whose arguments are `__shim PARENT FOREGROUND COMMAND…`. Returns only if COMMAND cannot be executed.
 pub(super) fn become_command(mut args: impl Iterator<Item = OsString>) -> u8 {
     let (parent, foreground) = (args.next(), args.next());
     let Some(program) = args.next() else { return exit::USAGE };
@@ -36,7 +36,7 @@ pub(super) fn become_command(mut args: impl Iterator<Item = OsString>) -> u8 {
         log::start(log::Format::Json, 0, false);
     }
     file_limit::restore(&mut command);
-    // In this order, because a change of the user clears the death signal.
+    // Change the user first, because doing so clears the parent-death signal.
     if let Err(error) = other_user::enter(&mut command).and_then(|()| die_with(parent.as_deref())) {
         exit::complain(&format!("COMMAND is not started: {error}"));
         return exit::INTERNAL;
@@ -52,7 +52,7 @@ pub(super) fn become_command(mut args: impl Iterator<Item = OsString>) -> u8 {
 
 fn die_with(parent: Option<&OsStr>) -> io::Result<()> {
     system::die_with_parent()?;
-    // The signal is sent from now on only: the parent may have died before.
+    // The kernel sends no signal if the parent has already died, so check that the parent is unchanged.
     let now = getppid().map(|pid| pid.as_raw_nonzero().to_string());
     match now.as_deref().map(OsStr::new) == parent {
         true => Ok(()),

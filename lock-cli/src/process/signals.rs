@@ -15,7 +15,7 @@ use tokio::{
 use super::system;
 use crate::output::exit::Failure;
 
-/// Signals that would end us, and are passed on to COMMAND once it runs.
+/// Signals that would terminate polylock, and are passed on to COMMAND once it runs.
 const ENDING: [Signal; 6] =
     [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2];
 /// Signals that are passed on, and otherwise keep their meaning while there is no COMMAND.
@@ -24,15 +24,15 @@ const OTHERS: [Signal; 3] = [Signal::TSTP, Signal::CONT, Signal::WINCH];
 /// The signals for one COMMAND.
 #[derive(Debug)]
 pub(crate) enum Signals {
-    /// Those that this process catches.
+    /// The signals that this process catches itself.
     Caught(Vec<(Signal, Stream)>),
-    /// Those that `polylock cron` passes on to its jobs.
+    /// The signals that `polylock cron` passes on to its jobs.
     Sent(broadcast::Receiver<Signal>),
 }
 
 impl Signals {
-    /// Catches the signals that would end this process, except those that it was started with ignored. A command
-    /// under `nohup` must survive HUP, whether or not polylock runs it.
+    /// Catches the signals that would end this process, except signals that were ignored at startup. A command under
+    /// `nohup` must survive HUP, whether or not polylock runs it.
     pub(crate) fn ending() -> Result<Self, Failure> {
         static IGNORED: LazyLock<Vec<Signal>> = LazyLock::new(|| system::ignored_signals(&ENDING));
         let wanted = |signal: &Signal| !IGNORED.contains(signal);
@@ -53,7 +53,7 @@ impl Signals {
         matches!(self, Self::Caught(streams) if streams.iter().any(|(caught, _)| *caught == signal))
     }
 
-    /// Catches the others too, from now on.
+    /// Starts catching the signals in [`OTHERS`] too.
     pub(crate) fn add_others(&mut self) -> io::Result<()> {
         OTHERS.into_iter().try_for_each(|signal| self.add(signal))
     }
@@ -66,7 +66,7 @@ impl Signals {
         Ok(())
     }
 
-    /// The next signal that came in.
+    /// Waits for the next signal.
     ///
     /// # Cancel safety
     ///

@@ -1,10 +1,9 @@
 //! The process between `polylock run` and COMMAND, which ends COMMAND by the lock's deadline.
 //!
-//! It needs nothing that others can block: it writes to no terminal and no log, starts no thread, and leads a
-//! process group of its own, so that nobody stops it together with `polylock run` or COMMAND. It blocks all
-//! signals but KILL and STOP. It is the parent of COMMAND and adopts whatever COMMAND leaves behind, so it
-//! sees when the last process has ended. Until then it keeps the liveness descriptor of a lock in a directory
-//! open, which it has inherited.
+//! Nothing must be able to block the supervisor, so it writes to no terminal or log, and starts no thread. It leads its
+//! own process group, so that it is not stopped together with `polylock run` or COMMAND, and it blocks all signals
+//! except CHLD, KILL and STOP. The supervisor is COMMAND's parent and adopts COMMAND's orphans, so it sees when the
+//! last process has ended. Until then, it keeps the inherited liveness descriptor of a file lock open.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -31,8 +30,8 @@ pub(super) const ARGUMENT: &str = "__supervisor";
 
 /// Starts the supervisor, which starts COMMAND if the lock is still held then.
 ///
-/// `prepare` sets COMMAND's environment. `foreground`: COMMAND's group gets the terminal. `input` replaces our
-/// standard input.
+/// `prepare` sets COMMAND's environment. If `foreground` is set, COMMAND's group gets the terminal. `input` replaces
+/// our standard input.
 pub(crate) fn start(
     command: &[OsString],
     deadline: Deadline,
@@ -44,13 +43,14 @@ pub(crate) fn start(
     let mut supervisor = super::this_binary();
     supervisor.arg(ARGUMENT).arg(if foreground { shim::FOREGROUND } else { "" }).args(command);
     prepare(&mut supervisor)?;
-    // Otherwise it starts a session, which gives it a group, too. The leader of a group could not do that.
+    // For another user's command, the supervisor gets its group from `setsid`, which fails in a process that already
+    // leads a group.
     if !other_user::is_requested_of(&supervisor) {
         supervisor.process_group(0);
     }
-    // The socket takes the place of the standard input, which is sent through it.
+    // The socket becomes the supervisor's standard input. COMMAND's real input is then sent through the socket.
     let process = supervisor.stdin(OwnedFd::from(theirs)).spawn()?;
-    // Whoever started us may have blocked it. COMMAND inherits the mask, so this is the time.
+    // Our parent may have blocked SIGCHLD. Unblock it only after the spawn, so that COMMAND inherits the original mask.
     SigSet::from(Blocked::SIGCHLD).thread_unblock()?;
     let stdin = io::stdin();
     link::send_first(
@@ -61,7 +61,7 @@ pub(crate) fn start(
     Ok((Link::new(ours)?, Pid::from_child(&process)))
 }
 
-/// What the supervisor does: `__supervisor FOREGROUND COMMAND…`.
+/// Runs the supervisor, whose arguments are `__supervisor FOREGROUND COMMAND…`.
 pub(super) fn supervise(mut args: impl Iterator<Item = OsString>) -> u8 {
     let Some(foreground) = args.next() else { return exit::USAGE };
     let command: Vec<_> = args.collect();
@@ -80,15 +80,16 @@ pub(super) fn supervise(mut args: impl Iterator<Item = OsString>) -> u8 {
         }
         io::Result::Ok(())
     };
-    // Its own end tells `polylock run` of a failure.
+    // No error is printed, because `polylock run` notices that the supervisor has exited.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let result = runtime.and_then(|runtime| runtime.block_on(supervise));
     if result.is_ok() { 0 } else { exit::INTERNAL }
 }
 
-/// The deadline of the lock, which is held at this moment. `None` if COMMAND is not to start.
+/// Waits for a deadline that is still in the future. Returns `None` if COMMAND must not start.
 ///
-/// On a busy machine the first deadline may have passed before the supervisor runs. Newer ones follow.
+/// On a busy machine the first deadline may have passed before the supervisor runs. `polylock run` keeps sending newer
+/// deadlines.
 async fn wait_for_the_lock(link: &mut Link, mut order: Order) -> Option<Deadline> {
     loop {
         match order {
@@ -121,22 +122,24 @@ impl Supervisor {
         let job = getppid().and_then(system::group_of);
         let command = Pid::from_child(&shim.stdin(stdin).process_group(0).spawn()?);
         tree.group = Some(command);
-        // Only now, because COMMAND inherits the mask. SIGCHLD may have been blocked.
+        // Block signals only after the spawn, because COMMAND inherits the mask. This also unblocks SIGCHLD if our
+        // parent had blocked it.
         let mut signals = SigSet::all();
         signals.remove(Blocked::SIGCHLD);
         signals.thread_set_mask()?;
         Ok(Self { clock, tree, command, deadline, job })
     }
 
-    /// Returns when nothing is left that must not outlive the lock.
+    /// Supervises COMMAND until all processes that must end with the lock have ended.
     async fn watch(mut self, link: &mut Link) {
         link.send(Event::Started(self.command));
         let (mut command_runs, mut ending) = (true, false);
         let (mut command_is_stopped, mut job_is_stopped) = (false, false);
         loop {
-            // Before the newest deadline is read: a stop between the two must not make an older one pass.
+            // Read the clock before the socket. Otherwise, if this process were suspended in between, it would compare
+            // the new time with an outdated deadline.
             let now = self.clock.now();
-            // The runtime looks at the socket only now. Children may end faster than we can reap them.
+            // Let the runtime poll the socket. Without a yield, a steady stream of exiting children could starve it.
             tokio::task::yield_now().await;
             let next = if ending { self.deadline.kill } else { self.deadline.until };
             tokio::select! {
@@ -170,7 +173,8 @@ impl Supervisor {
                     Change::Empty => return,
                     Change::Child(child, status) if child == self.command && status.continued() => {
                         command_is_stopped = false;
-                        // Who has continued COMMAND may not know of the rest, and the lock must be renewed.
+                        // The sender of CONT may know only about COMMAND. Continue `polylock run` too, so that it
+                        // renews the lock.
                         if std::mem::take(&mut job_is_stopped) && !ending {
                             self.signal_job(Signal::CONT);
                         }
@@ -197,7 +201,7 @@ impl Supervisor {
         }
     }
 
-    /// For those whom no signal to COMMAND's group has reached.
+    /// Terminates descendants that have left COMMAND's process group.
     fn end_what_left_the_group(&self) {
         self.tree.signal_others(Signal::TERM);
         self.tree.signal_others(Signal::CONT);
@@ -227,7 +231,7 @@ mod tests {
     async fn a_deadline_does_not_wait_until_all_dead_children_are_reaped() {
         let _turn = crate::process::tree::TURN.lock().await;
         let (clock, mut tree) = (SystemClock::new().unwrap(), Tree::adopt().unwrap());
-        // The supervisor ends it with TERM, and may reap it before the test hears of the deadline.
+        // The supervisor ends this process with TERM, and may reap it before the test learns of the deadline.
         let command = Pid::from_child(&Command::new("sleep").arg("30").process_group(0).spawn().unwrap());
         for _ in 0..50 {
             let child = Command::new("true").spawn().unwrap();

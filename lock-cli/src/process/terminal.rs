@@ -1,9 +1,9 @@
-//! The terminal, as far as job control goes: lent to COMMAND's group, taken back, and Ctrl-Z.
+//! Job control: lends the terminal to COMMAND's process group, takes it back, and handles Ctrl-Z.
 //!
-//! COMMAND is in a process group of its own, so it would be stopped when it reads the terminal or changes
-//! its modes. So the terminal is lent to its group: before it starts, if standard input and output are
-//! both the terminal; else only when COMMAND was stopped for want of it, because another member of our
-//! pipeline (`polylock run … | less`) may need it itself.
+//! COMMAND runs in its own process group, so the kernel would stop it when it reads the terminal or changes the
+//! terminal's modes. polylock therefore makes that group the foreground group. If standard input and output are both
+//! the terminal, this happens before COMMAND starts. Otherwise, polylock waits until COMMAND is stopped for using the
+//! terminal, because another member of the pipeline (`polylock run … | less`) may need the terminal itself.
 
 use std::{
     fs::File,
@@ -43,21 +43,23 @@ impl Terminal {
         Self { device: File::open(DEVICE).ok(), lent: false, lend_again: false }
     }
 
-    /// For a COMMAND that must do without it.
+    /// Returns a placeholder for a COMMAND that must not get the terminal.
     pub(crate) fn none() -> Self {
         Self { device: None, lent: false, lend_again: false }
     }
 
-    /// Whether COMMAND's group is to [take] it before COMMAND starts: it is ours, and no others may need it.
+    /// Returns `true` if COMMAND's group should [take] the terminal at startup, because we are in the foreground and
+    /// not in a pipeline.
     pub(crate) fn lend_at_start(&mut self) -> bool {
         self.lent = io::stdin().is_terminal() && io::stdout().is_terminal() && self.is_ours();
         self.lent
     }
 
-    /// Decides about a COMMAND that was stopped.
+    /// Decides what to do after COMMAND was stopped by a signal.
     ///
-    /// One that wants the terminal gets it. Otherwise we are to stop, too, with all of our job, so that the
-    /// shell sees it and the user can continue it. While we are stopped nothing renews the lock.
+    /// If COMMAND was stopped for using the terminal, it gets the terminal and continues. Otherwise, our process group
+    /// must stop too, so that the shell notices and the user can resume the job. The lock is not renewed while we are
+    /// stopped.
     pub(crate) fn stopped(&mut self, signal: Signal, group: Pid) -> Stop {
         let wants_it = signal == Signal::TTIN || signal == Signal::TTOU;
         if wants_it && self.lend(group) {
@@ -67,7 +69,7 @@ impl Terminal {
             return Stop::Leave;
         }
         if !system::has_job_control() {
-            // Nobody could continue us. The kernel ignores Ctrl-Z in such a place.
+            // Without job control, no shell could continue us, so ignore Ctrl-Z as the kernel would.
             return if signal == Signal::TSTP { Stop::Continue } else { Stop::Leave };
         }
         self.lend_again = self.lent || wants_it;
@@ -75,7 +77,7 @@ impl Terminal {
         Stop::Together
     }
 
-    /// To be called when we were continued, before COMMAND is.
+    /// Lends the terminal again after a stop. Call this before continuing COMMAND.
     pub(crate) fn resumed(&mut self, group: Pid) {
         if std::mem::take(&mut self.lend_again) {
             self.lend(group);
@@ -93,15 +95,15 @@ impl Terminal {
         self.lent = false;
     }
 
-    /// The signal that ended COMMAND, if it may come from a key. Then all of COMMAND's group has got it, but
-    /// nobody else.
+    /// Returns the signal that ended COMMAND if it may have come from the keyboard. Such a signal has reached COMMAND's
+    /// whole group, but no other process.
     pub(crate) fn typed(&self, exit: Exit) -> Option<Signal> {
         let Exit::Signal(signal) = exit else { return None };
         [Signal::INT, Signal::QUIT].into_iter().find(|key| self.lent && key.as_raw() == signal)
     }
 
-    /// Lends it if it is ours to lend: not if we run in the background. A shell that gives it to us late,
-    /// after we have lent it, makes it ours again.
+    /// Lends the terminal to `group` if we are in the foreground. This can be needed twice, because a slow shell may
+    /// put us in the foreground after we have already lent the terminal.
     fn lend(&mut self, group: Pid) -> bool {
         let lent = self.is_ours()
             && self.device.as_ref().is_some_and(|device| set_foreground(device, group).is_ok());
@@ -128,7 +130,8 @@ impl Drop for Terminal {
     }
 }
 
-/// Also from the background, where the kernel stops a caller that does not block TTOU.
+/// Sets the terminal's foreground group. TTOU is blocked meanwhile, because the kernel would otherwise stop a caller in
+/// the background.
 fn set_foreground(device: &File, group: Pid) -> io::Result<()> {
     let mut blocked = SigSet::empty();
     blocked.add(Blocked::SIGTTOU);

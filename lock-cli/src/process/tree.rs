@@ -1,4 +1,4 @@
-//! The processes that this one has started, and what those have started in turn.
+//! Tracks, signals and reaps the descendants of this process.
 
 use std::{io, time::Duration};
 
@@ -13,27 +13,29 @@ use tokio::signal::unix::{Signal as Stream, SignalKind, signal};
 
 use super::system::{self, ADOPTS_ORPHANS};
 
-/// Some programs leave dead children faster than we can reap them.
+/// The maximum number of children to reap in one pass, because some programs leave dead children faster than we can
+/// reap them.
 const REAPED_AT_ONCE: usize = 1000;
 
 /// `__WNOTHREAD` of Linux: leaves out the children of other threads.
 const OF_THIS_THREAD: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
 
-/// All processes below this one.
+/// All descendants of this process.
 ///
-/// On Linux none can leave: a process whose parent ends becomes a child of this one.
+/// On Linux, no process can escape from the tree, because this process adopts all orphans.
 #[derive(Debug)]
 pub(crate) struct Tree {
     children: Stream,
     /// COMMAND's process group. Where there is no `/proc`, it is all that we know.
     pub(crate) group: Option<Pid>,
-    /// Children that were there before, as when a shell has executed us: no business of ours.
+    /// Descendants that existed before COMMAND, for example after a shell has run `exec polylock`. They are left alone.
     others: Vec<Pid>,
-    /// Other commands run below this process, too. So only the group is known to belong to this one.
+    /// Whether this process also runs other commands. If so, only the members of `group` are known to belong to
+    /// COMMAND.
     is_beside_others: bool,
 }
 
-/// Reaps every child that ends, such as the orphans of a container of which this is the first process.
+/// Reaps every child that ends, such as the orphans of a container in which polylock is the first process.
 ///
 /// It must run on the main thread, to which Linux gives the orphans. A child of another thread, such as a login
 /// plugin of Kubernetes, is left to that thread, which waits for its status.
@@ -44,7 +46,7 @@ pub(crate) async fn reap() {
     let Ok(mut children) = signal(SignalKind::child()) else { return };
     loop {
         while let Ok(Some(_)) = wait(WaitOptions::NOHANG | OF_THIS_THREAD) {
-            // The lock is renewed and reported meanwhile.
+            // Let other tasks renew the lock and send new deadlines to the supervisor.
             tokio::task::yield_now().await;
         }
         children.recv().await;
@@ -55,12 +57,13 @@ pub(crate) async fn reap() {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Change {
     Child(Pid, WaitStatus),
-    /// There are no children any more, and so nobody is left in the tree.
+    /// No process is left in the tree.
     Empty,
 }
 
 impl Tree {
-    /// Only COMMAND's process group. What has left it is known to the supervisor alone.
+    /// Creates a tree that covers only COMMAND's process group. Only the supervisor tracks processes that leave the
+    /// group.
     pub(crate) fn beside_others() -> io::Result<Self> {
         Ok(Self {
             children: signal(SignalKind::child())?,
@@ -74,7 +77,7 @@ impl Tree {
     pub(crate) fn adopt() -> io::Result<Self> {
         let mut tree = Self { is_beside_others: false, ..Self::beside_others()? };
         system::adopt_orphans()?;
-        // Only a look: the dead are left to `reap`, or to the thread that waits for them.
+        // Check for children without reaping them, because `reap` or another thread may be waiting for them.
         if waitid(WaitId::All, WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT).is_ok()
         {
             tree.others = tree.members()?;
@@ -82,7 +85,7 @@ impl Tree {
         Ok(tree)
     }
 
-    /// Waits until a child ends, is stopped or continued, or nobody is left.
+    /// Waits until a child ends, is stopped or continued, or the tree is empty.
     ///
     /// # Cancel safety
     ///
@@ -92,7 +95,7 @@ impl Tree {
             match wait(WaitOptions::NOHANG | WaitOptions::UNTRACED | WaitOptions::CONTINUED) {
                 Ok(Some((child, status))) => return Change::Child(child, status),
                 Err(Errno::CHILD) if self.group_is_empty() => return Change::Empty,
-                // Only where orphans are not adopted.
+                // Where orphans are not adopted, the group can outlive our children, so poll it.
                 Err(Errno::CHILD) => tokio::time::sleep(Duration::from_millis(20)).await,
                 Ok(None) | Err(_) if ADOPTS_ORPHANS => drop(self.children.recv().await),
                 // macOS sends no signal when a child is continued.
@@ -103,7 +106,7 @@ impl Tree {
         }
     }
 
-    /// Reaps a child that is about to end. One that is stopped is left to others.
+    /// Waits briefly to reap a child that is about to exit. Gives up if the child is stopped.
     pub(crate) async fn reap(&mut self, child: Pid) {
         let reaped = async {
             while let Ok(None) | Err(Errno::INTR) = waitpid(Some(child), WaitOptions::NOHANG) {
@@ -116,12 +119,12 @@ impl Tree {
     /// Sends a signal to COMMAND's group.
     pub(crate) fn signal(&self, signal: Signal) {
         if let Some(group) = self.group {
-            // Whoever is gone needs no signal.
+            // The group may have exited already.
             let _ = kill_process_group(group, signal);
         }
     }
 
-    /// Sends a signal to everybody outside of COMMAND's group.
+    /// Sends a signal to all descendants outside COMMAND's group.
     pub(super) fn signal_others(&self, signal: Signal) {
         for pid in self.members().unwrap_or_default() {
             if system::group_of(pid) != self.group {
@@ -130,20 +133,20 @@ impl Tree {
         }
     }
 
-    /// Like [`kill`](Self::kill), if the supervisor is stopped or dead. It would never reap COMMAND.
+    /// Like [`kill`](Self::kill), but also kills the supervisor, because a stopped supervisor would never reap COMMAND.
     pub(crate) async fn kill_including(&mut self, supervisor: Pid) {
-        // On Linux it is found in the tree, and may have been reaped already.
+        // On Linux, the supervisor is part of the tree, and may have been reaped already.
         if !ADOPTS_ORPHANS {
             let _ = kill_process(supervisor, Signal::KILL);
         }
         self.kill().await;
     }
 
-    /// Kills everybody, and returns when nobody is left.
+    /// Kills all processes in the tree, and waits until they are gone.
     pub(crate) async fn kill(&mut self) {
         let mut pause = Duration::from_millis(1);
         loop {
-            // Before the dead are reaped: there may be more of them all the time.
+            // Kill before reaping, because living processes may keep producing new zombies.
             if !self.group_is_empty() {
                 self.signal(Signal::KILL);
             }
@@ -152,12 +155,12 @@ impl Tree {
                 return;
             }
             let _ = tokio::time::timeout(pause, self.children.recv()).await;
-            // One that we may not kill can go on for hours.
+            // Back off, because a process that we lack permission to kill can run for hours.
             pause = (pause * 2).min(Duration::from_secs(1));
         }
     }
 
-    /// Whether nobody is left. Reaps the dead, but not without end.
+    /// Reaps a limited number of children, and returns `true` if no process is left.
     fn is_empty(&mut self) -> bool {
         if self.is_beside_others {
             return self.group_is_empty();
@@ -174,13 +177,13 @@ impl Tree {
         false
     }
 
-    /// Forgets the group then, because its number may soon be that of strangers.
+    /// Returns `true` if COMMAND's group is empty. An empty group is forgotten, because the system may reuse its ID.
     fn group_is_empty(&mut self) -> bool {
         self.group = self.group.filter(|group| test_kill_process_group(*group) != Err(Errno::SRCH));
         self.group.is_none()
     }
 
-    /// Everybody in the tree, as far as the system tells.
+    /// Returns all processes in the tree that the system lets us find.
     fn members(&self) -> io::Result<Vec<Pid>> {
         if self.is_beside_others { Ok(Vec::new()) } else { system::descendants(&self.others) }
     }

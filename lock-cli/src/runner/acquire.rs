@@ -43,7 +43,7 @@ pub(super) async fn acquire(plan: &Plan, server: &Server) -> Result<Acquired, Fa
     let Some(slot) = plan.trigger.slot() else {
         return Ok(wait(plan.wait.timeout()).await?.map_or_else(busy, held));
     };
-    // The job's record is read before the wait for the lock, and a slow server can delay that, too.
+    // Also show the spinner while the job's record is being read, because a slow server can delay that step too.
     let is_read = CancellationToken::new();
     let once = lock.once_with(slot, plan.wait.timeout(), |timeout| {
         is_read.cancel();
@@ -111,7 +111,7 @@ fn answer(plan: &Plan, once: Once, began: SystemTime) -> Result<Acquired, Failur
             explain_skip(plan, &format!("already done by {completion}"), false);
             skipped
         }
-        // Cron may start the job much more often than its schedule says, so only the first skip is news.
+        // Cron may start the job much more often than its schedule says, so report only the first skip.
         Once::Skipped(skip @ Skip::NewSchedule(since)) => {
             explain_skip(plan, &skip.to_string(), since + Duration::from_millis(1) > began);
             skipped
@@ -139,7 +139,7 @@ fn answer(plan: &Plan, once: Once, began: SystemTime) -> Result<Acquired, Failur
     }))
 }
 
-/// Explains a routine skip. Outside a terminal it prints only what is news, because cron mails all output.
+/// Explains a routine skip. Outside a terminal it prints only if `is_news` is set, because cron mails all output.
 fn explain_skip(plan: &Plan, why: &str, is_news: bool) {
     if is_news || io::stderr().is_terminal() {
         exit::complain(&format!("{:?} is skipped: {why}. --again runs it anyway", plan.name));

@@ -8,13 +8,14 @@ use polylock::{FencingToken, Guard, Lock, recipes::AnyLock};
 
 use crate::{connect::server::Server, output::exit::Failure};
 
-/// The variable with the name of the lock of the run around COMMAND.
+/// The variable that tells COMMAND the name of its lock.
 pub(super) const NAME: &str = "POLYLOCK_NAME";
 
-/// A line for each ancestor, with its label and token, its server and the name of its lock between tabs.
+/// The variable with one line per ancestor. Its tab-separated fields are the holder's label and token, the server, and
+/// the lock's name.
 const ANCESTORS: &str = "POLYLOCK_ANCESTORS";
 
-/// The label and token of the parent. Earlier releases know only this.
+/// The variable with the label and token of the innermost ancestor. Earlier releases know only this variable.
 const HOLDER: &str = "POLYLOCK_HOLDER";
 
 /// Returns the variables that tell a `polylock run` inside COMMAND of this run and its ancestors.
@@ -34,7 +35,7 @@ pub(super) async fn hold(lock: &Lock, server: &Server) -> bool {
     if ancestors.is_empty() && parent.is_none() {
         return false;
     }
-    // Two URLs can mean the same server, so they count only if the server does not say who holds the lock.
+    // Two URLs can mean the same server, so compare addresses only if the server does not say who holds the lock.
     let Ok(status) = lock.status().await else {
         return ancestors.iter().any(|(_, address)| *address == server.address);
     };
@@ -53,7 +54,7 @@ pub(super) async fn hold_all(any: &AnyLock, server: &Server) -> bool {
     true
 }
 
-/// The error for a lock that is busy because an ancestor holds it.
+/// Returns the error for a lock that is busy because an ancestor holds it.
 pub(super) fn deadlock(lock: &Lock) -> Failure {
     Failure::usage(format!(
         "this runs inside another `polylock run {}`, which holds the lock; a second one would wait for ever",

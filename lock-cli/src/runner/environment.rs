@@ -17,14 +17,14 @@ const CHOICE: &str = "POLYLOCK_CHOICE";
 
 pub(super) type Variables = Vec<(&'static str, String)>;
 
-/// The variables of a command that runs under this guard.
+/// Returns the variables of a command that runs under this guard.
 pub(super) fn of_holder(plan: &Plan, server: &Server, guard: &Guard, slot: Option<&Slot>) -> Variables {
     let mut variables = of_run(plan, guard, slot);
     variables.extend(ancestors::variables(server, guard));
     variables
 }
 
-/// The variables of a command that belongs to the run with this guard, even if the lock is no longer held.
+/// Returns the variables of a command that belongs to the run with this guard, even if the lock is no longer held.
 pub(super) fn of_run(plan: &Plan, guard: &Guard, slot: Option<&Slot>) -> Variables {
     let variables = [
         (ancestors::NAME, Some(guard.name().as_str().to_owned())),
@@ -36,7 +36,7 @@ pub(super) fn of_run(plan: &Plan, guard: &Guard, slot: Option<&Slot>) -> Variabl
     variables.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }
 
-/// The key or the scheduled time of a run.
+/// Returns the key or the scheduled time of a run.
 pub(super) fn slot(plan: &Plan, slot: Option<&Slot>) -> Option<String> {
     match &plan.trigger {
         Trigger::OnceForKey { key, .. } => Some(key.clone()),

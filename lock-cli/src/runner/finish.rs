@@ -179,8 +179,8 @@ async fn conclude(plan: &Plan, work: Work, end: End) -> Result<(Exit, Option<pol
     };
     match released {
         Ok(Ended::Released) => tracing::info!(%name, code = exit.code(), "released the lock"),
-        // COMMAND's work may have overlapped with another's. That outweighs its success, but not the
-        // code of a failure, which calls for attention by itself.
+        // COMMAND may have overlapped with another holder, so report the loss instead of a success. If COMMAND failed,
+        // keep its exit code, which already signals a problem.
         Ok(ended @ Ended::Lost(_)) if exit == Exit::Code(0) => return Err(lost(name, ended)),
         Ok(ended @ Ended::Lost(_)) => drop(lost(name, ended).report()),
         Ok(other) => tracing::warn!(?other, "the release ended in an unknown way"),

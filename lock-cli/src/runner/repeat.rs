@@ -25,7 +25,7 @@ use crate::{
     process::{Relay, Signals},
 };
 
-/// What controls and observes the loop of a repeating plan.
+/// The handles with which a caller controls and observes the loop of a repeating plan.
 pub(crate) struct Control {
     /// Ends the loop after the current run. COMMAND does not notice it.
     pub(crate) stop: CancellationToken,
@@ -104,7 +104,7 @@ pub(crate) async fn until_stopped(
 /// The hooks and overlapping runs of one job.
 type Background<'a> = FuturesUnordered<BoxFuture<'a, ()>>;
 
-/// Does the work, while what is in the background goes on.
+/// Awaits `work` while also polling the background futures.
 async fn beside<T: Send>(
     background: &mut Background<'_>,
     mut work: impl Future<Output = T> + Send + Unpin,
@@ -151,7 +151,7 @@ async fn attempt(plan: &Plan, server: &Server, job: Job, mut signals: Signals) -
     Attempt { number, outcome, variables, output }
 }
 
-/// How a service exits after a signal. TERM is the usual way to stop one, so it counts as success.
+/// Returns how a service exits after a signal. TERM is the usual way to stop one, so it counts as success.
 pub(crate) fn exit(signal: Signal) -> Exit {
     if signal == Signal::TERM { Exit::Code(0) } else { Exit::Signal(signal.as_raw()) }
 }

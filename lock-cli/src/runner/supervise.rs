@@ -26,8 +26,8 @@ use crate::{
     },
 };
 
-/// How long a command that is asked to end usually takes. One that ends later has another reason: HUP, for
-/// example, asks many to read their configuration again.
+/// A command that exits within this time after a terminating signal counts as interrupted. A later exit is considered
+/// unrelated, because many programs treat a signal such as HUP as a request to reload.
 const TO_END: Duration = Duration::from_secs(10);
 
 /// The deadline of a command that holds no lock is always this far away.
@@ -41,18 +41,18 @@ static CLOCK: OnceCell<SystemClock> = OnceCell::const_new();
 
 /// One start of a command.
 pub(super) struct Run<'a> {
-    /// What messages call it.
+    /// The name to use in messages.
     name: &'a str,
     process: &'a Process,
     variables: Variables,
     guard: Option<&'a Guard>,
     liveness: Option<&'a OwnedFd>,
-    /// How long it has to stop.
+    /// How long the command has to stop.
     grace: Duration,
 }
 
 impl<'a> Run<'a> {
-    /// The COMMAND of a plan, which must not outlive its lock.
+    /// Prepares the COMMAND of a plan, which must not outlive its lock.
     pub(super) fn under_lock(plan: &'a Plan, server: &'a Server, work: &'a Work) -> Self {
         let guard: &Guard = work;
         tracing::info!(name = %guard.name(), token = %guard.fencing_token(), "acquired the lock");
@@ -62,7 +62,7 @@ impl<'a> Run<'a> {
         Self { guard: Some(guard), liveness: server.liveness.as_ref(), ..run }
     }
 
-    /// A command that only its timeout, a signal or the end of polylock stops.
+    /// Prepares a command that holds no lock, and is stopped only by its timeout, a signal or the exit of polylock.
     pub(super) fn without_lock(
         name: &'a str,
         process: &'a Process,
@@ -72,7 +72,7 @@ impl<'a> Run<'a> {
         Self { name, process, variables, guard: None, liveness: None, grace }
     }
 
-    /// Runs the command, and returns when nothing is left of it that must not outlive the lock.
+    /// Runs the command, and returns once all processes that must end with the lock have ended.
     pub(super) async fn supervise(self, relay: &Relay, signals: &mut Signals) -> Result<End, Failure> {
         let _running = relay.while_running();
         let clock = CLOCK.get_or_try_init(|| std::future::ready(SystemClock::new())).await?;
@@ -96,10 +96,10 @@ impl<'a> Run<'a> {
     }
 }
 
-/// COMMAND, running.
+/// The state of a running COMMAND.
 struct Running<'a> {
     run: &'a Run<'a>,
-    /// Its place in [`STARTING`], until it has started.
+    /// The permit from [`STARTING`], which is held until COMMAND has started.
     turn: Option<SemaphorePermit<'static>>,
     supervisor: Link,
     supervisor_pid: Pid,
@@ -114,18 +114,18 @@ struct Running<'a> {
 /// How COMMAND ended.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum End {
-    /// By itself, while the lock was held.
+    /// COMMAND exited by itself, while the lock was held.
     Exit(Exit),
-    /// While the lock was held, after a signal had asked it to end. So its work may not be done.
+    /// COMMAND exited after a signal had asked it to, so its work may be unfinished. The lock was still held.
     Interrupted(Exit),
-    /// It was stopped after `--timeout`, while the lock was held.
+    /// COMMAND was stopped after `--timeout`, while the lock was held.
     TimedOut,
-    /// The lock was lost before.
+    /// The lock was lost before COMMAND ended.
     Lost(Ended),
 }
 
 impl End {
-    /// How the run shows in the history of its job.
+    /// Returns the outcome to record in the job's history.
     pub(super) fn outcome(self) -> Outcome {
         match self {
             Self::Exit(Exit::Code(0)) => Outcome::Done,
@@ -157,8 +157,9 @@ impl<'a> Running<'a> {
         let tree = tree.map_err(failed)?;
         let foreground = terminal.lend_at_start();
         if let Some(liveness) = run.liveness {
-            // The supervisor keeps it open until nothing is left of COMMAND. COMMAND and all that it starts
-            // do so, too, in case that the supervisor is killed together with us.
+            // Let child processes inherit the liveness descriptor. The supervisor keeps it open until all of COMMAND
+            // has ended. COMMAND and its descendants also keep it open, in case the supervisor is killed together with
+            // us.
             fcntl_setfd(liveness, FdFlags::empty()).map_err(|error| failed(error.into()))?;
         }
         let deadline = run.deadline(clock.now());
@@ -180,7 +181,7 @@ impl<'a> Running<'a> {
             // Without polylock in between, the script that started it would have received this signal, too.
             let _ = kill_current_process_group(signal);
         }
-        // The first process of a container may not reap what we would leave.
+        // Reap the supervisor ourselves, because the first process of a container may not reap orphans.
         self.tree.reap(self.supervisor_pid).await;
         end
     }
@@ -213,7 +214,7 @@ impl<'a> Running<'a> {
                         match exit {
                             Exit::Code(_) if !asked => self.supervisor.send(Order::Leave),
                             _ => {
-                                // Otherwise the whole group has got a signal already.
+                                // A forwarded or typed signal has already reached the whole group.
                                 if !asked && self.terminal.typed(exit).is_none() {
                                     self.tree.signal(Signal::TERM);
                                 }
@@ -290,9 +291,10 @@ impl<'a> Running<'a> {
         self.tree.signal(signal);
     }
 
-    /// Ends all that is left of COMMAND. `since` is when the lock was lost or no longer needed.
+    /// Terminates COMMAND and its descendants. `since` is when the lock was lost or no longer needed.
     ///
-    /// The supervisor does it. If it is stopped or dead, we kill whoever is left.
+    /// The supervisor normally does this. If the supervisor is stopped or dead, we kill the remaining processes
+    /// ourselves.
     async fn end(&mut self, since: Moment) {
         self.turn = None;
         let deadline = Deadline::new(since, self.run.grace);

@@ -14,7 +14,7 @@ use crate::{
     subcommands::manage::say,
 };
 
-/// A lock whose tokens are never raised, so that they show those of all others.
+/// A lock that is never copied. Its token shows which tokens the other uncopied locks will get on the target.
 const UNNAMED: &str = "polylock.unnamed";
 
 pub(crate) fn copy(what: &args::Copy) -> Result<u8, Failure> {
@@ -41,7 +41,8 @@ fn find(flag: &str, url: Option<String>, url_file: Option<PathBuf>) -> Result<Lo
     }
 }
 
-/// The parts of a URL that can choose where the locks are: its address, and its backend's options with their values.
+/// Returns the parts of a URL that can choose where the locks are: its address, and its backend's options with their
+/// values.
 fn identity_of(location: &Location) -> BTreeSet<String> {
     let url = location.url.masked().without(Options::URL_KEYS).to_string();
     url.split(['?', '&']).map(str::to_owned).collect()

@@ -60,7 +60,7 @@ async fn ask(server: &args::UrlArgument) -> Result<Backend, Failure> {
 /// A driver, and what it guarantees.
 type Backend = (Driver, Guarantees);
 
-/// A title, whose parts are the lines of a column's head, and how a backend's cell is found.
+/// A column's two-line title, and the function that computes its cell for a backend.
 type Property = ([&'static str; 2], fn(&Guarantees) -> String);
 
 const SCOPE: Property = (["who can use", "the locks"], |g| scope(g.scope).into());
@@ -85,7 +85,7 @@ type Survival = (&'static str, fn(&Guarantees) -> Faults);
 const SURVIVALS: [Survival; 2] =
     [("one holder at a time, despite", |g| g.exclusion), ("growing fencing tokens, despite", |g| g.fencing)];
 
-/// Tables with a row for each backend.
+/// Writes tables with a row for each backend.
 fn overview(out: &mut dyn Write, backends: &[Backend]) -> io::Result<()> {
     let properties = |out: &mut dyn Write, properties: &[Property]| {
         let titles: Vec<_> = properties.iter().map(|(title, _)| *title).collect();
@@ -119,7 +119,7 @@ fn table(
     writeln!(out)
 }
 
-/// A line for each guarantee of one server.
+/// Writes a line for each guarantee of one server.
 fn of_one(out: &mut dyn Write, (driver, guaranteed): &Backend) -> io::Result<()> {
     let property =
         |out: &mut dyn Write, (title, cell): &Property| row(out, &title.join(" "), &cell(guaranteed));
@@ -154,7 +154,7 @@ fn row(out: &mut dyn Write, title: &str, cell: &str) -> io::Result<()> {
     writeln!(out, "{title:<30}  {cell}")
 }
 
-/// One object a line.
+/// Writes one line of JSON for each backend.
 fn json_lines(out: &mut dyn Write, backends: &[Backend]) -> io::Result<()> {
     for backend @ (driver, guaranteed) in backends {
         let remedies: Map<_, _> =

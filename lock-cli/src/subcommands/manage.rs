@@ -21,7 +21,7 @@ pub(super) async fn between_runs(lock: &Lock, wait: Duration) -> Result<Guard, F
     })
 }
 
-/// Prints what has become of a job.
+/// Prints the result of an operation on a job.
 pub(super) fn say(name: &str, text: &str) -> Result<u8, Failure> {
     print(|out| writeln!(out, "{}", stderr::escape(&format!("{name}: {text}"))))
 }

@@ -19,7 +19,7 @@ pub(crate) fn pause(what: &args::Pause) -> Result<u8, Failure> {
     let paused = with_options(what.server.source(), labelled, async |locks| {
         let lock = locks.lock(&what.name)?;
         let history = lock.history().await?;
-        // After a mistyped name, the operator would believe that the real job is paused.
+        // Refuse an unknown job. After a mistyped name, the operator would believe that the real job is paused.
         if history == History::default() {
             return Ok(None);
         }
@@ -47,7 +47,8 @@ pub(crate) fn resume(what: &args::Resume) -> Result<u8, Failure> {
     }
 }
 
-/// `USER@host:pid`, because the process is gone when somebody asks who has paused the job.
+/// Returns the label `USER@host:pid`. It includes the user, because the process will be gone when somebody asks who
+/// paused the job.
 fn with_user(options: &Options) -> Option<String> {
     let user = ["SUDO_USER", "USER"].into_iter().find_map(|variable| env::var(variable).ok())?;
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();

@@ -43,7 +43,7 @@ fn migration(location: Location) -> Result<String, Failure> {
 /// `polylock completions SHELL`
 pub(crate) fn completions(shell: Shell) -> Result<u8, Failure> {
     print(|out| {
-        // The generator panics when it cannot write; a buffer always can be written to.
+        // Generate into a buffer, because the generator panics if a write fails.
         let mut text = Vec::new();
         args::Args::complete(shell, &mut text);
         if shell == Shell::Bash {

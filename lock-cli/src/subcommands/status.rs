@@ -33,7 +33,7 @@ const POLL: Duration = Duration::from_millis(200);
 /// How long `polylock status NAME` looks for choices. Some servers must list all their locks for that.
 const CHOICES_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The same outside a terminal, where the command may be a health probe with a timeout of a second.
+/// The timeout for choices outside a terminal, where the command may be a health probe with a timeout of a second.
 const CHOICES_TIMEOUT_OF_PROBE: Duration = Duration::from_millis(500);
 
 /// What is known about a lock.
@@ -158,7 +158,7 @@ fn describe(out: &mut dyn Write, line: &Line) -> io::Result<()> {
     for waiting in &line.status.waiting {
         writeln!(out, "  waiting: {}{}", crate::output::stderr::escape(&waiting.to_string()), part(waiting))?;
     }
-    // A run that is done has the next line.
+    // A successful run is reported below, as "last done".
     if let Some(run) = line.history.runs.first().filter(|run| run.outcome != Outcome::Done) {
         let (by, when) =
             (crate::output::stderr::escape(&run.by), jobs::relative(run.ended(), SystemTime::now()));
@@ -186,7 +186,7 @@ fn describe_holder(out: &mut dyn Write, holder: &ClaimStatus) -> io::Result<()> 
     writeln!(out, "{}", if holder.evicted { ", told to release it" } else { "" })
 }
 
-/// How much of the lock a claim wants, if that is not the whole lock.
+/// Describes how much of the lock a claim wants, if that is not the whole lock.
 fn part(claim: &ClaimStatus) -> String {
     if claim.shares == Shares::ALL { String::new() } else { format!(" ({})", claim.shares) }
 }

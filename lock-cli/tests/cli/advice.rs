@@ -27,7 +27,7 @@ macro_rules! on {
             }
 
             #[test]
-            fn a_listener_that_hangs_up_does_not() {
+            fn a_listener_that_hangs_up_is_not_suspected_of_being_down() {
                 $(
                     let said = super::error_of($url, super::hanging_up);
                     assert!(!said.contains(super::QUESTION) && said.contains("`polylock check`"), "{said}");

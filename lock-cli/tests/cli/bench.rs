@@ -1,4 +1,4 @@
-//! `polylock bench`, and what is said where it is not built.
+//! `polylock bench`, and its message in a build without the benchmark.
 
 use crate::support::{code, polylock, text};
 
@@ -28,7 +28,7 @@ mod built {
     const SHORT: [&str; 4] = ["--rounds", "2", "--seconds", "0.05"];
 
     #[test]
-    fn what_cannot_be_measured_is_refused_before_anything_is() {
+    fn invalid_arguments_are_refused_before_measuring_starts() {
         let place = Place::new();
         fs::write(place.path("url"), "redis://:s3cr3t@h x").unwrap();
         let file = place.path("url").display().to_string();
@@ -107,7 +107,7 @@ mod built {
 
     #[test]
     #[ignore = "needs a server: run `cargo xtask test`"]
-    fn interrupted_it_prints_what_was_measured() {
+    fn an_interrupted_benchmark_prints_its_results_so_far() {
         let (place, redis) = (Place::new(), Redis::start());
         let mut slow = polylock();
         slow.args(["bench", "memory:", &redis.url(), "--only", "throughput,crash", "--rounds", "30"]);

@@ -1,4 +1,4 @@
-//! Whoever is killed or stopped, nothing runs on without the lock.
+//! No command keeps running without its lock, whichever process is killed or stopped.
 
 use std::{path::Path, process::Command};
 
@@ -83,7 +83,7 @@ fn a_killed_supervisor_takes_command_with_it_before_the_lock_is_released() {
     run.says("supervises COMMAND was killed");
 }
 
-/// The run reads `/proc` only if it has children of its own, here because a shell has become it.
+/// The run reads `/proc` only if it has children of its own, here because a shell has started it with `exec`.
 #[test]
 #[cfg(all(target_os = "linux", not(polylock_portable)))]
 fn a_run_that_cannot_read_proc_waits_until_it_can_kill_what_is_left() {
@@ -128,7 +128,7 @@ fn no_other_signal_touches_the_supervisor() {
     assert_eq!(run.code(), Some(137));
 }
 
-/// What the manual says about it: the kernel kills COMMAND alone.
+/// As the manual says, the kernel kills only COMMAND itself in this case.
 #[test]
 #[cfg_attr(any(not(target_os = "linux"), polylock_portable), ignore = "needs Linux")]
 fn if_both_are_killed_the_lock_is_kept_until_the_lease_is_over_or_nothing_is_left() {

@@ -13,7 +13,7 @@ use rustix::{
 
 use crate::support::{Place, Process, pid_in, polylock, runs, text, until};
 
-/// Runs a shell command with `polylock` as `$0`, by another command.
+/// Builds a command in which `launcher` runs a shell script with `polylock` as `$0`.
 fn by(launcher: &[&str], place: &Place, script: &str) -> Command {
     let mut command = Command::new(launcher[0]);
     command.args(&launcher[1..]).args(["sh", "-c", script]).arg(polylock().get_program());
@@ -32,13 +32,14 @@ fn a_few_descriptors_are_enough() {
 #[test]
 fn neither_orphans_of_command_nor_others_stay_as_zombies() {
     let place = Place::new();
-    // The first one is a child of the shell that becomes polylock.
+    // The first `sleep` is a child of the shell that becomes polylock.
     let script = "sleep 0.1 & echo $! > other; exec $0 run n -- sh -c '(sleep 0.1 & echo $! > orphan); \
                   while [ -e /proc/$(cat other) ] || [ -e /proc/$(cat orphan) ]; do sleep 0.05; done'";
     assert_eq!(Process::start(&mut by(&["env"], &place, script)).code(), Some(0));
 }
 
-/// They are adopted by `polylock run`, which would get the orphans of COMMAND if the supervisor was killed.
+/// The shell's orphans are adopted by `polylock run`, which would get the orphans of COMMAND if the supervisor was
+/// killed.
 #[test]
 fn orphans_of_a_shell_that_became_the_run_are_left_alone() {
     let place = Place::new();
@@ -54,7 +55,7 @@ fn orphans_of_a_shell_that_became_the_run_are_left_alone() {
 #[test]
 fn a_run_leaves_no_zombie_behind() {
     let place = Place::new();
-    // What a run leaves is ours.
+    // Adopt any process that a run leaves behind.
     set_child_subreaper(Some(getpid())).unwrap();
     for _ in 0..5 {
         let mut run = Process::start(&mut place.run(&["n", "--", "sh", "-c", "echo $PPID > supervisor"]));
@@ -65,7 +66,7 @@ fn a_run_leaves_no_zombie_behind() {
     set_child_subreaper(None).unwrap();
 }
 
-/// `/proc` numbers the processes differently then.
+/// In such a namespace, `/proc` shows different process IDs than system calls use.
 #[test]
 #[ignore = "needs namespaces"]
 fn survivors_are_found_in_a_namespace_with_the_proc_of_another() {
@@ -73,14 +74,14 @@ fn survivors_are_found_in_a_namespace_with_the_proc_of_another() {
     let container = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child"];
     let work = "read pid rest < /proc/self/stat; echo $pid > child; while :; do sleep 0.1; done";
     fs::write(place.path("work"), work).unwrap();
-    // The end of the namespace would end them in any case.
+    // Keep the namespace alive, because its end would kill the survivors anyway.
     let script = "$0 run n --max-hold=1s -- sh -c 'setsid sh work & wait'; echo $? > code; sleep 60";
     let _container = Process::start(&mut by(&container, &place, script));
     until("the run has ended", || place.read("code") == "79\n");
     assert!(!runs(pid_in(&place.path("child"))));
 }
 
-/// All users that the namespace does not have look like one there, and here root, who owns `/`, is among them.
+/// All unmapped users look like the same user inside the namespace. Here they include root, who owns `/`.
 #[test]
 #[ignore = "needs root and namespaces"]
 fn in_a_namespace_without_root_a_directory_of_another_user_in_a_shared_one_is_refused() {
@@ -93,7 +94,7 @@ fn in_a_namespace_without_root_a_directory_of_another_user_in_a_shared_one_is_re
         chown(place.path(directory), Some(owner), Some(owner)).unwrap();
         fs::set_permissions(place.path(directory), fs::Permissions::from_mode(mode)).unwrap();
     }
-    // Anyone may execute this one.
+    // Make a copy that any user can execute.
     fs::copy(polylock().get_program(), place.path("polylock")).unwrap();
     let run = |directory: &str| {
         let mut run = Command::new("setpriv");

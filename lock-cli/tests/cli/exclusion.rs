@@ -1,4 +1,4 @@
-//! Awkward commands, times all that can end or stop them: no two of them are ever at work at once.
+//! Combines awkward commands with every way to kill or stop them, and checks that two commands never work at once.
 
 use std::{
     fs,
@@ -15,10 +15,10 @@ use crate::support::{Place, Process, Redis, command_of, pid_in, run_at, runs, su
 const LEASE: Duration = Duration::from_secs(5);
 /// Half a second is left to kill what does not end: longer than a busy machine stalls.
 const TERMS: [&str; 2] = ["--ttl=3s", "--grace=2s"];
-/// How many are tried at once. They wait most of the time.
+/// How many combinations are tried at once. They wait most of the time.
 const AT_ONCE: usize = 24;
 
-/// Works under a lock of the kernel's, which tells whether another is still at work.
+/// A script that uses flock(1) to detect whether another command is still working.
 const WORK: &str = "exec 9>> working; flock --nonblock 9 || echo $POLYLOCK_FENCING_TOKEN >> overlaps; \
                     echo $$ > pid; while ! [ -e enough ]; do sleep 0.2; done";
 
@@ -58,7 +58,7 @@ enum Target {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
     Signal(Target, Signal),
-    /// For longer than the lease.
+    /// Stops the target for longer than the lease.
     Stop(Target),
     Loss,
 }
@@ -110,7 +110,7 @@ fn try_on_a_directory(commands: &[Awkward]) {
 
 fn try_on_redis(commands: &[Awkward]) {
     let (place, redis) = (Place::new(), Redis::start());
-    // So many at once take their time on a small machine.
+    // Allow long timeouts, because this many processes are slow on a small machine.
     try_all(&place, &format!("{}?connect_timeout=30s&request_timeout=2s", redis.url()), commands);
 }
 
@@ -140,7 +140,7 @@ fn try_all(place: &Place, url: &str, commands: &[Awkward]) {
     assert!(broken.is_empty(), "two were at work at once:\n{}", broken.join("\n"));
 }
 
-/// Lets one command follow another, which meets with a fault. Who found the other one still at work?
+/// Runs two commands in turn, and injects the fault into the first. Returns the overlaps that they have detected.
 fn try_one(url: &str, directory: &Path, command: &[&str], fault: Fault) -> String {
     let lock = directory.file_name().unwrap().to_str().unwrap();
     // `another user` writes there, too.
@@ -150,13 +150,14 @@ fn try_one(url: &str, directory: &Path, command: &[&str], fault: Fault) -> Strin
     let arguments = [&[lock, most], &TERMS[..], &["--"], command].concat();
     let mut first = Process::start(&mut run_at(url, directory, &arguments));
     until("COMMAND works", || directory.join("pid").exists() || !first.is_running());
-    // The loss may have ended it before it could write, as may a machine that is too busy to renew.
+    // The command may have been ended before it wrote its pid, by the planned loss or because the machine was too busy
+    // to renew.
     let lost = fault == Fault::Loss || !first.is_running() && first.code() == Some(79);
     let worker = (!lost).then(|| pid_in(&directory.join("pid")));
     let processes = worker.map(|_| Processes::of(first.pid()));
     processes.iter().for_each(|processes| processes.meet(fault));
     let mut second = Process::start(&mut run_at(url, directory, &[lock, "--", "sh", "-c", NEXT]));
-    // The first one has ended, or still works under the lock.
+    // The first command has ended, or still works under the lock.
     let start = Instant::now();
     until("the lock passes on or is kept", || {
         directory.join("next").exists() || start.elapsed() > LEASE + Duration::from_secs(1)
@@ -196,7 +197,7 @@ impl Processes {
     }
 
     fn send(&self, target: Target, signal: Signal) {
-        // Whoever has ended meanwhile gets none.
+        // The target may have exited already.
         let _ = match target {
             Target::Run => kill_process(self.run, signal),
             Target::Supervisor => kill_process(self.supervisor, signal),

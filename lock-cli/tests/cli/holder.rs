@@ -75,7 +75,7 @@ fn many_holders_are_released_without_a_look_at_the_lock_for_each() {
     assert!(calls.sum::<usize>() < READERS / 5, "{stats}");
 }
 
-/// Its lease passes on the lock, never the eviction.
+/// An eviction alone never frees the lock of a holder that does not respond.
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_stopped_holder_keeps_the_lock_until_its_lease_ends() {

@@ -8,7 +8,7 @@ use std::{
 
 use crate::support::{Place, code, polylock, text};
 
-/// Runs a job in a home of this mode, whose `.local` has the other one.
+/// Runs a job in a home directory. `modes` are the permissions of the home and of its `.local`.
 fn run_in_home(place: &Place, modes: [u32; 2]) -> Output {
     fs::create_dir_all(place.path("home/.local")).unwrap();
     for (directory, mode) in [("", 0o755), ("home", modes[0]), ("home/.local", modes[1])] {

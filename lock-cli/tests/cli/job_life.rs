@@ -120,7 +120,7 @@ fn an_edited_schedule_is_shown_in_its_zone_and_waits_for_its_next_time() {
     let run = |schedule: &str, flag: &str| {
         ask(&url, &["run", "n", "--schedule", schedule, "--time-zone=Asia/Kolkata", flag, "echo", "ran"])
     };
-    // The latest time of the second is after that of the first, and the next ones are years away.
+    // The latest time of the second schedule follows that of the first, and their next times are years away.
     let (earlier, later) = ("0 9 29 2 *", "0 10 29 2 *");
     let (_, said) = run(earlier, "--dry-run");
     assert!(said.starts_with("n would run for ") && said.matches("-02-29 09:00 IST").count() == 6, "{said}");
@@ -138,7 +138,7 @@ fn an_edited_schedule_is_shown_in_its_zone_and_waits_for_its_next_time() {
 }
 
 #[test]
-fn a_start_by_the_clock_of_cron_tz_is_told_what_to_write() {
+fn a_start_that_follows_cron_tz_suggests_the_time_zone_flag() {
     let place = Place::new();
     for (name, zone, is_told) in [("cronie", "Asia/Kolkata", true), ("debian", "UTC", false)] {
         let now = Timestamp::now().to_zoned_datetime(TimeZone::get(zone).unwrap());

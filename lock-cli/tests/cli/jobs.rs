@@ -74,7 +74,7 @@ fn a_job_that_is_done_can_run_again() {
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
-fn a_completion_by_a_wrong_clock_is_shown_and_mended() {
+fn a_completion_by_a_wrong_clock_is_shown_and_repaired() {
     let redis = Redis::start();
     let url = redis.url();
     let run = || ask(&url, &["run", "report", "--schedule", "@hourly", "echo", "ran"]);

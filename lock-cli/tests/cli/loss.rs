@@ -12,11 +12,11 @@ use rustix::process::{Signal, kill_process};
 use crate::support::{Place, Process, Redis, pid_in, polylock, run_at, runs, supervisor_of, text, until};
 
 const TTL: Duration = Duration::from_millis(1200);
-/// For a quarter of it COMMAND is dead before the lock can pass on: longer than a busy machine stalls.
+/// COMMAND is killed a quarter of the grace before the lock expires, which is longer than a busy machine stalls.
 const GRACE: Duration = Duration::from_secs(8);
 const TERMS: [&str; 3] = ["n", "--ttl=1200ms", "--grace=8s"];
 
-/// Notes TERM and goes on; its child too.
+/// A script that logs TERM and keeps running, with a child that ignores TERM.
 const STUBBORN: &str = "trap 'echo TERM >> got' TERM; echo $$ > pid; \
                         sh -c 'trap \"\" TERM; echo $$ > child; while :; do sleep 0.05; done' & \
                         while :; do sleep 0.05; done";
@@ -45,7 +45,7 @@ fn a_server_that_hangs_past_the_lease_ends_command_before_the_lock_can_pass_on()
     let mut run = start(&redis, &place, STUBBORN);
     let (command, child) = (pid_in(&place.path("pid")), pid_in(&place.path("child")));
     let key = polylock().args(["key", "n", "--url", &redis.url()]).output().unwrap().stdout;
-    // Its answer, the time that is left, is negative for a key that is not there.
+    // PTTL returns the remaining time, which is negative if the key does not exist.
     let look = || redis.ask(&format!("PTTL {}", text(&key).trim()));
     let left = look();
     assert!(!left.starts_with(":-"), "{left}");
@@ -54,7 +54,8 @@ fn a_server_that_hangs_past_the_lease_ends_command_before_the_lock_can_pass_on()
     until("the group is dead", || !runs(command) && !runs(child));
     let dead = start.elapsed();
     redis.act(ServerAction::Continue);
-    // The server's own word. The run may have released the lock before this look: then it had not expired.
+    // Ask the server whether the key has expired. A missing key proves nothing, because the run may have released the
+    // lock.
     look();
     let statistics = redis.ask("INFO stats");
     assert!(statistics.contains("\nexpired_keys:0\r"), "the lock was free after {dead:?}: {statistics}");
@@ -137,7 +138,7 @@ fn a_lock_is_held_through_many_leases_while_its_server_answers() {
 }
 
 #[test]
-fn the_longest_hold_ends_command_too() {
+fn reaching_max_hold_ends_command() {
     let place = Place::new();
     let output = place.run(&["n", "--max-hold=200ms", "--", "sleep", "30"]).output().unwrap();
     assert_eq!(output.status.code(), Some(79));

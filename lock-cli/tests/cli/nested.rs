@@ -1,4 +1,4 @@
-//! A run inside another one never waits for it.
+//! A nested run never waits for a lock that an outer run holds.
 
 use std::fs;
 
@@ -6,7 +6,7 @@ use crate::support::{Place, Process, Redis, polylock, run_at, text, until};
 
 const POLYLOCK: &str = env!("CARGO_BIN_EXE_polylock");
 
-/// The arguments of runs of which each is the COMMAND of the one before.
+/// Returns the arguments for a chain of runs, in which each run is the COMMAND of the previous run.
 fn nested<'a>(runs: &[&'a str]) -> Vec<&'a str> {
     let each = runs.iter().flat_map(|run| [POLYLOCK, "run"].into_iter().chain(run.split(' ')).chain(["--"]));
     each.skip(2).chain(["true"]).collect()
@@ -54,7 +54,7 @@ fn a_reader_does_not_wait_behind_a_writer_that_waits_for_its_ancestor() {
     assert_eq!((reader.code(), writer.code()), (Some(64), Some(0)), "{}", reader.errors());
 }
 
-/// It does not say who holds a lock.
+/// memcached does not say who holds a lock.
 #[cfg(feature = "memcached")]
 mod memcached {
     use lock_conformance::{Server, servers::Memcached};

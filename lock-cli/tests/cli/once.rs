@@ -23,7 +23,7 @@ fn three_machines_send_one_report() {
     assert_eq!(machines.each_ref().map(Process::errors), [""; 3]);
     assert_eq!(place.read("reports").lines().count(), 1, "{}", place.read("reports"));
 
-    // A fourth that comes later learns who did it. Another key is another job.
+    // A fourth machine that comes later learns who did it. Another key is another job.
     let late = machine(&redis, &place, "late", &["--once-per", "1d", "-v"], "true").output().unwrap();
     assert!(code(&late) == 0 && text(&late.stderr).contains("already done by"), "{late:?}");
     for _ in 0..2 {
@@ -96,7 +96,7 @@ fn machines_with_different_time_zones_are_told() {
 }
 
 #[test]
-fn machines_agree_if_their_days_do() {
+fn time_zones_with_the_same_day_boundaries_share_a_job() {
     let place = Place::new();
     let run = |zone: &str, flags: &[&str]| {
         let words = [&["report", "--once-per", "7d", "--again"], flags, &["--", "true"]].concat();

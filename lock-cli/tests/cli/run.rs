@@ -61,7 +61,7 @@ fn a_command_that_cannot_be_run_has_the_codes_that_shells_give() {
 }
 
 #[test]
-fn a_busy_lock_is_told_by_code_alone() {
+fn a_busy_lock_is_reported_only_by_the_exit_code() {
     let place = Place::new();
     let _holder = hold(&place);
     let start = Instant::now();

@@ -25,7 +25,7 @@ fn at_terminal(url: &str, arguments: &[&str]) -> String {
     let variables = [("POLYLOCK_URL", url), ("NO_COLOR", "1")];
     let mut process = Process::at(polylock().args(arguments).envs(variables).stdout(line));
     let mut shown = Vec::new();
-    // It ends with an error when the process is gone.
+    // The read fails once the process has exited.
     let _ = File::from(terminal).read_to_end(&mut shown);
     assert_eq!(process.code(), Some(0), "{arguments:?}");
     fitting(text(&shown).replace('\r', ""))

@@ -1,4 +1,4 @@
-//! A password in the URL is seen by nobody.
+//! A password in the URL is never revealed.
 
 use std::fs;
 
@@ -28,7 +28,7 @@ fn no_argument_and_no_environment_of_commands_holds_the_password() {
     assert!(place.read("environment").contains("POLYLOCK_URL=withheld:\n"));
     fs::write(place.path("enough"), "").unwrap();
     assert_eq!(run.code(), Some(0));
-    // Its last word.
+    // This is the run's last message.
     run.says("released");
     assert!(!run.errors().contains(SECRET), "{}", run.errors());
 }

@@ -1,4 +1,4 @@
-//! What only looks: guarantees, keys, help and completions.
+//! The subcommands that only print information: guarantees, keys, help and completions.
 
 use std::process::Command;
 

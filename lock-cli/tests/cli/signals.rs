@@ -32,7 +32,7 @@ fn every_signal_is_passed_on_and_the_lock_is_kept_until_command_ends() {
         run.signal(signal);
         until(name, || place.read("got").contains(name));
     }
-    // It has got TERM and goes on for 200 ms.
+    // COMMAND has received TERM, and continues for 200 ms.
     let busy = place.run(&["n", "--no-wait", "--", "true"]).status().unwrap().code();
     assert!(busy == Some(75) || place.read("got").contains("done"), "{busy:?}");
     assert_eq!(run.code(), Some(7));
@@ -118,7 +118,7 @@ fn what_left_the_group_has_its_time_to_end_when_command_has_ended_on_a_signal() 
     let mut run = Process::start(&mut place.run(&["n", "--", "setsid", "--wait", "sh", "-c", LISTENER]));
     let listener = pid_in(&place.path("pid"));
     run.signal(Signal::TERM);
-    // That of setsid, which passes no signal on.
+    // This is the exit code of setsid, which does not forward signals.
     assert_eq!(run.code(), Some(143));
     assert!(!runs(listener));
     let got = place.read("got");

@@ -1,4 +1,4 @@
-//! Whoever reads standard error, or does not, has no say about the lock.
+//! A slow or missing reader of standard error does not affect the lock.
 
 use std::{
     fs::{self, OpenOptions},

@@ -12,7 +12,8 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::{Place, Redis, run_at};
 
-/// Looks for another that runs, reads, waits, writes. The run is the parent of the parent, the supervisor.
+/// A script that checks for a concurrent command, reads the counter, waits, and writes it back. Its parent is the
+/// supervisor, and its grandparent is the run.
 const INCREMENT: &str = r#"
 : > running.$$
 for other in running.*; do
@@ -71,7 +72,7 @@ struct Storm<'a> {
     runs: Vec<Child>,
     started: Instant,
     lease: Duration,
-    /// Storms of several test processes at once would measure nothing but the machine.
+    /// A file lock that lets only one storm run at a time, because several would overload the machine.
     _alone: File,
 }
 
@@ -127,13 +128,13 @@ impl<'a> Storm<'a> {
                 Victim::Any if pids.is_empty() => None,
                 Victim::Any => Some(pids[usize::try_from(random.below(pids.len() as u64)).unwrap()]),
             };
-            // A holder that has ended meanwhile is none of them any more.
+            // Skip a holder that has exited in the meantime.
             if let Some(pid) = pid.filter(|pid| pids.contains(pid)) {
                 kill_process(pid, Signal::KILL).unwrap();
                 killed.push(pid);
             }
         }
-        // One that ended by itself in that very moment was not killed.
+        // A run that exited by itself just before the signal does not count as killed.
         self.runs
             .iter_mut()
             .filter(|run| killed.contains(&Pid::from_child(run)))
@@ -161,7 +162,7 @@ impl Drop for Storm<'_> {
 }
 
 fn start(url: &str, ttl: &str, place: &Place) -> Child {
-    // So many at once take their time on a small machine.
+    // Allow long timeouts, because this many processes are slow on a small machine.
     let mut url = format!("{url}?request_timeout=2s");
     if url.starts_with("redis:") {
         url += "&connect_timeout=30s";
@@ -171,7 +172,7 @@ fn start(url: &str, ttl: &str, place: &Place) -> Child {
     run.stdout(Stdio::null()).stderr(append(&place.path("errors"))).spawn().unwrap()
 }
 
-/// The longest that nobody may run while others wait.
+/// Returns the longest acceptable gap between two runs while others are waiting.
 fn lease(ttl: &str) -> Duration {
     Duration::from_secs(ttl.trim_end_matches('s').parse().unwrap()) + Duration::from_millis(500)
 }

@@ -23,7 +23,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 const HAS_PROC: bool = cfg!(all(target_os = "linux", not(polylock_portable)));
 
-/// `polylock`, with nothing of the caller's configuration.
+/// Returns a `polylock` command that ignores the configuration in the caller's environment.
 pub(crate) fn polylock() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_polylock"));
     for variable in ["POLYLOCK_URL", "POLYLOCK_URL_FILE", "XDG_STATE_HOME"] {
@@ -49,23 +49,23 @@ impl Place {
         format!("file://{}", self.path("locks").display())
     }
 
-    /// What a command wrote into a file here; nothing if it did not yet.
+    /// Returns the contents of a file in this directory, or an empty string if it does not exist yet.
     pub(crate) fn read(&self, name: &str) -> String {
         fs::read_to_string(self.path(name)).unwrap_or_default()
     }
 
-    /// `polylock run` on the locks of this place, in this directory.
+    /// Builds `polylock run` on the locks of this place, in this directory.
     pub(crate) fn run(&self, arguments: &[&str]) -> Command {
         run_at(&self.url(), self.0.path(), arguments)
     }
 }
 
-/// A run that holds `n` until the file `enough` appears.
+/// Starts a run that holds `n` until the file `enough` appears.
 pub(crate) fn hold(place: &Place) -> Process {
     hold_at(&place.url(), place, "n")
 }
 
-/// The same on another server, with another name.
+/// Like [`hold`], but with the given server and lock name.
 pub(crate) fn hold_at(url: &str, place: &Place, name: &str) -> Process {
     let script = "touch held; while ! [ -e enough ]; do sleep 0.01; done";
     let holder = Process::start(&mut run_at(url, &place.path(""), &[name, "--", "sh", "-c", script]));
@@ -73,7 +73,7 @@ pub(crate) fn hold_at(url: &str, place: &Place, name: &str) -> Process {
     holder
 }
 
-/// `polylock run` with a URL, in a directory.
+/// Builds `polylock run` with a URL, in a directory.
 pub(crate) fn run_at(url: &str, directory: &Path, arguments: &[&str]) -> Command {
     let mut command = polylock();
     command.arg("run").args(arguments).env("POLYLOCK_URL", url).current_dir(directory);
@@ -87,7 +87,7 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Starts it; what it writes to its standard error can be asked for, its standard output is dropped.
+    /// Starts the process, capturing its standard error and discarding its standard output.
     pub(crate) fn start(command: &mut Command) -> Self {
         let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
         let errors = Arc::<Mutex<String>>::default();
@@ -101,7 +101,7 @@ impl Process {
         Self { child, errors }
     }
 
-    /// Starts it with the input and output that the command has.
+    /// Starts the process without changing its input or output.
     pub(crate) fn at(command: &mut Command) -> Self {
         Self { child: command.spawn().unwrap(), errors: Arc::default() }
     }
@@ -118,17 +118,17 @@ impl Process {
         self.child.try_wait().unwrap().is_none()
     }
 
-    /// Waits for its end. The exit code as a shell shows it.
+    /// Waits for the process to exit, and returns its exit code as a shell shows it.
     pub(crate) fn code(&mut self) -> Option<i32> {
         Some(shown(eventually("the process ends", || self.child.try_wait().unwrap())))
     }
 
-    /// What it wrote to its standard error until now.
+    /// Returns the standard error that was captured so far.
     pub(crate) fn errors(&self) -> String {
         self.errors.lock().unwrap().clone()
     }
 
-    /// Waits until it says so on its standard error.
+    /// Waits until the standard error contains `what`.
     pub(crate) fn says(&self, what: &str) {
         until(what, || self.errors().contains(what));
     }
@@ -165,7 +165,7 @@ impl Redis {
         self.server.act(action).unwrap();
     }
 
-    /// The server's answer to an inline command.
+    /// Returns the server's answer to an inline command.
     pub(crate) fn ask(&self, command: &str) -> String {
         let mut connection = TcpStream::connect(self.server.address()).unwrap();
         if let Some(password) = self.password {
@@ -178,7 +178,7 @@ impl Redis {
     }
 }
 
-/// Waits until there is an answer.
+/// Polls `look` until it returns a value.
 pub(crate) fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
@@ -190,12 +190,12 @@ pub(crate) fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> 
     }
 }
 
-/// Waits until it holds.
+/// Waits until the condition is true.
 pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
     eventually(what, || holds().then_some(()));
 }
 
-/// The pid that a command wrote into a file.
+/// Waits for the pid that a command wrote into a file.
 pub(crate) fn pid_in(path: &Path) -> Pid {
     eventually("a pid is written", || {
         let text = fs::read_to_string(path).ok()?;
@@ -238,7 +238,8 @@ fn words(command: &mut Command) -> Vec<String> {
     text(&command.output().unwrap().stdout).split_whitespace().map(str::to_owned).collect()
 }
 
-/// The state of a process, its parent, and maybe more; nothing if there is no such process.
+/// Returns the status fields of a process, beginning with its state and parent, or nothing if the process does not
+/// exist.
 fn stat(pid: Pid) -> Vec<String> {
     if !HAS_PROC {
         return words(Command::new("ps").args(["-o", "state=", "-o", "ppid=", "-p", &pid.to_string()]));
@@ -248,7 +249,7 @@ fn stat(pid: Pid) -> Vec<String> {
     fields.into_iter().flatten().collect()
 }
 
-/// Whether a process runs: it exists and is no zombie that nobody reaps.
+/// Returns `true` if the process exists and is not a zombie.
 pub(crate) fn runs(pid: Pid) -> bool {
     stat(pid).first().is_some_and(|state| !state.starts_with(['Z', 'X']))
 }

@@ -23,7 +23,7 @@ use crate::support::{Place, Process, hold, is_stopped, pid_in, until};
 fn a_command_reads_the_terminal_and_the_shell_has_it_back_afterwards() {
     let mut shell = Shell::start();
     shell.types("polylock run n -- sh -c 'echo run''ning; cat'\n");
-    // What is typed before is not echoed.
+    // Input that is typed earlier is not echoed.
     shell.shows("running\r\n");
     shell.types("first line\n");
     // Once as the terminal's echo, once as cat's.
@@ -54,11 +54,12 @@ fn a_command_at_a_terminal_is_in_its_foreground_from_the_start() {
 #[test]
 fn control_c_ends_command_and_leaves_the_shell() {
     let mut shell = Shell::start();
-    // Without `exec`, sh is now and then just starting the child, and takes its end for a plain one.
+    // Without `exec`, the signal can arrive while sh is starting the child, and sh then treats the child's exit as
+    // normal.
     shell.types("polylock run n -- sh -c 'echo run''ning; exec sleep 30'\n");
     shell.shows("running\r\n");
     shell.types("\x03");
-    // What is typed before may be thrown away with the signal.
+    // Wait for the prompt, because the signal may discard earlier input.
     shell.prompts();
     shell.types("echo code:$?\n");
     shell.shows("code:130");
@@ -87,15 +88,15 @@ fn control_c_ends_a_script_too() {
 #[test]
 fn control_z_stops_the_job_and_fg_continues_it_under_the_lock() {
     let mut shell = Shell::start();
-    // The shell hears that COMMAND itself has stopped. A child may then still be about to stop, and read what is typed.
+    // Use `exec`, because a child could still read our input after the shell has seen COMMAND stop.
     shell.types("polylock run n -- sh -c 'echo run''ning; exec cat'\n");
-    // What is typed before is not echoed.
+    // Input that is typed earlier is not echoed.
     shell.shows("running\r\n");
     shell.types("one\n");
     shell.shows("one\r\none\r\n");
     shell.types("\x1a");
     shell.shows("Stopped");
-    // What is typed before may be thrown away with the signal.
+    // Wait for the prompt, because the signal may discard earlier input.
     shell.prompts();
     shell.types("polylock run n --no-wait -- true; echo code:$?\n");
     shell.shows("code:75");
@@ -116,7 +117,7 @@ fn a_job_that_is_stopped_for_longer_than_its_lease_is_ended_before_another_start
     shell.shows("one\r\none\r\n");
     shell.types("\x1a");
     shell.shows("Stopped");
-    // What is typed before may be thrown away with the signal.
+    // Wait for the prompt, because the signal may discard earlier input.
     shell.prompts();
     shell.types("polylock run n -- sh -c 'kill -0 $(cat pid) || echo an''other'\n");
     shell.shows("another");
@@ -126,7 +127,7 @@ fn a_job_that_is_stopped_for_longer_than_its_lease_is_ended_before_another_start
     shell.shows("code:79");
 }
 
-/// As cpulimit does it.
+/// Tools such as cpulimit stop and continue only COMMAND.
 #[test]
 fn a_job_whose_command_alone_is_stopped_and_continued_keeps_its_lock() {
     let mut shell = Shell::start();
@@ -215,7 +216,7 @@ fn the_rest_of_a_pipeline_keeps_the_terminal() {
     shell.types("polylock run n -- echo data | (read data; read answer < /dev/tty; echo $data+$answer)\n");
     shell.types("yes\n");
     shell.shows("data+yes");
-    // A command in a pipeline gets it when it asks for it.
+    // A command in a pipeline gets the terminal when it asks for it.
     shell.types("polylock run n -- sh -c 'read answer < /dev/tty; echo [$answer]' | cat\n");
     shell.types("mine\n");
     shell.shows("[mine]");
@@ -278,7 +279,7 @@ impl Shell {
         let shown = screen.clone();
         thread::spawn(move || {
             let mut piece = [0; 1024];
-            // An error when the last process at the terminal is gone.
+            // The read fails when the last process at the terminal is gone.
             while let Ok(length @ 1..) = output.read(&mut piece) {
                 shown.lock().unwrap().push_str(&String::from_utf8_lossy(&piece[..length]));
             }

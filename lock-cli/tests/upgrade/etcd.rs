@@ -16,7 +16,7 @@ fn the_keys_of_0_1_1_open() {
 
 fn opens(file: &str) -> Etcd {
     let (sample, server) = (Sample::read(file), Etcd::start().unwrap());
-    // Tokens are revisions of the server, so it has to be as far as the one that the sample is from.
+    // Tokens are revisions, so advance this server to the revision of the server that produced the sample.
     for _ in 0..sample.largest_token() {
         server.command(&["put", "other", "value"]).unwrap();
     }

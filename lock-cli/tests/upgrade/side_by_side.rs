@@ -145,7 +145,7 @@ pub(crate) fn check_readers(release: Version, url: &str) {
     let writer = together.hold(release, &[LONG_TTL]);
     let [earlier, later] = [(); 2].map(|()| together.wait(Current, &flags));
     writer.succeeds();
-    // It gets the lock although the reader in front of it has not ended.
+    // The later reader gets the lock although the reader in front of it has not ended.
     later.succeeds();
     together.assert_busy(release);
     earlier.succeeds();

@@ -22,7 +22,7 @@ pub(crate) enum Version {
 }
 
 impl Version {
-    /// `polylock`, with nothing of the caller's configuration.
+    /// Returns a `polylock` command that ignores the configuration in the caller's environment.
     pub(crate) fn command(self) -> Command {
         let mut command = Command::new(self.program());
         command.env_remove("POLYLOCK_URL").env_remove("POLYLOCK_URL_FILE").stdin(Stdio::null());

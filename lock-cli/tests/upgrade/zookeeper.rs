@@ -32,7 +32,7 @@ async fn restore(server: &ZooKeeper, root: &str, sample: &Sample) -> Client {
     let client = connector.connect(&server.address().to_string()).await.unwrap();
     let options = |mode: CreateMode| mode.with_acls(Acls::anyone_all());
     client.create(root, b"", &options(CreateMode::Persistent)).await.unwrap();
-    // Tokens count the writes of the server, so it has to be as far as the one that the sample is from.
+    // Tokens count the server's writes, so advance this server as far as the server that produced the sample.
     for _ in 0..sample.largest_token() {
         client.set_data(root, b"", None).await.unwrap();
     }

@@ -1,5 +1,4 @@
-//! Finds the URL of the locks: in the arguments, the environment or a file. Otherwise it is the default
-//! directory.
+//! Finds the URL of the locks in the arguments, the environment or a file, and falls back to the default directory.
 
 mod url_file;
 
@@ -27,11 +26,11 @@ use crate::output::exit::Failure;
 pub(crate) const URL: &str = "POLYLOCK_URL";
 const URL_FILE: &str = "POLYLOCK_URL_FILE";
 
-/// The URL for everything on this machine: cron, systemd and shells agree about it.
+/// The machine-wide URL file, which gives cron, systemd and shells the same URL.
 const SYSTEM_FILE: &str = "/etc/polylock/url";
 
-/// The value that takes the place of a URL with a secret in COMMAND's environment. A `polylock` inside
-/// COMMAND stops at it, instead of quietly locking somewhere else.
+/// The value that takes the place of a URL with a secret in COMMAND's environment. A `polylock` inside COMMAND fails
+/// when it sees this value, instead of quietly locking somewhere else.
 const WITHHELD: &str = "withheld:";
 
 /// Where to look for the URL.
@@ -52,7 +51,7 @@ pub(crate) struct Location {
     pub(crate) url: Url,
     /// Options that the URL's query gave.
     pub(crate) options: Options,
-    /// Where the URL was found. `None` if there was none, and the locks are those of this machine.
+    /// Where the URL was found, or `None` if no URL is configured and the default directory is used.
     pub(crate) found_in: Option<String>,
 }
 
@@ -70,7 +69,8 @@ impl Location {
     fn configured() -> Result<Self, Failure> {
         if let Some(url) = env::var_os(URL) {
             if url.to_string_lossy().trim().is_empty() {
-                // Probably a variable that is missing. Other machines would not see locks of this one.
+                // A script has probably expanded an unset variable. Falling back to local locks would not exclude other
+                // machines.
                 let text = format!(
                     "{URL} is empty; set it to the server of the locks, or use --local to lock only here"
                 );
@@ -99,7 +99,7 @@ impl Location {
         Self::parse(&local_url()?, None)
     }
 
-    /// The URL that a command takes without a flag.
+    /// Parses a URL that was given as a positional argument.
     pub(crate) fn of_argument(url: &str) -> Result<Self, Failure> {
         Self::parse(url, Some("the argument".into()))
     }
@@ -135,7 +135,7 @@ impl Location {
                  with it; remove it on all machines, or write {end} in its place"
             );
         }
-        // Whoever looks for a lock on the wrong server finds out here.
+        // This helps users who are looking for a lock on the wrong server.
         tracing::info!(%url, found_in = origin, "using the locks of");
         Ok(Self { driver, url, options, found_in })
     }
@@ -149,12 +149,13 @@ fn read_again(path: &Path) -> polylock::Result<Url> {
     url.map_err(|_| Error::invalid_input(format!("the URL in {} is not valid", path.display())))
 }
 
-/// `docker --env-file` keeps quotes. A URL that is valid with them keeps them, because other clients may lock there.
+/// Validates a URL, and retries without surrounding quotes, which `docker --env-file` leaves in place. A URL that is
+/// valid as written is not changed, because other clients may already lock there.
 fn validate_despite_quotes(text: &str) -> polylock::Result<(&'static Driver, Url, Options)> {
     validate(text).or_else(|_| validate(url_file::unquoted(text)))
 }
 
-/// Finds the mistakes of a URL that need no server, while it is known where the URL came from.
+/// Validates a URL without connecting, so that the caller can still say where an invalid URL came from.
 fn validate(text: &str) -> polylock::Result<(&'static Driver, Url, Options)> {
     let driver = driver_for(text)?;
     let mut url = Url::parse(text)?;
@@ -174,9 +175,9 @@ fn end_that_moves_locks(text: &str) -> Option<String> {
     (!end.is_empty() && key(url)? != key(&format!("{url}{end}"))?).then_some(end)
 }
 
-/// What COMMAND's environment may hold of the URL in ours: all of it unless there is a secret in it.
+/// Returns the placeholder that replaces `POLYLOCK_URL` in COMMAND's environment if the URL contains a secret.
 ///
-/// `None`: leave it as it is.
+/// Returns `None` if COMMAND may inherit the variable unchanged.
 pub(crate) fn withheld() -> Option<&'static str> {
     env::var_os(URL).filter(|url| url.to_str().is_none_or(has_secret)).map(|_| WITHHELD)
 }
@@ -191,7 +192,7 @@ fn has_secret(url: &str) -> bool {
     login.is_some_and(|login| !is_sql || login.contains(':')) || parsed.masked().to_string().contains("=***")
 }
 
-/// The URL in a file.
+/// Reads the URL from a file.
 #[cfg(any(feature = "bench", feature = "conformance"))]
 pub(crate) fn read(path: &Path) -> Result<String, Failure> {
     url_file::read(path).map(|(url, _)| url)
@@ -201,9 +202,10 @@ fn local_url() -> Result<String, Failure> {
     default_url(env::var_os("XDG_STATE_HOME"), env::var_os("HOME"))
 }
 
-/// A directory of the user's that survives a reboot: fencing tokens would start again with an empty one.
+/// Returns the URL of the user's default lock directory. The directory must survive a reboot, or fencing tokens would
+/// start again.
 fn default_url(state: Option<OsString>, home: Option<OsString>) -> Result<String, Failure> {
-    // Relative paths are to be ignored, says the XDG specification.
+    // The XDG specification says to ignore relative paths.
     let absolute = |path: Option<OsString>| path.map(PathBuf::from).filter(|path| path.is_absolute());
     let state = absolute(state).or_else(|| absolute(home).map(|home| home.join(".local/state")));
     let unusable = |problem: String| {

@@ -1,4 +1,5 @@
-//! Reads the URL from a file, as editors and habits leave it. No error repeats the file's text, which may be a password.
+//! Reads the URL from a file, tolerating comments, quotes and any line endings. Errors never quote the file's text,
+//! which may contain a password.
 
 use std::path::Path;
 
@@ -60,7 +61,7 @@ pub(super) fn read(path: &Path) -> Result<(String, usize), Failure> {
     }
 }
 
-/// The text without the spaces and quotes around it.
+/// Returns the text without the spaces and quotes around it.
 pub(super) fn unquoted(text: &str) -> &str {
     let text = text.trim();
     QUOTES.iter().find_map(|quote| text.strip_prefix(*quote)?.strip_suffix(*quote)).unwrap_or(text)
@@ -70,7 +71,7 @@ const QUOTES: [char; 2] = ['"', '\''];
 
 enum Line<'a> {
     Empty,
-    /// Its name and its value.
+    /// The name and value of a variable other than `POLYLOCK_URL`.
     OtherVariable(&'a str, &'a str),
     Url(&'a str),
 }
@@ -93,7 +94,7 @@ impl<'a> Line<'a> {
 
 fn url_in_variable(value: &str) -> Result<&str, &'static str> {
     let url = url(value)?;
-    // A shell that reads the same file would lock somewhere else.
+    // A shell that sources this file would expand the variable, and so lock somewhere else.
     if url.contains('$') && !value.starts_with('\'') {
         return Err("variables are not expanded here; for a $ itself, put the URL into single quotes");
     }
@@ -107,7 +108,7 @@ fn assignment(line: &str) -> Option<(&str, &str)> {
     name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_').then_some((name, value.trim_start()))
 }
 
-/// The URL without its quotes and the comment after it.
+/// Returns the URL without its quotes and the comment after it.
 fn url(text: &str) -> Result<&str, &'static str> {
     let (word, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
     if !rest.is_empty() && !rest.trim_start().starts_with('#') {

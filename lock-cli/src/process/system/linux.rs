@@ -14,17 +14,18 @@ use self::procfs::Stat;
 pub(crate) const ADOPTS_ORPHANS: bool = true;
 pub(crate) const CHANGES_USERS: bool = true;
 
-/// This binary, whatever became of its path since it was started.
+/// Returns a path to this binary that works even if the file has been moved or replaced.
 pub(crate) fn this_binary() -> PathBuf {
     "/proc/self/exe".into()
 }
 
-/// Makes a process whose parent ends a child of this one.
+/// Makes this process a subreaper, so that orphaned descendants become its children.
 pub(crate) fn adopt_orphans() -> io::Result<()> {
     Ok(process::set_child_subreaper(Some(process::getpid()))?)
 }
 
-/// The death signal outlives `exec`, unless the executed file changes the user or has capabilities.
+/// Asks the kernel to kill this process when its parent dies. The setting survives `exec`, unless the executed file
+/// changes the user or has capabilities.
 pub(crate) fn die_with_parent() -> io::Result<()> {
     Ok(process::set_parent_process_death_signal(Some(Signal::KILL))?)
 }
@@ -42,7 +43,7 @@ pub(crate) fn leave_no_core() {
     let _ = process::set_dumpable_behavior(DumpableBehavior::NotDumpable);
 }
 
-/// Those of the signals that this process ignores; none without `/proc`.
+/// Returns the subset of `signals` that this process ignores. The result is empty without `/proc`.
 pub(crate) fn ignored_signals(signals: &[Signal]) -> Vec<Signal> {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -50,9 +51,9 @@ pub(crate) fn ignored_signals(signals: &[Signal]) -> Vec<Signal> {
     signals.iter().copied().filter(|signal| mask & (1 << (signal.as_raw() - 1)) != 0).collect()
 }
 
-/// All processes below this one, except `others` and those below them; none without `/proc`.
+/// Returns all descendants of this process, except `others` and their descendants. The result is empty without `/proc`.
 ///
-/// Fails for example if too many files are open. That does not mean that nobody is left.
+/// An error, such as too many open files, does not mean that there are no descendants.
 pub(crate) fn descendants(others: &[Pid]) -> io::Result<Vec<Pid>> {
     let Some(own) = procfs::own_number() else { return Ok(Vec::new()) };
     let mut children = HashMap::<_, Vec<Pid>>::new();
@@ -72,8 +73,8 @@ pub(crate) fn descendants(others: &[Pid]) -> io::Result<Vec<Pid>> {
     Ok(found)
 }
 
-/// Whether there is somebody to continue our process group when it is stopped: a shell with job control,
-/// which is in our session but not in our group.
+/// Returns `true` if a shell with job control could continue our process group after a stop. Such a shell is an
+/// ancestor in our session but outside our group.
 pub(crate) fn has_job_control() -> bool {
     let Some(own) = procfs::own_number().and_then(Stat::of) else { return false };
     let mut ancestor = own.parent;

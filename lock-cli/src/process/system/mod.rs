@@ -1,4 +1,4 @@
-//! What differs between Linux and other systems. `--cfg polylock_portable` chooses the latter on Linux, for tests.
+//! Platform-specific process handling. For tests, `--cfg polylock_portable` selects the portable code on Linux.
 
 #[cfg_attr(all(target_os = "linux", not(polylock_portable)), path = "linux.rs")]
 #[cfg_attr(any(not(target_os = "linux"), polylock_portable), path = "portable.rs")]
@@ -12,14 +12,14 @@ pub(super) use self::this::{
     ignored_signals, leave_no_core, this_binary,
 };
 
-/// The process group of this process, as system calls number it. `None`: its leader is in another namespace.
+/// Returns the ID of our process group, or `None` if its leader is in another PID namespace.
 ///
-/// rustix panics on such a group, so nix asks.
+/// This uses `nix`, because `rustix` panics on such a group.
 pub(super) fn own_group() -> Option<Pid> {
     Pid::from_raw(unistd::getpgrp().as_raw())
 }
 
-/// The same of another process.
+/// Like [`own_group`], but for another process.
 pub(super) fn group_of(process: Pid) -> Option<Pid> {
     let group = unistd::getpgid(Some(unistd::Pid::from_raw(process.as_raw_nonzero().get())));
     Pid::from_raw(group.ok()?.as_raw())

@@ -1,4 +1,4 @@
-//! Other systems, such as macOS. Of COMMAND, only its process group is known.
+//! Process handling for other systems, such as macOS, where only the members of COMMAND's process group can be tracked.
 
 use std::{
     io,
@@ -32,9 +32,10 @@ pub(crate) fn leave_no_core() {
     let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
 }
 
-/// Those of the signals that this process ignores; none if there is no shell.
+/// Returns the subset of `signals` that this process ignores. The result is empty if there is no shell.
 ///
-/// `sigaction` would need `unsafe`. But a shell cannot trap a signal that was ignored when it started.
+/// Calling `sigaction` would need `unsafe`, so this relies on the rule that a shell cannot trap a signal that was
+/// ignored when it started.
 pub(crate) fn ignored_signals(signals: &[Signal]) -> Vec<Signal> {
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", r#"for n; do is=$n; trap is= $n; kill -$n $$; echo $is; done"#, "sh"]);
@@ -48,8 +49,8 @@ pub(crate) fn descendants(_others: &[Pid]) -> io::Result<Vec<Pid>> {
     Ok(Vec::new())
 }
 
-/// Whether there is somebody to continue our process group when it is stopped. Only a shell with job control gives its
-/// children a group that is not that of the session.
+/// Returns `true` if a shell with job control could continue our process group after a stop. Only such a shell puts its
+/// children into a different group than the session leader's.
 pub(crate) fn has_job_control() -> bool {
     let (parent, group, session) = (Some(getppid()), Ok(getpgrp()), getsid(None));
     getsid(parent) == session && (getpgid(parent) != group || group != session)

@@ -1,7 +1,7 @@
-//! What Linux tells about processes in `/proc`.
+//! Reads information about processes from Linux's `/proc`.
 //!
-//! `/proc` numbers processes as the namespace does in which it was mounted. In a container that may be an
-//! outer one, so no number from here is given to a system call before [`here`] has translated it.
+//! `/proc` uses the process IDs of the namespace in which it was mounted. In a container, that may be an outer
+//! namespace, so translate each ID with [`here`] before passing it to a system call.
 
 use std::{fs, io, sync::LazyLock};
 
@@ -10,7 +10,7 @@ use rustix::{
     process::{Pid, getpid},
 };
 
-/// What `/proc/PID/stat` tells about a process, as far as it is needed.
+/// The fields of `/proc/PID/stat` that polylock needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Stat {
     pub(super) parent: Option<Pid>,
@@ -23,7 +23,7 @@ impl Stat {
         Self::parse(&fs::read_to_string(format!("/proc/{}/stat", number.as_raw_nonzero())).ok()?)
     }
 
-    /// `1 (name) S parent group session …`; the name may hold anything.
+    /// Parses `1 (name) S parent group session …`, where the name may contain any character.
     fn parse(line: &str) -> Option<Self> {
         let mut fields = line.rsplit_once(')')?.1.split_whitespace().skip(1);
         // All three are -1 while the process is just being reaped.
@@ -32,12 +32,12 @@ impl Stat {
     }
 }
 
-/// The number of this process in `/proc`.
+/// Returns the number of this process in `/proc`.
 pub(super) fn own_number() -> Option<Pid> {
     fs::read_link("/proc/self").ok()?.to_str()?.parse().ok().and_then(Pid::from_raw)
 }
 
-/// Every process that `/proc` shows.
+/// Returns every process that `/proc` shows.
 pub(super) fn all() -> io::Result<Vec<(Pid, Stat)>> {
     let mut found = Vec::new();
     for entry in fs::read_dir("/proc")? {
@@ -46,7 +46,7 @@ pub(super) fn all() -> io::Result<Vec<(Pid, Stat)>> {
         match fs::read_to_string(format!("/proc/{}/stat", number.as_raw_nonzero())) {
             Ok(line) => found.extend(Stat::parse(&line).map(|stat| (number, stat))),
             Err(error) if lacks_resources(&error) => return Err(error),
-            // It has just ended, or the system hides it.
+            // The process has just ended, or the system hides it.
             Err(_) => {}
         }
     }
@@ -57,9 +57,9 @@ fn lacks_resources(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
 }
 
-/// The pid for system calls of a process that has this number in `/proc`.
+/// Translates a process ID from `/proc` to our own PID namespace.
 pub(super) fn here(number: Pid) -> Option<Pid> {
-    /// How many namespaces lie between that of `/proc` and ours.
+    /// How many levels our PID namespace is nested below the namespace of `/proc`.
     static DEPTH: LazyLock<usize> = LazyLock::new(|| match own_number() {
         Some(number) if number != getpid() => pids(number).map_or(0, |pids| pids.len().saturating_sub(1)),
         _ => 0,
@@ -70,7 +70,7 @@ pub(super) fn here(number: Pid) -> Option<Pid> {
     }
 }
 
-/// The pids of a process, from the namespace of `/proc` inwards.
+/// Returns the pids of a process, from the namespace of `/proc` inwards.
 fn pids(number: Pid) -> Option<Vec<Option<Pid>>> {
     let status = fs::read_to_string(format!("/proc/{}/status", number.as_raw_nonzero())).ok()?;
     let pids = status.lines().find_map(|line| line.strip_prefix("NSpid:"))?;
@@ -86,7 +86,7 @@ mod tests {
     use crate::process::system::own_group;
 
     #[test]
-    fn the_system_tells_of_this_process_what_it_knows_itself() {
+    fn proc_agrees_with_system_calls_about_this_process() {
         let session = Pid::from_raw(unistd::getsid(None).unwrap().as_raw());
         let expected = Stat { parent: getppid(), group: own_group(), session };
         assert_eq!(Stat::of(getpid()), Some(expected));
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_in_another_namespace_is_nobody_here() {
+    fn a_leader_in_another_namespace_has_no_pid() {
         let outside = Stat { parent: None, group: None, session: None };
         assert_eq!(Stat::parse("7 (a) S 0 0 0 0"), Some(outside));
     }

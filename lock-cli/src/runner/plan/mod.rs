@@ -22,7 +22,8 @@ pub(crate) struct Plan {
     pub(crate) trigger: Trigger,
     pub(crate) repetition: Repetition,
     pub(crate) process: Process,
-    /// Takes effect when polylock connects, so plans that share a connection must agree on it.
+    /// The options of the lock. They take effect when polylock connects, so plans that share a connection must agree on
+    /// them.
     pub(crate) hold: Hold,
     pub(crate) wait: Wait,
     /// Replaces the exit codes for a lock that stays busy.
@@ -38,7 +39,7 @@ pub(crate) struct Repetition {
     pub(crate) overlaps: bool,
     /// The shell command to run after a failed attempt.
     pub(crate) on_failure: Option<String>,
-    /// Whether to explain a second attempt, because the user has not asked for any.
+    /// Whether to explain a second attempt, because the user has not configured retries.
     pub(crate) explains_retries: bool,
 }
 
@@ -52,7 +53,8 @@ pub(crate) enum Wait {
 }
 
 impl Plan {
-    /// Makes a plan that waits without a limit and has the usual exit codes. Rejects what no server could run.
+    /// Makes a plan that waits without a limit and has the usual exit codes. Returns an error if the plan is invalid on
+    /// any server.
     pub(crate) fn new(
         name: &str,
         target: Target,

@@ -14,7 +14,7 @@ pub(crate) enum Target {
 }
 
 impl Target {
-    /// The lock with this name. [`OneOf`](Self::OneOf) acquires its [`choices`](Self::choices) instead.
+    /// Returns the lock with this name. [`OneOf`](Self::OneOf) acquires its [`choices`](Self::choices) instead.
     pub(crate) fn lock(&self, name: &str, locks: &Locks) -> Result<Lock> {
         match self {
             Self::Exclusive | Self::OneOf(_) => locks.lock(name),
@@ -23,13 +23,13 @@ impl Target {
         }
     }
 
-    /// The locks to choose from, if there is a choice.
+    /// Returns the locks to choose from, if there is a choice.
     pub(crate) fn choices(&self, name: &str, locks: &Locks) -> Result<Option<AnyLock>> {
         let Self::OneOf(choices) = self else { return Ok(None) };
         locks.lock_any(choices.iter().map(|choice| lock_name(name, choice))).map(Some)
     }
 
-    /// The choice that an acquired lock stands for.
+    /// Returns the choice that an acquired lock stands for.
     pub(crate) fn chosen(&self, name: &str, acquired: &Name) -> Option<&String> {
         let Self::OneOf(choices) = self else { return None };
         choices.iter().find(|choice| lock_name(name, choice) == acquired.as_str())

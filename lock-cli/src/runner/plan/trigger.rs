@@ -9,13 +9,13 @@ use polylock::{
 
 #[derive(Debug)]
 pub(crate) enum Trigger {
-    /// As soon as the lock is acquired.
+    /// Run as soon as the lock is acquired.
     Always,
-    /// Unless the job is done for this slot, which is the latest time of the schedule.
+    /// Run unless the job is done for this slot, which is the latest time of the schedule.
     OnceForTime { slot: Slot, schedule: Schedule },
-    /// Unless the job is done for this key.
+    /// Run unless the job is done for this key.
     OnceForKey { slot: Slot, key: String },
-    /// At each time of the schedule, until polylock is stopped.
+    /// Run at each time of the schedule, until polylock is stopped.
     Repeating(Schedule),
 }
 
@@ -27,7 +27,8 @@ pub(crate) struct Retries {
 }
 
 impl Trigger {
-    /// The slot is fixed here, so it does not depend on how long connecting and waiting take.
+    /// Creates a trigger for the current slot. The slot is fixed here, so it does not depend on how long connecting and
+    /// waiting take.
     pub(crate) fn once_for_time(schedule: Schedule, zone: Option<&str>, retries: Retries) -> Result<Self> {
         let schedule = configure(schedule, zone, retries)?;
         Ok(Self::OnceForTime { slot: schedule.slot()?, schedule })
@@ -68,7 +69,7 @@ impl Trigger {
         matches!(self, Self::Repeating(_))
     }
 
-    /// The slot of a job that does not repeat.
+    /// Returns the slot of a job that does not repeat.
     pub(crate) fn slot(&self) -> Option<&Slot> {
         match self {
             Self::OnceForTime { slot, .. } | Self::OnceForKey { slot, .. } => Some(slot),

@@ -1,4 +1,4 @@
-//! `polylock bench` of a build without it.
+//! `polylock bench` in a build without the benchmark.
 
 use crate::{
     args::{Bench, bench::HOW},

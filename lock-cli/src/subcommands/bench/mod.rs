@@ -1,4 +1,4 @@
-//! `polylock bench URL…`: what each backend costs, on one's own servers.
+//! `polylock bench URL…`: measures the performance of locks on the user's own servers.
 
 mod output;
 mod progress;
@@ -19,7 +19,7 @@ use crate::{
 pub(crate) fn bench(args: &Bench, verbose: u8) -> Result<u8, Failure> {
     let plan = plan(args)?;
     plan.check().map_err(|failure| Failure::new(exit::BENCH_USAGE, failure.to_string()))?;
-    // Before anything is measured: a run takes minutes.
+    // Create the files first, so that a wrong path does not waste minutes of measuring.
     let outputs = Outputs::open(args)?;
     build_warning().into_iter().for_each(exit::complain);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

@@ -19,7 +19,7 @@ pub(super) struct Outputs {
 }
 
 impl Outputs {
-    /// Makes the files.
+    /// Creates the output files.
     pub(super) fn open(args: &Bench) -> Result<Self, Failure> {
         let json_to_stdout = args.json.as_deref() == Some(Path::new("-"));
         let json = args.json.clone().filter(|_| !json_to_stdout);

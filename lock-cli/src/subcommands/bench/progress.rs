@@ -3,19 +3,19 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressStyle};
 use lock_bench::Progress;
 
-/// A bar on stderr for the workload that is under way; invisible unless stderr is a terminal.
+/// A progress bar for the current workload. It is shown only if stderr is a terminal.
 pub(super) struct Bar(ProgressBar);
 
 impl Bar {
     pub(super) fn new() -> Self {
         let bar = ProgressBar::no_length();
-        // The template is a constant; the default style would do as well.
+        // If the template were invalid, the default style would be good enough.
         if let Ok(style) =
             ProgressStyle::with_template("{spinner} {prefix} [{bar:20}] {pos}/{len} {msg} {elapsed}")
         {
             bar.set_style(style.progress_chars("=> "));
         }
-        // Seldom: what draws it is measured, too.
+        // Redraw rarely, because the CPU time for drawing is included in the measurements.
         bar.enable_steady_tick(Duration::from_millis(500));
         Self(bar)
     }

@@ -39,7 +39,7 @@ impl Clients {
         Ok((locks, backend))
     }
 
-    /// The lease that each client asks for.
+    /// Returns the lease that each client asks for.
     pub(super) fn lease(&self) -> Duration {
         self.location.options.ttl.saturating_add(self.grace())
     }

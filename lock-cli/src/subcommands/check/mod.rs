@@ -1,4 +1,4 @@
-//! `polylock check`: will it work here?
+//! `polylock check`: tests whether locks work on a server.
 
 mod clients;
 mod handover;

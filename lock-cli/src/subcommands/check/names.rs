@@ -11,8 +11,8 @@ use polylock::{
 };
 use tokio::time::{Instant, sleep};
 
-/// How many checks can run at the same time. With several locks, a check waits neither for another one nor for the
-/// lease of one that was killed.
+/// How many checks can run at the same time. With several locks, a check waits neither for another check nor for the
+/// lease of a check that was killed.
 const OWN_LOCKS: u32 = 16;
 
 /// How many fresh names one check races for.
@@ -41,7 +41,7 @@ pub(super) fn contended(own: &Lock) -> String {
     format!("{}-race", own.name())
 }
 
-/// Where a backend's fresh names come from.
+/// How a check gets *fresh* names, which the server has never seen, on a given backend.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fresh {
     /// A released lock without a record leaves nothing, so any name will do.
@@ -61,7 +61,7 @@ impl Fresh {
         }
     }
 
-    /// Returns names that the server does not know, or why there are none although they are needed.
+    /// Returns names that the server has never seen. The inner error explains why no such name is available.
     pub(super) async fn names(self, locks: &Locks) -> Result<Result<Vec<String>, &'static str>> {
         Ok(match self {
             Self::NotNeeded => Ok(Vec::new()),
@@ -98,7 +98,7 @@ fn numbered(number: u32) -> String {
     format!("polylock-check/fresh-{number}")
 }
 
-/// The names are used in order, so a binary search finds the first one without a record.
+/// Returns the number of the first name without a record. The names are used in order, so a binary search works.
 async fn first_unused(locks: &Locks) -> Result<u32> {
     let (mut low, mut high) = (0, FRESH_IN_ALL);
     while low < high {

@@ -24,7 +24,7 @@ pub(super) struct Report {
     found_in: Option<String>,
     steps: Vec<Step>,
     pub(super) server: ServerInfo,
-    /// What the server could guarantee, and how.
+    /// The guarantees that the server lacks, each with the change that would provide it.
     pub(super) not_guaranteed: Vec<(Promise, &'static str)>,
     /// The race, if it has tested exclusion and found no fault.
     pub(super) race: Option<Race>,
@@ -37,9 +37,9 @@ pub(super) struct Report {
 #[derive(Debug)]
 struct Step {
     name: &'static str,
-    /// `None` if it was skipped.
+    /// The duration of the step, or `None` if the step was skipped.
     time: Option<Duration>,
-    /// Why it failed or was skipped.
+    /// Why the step failed or was skipped.
     reason: Option<String>,
 }
 
@@ -91,7 +91,7 @@ impl Report {
         !self.steps.iter().any(Step::has_failed) && !self.server.findings.iter().any(|found| found.is_error)
     }
 
-    /// Parts of the text come from the server, so control characters are escaped.
+    /// Writes the report as text. Parts of the text come from the server, so control characters are escaped.
     pub(super) fn write(&self, out: &mut dyn Write, width: usize) -> io::Result<()> {
         for step in &self.steps {
             let time = step.milliseconds().map(|time| format!("{time:.1} ms")).unwrap_or_default();
@@ -207,7 +207,7 @@ fn level(finding: &Finding) -> &'static str {
     if finding.is_error { "error" } else { "risk" }
 }
 
-/// The value of the URL option `tls`, and what it means.
+/// Returns the value of the URL option `tls`, and what it means.
 fn describe(mode: TlsMode) -> (&'static str, &'static str) {
     match mode {
         TlsMode::Off => ("off", "none"),

@@ -50,7 +50,7 @@ impl Rounds {
                     if subject.has_record {
                         let _ = guard.write_record(value(guard.fencing_token())).await;
                     }
-                    // One at a time, because this server mishandles concurrent writes.
+                    // Release one at a time, because this server mishandles concurrent writes.
                     let _ = guard.release().await;
                 }
                 return Err(error);

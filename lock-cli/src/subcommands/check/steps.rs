@@ -1,4 +1,4 @@
-//! Tries on the server what programs do there.
+//! The steps of a check, which try each operation that applications use.
 
 use std::time::{Duration, Instant};
 
@@ -30,7 +30,7 @@ pub(super) async fn run(clients: &mut Clients, report: &mut Report) {
         }
         report.step("release", release(guard)).await;
     }
-    // It may say which permission a step lacked.
+    // Ask even after a failure, because the answer may name a missing permission.
     report.server = report.step("server info", locks.server_info()).await.unwrap_or_default();
     let guarantees = locks.guarantees();
     if guarantees.scope == Scope::Process {
@@ -82,7 +82,7 @@ async fn test_handover(clients: &Clients, report: &mut Report) {
     }
 }
 
-/// Sends the renewal itself. The guard's own comes only after a third of the ttl.
+/// Sends a renewal directly, because the guard would renew only after a third of the ttl.
 async fn renew(backend: &dyn Backend, guard: &Guard, lease: Duration) -> Result<()> {
     let claim = Claim::new(guard.name().clone(), guard.owner(), lease).fresh(false).labelled(guard.label());
     let answer = timeout(guard.ttl() / 3, backend.renew(&claim)).await;
@@ -174,7 +174,8 @@ mod tests {
         async fn server_info(&self) -> Result<ServerInfo> {
             let mut info = ServerInfo::new(Some("Flawed \x1b[2J1.0".into()), Some(TlsMode::Encrypt));
             info.findings.push(Finding::risk("it forgets", "SET a;\nSET b;"));
-            info.findings.extend(self.1.option("right").map(|_| Finding::error("no right", "GRANT it;")));
+            info.findings
+                .extend(self.1.option("permission").map(|_| Finding::error("no permission", "GRANT it;")));
             Ok(info)
         }
     }
@@ -222,12 +223,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_missing_right_fails() {
-        let json = check("flawed:?right=no").await.json();
+    async fn a_missing_permission_fails() {
+        let json = check("flawed:?permission=no").await.json();
         assert_eq!((&json["ok"], &json["tls"]), (&json!(false), &json!("encrypt")));
         assert_eq!(
             json["findings"][1],
-            json!({"level": "error", "problem": "no right", "remedy": "GRANT it;"})
+            json!({"level": "error", "problem": "no permission", "remedy": "GRANT it;"})
         );
     }
 

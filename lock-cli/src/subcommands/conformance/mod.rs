@@ -17,7 +17,7 @@ use crate::{
 
 pub(crate) fn conformance(args: &Conformance) -> Result<Exit, Failure> {
     let suite = configure(args)?;
-    // A wrong path is reported before the run, and no report of an earlier run stays behind.
+    // Create the file first, to report a wrong path early and to remove the report of an earlier run.
     let junit = args.junit.as_deref().map(create).transpose()?;
     let (report, exit) = wait_for(run(suite))?;
     print(|out| writeln!(out, "{report}"))?;

@@ -21,7 +21,7 @@ pub(super) struct Line {
     pub(super) user: Option<String>,
     /// That user's account, unless polylock runs as that user itself.
     pub(super) account: Option<Account>,
-    /// Where the command starts, unless that is the directory of polylock.
+    /// The working directory of the command, or `None` to inherit it from polylock.
     pub(super) directory: Option<PathBuf>,
     /// Shell code that runs before a command whose first word might be a user name.
     pub(super) program_check: Option<String>,
@@ -29,7 +29,7 @@ pub(super) struct Line {
     /// What follows the first `%`.
     pub(super) input: Option<String>,
     pub(super) variables: Environment,
-    /// The options of its comments, and the flags of `polylock cron` where those say nothing.
+    /// The options from the line's comments, with the flags of `polylock cron` as defaults.
     pub(super) options: LineOptions,
 }
 

@@ -60,13 +60,13 @@ struct Connection {
 }
 
 impl Endpoint {
-    /// A new connection may be the health probe, so it never waits for room. It replaces the oldest idle connection, or
-    /// else the oldest one.
+    /// Accepts connections. A new connection may be the health probe, so it never waits for room. At the limit, it
+    /// replaces the oldest idle connection, or the oldest connection if none is idle.
     async fn accept(self: Arc<Self>, listener: TcpListener) {
         let mut connections = Vec::<Connection>::new();
         loop {
             let Ok((stream, _)) = listener.accept().await else {
-                // No descriptor may be left, and trying again at once would keep the processor busy.
+                // We may have run out of descriptors, and retrying immediately would be a busy loop.
                 sleep(Duration::from_millis(100)).await;
                 continue;
             };
@@ -93,7 +93,7 @@ impl Endpoint {
             is_idle.store(false, Relaxed);
             self.clone().respond(request)
         });
-        // A client that fails or hangs concerns nobody else.
+        // Ignore errors and timeouts, which affect only this client.
         let _ = timeout(CONNECTION_TIMEOUT, http.serve_connection(TokioIo::new(stream), service)).await;
     }
 

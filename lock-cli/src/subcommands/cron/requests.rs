@@ -1,4 +1,4 @@
-//! What signals ask of `polylock cron`.
+//! Translates signals into requests to reload or stop `polylock cron`.
 //!
 //! A container inherits its stop signal from its base image: QUIT from nginx and PHP-FPM, WINCH from Apache, INT from
 //! PostgreSQL, and USR1 from HAProxy. QUIT drains as TERM does.
@@ -22,7 +22,7 @@ pub(super) struct Requests {
 
 pub(super) enum Request {
     Reload,
-    /// Start no more runs, and give this signal to the present ones. TERM drains them.
+    /// Start no more runs, and send this signal to the runs in progress. TERM lets them finish.
     Stop(Signal),
 }
 
@@ -71,7 +71,7 @@ impl Requests {
         }
     }
 
-    /// How polylock exits after the stop. A shell ends its script only if the command dies of INT or QUIT.
+    /// Returns how polylock exits after the stop. A shell ends its script only if the command dies of INT or QUIT.
     pub(super) fn exit(&self) -> Exit {
         match self.first {
             Some(signal @ (Signal::INT | Signal::QUIT)) => Exit::Signal(signal.as_raw()),

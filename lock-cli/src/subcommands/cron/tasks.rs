@@ -93,7 +93,8 @@ impl Tasks {
     }
 }
 
-/// Only the user knows whether other replicas still have the job, so polylock does not forget it by itself.
+/// Tells the user how to retire a job. Only the user knows whether other replicas still have the job, so polylock does
+/// not forget it by itself.
 fn explain_retirement(name: &str) {
     let (dashes, quoted) = (if name.starts_with('-') { "-- " } else { "" }, shell_quoted(name));
     exit::complain(&format!(
@@ -102,8 +103,9 @@ fn explain_retirement(name: &str) {
     ));
 }
 
-/// The ticker retries outages and refusals itself. The errors that it returns, such as a missing table, would end
-/// `polylock run --repeat`. Here the other jobs must go on, so this one is restarted instead.
+/// Repeats one job until it is stopped. The ticker retries outages and refusals itself. The errors that it returns,
+/// such as a missing table, would end `polylock run --repeat`. Here the other jobs must go on, so this job is restarted
+/// instead.
 async fn run_job(plan: Plan, server: Arc<Server>, control: Control) {
     let Some(schedule) = plan.trigger.schedule() else { return };
     while let Err(failure) = repeat::until_stopped(&plan, &server, schedule, &control).await {

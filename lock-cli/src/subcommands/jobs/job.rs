@@ -55,9 +55,10 @@ impl Job {
     }
 }
 
-/// Compares the runs with the schedule, from the latest time backwards.
+/// Returns the latest missed time, by comparing the runs with the schedule from the present backwards.
 fn last_missed(history: &History, past_times: &Range<SystemTime>) -> Option<SystemTime> {
-    // The times do not fit if the job has an unnamed time zone that differs from that of this machine.
+    // Give up if our schedule does not contain the recorded time. That happens if the job has an unnamed time zone that
+    // differs from this machine's zone.
     let just_after = past_times.end + Duration::from_millis(1);
     let schedule =
         schedule(history).filter(|schedule| time_before(schedule, just_after) == Some(past_times.end))?;

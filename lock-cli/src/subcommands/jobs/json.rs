@@ -1,4 +1,5 @@
-//! Jobs for programs. Times are seconds since 1970. Local ones are in RFC 3339, and in the zone of the job.
+//! Formats jobs as JSON. Times are seconds since 1970, except for the `local_` fields, which use RFC 3339 in the job's
+//! time zone.
 
 use polylock::recipes::{Completion, Next, Outcome, Pause, Run};
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! `polylock jobs`: how the jobs that run once per slot went.
+//! `polylock jobs`: shows the results of scheduled jobs.
 
 mod job;
 pub(crate) mod json;
@@ -59,12 +59,12 @@ pub(crate) fn jobs(what: &args::Jobs) -> Result<u8, Failure> {
     }
 }
 
-/// Returns what `polylock jobs --prometheus` prints, including these jobs even if they are not listed.
+/// Returns the metrics of all listed jobs, and of the jobs in `own` even if they are not listed.
 pub(crate) async fn metrics(locks: &Locks, own: &Schedules) -> Result<Metrics, Failure> {
     Ok(Metrics::of(&Overview::of_all(locks, own).await?, None))
 }
 
-/// When the job starts next, if it has a time for that.
+/// Returns the time of the job's next slot or delayed retry, if it is known.
 fn next_time(history: &History) -> Option<SystemTime> {
     if let Some(Next::At(time)) = history.next { Some(time) } else { history.retry_at }
 }

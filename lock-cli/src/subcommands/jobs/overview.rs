@@ -61,7 +61,7 @@ impl Overview {
     }
 }
 
-/// The records of a rare job, such as a yearly one, expire between its runs.
+/// Returns `false` for a rare job, such as a yearly one, whose records may have expired since its last run.
 fn must_have_records(schedule: &Schedule) -> bool {
     let now = SystemTime::now();
     time_before(schedule, now).is_some_and(|last| now < last + Record::LIFETIME)

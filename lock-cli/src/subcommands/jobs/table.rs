@@ -1,4 +1,4 @@
-//! Jobs for people.
+//! Formats jobs as tables.
 
 use std::{
     io::{self, Write},
@@ -11,7 +11,7 @@ use polylock::recipes::{History, Next, Outcome, Run};
 use super::Job;
 use crate::output::{screen, stderr::escape, table::Table, time::Zone};
 
-/// A line for each job.
+/// Writes a line for each job.
 pub(super) fn jobs(out: &mut dyn Write, jobs: &[Job], now: SystemTime) -> io::Result<()> {
     let rows = jobs.iter().map(|Job { name, history, .. }| {
         let [result, when, took, on] = match history.runs.first() {
@@ -25,7 +25,7 @@ pub(super) fn jobs(out: &mut dyn Write, jobs: &[Job], now: SystemTime) -> io::Re
     table.with_notes(screen::width()).shorten(4, screen::width()).write(out, screen::width())
 }
 
-/// A line for each run of a job, and then one for its schedule.
+/// Writes a line for each run of a job, and then one for its schedule.
 pub(super) fn runs(
     out: &mut dyn Write,
     Job { history, last_missed, .. }: &Job,
@@ -52,7 +52,7 @@ fn next(history: &History, now: SystemTime) -> String {
         Some(Next::Attempt { number, of }) => {
             let of = of.map(|most| format!(" of {most}")).unwrap_or_default();
             let when = match history.retry_at.and_then(|at| at.duration_since(now).ok()) {
-                // Nobody knows when cron starts it again.
+                // We cannot know when cron will start the job again.
                 _ if !history.repeats && history.runs.first().is_some_and(|run| run.key.is_none()) => {
                     " if started".into()
                 }
@@ -70,7 +70,7 @@ fn next(history: &History, now: SystemTime) -> String {
     }
 }
 
-/// For example `0 9 * * * in Europe/Berlin; next: Mon 2026-12-28 09:00 CET`.
+/// Describes the schedule, for example `0 9 * * * in Europe/Berlin; next: Mon 2026-12-28 09:00 CET`.
 fn schedule(history: &History) -> String {
     let zone = Zone::recorded(history.time_zone.as_deref());
     let in_zone = history.time_zone.as_ref().map(|name| format!(" in {name}")).unwrap_or_default();
@@ -87,7 +87,7 @@ fn schedule(history: &History) -> String {
     parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
 }
 
-/// For example `12m ago`. A time that is well in the future comes from a wrong clock.
+/// Formats a time like `12m ago`. A time that is well in the future comes from a wrong clock.
 pub(crate) fn relative(time: SystemTime, now: SystemTime) -> String {
     match now.duration_since(time).map_err(|ahead| ahead.duration()) {
         Err(ahead) if ahead > Duration::from_secs(60) => format!("{} ahead", rough(ahead)),
@@ -105,7 +105,7 @@ fn cells(run: &Run, now: SystemTime) -> [String; 4] {
     [run.outcome.to_string(), relative(run.ended(), now), took, run.by.clone()]
 }
 
-/// In the largest unit of which it has at least two.
+/// Formats a duration in the largest unit that fits into it at least twice.
 fn rough(time: Duration) -> String {
     let seconds = time.as_secs();
     let unit = [(86_400, 'd'), (3600, 'h'), (60, 'm')].into_iter().find(|(length, _)| seconds >= 2 * length);

@@ -141,7 +141,7 @@ fn passes_ten_checks(url: &str) {
     }
 }
 
-/// Holds against a second run, passes its code on, gives growing tokens, and names its key.
+/// Checks that a run excludes a second run, passes on its exit code, gets growing tokens, and has a key to show.
 fn runs_as_on_a_directory(server: &dyn Server) {
     let (place, url) = (Place::new(), server.url(None));
     let run = |arguments: &[&str]| {

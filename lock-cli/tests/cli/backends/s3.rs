@@ -30,7 +30,7 @@ fn the_variables_of_aws_reach_the_same_jobs_as_a_url_with_keys() {
 fn no_variable_of_aws_moves_the_locks_of_a_url_in_silence() {
     let (place, server) = (Place::new(), Minio::start().unwrap());
     let patience = "connect_timeout=30s&request_timeout=30s&ttl=5m";
-    // Without the bucket in the path, the prefix is taken for it.
+    // Without the bucket in the path, the prefix is mistaken for the bucket.
     let url = format!("{}&{patience}", server.url(None).replace("/suite", &format!("/{}", Minio::BUCKET)));
     let _holder = hold_at(&url, &place, "n");
     let second = |url: &str| {

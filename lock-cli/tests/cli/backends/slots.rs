@@ -14,7 +14,7 @@ use crate::support::{Place, children, polylock, runs};
 
 const MACHINES: u64 = 3;
 
-/// The work of a slot: not interrupted by others, and done at the end. `$1` is the machine, `$2` how long it
+/// A script that logs any overlap with another run, and logs its completion. `$1` is the machine, `$2` how long it
 /// takes, and `$3` whether it fails.
 const WORK: &str = r#"
     exec 9> working
@@ -36,7 +36,7 @@ enum Fate {
     CommandDies(Duration),
 }
 
-/// What a process has started, and what that has started, and so on.
+/// Returns all descendants of a process.
 fn descendants(pid: Pid) -> Vec<Pid> {
     children(pid).into_iter().flat_map(|child| [vec![child], descendants(child)].concat()).collect()
 }
@@ -46,7 +46,7 @@ fn descendants(pid: Pid) -> Vec<Pid> {
 pub(crate) fn once_per_slot(url: &str, period: Duration) {
     let count = env::var("POLYLOCK_SLOTS").map_or(3, |count| count.parse().unwrap());
     let place = Place::new();
-    // The first one that begins in a while.
+    // Begin with a slot that is at least one period away.
     let first = seconds_since_1970() / period.as_secs() + 2;
     let machines: Vec<_> = (0..MACHINES)
         .map(|machine| {
@@ -103,7 +103,7 @@ pub(crate) fn once_per_slot(url: &str, period: Duration) {
             eprintln!("slot {slot} was missed, because machine {survivor} lost its lock:\n{errors}");
             continue;
         };
-        // Whoever was interrupted after the work and before the mark may have done it, too.
+        // A machine that was interrupted between the work and the mark may also have done the slot.
         let complete = by.iter().filter(|machine| !interrupted.contains(&(slot, (*machine).clone()))).count();
         assert!(complete <= 1, "slot {slot} was done by {by:?}:\n{log}");
         repeated += by.len() - 1;
@@ -128,7 +128,7 @@ fn fate(machine: u64, slot: u64, period: Duration) -> Fate {
     }
 }
 
-/// Lets a run meet its fate. Returns whether its work may have been interrupted.
+/// Kills the run if `fate` says so, and waits for it. Returns whether its work may have been interrupted.
 fn meet(mut run: Child, fate: Fate) -> bool {
     let pid = Pid::from_child(&run);
     let mut killed = false;
@@ -158,7 +158,7 @@ fn sleep_until(since_1970: Duration) {
     thread::sleep(since_1970.saturating_sub(now));
 }
 
-/// From 0 up to 1.
+/// Returns a random number between 0 and 1.
 fn random() -> f64 {
     use std::hash::{BuildHasher, RandomState};
     (RandomState::new().hash_one(0) >> 11) as f64 / (1_u64 << 53) as f64

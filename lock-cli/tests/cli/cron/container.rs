@@ -162,7 +162,7 @@ mod full {
             fs::set_permissions(&shell, fs::Permissions::from_mode(0o755)).unwrap();
             fs::write(place.path(file), format!("SHELL={}\n{}", shell.display(), lines.concat())).unwrap();
         }
-        // It would overwrite the pid file of this machine's cron.
+        // Mount a private `/run`, because crond would overwrite the pid file of this machine's cron.
         let script = "mount -t tmpfs none /run && exec busybox crond -f -L /dev/null -c $0";
         let mut crond = Command::new("unshare");
         crond.args(["--mount", "sh", "-c", script]).arg(place.path("tabs"));

@@ -232,7 +232,7 @@ mod full {
         for number in 1..=SLOTS {
             until("the next slot is done", || slots(&place, "a").len() >= number);
             if [10, 12, 14, 45, 47, 49].contains(&number) {
-                // Into the next runs.
+                // Wait until the next runs have begun.
                 until("a job runs", || {
                     runs(url, "b")[0]["result"] == "running" || slots(&place, "a").len() > number
                 });

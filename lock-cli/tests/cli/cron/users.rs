@@ -40,7 +40,7 @@ fn a_line_does_not_run_if_polylock_cannot_become_its_user() {
     fs::write(place.path("crontab"), "* * * * * * daemon /bin/echo ran").unwrap();
     for (wrapper, message) in [
         (&["setpriv", "--bounding-set=-setuid", "--inh-caps=-setuid"][..], "cannot become the user"),
-        // With this capability, it can read the files of the test wherever they are.
+        // With this capability, polylock can read the files of the test wherever they are.
         (
             &["setpriv", "--reuid=65534", "--inh-caps=+dac_override", "--ambient-caps=+dac_override"],
             "line 1: only root on Linux",

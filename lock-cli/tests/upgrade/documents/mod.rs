@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use serde_json::Value;
 
-/// Moves the age of the records to the present.
+/// Sets the timestamps of the records to the present.
 fn refreshed(document: &str) -> Value {
     let mut document: Value = serde_json::from_str(document).unwrap();
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs() * 1000;

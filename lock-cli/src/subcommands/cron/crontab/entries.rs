@@ -74,7 +74,7 @@ struct Comments {
     line: usize,
     name: Option<String>,
     options: LineOptions,
-    /// A job that is commented out has followed them.
+    /// Whether a commented-out job follows these comments.
     is_of_retired_job: bool,
 }
 
@@ -180,7 +180,7 @@ impl Reader {
     }
 }
 
-/// `NAME = value`. Quotes keep white space at the ends of the value. Nothing in it is expanded.
+/// Parses `NAME = value`. Quotes keep white space at the ends of the value. Nothing in it is expanded.
 fn variable(line: &str) -> Option<(&str, &str)> {
     let (name, value) = line.split_once('=')?;
     let name = name.trim_end();

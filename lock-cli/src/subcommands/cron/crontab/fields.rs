@@ -1,10 +1,10 @@
-//! The fields of a schedule: where they end in each dialect, and how [`Schedule::cron`] spells what they mean there.
+//! Finds the schedule fields of a line in each dialect, and translates them to the syntax of [`Schedule::cron`].
 
 use std::{collections::BTreeSet, time::SystemTime};
 
 use polylock::recipes::Schedule;
 
-use super::{name::without_chance, shell::first_word};
+use super::{name::resolve_random, shell::first_word};
 use crate::args::Dialect;
 
 const MONTHS: &str = "january february march april may june july august september october november december";
@@ -43,7 +43,7 @@ pub(super) fn looks_like_a_field(word: &str) -> bool {
     is_numeric || is_weekday(&abbreviate(word, WEEKDAYS))
 }
 
-/// Returns the fields that mean to polylock what these mean in their dialect.
+/// Translates fields from their dialect to polylock's syntax.
 ///
 /// Fields that need no change keep their spelling, because another spelling counts as a new schedule.
 pub(super) fn translate(fields: &[String], dialect: Option<Dialect>) -> Result<Vec<String>, String> {
@@ -63,20 +63,20 @@ pub(super) fn translate(fields: &[String], dialect: Option<Dialect>) -> Result<V
             for (field, cycle) in
                 [(minute, MINUTE), (hour, HOUR), (&mut *day, DAY), (month, MONTH), (&mut *weekday, WEEKDAY)]
             {
-                // What BusyBox cannot read is left to `Schedule::cron`, which explains the mistake.
+                // A field that is invalid in BusyBox is left to `Schedule::cron`, which explains the mistake.
                 if let Some(translated) = cycle.translate(field) {
                     *field = translated;
                 }
             }
         }
         Some(Dialect::Supercronic) => {
-            // Its week ends on Saturday, so `1/2` does not reach the Sunday that is 7.
+            // In supercronic, the week ends on Saturday, so `1/2` does not include Sunday as day 7.
             let to_saturday =
                 |item: &str| if item.contains(['*', '-']) { item.into() } else { item.replace('/', "-6/") };
             *weekday = weekday.split(',').map(to_saturday).collect::<Vec<_>>().join(",");
         }
     }
-    // In both, either day field may match even if one begins with `*`.
+    // In BusyBox and supercronic, either day field may match even if one begins with `*`.
     if day != "*" && weekday != "*" {
         (*day, *weekday) = (day.replace('*', "1-31"), weekday.replace('*', "0-6"));
     }
@@ -111,7 +111,7 @@ pub(super) fn differ_in(fields: &[String], other: Dialect) -> bool {
 }
 
 fn is_valid(fields: &[impl AsRef<str>]) -> bool {
-    Schedule::validate(&without_chance(fields, "")).is_ok()
+    Schedule::validate(&resolve_random(fields, "")).is_ok()
 }
 
 fn is_weekday(word: &str) -> bool {
@@ -127,7 +127,7 @@ fn abbreviate(field: &str, names: &str) -> String {
     })
 }
 
-/// The values of a field in BusyBox, where a range continues with the first value after the last.
+/// The values of a field in BusyBox, where a range can wrap around from the last value to the first.
 #[derive(PartialEq)]
 struct Cycle {
     first: usize,

@@ -30,7 +30,7 @@ use crate::{
     runner::plan::Plan,
 };
 
-/// The dialects that must be asked for, with their values of `--dialect`.
+/// The dialects that must be selected explicitly, with their values of `--dialect`.
 const OTHER_DIALECTS: [(Dialect, &str); 2] =
     [(Dialect::Supercronic, "supercronic"), (Dialect::Busybox, "busybox")];
 
@@ -67,7 +67,7 @@ pub(super) fn has_changed(file: &Path, loaded: &str) -> bool {
     file.is_file() && !text::read(file).is_ok_and(|text| text == loaded)
 }
 
-/// Reads the text in the chosen dialect. If none was chosen, an error names one in which the text is valid.
+/// Reads the text in the chosen dialect. If none was chosen, an error suggests a dialect in which the text is valid.
 fn parse<'a>(cron: &'a Cron, text: &str) -> Result<Reader<'a>, Remark> {
     Reader::read(cron, cron.dialect, text).map_err(|(line, why)| {
         let fits = |dialect| cron.dialect.is_none() && Reader::read(cron, Some(dialect), text).is_ok();
@@ -124,7 +124,7 @@ impl<'a> Reader<'a> {
             [entry.variables.get("CRON_TZ").cloned(), self.cron.time_zone.clone(), env::var("CRON_TZ").ok()];
         let home = entry.variables.get("HOME").map(PathBuf::from);
         let mut line = Line {
-            schedule: name::without_chance(&fields, &name),
+            schedule: name::resolve_random(&fields, &name),
             name,
             time_zone: zones.into_iter().flatten().find(|zone| !zone.is_empty()),
             user: user.map(String::from),
@@ -156,7 +156,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Returns the user and the command, and refuses what cannot be the beginning of either.
+    /// Splits the rest of a line into the user and the command. Returns an error if its first word can be neither.
     fn split_user<'e>(
         &mut self,
         entry: &'e Entry,
@@ -273,7 +273,7 @@ impl<'a> Reader<'a> {
         self.warnings.push((self.number, warning.into()));
     }
 
-    /// Gives the warnings that one line is enough for.
+    /// Adds the warnings that are reported only once per file.
     fn warn_about_file(&mut self, entries: &[Entry]) {
         let expects_mail = |entry: &&Entry| entry.variables.get("MAILTO").is_some_and(|to| !to.is_empty());
         if let Some(entry) = entries.iter().find(expects_mail).filter(|_| self.cron.on_failure.is_none()) {

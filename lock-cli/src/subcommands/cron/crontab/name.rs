@@ -1,15 +1,15 @@
-//! What follows from the text of a line, and so is the same on all replicas.
+//! Derives job names and random times from the text of a line, so that all replicas agree on them.
 
 use polylock::recipes::stable_hash;
 
-/// The name of a job without a comment, such as `backup.sh-3f9a2c1d`.
+/// Returns the name for a job without a `# name:` comment, such as `backup.sh-3f9a2c1d`.
 ///
-/// It has only the program of the command, because its arguments may be secret.
+/// The name shows only the program of the command, because its arguments may be secret.
 pub(super) fn of_command(user: Option<&str>, command: &str) -> String {
     let is_program = |word: &&str| !word.contains('=') && !["exec", "env", "nice"].contains(word);
     let mut programs =
         command.split(['&', ';', '|']).filter_map(|part| part.split_whitespace().find(is_program));
-    // A quote can begin a value, of which the next word is a part.
+    // Ignore everything after a quote, because the next word may be part of a secret value.
     let first = command.split(['\'', '"']).next().unwrap_or_default();
     let program = programs.find(|program| *program != "cd").filter(|program| first.contains(program));
     let file = program.and_then(|program| program.rsplit('/').next()).unwrap_or_default();
@@ -19,9 +19,9 @@ pub(super) fn of_command(user: Option<&str>, command: &str) -> String {
     format!("{}-{:08x}", if file.is_empty() { "job" } else { file }, hash >> 32)
 }
 
-/// Replaces each random value, such as `0~30`, by one that the name of the job chooses.
-pub(super) fn without_chance(fields: &[impl AsRef<str>], name: &str) -> String {
-    // Each month has these days.
+/// Replaces each random value, such as `0~30`, with a fixed value derived from the job's name.
+pub(super) fn resolve_random(fields: &[impl AsRef<str>], name: &str) -> String {
+    // The days end at 28, so that the chosen day exists in every month.
     const RANGES: [(u64, u64); 6] = [(0, 59), (0, 59), (0, 23), (1, 28), (1, 12), (0, 6)];
     let ranges = &RANGES[RANGES.len().saturating_sub(fields.len())..];
     let fields = fields.iter().zip(ranges).enumerate().map(|(index, (field, (first, last)))| {
@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn a_random_value_is_in_its_range_and_differs_between_jobs() {
-        let minutes = (0..200).map(|job| without_chance(&["6~15", "*", "*", "*", "*"], &job.to_string()));
+        let minutes = (0..200).map(|job| resolve_random(&["6~15", "*", "*", "*", "*"], &job.to_string()));
         let minutes: std::collections::BTreeSet<u8> =
             minutes.map(|fields| fields.strip_suffix(" * * * *").unwrap().parse().unwrap()).collect();
         assert!(minutes.into_iter().eq(6..=15));

@@ -6,7 +6,8 @@ use super::shell::Script;
 const READERS: [&str; 12] =
     ["cat", "logger", "mail", "mailx", "mutt", "mysql", "psql", "read", "sendmail", "tee", "wall", "write"];
 
-/// The first `%` ends the command, and what follows is its input, with a line break for each `%`. `\%` is a `%`.
+/// Splits a line into its command and its input. The first `%` ends the command, each further `%` is a line break in
+/// the input, and `\%` is a literal `%`.
 pub(super) fn split_input(text: &str) -> (String, Option<String>) {
     let (mut lines, mut characters) = (String::new(), text.chars());
     while let Some(character) = characters.next() {

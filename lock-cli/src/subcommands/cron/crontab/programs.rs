@@ -5,7 +5,7 @@ use std::{env, os::unix::fs::PermissionsExt, path::Path};
 use super::shell::Script;
 use crate::process::Environment;
 
-/// After these, we cannot tell which programs will run, or where the shell will look for them.
+/// After one of these shell words, we cannot tell which programs will run, or where the shell will look for them.
 const CONTROL: &str =
     "! . [ [[ { alias case command eval for function hash if pushd source test type until which while";
 const BUILTINS: &str = ": builtin cd declare echo exec exit export false kill let printf pwd read readonly set shopt \
@@ -22,7 +22,7 @@ impl<'a> Programs<'a> {
         Self { variables, directory: directory.unwrap_or_else(|| Path::new(".")) }
     }
 
-    /// Returns `true` if this is an executable file, or a part of the shell.
+    /// Returns `true` if `name` is an executable file, or a shell keyword or builtin.
     pub(super) fn exists(&self, name: &str) -> bool {
         let is_executable = |path: &Path| {
             self.directory

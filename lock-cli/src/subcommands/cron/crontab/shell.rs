@@ -15,7 +15,7 @@ pub(super) struct Script<'a> {
 impl<'a> Script<'a> {
     pub(super) fn scan(text: &'a str) -> Self {
         let (mut script, mut words, mut start) = (Self::default(), Vec::new(), 0);
-        // What must follow to close the quotes and brackets that are open.
+        // A stack of the closing characters for the open quotes and brackets.
         let mut open = Vec::new();
         let mut characters = text.char_indices();
         while let Some((index, character)) = characters.next() {
@@ -53,7 +53,7 @@ impl<'a> Script<'a> {
         Self { is_unfinished: !open.is_empty(), ..script }
     }
 
-    /// The first word of each command, after its assignments.
+    /// Returns the first word of each command, after its assignments.
     pub(super) fn programs(&self) -> impl Iterator<Item = &'a str> {
         self.commands
             .iter()
@@ -69,7 +69,7 @@ impl<'a> Script<'a> {
             || self.commands.get(end + 1).is_some_and(|words| words.iter().any(reads_status))
     }
 
-    /// The last word of the last command, or `None` if the line ends with an operator.
+    /// Returns the last word of the last command, or `None` if the line ends with an operator.
     pub(super) fn last_word(&self) -> Option<&'a str> {
         self.commands.last()?.last().copied()
     }

@@ -6,7 +6,7 @@ use polylock::backend::read_limited;
 
 const MAX_BYTES: u64 = 1024 * 1024;
 
-/// Reads UTF-8, or UTF-16 with a byte order mark. What is not valid becomes U+FFFD, which does no harm in a comment.
+/// Reads UTF-8, or UTF-16 with a byte order mark. An invalid sequence becomes U+FFFD, which does no harm in a comment.
 pub(super) fn read(path: &Path) -> Result<String, String> {
     let bytes = read_limited(path, MAX_BYTES).map_err(|error| error.to_string())?;
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
@@ -17,6 +17,6 @@ pub(super) fn read(path: &Path) -> Result<String, String> {
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
         bytes => String::from_utf8_lossy(bytes).into_owned(),
     };
-    // Files that were joined have a mark at the beginning of each part.
+    // Concatenated files can have a byte order mark at the beginning of each part.
     Ok(text.replace('\u{feff}', "").replace("\r\n", "\n").replace('\r', "\n"))
 }

@@ -23,13 +23,13 @@ const WELL_KNOWN_USERS: [&str; 2] = ["nobody", "www-data"];
 pub(super) enum FirstWord {
     /// The line makes sense only with a user column.
     User,
-    /// It is one of [`WELL_KNOWN_USERS`], and no program. That says nothing about the other lines.
+    /// The word is one of [`WELL_KNOWN_USERS`], and not a program. That says nothing about the other lines.
     WellKnownUser,
-    /// It is an account, and no program of that name is installed yet. See [`program_check`].
+    /// The word is an account, and no program of that name is installed yet. See [`program_check`].
     Account,
-    /// It is read as a program, but the user should be told that it could be an account.
+    /// The word is read as a program, but the user should be told that it could be an account.
     Doubtful,
-    /// It is both an account and a program, and nothing suggests the former.
+    /// The word is both an account and a program, and nothing suggests that the account is meant.
     Either,
     Program,
 }
@@ -37,7 +37,7 @@ pub(super) enum FirstWord {
 impl FirstWord {
     pub(super) fn of(entry: &Entry, accounts: &Accounts) -> Self {
         let programs = Programs::new(&entry.variables, entry.variables.get("HOME").map(Path::new));
-        // With one of these, the shell acts on a part of the line even if it does not find the first word.
+        // With one of these characters, the shell acts on a part of the line even if it does not find the first word.
         let does_more = entry.rest.contains([';', '&', '|', '>', '`', '(']);
         let Some((word, command)) = split(&entry.rest) else {
             // The BSDs also have `user:group`, and the flags `-q` and `-s`.
@@ -107,7 +107,7 @@ pub(super) fn split(rest: &str) -> Option<(&str, &str)> {
     (is_name && !command.is_empty() && !command.starts_with(['-', '&', '|', ';'])).then_some((user, command))
 }
 
-/// In cronie, `-n` before the command keeps the output of a successful run out of the mail.
+/// Removes cronie's `-n` flag, which keeps the output of a successful run out of the mail.
 pub(super) fn without_flag(command: &str) -> &str {
     if let ("-n", rest) = first_word(command) { rest } else { command }
 }
