@@ -1,4 +1,31 @@
-#![doc = include_str!("../README.md")]
+//! The test suite that every polylock backend must pass.
+//!
+//! The suite starts real servers, causes faults such as crashes and broken connections, and checks that a backend
+//! follows the laws of [`Backend`](lock_core::backend::Backend) and keeps its declared guarantees.
+//!
+//! Most users run the suite as `polylock conformance URL`, which needs the feature `conformance` of `polylock-cli`.
+//! To run it with `cargo test`, add this crate to your dev-dependencies:
+//!
+//! - To test a server that you already run, use [`RunningServer`], which returns a [`Report`].
+//! - To test your own backend, pass a [`Fixture`] to [`main`]. [`DriverFixture`] is a ready-made fixture, the module
+//!   [`servers`] starts common servers, and a [`Suite`] combines several fixtures.
+//!
+//! # Example
+//!
+//! This program tests a backend that exports a `DRIVER` and stores its locks in memcached. Declare it in `Cargo.toml`
+//! as a `[[test]]` with `harness = false`.
+//!
+//! ```no_run
+//! # use lock_core::memory::DRIVER;
+//! use lock_conformance::{DriverFixture, servers::Memcached};
+//!
+//! fn main() -> std::process::ExitCode {
+//!     let fixture = DriverFixture::new("mine", DRIVER, Memcached::start).with_offers(Memcached::OFFERS);
+//!     lock_conformance::main(fixture)
+//! }
+//! ```
+//!
+//! For the suite's options and limits, see `conformance/README.md` and `docs/conformance.md` in the repository.
 
 #[macro_use]
 mod expect;
@@ -60,3 +87,7 @@ use test::Test;
 pub fn main(fixture: impl Fixture) -> ExitCode {
     Suite::new(fixture).run()
 }
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -1,5 +1,33 @@
 //! The cases of the suite. Each group is a module that lists its cases in `CASES`. In the output, a case is called
 //! `group::case`.
+//!
+//! # How to write a case
+//!
+//! Write an `async fn(Test) -> Outcome` whose name describes the expected behaviour. Add it to its group's `CASES`,
+//! together with what it needs from the fixture, as in `case!(name, Need::ServerProcess)`. For a short example, see
+//! `exclusion::two_names_are_held_at_once`.
+//!
+//! After each case, the suite checks the locks that you took with `client.acquire`: their holders must never overlap,
+//! and their fencing tokens must grow. For your own assertions, use `expect!`, `expect_eq!(seen, expected)`,
+//! `expect_above!` and `expect_match!`. Return unexpected errors with `?`.
+//!
+//! | To do this | Use |
+//! | --- | --- |
+//! | Disrupt a client's connection | `cut`, `blackhole`, `delay` or `lose_next_reply` on `client.link` |
+//! | Call the backend directly | `test.raw_client()` and `test.claim` |
+//! | Kill or pause a holder | `test.holder()`, which runs in its own process |
+//! | Keep leases from expiring on a slow machine | `test.patient_client()` |
+//! | Change the server | `test.act(ServerAction::…)`, `test.delete_key(&name)` or `test.command(&[…])` |
+//! | Express a duration in ttls | `test.part(0.5)`, `test.pass(1.5)` or `test.within(2.0, "what", future)` |
+//! | Run the case in its own process, or only with `--full` | `Need::OwnProcess` or `Need::FullTier` |
+//! | Name the case's law, if it differs from the rest of the group | `case!(…).checks(Law::Exact)` |
+//! | Share a helper between groups | `support.rs` |
+//!
+//! Wait for conditions instead of sleeping, and allow generous timeouts, because the machine may be slow.
+//!
+//! **Make sure that your case is safe in production**, because `polylock conformance` runs the suite on users' own
+//! servers. That command skips a case that has a disruptive need, such as `Need::ServerProcess` for a restart. If your
+//! case is unsafe for any other reason, exclude it in `running/selection.rs`.
 
 mod batches;
 mod cancellation;
