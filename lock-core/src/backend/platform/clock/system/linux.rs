@@ -97,9 +97,12 @@ impl Timers {
         due.into_values().collect()
     }
 
-    fn add(&self, deadline: Moment, waker: &Waker) -> u64 {
+    /// Stores the waker of a future, and returns the future's ID. `id` is `None` on the first poll.
+    ///
+    /// A later poll may have to set the timer too, because the timer can fire just after the future has read the clock.
+    fn register(&self, deadline: Moment, id: Option<u64>, waker: &Waker) -> u64 {
         let mut waiting = self.waiting.lock();
-        let id = waiting.next_id;
+        let id = id.unwrap_or(waiting.next_id);
         waiting.next_id += 1;
         waiting.by_deadline.insert((deadline, id), waker.clone());
         if waiting.armed.is_none_or(|armed| deadline < armed) {
@@ -107,11 +110,6 @@ impl Timers {
             self.arm(deadline);
         }
         id
-    }
-
-    fn replace(&self, key: (Moment, u64), waker: &Waker) {
-        let mut waiting = self.waiting.lock();
-        waiting.by_deadline.insert(key, waker.clone());
     }
 
     fn forget(&self, key: (Moment, u64)) {
@@ -146,11 +144,7 @@ impl Future for Timer {
         if Moment::now() >= self.deadline {
             return Poll::Ready(());
         }
-        let waker = context.waker();
-        match self.id {
-            None => self.id = Some(self.timers.add(self.deadline, waker)),
-            Some(id) => self.timers.replace((self.deadline, id), waker),
-        }
+        self.id = Some(self.timers.register(self.deadline, self.id, context.waker()));
         Poll::Pending
     }
 }
@@ -160,5 +154,19 @@ impl Drop for Timer {
         if let Some(id) = self.id {
             self.timers.forget((self.deadline, id));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_waker_that_arrives_just_after_the_timer_fired_sets_it_again() {
+        let (sleeper, deadline) = (Sleeper::new().unwrap(), Moment::now());
+        let id = sleeper.timers.register(deadline, None, Waker::noop());
+        assert_eq!(sleeper.timers.expire().len(), 1);
+        sleeper.timers.register(deadline, Some(id), Waker::noop());
+        assert_eq!(sleeper.timers.waiting.lock().armed, Some(deadline));
     }
 }
