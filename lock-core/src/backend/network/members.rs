@@ -1,12 +1,12 @@
 //! Chooses one of the members that a URL lists, and skips those that belong to another cluster.
 //!
 //! The address of a removed member can be given to another cluster while URLs still list it. A client therefore
-//! remembers the identity of its cluster. A rebuilt cluster has a new identity too, so the client accepts a new identity
-//! if no member reports the old one, and one of these conditions holds:
+//! remembers the identity of its cluster. A rebuilt cluster has a new identity too, so the client accepts a new
+//! identity if no member reports the old one, and one of these conditions holds:
 //!
 //! - Most members in the URL report the new identity.
-//! - The backend *recognizes* the cluster by its configuration, for example because the configuration names most members
-//!   in the URL. An unrelated cluster that has inherited one address has no such configuration.
+//! - The backend *recognizes* the cluster by its configuration, for example because the configuration names most
+//!   members in the URL. An unrelated cluster that has inherited one address has no such configuration.
 
 use std::net::SocketAddr;
 
@@ -236,8 +236,8 @@ mod tests {
 
     use super::*;
 
-    /// Each word is a member, and each letter is the cluster at one of its addresses. A dash is an address that is down.
-    /// A capital letter is a cluster that the backend recognizes.
+    /// Each word is a member, and each letter is the cluster at one of its addresses. A dash is an address that is
+    /// down. A capital letter is a cluster that the backend recognizes.
     async fn chosen(known: Option<char>, clusters: &str) -> Result<char> {
         let clusters: Vec<_> = clusters.split(' ').collect();
         let members =
