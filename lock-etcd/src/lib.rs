@@ -1,5 +1,25 @@
-// The examples in the README use the crate `polylock`, so `tests/manual` compiles them.
-#![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
+//! Distributed locks on etcd, for polylock.
+//!
+//! Most programs use this backend through the crate `polylock`: enable its feature `etcd`, and pass a URL that
+//! starts with `etcd://` to `polylock::connect`. To configure the backend in code, create [`EtcdOptions`] and
+//! connect with [`EtcdBackend`]:
+//!
+//! ```no_run
+//! use lock_core::Locks;
+//! use lock_etcd::{EtcdBackend, EtcdOptions};
+//!
+//! # async fn example() -> lock_core::Result<()> {
+//! let options = EtcdOptions::new(["etcd-1:2379", "etcd-2:2379", "etcd-3:2379"])?;
+//! let locks = Locks::new(EtcdBackend::connect(options).await?)?;
+//! let guard = locks.lock("orders/42")?.acquire().await?;
+//! println!("send {} with every write", guard.fencing_token());
+//! guard.release().await?;
+//! # Ok(()) }
+//! ```
+//!
+//! [`Fence`] makes your own etcd transactions conditional on holding a lock. Building this crate requires `protoc`.
+//!
+//! For server settings, permissions, guarantees and limits, see `lock-etcd/README.md` in the repository.
 
 mod algorithm;
 mod backend;
