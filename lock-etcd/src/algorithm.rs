@@ -1,7 +1,7 @@
 //! The lock algorithm on etcd: acquire, renew and release.
 //!
-//! As in etcd's own `concurrency.Mutex`, a claim is a key with a lease below the lock's prefix, and the oldest key holds
-//! the lock. The revision that created the key is the fencing token.
+//! As in etcd's own `concurrency.Mutex`, a claim is a key with a lease below the lock's prefix, and the oldest key
+//! holds the lock. The revision that created the key is the fencing token.
 //!
 //! ```text
 //! acquire   Txn: put the key with a lease. If older keys exist, watch until they are deleted.
@@ -9,8 +9,8 @@
 //! release   Delete the key.
 //! ```
 //!
-//! The transactions are at the end of this file. `backend/position.rs` tracks a claim across repeated and unanswered
-//! requests, `backend/long_queue.rs` limits what it watches, and `backend/release.rs` decides whether its lease can be
+//! The transactions are at the end of this file. `backend/position.rs` finds the position of an existing key,
+//! `backend/long_queue.rs` limits what a waiter watches, and `backend/release.rs` decides whether a lease can be
 //! reused.
 
 use etcd_client::{Compare, CompareOp, DeleteOptions, GetOptions, GetResponse, Txn, TxnOp, TxnOpResponse};
@@ -37,12 +37,13 @@ use crate::{
 };
 
 impl EtcdBackend {
-    /// Puts the claim into the queue, and grants the lock if no older key is in the way. Otherwise watches the queue, or
-    /// leaves it if the claim does not want to wait.
+    /// Adds the claim to the queue, and grants the lock if no older key conflicts with the claim.
+    ///
+    /// If the lock is busy, a claim that wants to wait watches the queue, and any other claim leaves the queue.
     pub(crate) async fn acquire_claim(&self, claim: &Claim) -> Result<Attempt> {
         self.batches().in_order(claim).await;
         let keys = &self.keys(claim);
-        // If the subscription exists before the claim's key is created, it has all keys that are older.
+        // A subscription that exists before the claim's key is created is certain to report all older keys.
         let mut subscription = if claim.queue { self.subscriptions.existing(&keys.queue) } else { None };
         let mut is_repeated = self.claims.get(claim).is_some();
         if is_repeated
@@ -53,7 +54,8 @@ impl EtcdBackend {
                 return Ok(busy(Some(notification), lease));
             }
             subscription = self.subscriptions.subscribe(&keys.queue).await?;
-            // A repeated request renews the lease. That could delay the claim's turn, so it is left out if possible.
+            // A repeated request normally renews the lease. Skip that renewal if possible, so that it does not delay
+            // the hand-over.
             is_repeated = self.claims.get(claim).is_some_and(|state| !state.lease.can_skip_a_renewal());
         }
         loop {
@@ -86,9 +88,9 @@ impl EtcdBackend {
         }
     }
 
-    /// Finds the claim's position. If its key does not exist, creates it.
+    /// Returns the claim's position in the queue, first creating its key if necessary.
     ///
-    /// A claim is `is_repeated` if this is not its first request.
+    /// `is_repeated` means that a waiting claim is asking again, so its lease is due for renewal.
     async fn ensure_enqueued(
         &self,
         claim: &Claim,
@@ -114,7 +116,8 @@ impl EtcdBackend {
         }
     }
 
-    /// Creates the key of the claim, with a lease of its own. Returns `None` if the caller must look again.
+    /// Obtains a lease, creates the claim's key and records the result. Returns `None` if the position is not known
+    /// yet.
     async fn enqueue(
         &self,
         claim: &Claim,
@@ -135,8 +138,8 @@ impl EtcdBackend {
             Ok(answer) => answer,
             Err(failure) if failure.outcome == Outcome::LeaseExpired => return Ok(self.forget_expired(claim)),
             Err(failure) => {
-                // If the claim may have a key, it keeps its lease. Otherwise its next request could find the key and
-                // hold the lock, while the lease is revoked in the background.
+                // Keep the lease if the key may exist. Otherwise the claim's next request could find the key and be
+                // granted the lock while the lease is being revoked in the background.
                 if failure.outcome == Outcome::Refused
                     && !state.in_doubt
                     && failure.error.kind() != ErrorKind::ForeignData
@@ -159,8 +162,8 @@ impl EtcdBackend {
             }
             Enqueued::Created(created) => Ok(Some(self.hold(claim, set_created(created, false)))),
             Enqueued::First(created) => {
-                // The lock was taken a moment ago, so more claims will probably follow. With a watch, each of them
-                // needs one request instead of two, and does not scan the deleted keys.
+                // The lock was busy a moment ago, so more claims will probably follow. A watch lets each of them join
+                // with one request instead of two, and without a scan of the deleted keys.
                 self.subscriptions.start_watch(&keys.queue);
                 Ok(Some(self.hold(claim, set_created(created, false))))
             }
@@ -182,9 +185,10 @@ impl EtcdBackend {
         }
     }
 
-    /// Creates the claim's key, when [`ensure_enqueued`](Self::ensure_enqueued) finds that it has none.
+    /// Sends the transactions that create the claim's key.
     ///
-    /// A claim first tries to take a free lock, in a batch if there is one. If the lock is taken, it joins the queue.
+    /// An exclusive claim first tries to take a free lock, possibly as part of a batch. If the lock is taken and the
+    /// claim wants to wait, a second transaction adds the claim to the queue.
     async fn create_key(
         &self,
         claim: &Claim,
@@ -195,10 +199,11 @@ impl EtcdBackend {
         let value = || StoredClaim::new(claim, lease).to_string();
         let send = async |request| queue::enqueued(keys, &self.requests().txn(request).await?);
         let is_part = claim.shares != Shares::ALL;
-        // A new claim joins a watched queue at once. Asking whether it is empty would scan the deleted keys of all
-        // claims that have waited there.
+        // A new claim joins a watched queue directly, because checking whether the queue is empty would make etcd scan
+        // the deleted keys of all earlier waiters.
         let joins_at_once = is_part || claim.fresh && is_watched;
         if !joins_at_once {
+            // Holds a permit while this claim sends its own request, so that concurrent claims form a batch.
             let mut _turn = None;
             if claim.fresh {
                 let joined = self.batches().join(claim, || Write::acquire(keys, value(), lease));
@@ -216,14 +221,14 @@ impl EtcdBackend {
         if claim.queue {
             return send(join_queue(keys, value(), lease, is_watched || is_part)).await;
         }
-        // The claim wants a share and does not wait, so it gets a key only if there is room for it.
+        // This shared claim does not want to wait, so create its key only if enough shares are free.
         loop {
             let present = self.requests().get(&keys.queue, queue::all()).await?;
             let Some(request) = queue::enqueue_if_it_fits(keys, value(), lease, &present)? else {
                 return Ok(Enqueued::Taken(None));
             };
             match send(request).await? {
-                // Another claim was faster, and there may be room beside it.
+                // Another claim has joined since the read, but enough shares may still be free.
                 Enqueued::Taken(_) => {}
                 answer => return Ok(answer),
             }
@@ -260,10 +265,11 @@ impl EtcdBackend {
         })
     }
 
-    /// Sends the two requests of a renewal at the same time, and returns the renewed lease and the keys that hold the lock.
+    /// Sends the two requests of a renewal at the same time, and returns the renewed lease and the keys that hold the
+    /// lock.
     ///
-    /// If both succeed, the claim is held: only an operator could remove the key without its lease, or the lease without
-    /// its key.
+    /// If both requests succeed, the claim still holds the lock. Their order does not matter, because the key lives as
+    /// long as its lease unless an operator intervenes.
     async fn keep_alive_and_read(
         &self,
         claim: &Claim,
@@ -273,13 +279,14 @@ impl EtcdBackend {
         let Some(ClaimState { lease, created: Some(created), is_uncontended, is_held, .. }) = known else {
             return Ok((None, self.requests().get(&keys.queue, queue::holders(claim.shares)).await?));
         };
-        // A claim that held the lock once holds it for as long as its key exists. So the other keys, of which there
-        // may be thousands, are not read.
+        // Once a claim has been granted, it holds the lock for as long as its key exists. There is then no need to read
+        // the other keys, of which there may be thousands.
         let (from, options) = match (is_uncontended, is_held) {
             (true, _) => (&keys.uncontended, GetOptions::new()),
             (false, true) => (&keys.own, GetOptions::new()),
             (false, false) => (&keys.queue, queue::holders(claim.shares)),
         };
+        // Holds a permit while this claim sends its own request, so that concurrent claims form a batch.
         let mut _turn = None;
         if (is_uncontended || is_held) && !lease.needs_check {
             match self.renewals().join(claim, || Holder { key: from.clone(), lease }).await? {
@@ -289,21 +296,21 @@ impl EtcdBackend {
             }
         }
         let requests = self.requests();
-        // Boxed, so that the renewals that wait for a batch stay small.
+        // Boxing this future saves memory in the renewals that are waiting for a batch.
         let alone = Box::pin(async {
             try_join!(requests.keep_claim_alive(lease, created), requests.get(from, options))
         });
         Ok(alone.await?)
     }
 
-    /// Deletes the claim's key. The next waiter learns of that from its watch.
+    /// Deletes the claim's key. The next waiter sees the deletion through its watch.
     pub(crate) async fn release_claim(&self, claim: &Claim) -> Result<Release> {
         self.batches().in_order(claim).await;
         let existed = self.delete(claim, &self.keys(claim)).await?;
         Ok(if existed { Release::Removed } else { Release::Absent })
     }
 
-    /// Deletes the claim's key, and ends the use of its lease. Returns `true` if the key existed.
+    /// Deletes the claim's key, and recycles or revokes its lease. Returns `true` if the key existed.
     async fn delete(&self, claim: &Claim, keys: &Keys) -> Result<bool, Failure> {
         let state = self.claims.get(claim);
         let mut turn = None;
@@ -313,7 +320,7 @@ impl EtcdBackend {
                 Batched::Alone(alone) => turn = Some(alone),
             }
         }
-        // If the claim is unknown here, its key tells which lease it has.
+        // If this client does not know the claim, it needs the deleted key to find the lease.
         let options =
             if state.is_some() { DeleteOptions::new() } else { DeleteOptions::new().with_prev_key() };
         let answer = if state.is_some_and(|state| state.created.is_some() && !state.is_uncontended) {
@@ -341,7 +348,7 @@ impl EtcdBackend {
     }
 }
 
-/// Creates the uncontended key if the queue is empty. Otherwise leaves nothing on the server.
+/// Builds a transaction that creates the uncontended key if the queue is empty, and otherwise writes nothing.
 fn enqueue_if_free(keys: &Keys, value: String, lease: Lease) -> Txn {
     Txn::new()
         .when([is_empty(keys)])
@@ -349,10 +356,9 @@ fn enqueue_if_free(keys: &Keys, value: String, lease: Lease) -> Txn {
         .or_else(own_and_holder(keys))
 }
 
-/// Appends the claim to the queue unless it already has a key, and reads the preceding key in the same round trip.
+/// Builds a transaction that appends the claim to the queue unless it already has a key, and reads the preceding key.
 ///
-/// With `skip_predecessor`, the key before it is not read. That read costs the server more, the more keys
-/// have been created and deleted in the queue.
+/// `skip_predecessor` omits the read, which gets slower with every key that has been deleted from the queue.
 fn join_queue(keys: &Keys, value: String, lease: Lease, skip_predecessor: bool) -> Txn {
     let mut requests = vec![put(&keys.own, value, lease)];
     if !skip_predecessor {
@@ -361,14 +367,15 @@ fn join_queue(keys: &Keys, value: String, lease: Lease, skip_predecessor: bool) 
     Txn::new()
         .when([
             Compare::create_revision(&*keys.own, CompareOp::Equal, 0),
-            // A request that was given up may have created this one. The claim would wait behind itself.
+            // An abandoned request for this claim may have created the uncontended key. A second key would then make
+            // the claim wait for itself.
             Compare::lease(&*keys.uncontended, CompareOp::NotEqual, lease.id),
         ])
         .and_then(requests)
         .or_else(own_and_holder(keys))
 }
 
-/// Deletes the uncontended key if it is the claim's, and otherwise the claim's key in the queue.
+/// Builds a transaction that deletes the uncontended key if the claim owns it, and otherwise the claim's own key.
 fn dequeue(keys: &Keys, options: &DeleteOptions) -> Txn {
     Txn::new()
         .when(has_uncontended(keys))
@@ -382,8 +389,8 @@ fn grant(state: ClaimState) -> Result<Grant, Failure> {
     Ok(Grant::new(token, state.lease.into()))
 }
 
-/// A waiting claim has a lease, too. It asks again after a third of that lease, and so keeps its place in the
-/// queue.
+/// Returns a busy answer that makes the waiter ask again after a third of its lease. That request renews the lease, so
+/// the waiter keeps its place in the queue.
 fn busy(notification: Option<Notification>, lease: Lease) -> Attempt {
     Attempt::Busy(Busy::new(notification, lease.length() / 3))
 }

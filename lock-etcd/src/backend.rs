@@ -27,15 +27,15 @@ use crate::{
     renewal_batch::Renewals, requests::Requests,
 };
 
-/// Locks in an etcd cluster.
+/// A backend that stores locks in an etcd cluster.
 ///
-/// A claim is a key with a lease, below `<prefix>/<name>/`. The oldest key of a name holds the lock, and the
-/// revision that created it is the fencing token. The [documentation of the crate](crate) says what is
-/// guaranteed, which permissions the user needs, and what an operator sees on the server.
+/// A claim is a key with a lease, below `<prefix>/<name>/`. The oldest key of a name holds the lock, and the revision
+/// that created that key is the fencing token. `lock-etcd/README.md` in the repository describes the guarantees, the
+/// required permissions and the stored data.
 ///
-/// One member of the cluster is used at a time, and the next one if it fails. Renewals and other work in the
-/// background have a connection of their own. When the backend is dropped, it closes its connections and
-/// revokes idle leases.
+/// The backend uses one member of the cluster at a time, and switches to the next member after a failure. Renewals and
+/// other background work have a separate connection. Dropping the backend closes its connections and revokes its idle
+/// leases.
 pub struct EtcdBackend {
     requests: Connections<(Requests, Batches<Transactions>, Batches<Renewals>)>,
     options: EtcdOptions,
@@ -46,15 +46,15 @@ pub struct EtcdBackend {
 }
 
 impl EtcdBackend {
-    /// Connects to the first member that answers.
+    /// Connects to a member of the cluster.
     ///
     /// The connection for the application's requests lives on the current runtime.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`] if the options are not valid, [`ErrorKind::Denied`] if the user, the
-    /// password or the certificate is wrong or the user may not read the prefix, [`ErrorKind::Unavailable`]
-    /// if no member answers, [`ErrorKind::NoRuntime`] outside a Tokio runtime.
+    /// Returns [`ErrorKind::InvalidInput`] if the options are invalid, and [`ErrorKind::Denied`] if the user, password
+    /// or certificate is wrong or the user may not read the prefix. Returns [`ErrorKind::Unavailable`] if no member
+    /// answers, and [`ErrorKind::NoRuntime`] if called outside a Tokio runtime.
     ///
     /// [`ErrorKind::InvalidInput`]: lock_core::ErrorKind::InvalidInput
     /// [`ErrorKind::Denied`]: lock_core::ErrorKind::Denied
@@ -120,7 +120,7 @@ impl Backend for EtcdBackend {
             let repeated = is_repeated.then(|| claim.clone().fresh(false));
             self.acquire_claim(repeated.as_ref().unwrap_or(claim)).await
         };
-        self.requests().connections.despite_idleness(acquire).await
+        self.requests().connections.retry_after_idle(acquire).await
     }
 
     async fn renew(&self, claim: &Claim) -> Result<Renewal> {
@@ -132,7 +132,7 @@ impl Backend for EtcdBackend {
     }
 
     async fn read_record(&self, name: &Name, key: &str) -> Result<Option<Record>> {
-        self.requests().connections.despite_idleness(|_| self.find_record(name, key)).await
+        self.requests().connections.retry_after_idle(|_| self.find_record(name, key)).await
     }
 
     async fn watch_record(&self, name: &Name, key: &str) -> Result<Option<RecordNotification>> {
@@ -144,7 +144,7 @@ impl Backend for EtcdBackend {
     }
 
     async fn record_keys(&self, name: &Name) -> Result<Vec<String>> {
-        self.requests().connections.despite_idleness(|_| self.find_record_keys(name)).await
+        self.requests().connections.retry_after_idle(|_| self.find_record_keys(name)).await
     }
 
     async fn raise_token(&self, _name: &Name, _floor: FencingToken) -> Result<()> {
@@ -153,11 +153,11 @@ impl Backend for EtcdBackend {
     }
 
     async fn status(&self, name: &Name) -> Result<LockStatus> {
-        self.requests().connections.despite_idleness(|_| self.lock_status(name)).await
+        self.requests().connections.retry_after_idle(|_| self.lock_status(name)).await
     }
 
     async fn names(&self, prefix: &str) -> Result<Vec<Name>> {
-        self.requests().connections.despite_idleness(|_| self.lock_names(prefix)).await
+        self.requests().connections.retry_after_idle(|_| self.lock_names(prefix)).await
     }
 
     async fn evict(&self, name: &Name, owner: Owner) -> Result<bool> {
@@ -169,7 +169,7 @@ impl Backend for EtcdBackend {
     }
 
     async fn close(&self) {
-        // Idle leases have no keys, so they are not worth a new connection and its login.
+        // Idle leases block no lock, so revoking them is not worth a new connection and login.
         if self.requests().connections.is_connected() {
             self.leases.revoke_idle(self.requests()).await;
         }
@@ -177,7 +177,7 @@ impl Backend for EtcdBackend {
 }
 
 impl EtcdBackend {
-    /// Sends requests on the connection for the current thread.
+    /// Returns the request sender for the current thread's connection.
     pub(crate) fn requests(&self) -> &Requests {
         &self.requests.here().0
     }

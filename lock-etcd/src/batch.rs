@@ -10,17 +10,17 @@ use crate::{
     txn_limit::TxnLimit,
 };
 
-/// Takes many free locks in one transaction, or releases many.
+/// Acquires or releases many uncontended locks in one transaction.
 ///
-/// Each write gets the revision of the transaction as its answer. A batch has each lock only once, so no two keys of a
-/// queue have the same revision. A batch that arrives late is as harmless as a single request: it cannot create a key
-/// whose lease is revoked, and deletes a key only if that names the owner.
+/// The answer to each write is the transaction's revision. A batch contains each lock only once, so no two keys in a
+/// queue have the same revision. A delayed batch is as harmless as a delayed single request: it cannot create a key
+/// whose lease has been revoked, and it deletes a key only if the owner matches.
 pub(crate) struct Transactions {
     requests: Requests,
     limit: TxnLimit,
 }
 
-/// The change of one lock's uncontended key.
+/// The creation or deletion of one lock's uncontended key.
 pub(crate) struct Write {
     kind: Kind,
     queue: String,
@@ -28,8 +28,10 @@ pub(crate) struct Write {
     operation: TxnOp,
 }
 
-/// A batch has only one kind. When its storage gets full, etcd executes a transaction that creates keys, and reports a
-/// refusal all the same. An acquire that is repeated then finds its key, but a release would be told that it had none.
+/// The kind of a write. A batch never mixes the two kinds.
+///
+/// When its storage fills up, etcd can execute a transaction that creates keys and still report a refusal. A repeated
+/// acquire then finds its key, but a repeated release would wrongly report that its key was missing.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Acquire,
@@ -50,7 +52,7 @@ impl Write {
         Self { kind: Kind::Acquire, queue: keys.queue.clone(), conditions, operation }
     }
 
-    /// Deletes the uncontended key if it is the claim's.
+    /// Deletes the uncontended key if it belongs to the claim.
     pub(crate) fn release(keys: &Keys) -> Self {
         let (conditions, operation) =
             (queue::has_uncontended(keys).into(), TxnOp::delete(&*keys.uncontended, None));
@@ -79,10 +81,11 @@ impl Batch for Transactions {
     }
 }
 
-/// Does all writes if all conditions hold. Otherwise each write is a nested transaction with its own conditions.
+/// Builds a transaction that performs all writes if all their conditions hold. Otherwise, each write runs as a nested
+/// transaction with its own conditions.
 ///
-/// The nested transactions alone would not do. etcd 3.4.23 and 3.5.16 check neither permissions nor the quota for them, but
-/// they do check both branches of the outer one.
+/// Nested transactions alone are not enough, because etcd 3.4.23 and 3.5.16 check neither permissions nor the quota for
+/// them. These versions do check both branches of the outer transaction.
 fn transaction(writes: &[Write]) -> Txn {
     let nested =
         |write: &Write| Txn::new().when(write.conditions.clone()).and_then([write.operation.clone()]);
@@ -92,7 +95,7 @@ fn transaction(writes: &[Write]) -> Txn {
         .or_else(writes.iter().map(nested).map(TxnOp::txn).collect::<Vec<_>>())
 }
 
-/// Returns the revision for each write that was done.
+/// Returns the transaction's revision for each write that succeeded, and `None` for the other writes.
 fn revisions(answer: &TxnResponse, writes: usize) -> Result<Vec<Option<i64>>, Failure> {
     let revision = answer.header().ok_or_else(error::unexpected_answer)?.revision();
     if answer.succeeded() {

@@ -7,13 +7,12 @@ use lock_core::{
 
 use crate::{lease::Lease, queue_view::Blocker};
 
-/// Minimum number of remembered claims before those with expired leases are removed.
+/// How many claims must accumulate before the claims with expired leases are removed.
 const MIN_SWEEP: usize = 1024;
 
-/// What this backend remembers of its claims.
+/// The locally known state of this backend's claims.
 ///
-/// Nearly all of it could be read from the server, and only makes requests faster. The exception is
-/// [`ClaimState::in_doubt`].
+/// This is only a cache of the server's state, except for [`ClaimState::in_doubt`], which the server cannot report.
 #[derive(Debug, Default)]
 pub(crate) struct Claims(Mutex<Remembered>);
 
@@ -27,12 +26,12 @@ struct Remembered {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClaimState {
     pub(crate) lease: Lease,
-    /// The revision that created the key. `None` while the request to create it is not answered.
+    /// The revision that created the key, or `None` until the server has confirmed the creation.
     pub(crate) created: Option<i64>,
     /// Whether the key is [`Keys::uncontended`](crate::keys::Keys::uncontended).
     pub(crate) is_uncontended: bool,
-    /// Whether a request to create the key was given up. It may still arrive for as long as its lease lives.
-    /// So the lease is revoked in the end, and no other claim uses it.
+    /// Whether a request to create the key was abandoned. Such a request can take effect for as long as the lease
+    /// exists, so the lease must be revoked rather than reused for another claim.
     pub(crate) in_doubt: bool,
     /// When the server was last asked for the claim's position in the queue.
     pub(crate) position_read: Moment,
@@ -41,7 +40,7 @@ pub(crate) struct ClaimState {
 }
 
 impl ClaimState {
-    /// The state of a claim whose key is about to be created with this lease.
+    /// Returns the state of a claim whose key is about to be created with this lease.
     pub(crate) fn new(lease: Lease) -> Self {
         Self {
             lease,
@@ -53,7 +52,7 @@ impl ClaimState {
         }
     }
 
-    /// How long ago the server was asked for the claim's position.
+    /// Returns the time since the server was last asked for the claim's position.
     pub(crate) fn position_age(&self) -> Duration {
         Moment::now().saturating_since(self.position_read)
     }

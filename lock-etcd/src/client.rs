@@ -1,4 +1,5 @@
-//! Makes clients of the driver. The channel is ours, because the driver's TLS refuses certificates that `etcdctl` accepts.
+//! Creates `etcd_client` clients on a custom channel, because the driver's own TLS rejects certificates that `etcdctl`
+//! accepts.
 
 use std::{
     io,
@@ -26,12 +27,12 @@ use tower::{BoxError, ServiceExt, service_fn, util::BoxCloneSyncService};
 
 use crate::error::{self, Failure, SocketClosed};
 
-/// How often to send a ping while requests are under way. The server closes a connection with more than one
-/// ping in five seconds.
+/// How often to send a ping while requests are in flight. etcd closes a connection that sends more than one ping in
+/// five seconds.
 const PING_INTERVAL: Duration = Duration::from_secs(6);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The driver's client for one socket, and the channel below it.
+/// The driver's client for one socket, together with its gRPC channel.
 #[derive(Clone)]
 pub(crate) struct Client {
     pub(crate) driver: etcd_client::Client,
@@ -66,7 +67,8 @@ pub(crate) async fn open(
         .keep_alive_while_idle(false);
     let connected = connect_tcp(addresses, login.connect_timeout).await;
     let (address, socket) = connected.map_err(|cause| error::not_connected(member, cause))?;
-    // etcd forbids pings on an idle connection, so TCP keeps firewalls from forgetting it. It also works without that.
+    // etcd forbids pings on an idle connection, so use TCP keepalive to stop firewalls from dropping the connection.
+    // Failing to enable it is not fatal.
     let _ = SockRef::from(&socket).set_tcp_keepalive(&TcpKeepalive::new().with_time(PING_INTERVAL));
     let host = member.host.clone();
     let channel = match tls {
@@ -118,7 +120,7 @@ impl Certificates {
         Self((login.tls_mode() != TlsMode::Off).then(|| Reloading::new(login.tls.clone(), &["h2"])))
     }
 
-    /// Reads the files, which may change at any time. Returns `None` without TLS.
+    /// Rereads the certificate files, which may change at any time. Returns `None` if TLS is disabled.
     pub(crate) async fn current(&self) -> Result<Option<lock_tls::Connector>> {
         let Some(files) = &self.0 else { return Ok(None) };
         files.current().await.map(Some)

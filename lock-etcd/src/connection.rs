@@ -8,12 +8,12 @@ use tokio::sync::watch;
 
 use crate::client::Client;
 
-/// Maximum size of an answer in bytes. It has room for a queue of about 100,000 claims.
+/// The maximum size of an answer in bytes, which is enough for a queue of about 100,000 claims.
 const MAX_ANSWER: usize = 16 << 20;
 
 /// A connection to one member of the cluster.
 pub(crate) struct Connection {
-    /// Numbers the connections of a [`ConnectionManager`](crate::connection_manager::ConnectionManager).
+    /// The connection's sequence number within its [`ConnectionManager`](crate::connection_manager::ConnectionManager).
     pub(crate) number: u64,
     /// The member's position in the URL.
     pub(crate) member: usize,
@@ -28,7 +28,7 @@ pub(crate) struct Connection {
     /// How many requests were answered.
     pub(crate) answers: AtomicU64,
     pub(crate) is_being_checked: AtomicBool,
-    /// Becomes `true` if this connection did not answer, but another one did.
+    /// Becomes `true` when this connection has stopped answering and a working connection has replaced it.
     pub(crate) replaced: watch::Sender<bool>,
     opened: Instant,
     /// How long the login took.
@@ -62,8 +62,8 @@ impl Connection {
         }
     }
 
-    /// How long to wait before opening another connection. After a slow login, the server is probably busy with
-    /// logins for as long again, and another one would add to that.
+    /// Returns how long to wait before opening another connection. A slow login suggests that the server is busy
+    /// checking passwords, so the client pauses for as long as its own login took.
     pub(crate) fn login_pause(&self) -> Duration {
         self.login.saturating_sub(self.opened.elapsed())
     }

@@ -23,8 +23,8 @@ use crate::{connection::Connection, connector::Connector, error::Failure, pendin
 /// lets a short-lived process exit without opening the background connection.
 const CONNECT_DELAY: Duration = Duration::from_millis(100);
 
-/// A failed attempt to connect is reported to the next caller, whose earlier request may have timed out while waiting for
-/// it. After this time, the failure says nothing about the cluster any more.
+/// How long a failed connection attempt is still reported to new callers. A caller's previous request may have timed
+/// out before the attempt failed, so the caller would otherwise never learn the cause. Older failures are out of date.
 const REPORT_FAILURE_FOR: Duration = Duration::from_secs(2);
 
 /// How long after the other connection has broken to check whether its DNS lookup is slow.
@@ -35,15 +35,15 @@ const IDLE_AFTER: Duration = Duration::from_secs(1);
 
 /// Keeps one connection to one member of the cluster at a time.
 ///
-/// When the connection breaks, the next member is used, or the same one if there is no other. A request
-/// without an answer does not mean that the connection is broken: the server may be slow, or the caller may
-/// have given up. So the connection is [checked](Self::start_check), and used in the meantime.
+/// When the connection breaks, the manager connects to the next member, or to the same member if there is only one. An
+/// unanswered request does not prove that the connection is broken, because the server may just be slow. The manager
+/// then [checks](Self::start_check) the connection and keeps using it in the meantime.
 pub(crate) struct ConnectionManager {
     connector: Arc<Connector>,
     pub(crate) pending: Arc<PendingClients>,
     /// The runtime of the connections.
     pub(crate) runtime: Handle,
-    /// The runtime for timers. A request may be made on a runtime that has none.
+    /// The runtime that provides timers, because the caller's runtime may not have them enabled.
     timers: Handle,
     /// The number of the connection to use.
     current: watch::Sender<u64>,
@@ -62,7 +62,7 @@ struct Attempt {
 }
 
 impl ConnectionManager {
-    /// Must be called in a runtime. All connections are opened on it, when they are needed.
+    /// Creates a manager that opens connections on demand, on the current runtime. Fails outside a runtime.
     pub(crate) fn new(connector: Arc<Connector>, timers: Handle) -> Result<Self, Error> {
         let runtime = current_runtime()?;
         let (current, failures) = (watch::Sender::new(0), AtomicU32::new(0));
@@ -85,16 +85,16 @@ impl ConnectionManager {
         self.runtime.spawn(async move {
             sleep(delay).await;
             if let Some(manager) = manager.upgrade() {
-                // Whoever needs the connection tries again, and gets the error.
+                // The next request that needs the connection retries and reports the error.
                 let _ = manager.connection().await;
             }
         });
     }
 
-    /// Tests the connection whenever `other` has lost its own and waits for a slow DNS lookup.
+    /// Tests this manager's connection whenever `other` is reconnecting and waiting for a slow DNS lookup.
     ///
-    /// Both usually break together. If this one were replaced only by the next request, such as a holder's release, that
-    /// request would need a lookup of its own and time out.
+    /// The two connections usually break together, and can share the lookup if they reconnect together. Otherwise the
+    /// next request on this connection, such as a release, would need a new lookup and time out.
     pub(crate) fn share_slow_lookups(self: &Arc<Self>, other: &Self) {
         let (manager, mut changes) = (Arc::downgrade(self), other.changes());
         other.runtime.spawn(async move {
@@ -113,7 +113,7 @@ impl ConnectionManager {
 
     /// Returns the connection to use. All callers share one attempt to connect.
     ///
-    /// Dropping the future does not stop the attempt, because others may wait for it.
+    /// Dropping the future does not cancel the attempt, because other callers may be waiting for it.
     pub(crate) async fn connection(&self) -> Result<Arc<Connection>, Failure> {
         let Attempt { number, outcome, .. } = self.attempt();
         let connected = outcome.wait().await;
@@ -130,9 +130,11 @@ impl ConnectionManager {
         current.is_some_and(|attempt| attempt.outcome.look(|outcome| matches!(outcome, Some(Ok(_)))))
     }
 
-    /// Sends a request, and repeats it once if it has failed together with an idle connection, which a firewall or a
-    /// proxy may have forgotten. `request` must be safe to repeat, and is told whether this is the repetition.
-    pub(crate) async fn despite_idleness<
+    /// Sends a request, and retries it once if it fails because an idle connection is dead. Firewalls and proxies often
+    /// drop idle connections.
+    ///
+    /// `request` must be safe to repeat. Its argument is `true` for the retry.
+    pub(crate) async fn retry_after_idle<
         T: Send,
         E: Into<Error> + Send,
         F: Future<Output = Result<T, E>> + Send,
@@ -150,15 +152,15 @@ impl ConnectionManager {
         request(true).await.map_err(Into::into)
     }
 
-    /// Returns `true` if a new connection would log in as another user than this one has. That happens when
-    /// authentication is enabled, or when the URL file changes.
+    /// Returns `true` if a new connection would log in as a different user than `connection` did. That happens after
+    /// authentication has been enabled or the URL file has changed.
     pub(crate) async fn has_other_user(&self, connection: &Connection) -> bool {
         let connector = self.connector.clone();
         let user = SharedAttempt::start(&self.runtime, async move { connector.user().await });
         user.wait().await.is_ok_and(|user| user != connection.user)
     }
 
-    /// Returns the attempt for the current connection. Starts it if necessary.
+    /// Returns the attempt to open the current connection, starting one if necessary.
     fn attempt(&self) -> Attempt {
         let mut last = self.last_attempt.lock();
         let number = *self.current.borrow();
@@ -187,7 +189,7 @@ impl ConnectionManager {
 
     /// Stops using a connection that has failed. The next request goes to the next member.
     ///
-    /// Many requests may fail together. Only the first one has an effect.
+    /// If many requests fail on the same connection, only the first call has an effect.
     pub(crate) fn discard(&self, number: u64) {
         self.current.send_if_modified(|current| {
             let is_current = *current == number;
@@ -212,16 +214,16 @@ impl ConnectionManager {
         }
     }
 
-    /// Returns a receiver that is notified when another connection is used.
+    /// Returns a receiver that is notified whenever the current connection is discarded or replaced.
     pub(crate) fn changes(&self) -> watch::Receiver<u64> {
         self.current.subscribe()
     }
 
-    /// Finds out whether a connection still works on which a request was not answered.
+    /// Starts to check whether a connection with an unanswered request still works.
     ///
-    /// The manager sends a small read on it, and a little later connects to the next member. From then on it
-    /// uses the connection that answers first. So a slow server keeps its connection, and a server that hangs
-    /// costs no lock.
+    /// The manager sends a small read on the connection, and shortly afterwards also connects to the next member. It
+    /// keeps whichever connection answers first. A slow server therefore keeps its clients, and a hung server does not
+    /// make them lose their locks.
     pub(crate) fn start_check(self: &Arc<Self>, connection: &Arc<Connection>) {
         if !connection.is_being_checked.swap(true, Relaxed) {
             self.runtime.spawn(self.clone().check(connection.clone()));
@@ -249,7 +251,7 @@ impl ConnectionManager {
         }
     }
 
-    /// Connects to the first of the next members that answers.
+    /// Tries the members in turn, starting after the current member, until one of them answers.
     async fn connect_next(&self, current: &Connection) -> Arc<Connection> {
         sleep(CONNECT_DELAY.max(current.login_pause())).await;
         let mut failures = 0;

@@ -23,7 +23,7 @@ use crate::{
 /// Opens connections to the members of the cluster, in turn.
 pub(crate) struct Connector {
     options: EtcdOptions,
-    /// The identity is etcd's cluster ID.
+    /// The URL's members, whose cluster is identified by etcd's cluster ID.
     members: Members<u64>,
     credentials: Credentials,
     certificates: Certificates,
@@ -47,8 +47,8 @@ impl Connector {
 
     /// Opens the connection with this number. Tries every address of every member, beginning with member `first`.
     ///
-    /// Only the last address gets much time for its login. If the remaining ones turn out to be unreachable, the address
-    /// that has just timed out therefore gets a second chance.
+    /// Only the last address gets a long timeout for its login. If a login times out and all remaining addresses turn
+    /// out to be unreachable, that login is therefore repeated with the long timeout.
     pub(crate) async fn connect(
         &self,
         number: u64,
@@ -96,7 +96,7 @@ impl Connector {
                         timed_out = (credentials.is_some() && !is_last && pending.contains(peer))
                             .then(|| (member.clone(), peer));
                         let error = self.logins.failed(&address, error);
-                        // All members have the same users, so a wrong password at startup needs no second opinion.
+                        // All members have the same users, so a wrong password at startup would fail on every member.
                         if (outcome, error.kind()) == (Outcome::Refused, ErrorKind::Denied)
                             && !is_worth_retrying(&error)
                         {
@@ -112,7 +112,7 @@ impl Connector {
             let is_repeated = refusals.is_empty() && !error.is_transient() && is_worth_retrying(&error);
             Failure { error, outcome: if is_repeated { Outcome::Postponed } else { Outcome::NotExecuted } }
         })?;
-        // `Logins` has logged the other refusals.
+        // `Logins` has already logged the refusals that are worth retrying.
         for error in refusals.into_iter().filter(|error| !is_worth_retrying(error)) {
             warn!(error = %self.options.login.redact(error), "skipped an etcd member");
         }

@@ -1,4 +1,4 @@
-//! Endpoints as `etcdctl --endpoints` takes them: `http://a:2379,http://b:2379`.
+//! Parses endpoints in the format of `etcdctl --endpoints`, such as `http://a:2379,http://b:2379`.
 
 use lock_core::{
     Result,
@@ -13,7 +13,7 @@ pub(crate) fn normalize(url: Url) -> Result<Url> {
     let is_own = !matches!(url.scheme(), "http" | "https");
     let servers = url.authority()?.servers;
     let rest = url.rest().strip_prefix("//").unwrap_or_default();
-    // A prefix and a password may contain anything.
+    // A `://` alone does not indicate an endpoint, because it can also occur in a prefix or a password.
     let begins_with_scheme = Schemes::default().strip(rest) != rest;
     if is_own && !begins_with_scheme && (!rest.contains("://") || Address::parse_list(&servers, 0).is_some())
     {
@@ -30,7 +30,7 @@ pub(crate) fn normalize(url: Url) -> Result<Url> {
     for (index, endpoint) in endpoints.split(',').enumerate() {
         let member = schemes.strip(endpoint);
         if index > 0 {
-            // Only the last endpoint has a prefix after it.
+            // Drop the previous endpoint's trailing slash, because only the last endpoint may be followed by a prefix.
             rest.truncate(rest.len() - usize::from(member.len() < endpoint.len() && rest.ends_with('/')));
             rest.push(',');
         }
@@ -45,7 +45,7 @@ pub(crate) fn normalize(url: Url) -> Result<Url> {
     Ok(url)
 }
 
-/// The schemes that some endpoints have.
+/// The schemes that have occurred in a list of endpoints.
 #[derive(Default)]
 pub(crate) struct Schemes {
     plain: bool,
@@ -53,7 +53,7 @@ pub(crate) struct Schemes {
 }
 
 impl Schemes {
-    /// Notes the scheme of an endpoint if it has one, and returns what follows it.
+    /// Records the endpoint's scheme, if any, and returns the endpoint without the scheme.
     pub(crate) fn strip<'a>(&mut self, endpoint: &'a str) -> &'a str {
         match endpoint.trim_start().split_once("://") {
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => {
@@ -68,7 +68,7 @@ impl Schemes {
         }
     }
 
-    /// Returns `None` if the endpoints disagree.
+    /// Returns whether the endpoints use TLS, or `None` if they disagree.
     pub(crate) fn has_tls(&self) -> Option<bool> {
         (!(self.plain && self.tls)).then_some(self.tls)
     }

@@ -17,7 +17,7 @@ pub(crate) struct Failure {
     pub(crate) outcome: Outcome,
 }
 
-/// What a failure says about the request.
+/// What is known about the effect of a failed request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// The server rejected the request without acting on it. Another member would do the same.
@@ -32,7 +32,7 @@ pub(crate) enum Outcome {
     Unknown,
 }
 
-/// The cause of a request that was not sent, because the socket of its channel had closed.
+/// The error for a request that was never sent, because the channel's socket had already closed.
 #[derive(Debug)]
 pub(crate) struct SocketClosed;
 
@@ -50,7 +50,7 @@ impl From<Failure> for Error {
     }
 }
 
-/// An error that comes before any request, such as a file that cannot be read.
+/// Converts an error that occurred before any request was sent, such as an unreadable file.
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         Self { error, outcome: Outcome::Refused }
@@ -81,16 +81,16 @@ pub(crate) fn from_driver(request: &str, error: &DriverError) -> Failure {
     match code {
         NOT_FOUND if contains("lease not found") => unavailable(Outcome::LeaseExpired),
         PERMISSION_DENIED => refused(ErrorKind::Denied, &message),
-        // The login has expired. The next connection logs in, in a task that does not end with this request:
-        // checking a password can take the server longer than a request may take.
+        // The login has expired, so reconnect. The new login runs in a separate task, because checking a password can
+        // take etcd longer than the request's timeout.
         UNAUTHENTICATED if contains("invalid auth token") => unavailable(Outcome::NotExecuted),
-        // A JWT ends with every change of any user or role. The words depend on the version of etcd.
+        // Any change to a user or role invalidates all JWTs. The message depends on the version of etcd.
         _ if contains("revision of auth store is old") || contains("revision in header is old") => {
             unavailable(Outcome::NotExecuted)
         }
         UNAUTHENTICATED => refused(ErrorKind::Denied, &message),
-        // The server checks the login before it reads the request. The password may have been changed, and
-        // the next connection reads it again.
+        // etcd checks the login before it executes the request. The password may have changed, so retry on a new
+        // connection, which rereads the password.
         INVALID_ARGUMENT if contains("authentication failed") || contains("user name") => {
             Failure { outcome: Outcome::NotExecuted, ..refused(ErrorKind::Denied, &message) }
         }
@@ -117,17 +117,17 @@ pub(crate) fn is_unavailable(error: &DriverError) -> bool {
     matches!(error, DriverError::GRpcStatus(status) if i32::from(status.code()) == UNAVAILABLE)
 }
 
-/// Returns `true` if a login has failed because the cluster needs none.
+/// Returns `true` if a login has failed because authentication is disabled.
 pub(crate) fn is_login_disabled(error: &DriverError) -> bool {
     matches!(error, DriverError::GRpcStatus(status) if status.message().contains("authentication is not enabled"))
 }
 
-/// Returns `true` if the error comes from the connection, and is not an answer.
+/// Returns `true` if the error comes from the transport rather than from the server.
 pub(crate) fn is_broken_connection(error: &DriverError) -> bool {
     cause(error).is_some()
 }
 
-/// A failure that does not come from etcd itself, but from the connection or a proxy.
+/// Translates an error that comes from the connection or a proxy rather than from etcd itself.
 fn connection_failed(request: &str, error: &DriverError, message: &str) -> Failure {
     let mut text = message.to_owned();
     let causes = || iter::successors(cause(error), |&cause| cause.source());
@@ -147,7 +147,7 @@ fn connection_failed(request: &str, error: &DriverError, message: &str) -> Failu
     failure(ErrorKind::Unavailable, text, if is_unsent { Outcome::NotExecuted } else { Outcome::Unknown })
 }
 
-/// None of a member's addresses has accepted a TCP connection.
+/// Reports that none of a member's addresses has accepted a TCP connection.
 pub(crate) fn not_connected(member: &Address, cause: io::Error) -> Failure {
     let hint = if cause.kind() == io::ErrorKind::TimedOut { " (the option `connect_timeout`)" } else { "" };
     let text = format!("could not connect to etcd at {member}: {cause}{hint}");
@@ -188,47 +188,48 @@ pub(crate) fn while_connecting(
     }
 }
 
-/// TLS has failed for a reason that only the user can fix. Another member may have a better certificate.
+/// Reports a TLS problem that only an operator can fix. Other members are still worth trying, because they have their
+/// own certificates.
 pub(crate) fn tls(problem: Problem, member: &Address, login: &Login) -> Failure {
     let text = format!("cannot connect to etcd at {member}: {}", problem.explain(login));
     failure(ErrorKind::Denied, text, Outcome::NotExecuted)
 }
 
-/// The host of a member cannot be part of a URI.
+/// Reports that a member's host is not valid in a URI.
 pub(crate) fn invalid_address() -> Failure {
     failure(ErrorKind::InvalidInput, "invalid etcd address: expected host:port", Outcome::Refused)
 }
 
-/// The connection was not made in time.
+/// Reports that a step of the handshake has timed out.
 pub(crate) fn connect_timeout(address: &Address, request: &str) -> Failure {
     let text = format!("etcd at {address} did not answer {request} in time (the option `connect_timeout`)");
     failure(ErrorKind::Unavailable, text, Outcome::NotExecuted)
 }
 
-/// The connection was replaced before the request was answered, because another connection answered sooner.
+/// Reports that the request's connection was replaced before the answer arrived.
 pub(crate) fn connection_replaced() -> Failure {
     let text = "the etcd member did not answer; polylock uses another connection now";
     failure(ErrorKind::Unavailable, text, Outcome::Unknown)
 }
 
-/// The batch that had the request has failed.
+/// Reports that the batch containing the request has failed.
 pub(crate) fn batch_failed(error: Error) -> Failure {
     Failure { error, outcome: Outcome::Unknown }
 }
 
-/// The answer does not match the request.
+/// Reports an answer that does not match its request.
 pub(crate) fn unexpected_answer() -> Failure {
     failure(ErrorKind::Unavailable, "etcd returned an unexpected answer", Outcome::Unknown)
 }
 
-/// Somebody has written another value to the claim's own key.
+/// Reports that somebody has overwritten the claim's key, which detached the key from its lease.
 pub(crate) fn key_overwritten(key: &[u8]) -> Failure {
     let key = String::from_utf8_lossy(key);
     let text = format!("the etcd key {key:?} is no longer attached to the lease of its claim");
     failure(ErrorKind::ForeignData, text, Outcome::Refused)
 }
 
-/// A key in the queue has no lease, so it would never be deleted.
+/// Reports a key in the queue that has no lease and would therefore never expire.
 pub(crate) fn key_without_lease(key: &[u8]) -> Failure {
     let key = String::from_utf8_lossy(key);
     let text = format!(
@@ -239,7 +240,7 @@ pub(crate) fn key_without_lease(key: &[u8]) -> Failure {
     failure(ErrorKind::ForeignData, text, Outcome::Refused)
 }
 
-/// A value has a format that this version does not know.
+/// Reports a value whose format this version does not know.
 pub(crate) fn unknown_format(key: &str) -> Failure {
     let text = format!(
         "a value at the etcd key {key:?} has an unknown format; if a newer polylock wrote it, upgrade this one"

@@ -6,8 +6,21 @@ use crate::{EtcdOptions, error, queue, stored_claim::StoredClaim};
 
 /// Makes your own etcd transactions conditional on holding a lock, like `Mutex.IsOwner` in etcd's Go client.
 ///
-/// The lock and your data must be in the same cluster. See [Fenced transactions](crate#fenced-transactions) for an
-/// example.
+/// The lock and your data must be in the same cluster. This trait is sealed, and only [`Guard`] implements it.
+///
+/// ```no_run
+/// use etcd_client::{Client, Txn, TxnOp};
+/// use lock_etcd::{EtcdOptions, Fence};
+///
+/// # type Error = Box<dyn std::error::Error>;
+/// # async fn example(guard: lock_core::Guard, mut client: Client, options: EtcdOptions) -> Result<(), Error> {
+/// let is_held = guard.fence(&client, &options).await?;
+/// let write = Txn::new().when(is_held).and_then([TxnOp::put("orders/42", "charged", None)]);
+/// if !client.txn(write).await?.succeeded() {
+///     return Err("the lock was lost, so nothing was written".into());
+/// }
+/// # Ok(()) }
+/// ```
 #[async_trait]
 pub trait Fence: sealed::Sealed {
     /// Returns conditions for [`Txn::when`] that are true for as long as this guard has its lock on the server.
@@ -15,8 +28,9 @@ pub trait Fence: sealed::Sealed {
     /// This reads the lock's key once with `client`, under the prefix in `options`. You can use the conditions in any
     /// number of transactions, and add your own.
     ///
-    /// An evicted holder passes until its key is released or expires, because nobody can take its place before that.
-    /// Every holder of a shared lock or a semaphore passes, so the conditions do not keep those holders apart.
+    /// The conditions stay true for an evicted holder until its key is released or expires, because nobody can take its
+    /// place before that. They are true for every holder of a shared lock or a semaphore, so they do not protect those
+    /// holders from each other.
     ///
     /// # Errors
     ///

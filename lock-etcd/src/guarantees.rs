@@ -2,8 +2,8 @@ use std::time::Duration;
 
 use lock_core::guarantees::{Fairness, Fault, Faults, Guarantees, Scope, Wakeup};
 
-/// What every etcd cluster guarantees. Raft replicates revisions and leases, and the servers measure leases
-/// with a clock that does not step.
+/// Returns the guarantees of every etcd cluster. Raft replicates revisions and leases, and the servers measure leases
+/// with a monotonic clock.
 pub(crate) fn least() -> Guarantees {
     const SURVIVED: Faults = Faults::of(&[
         Fault::HolderCrash,

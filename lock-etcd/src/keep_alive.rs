@@ -11,7 +11,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, client::Grpc, codegen::http::uri::PathAndQuery};
 use tonic_prost::ProstCodec;
 
-/// How long a stream may stay open after its caller has left.
+/// How long a stream may stay open after its caller has stopped waiting.
 const STREAM_END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The keep-alives that were sent on one stream.

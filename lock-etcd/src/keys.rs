@@ -7,19 +7,19 @@ use lock_core::{
 
 use crate::stored_claim::StoredClaim;
 
-/// The last part of every prefix. No other part may have this name, except in [`SCRATCH`]. So the keys of two prefixes
-/// never mix, even if one prefix begins with the other.
+/// The last segment of every prefix. No other segment may have this name, except in [`SCRATCH`]. The keys of two
+/// prefixes therefore never overlap, even if one prefix begins with the other.
 const LAST_PART: &str = "polylock";
 
 /// The path segment that precedes the lock's name in record keys. No [escaped](escape) name equals it, so a
 /// record is never part of a queue. Records share the prefix of locks, so the same permissions cover both.
 const RECORDS: &str = "%record";
 
-/// What follows the application's prefix in that of a scratch namespace, before its ID. As with [`RECORDS`], no escaped
-/// name looks like this, and the application's permissions cover it.
+/// A scratch prefix consists of the application's prefix, this marker and an ID. As with [`RECORDS`], no escaped name
+/// matches the marker, and the application's permissions cover it.
 pub(crate) const SCRATCH: &str = "polylock/%scratch-";
 
-/// The end of [`Keys::uncontended`].
+/// The last segment of [`Keys::uncontended`].
 const UNCONTENDED: &str = "uncontended";
 
 /// The beginning of every key: `polylock`, or `PREFIX/polylock`.
@@ -31,20 +31,20 @@ pub(crate) struct Prefix(String);
 pub(crate) struct Keys {
     /// The prefix of all keys in the queue of the lock, including those of `etcdctl lock`.
     pub(crate) queue: String,
-    /// The key of this claim if it has to queue, or shares the lock. It ends with the claim's [id](Claim::id).
+    /// The key that the claim uses if it has to wait or shares the lock. The key ends with the claim's [ID](Claim::id).
     pub(crate) own: String,
-    /// The key of every claim that finds the queue empty and wants the whole lock. Its value names the owner.
+    /// The fixed key that any exclusive claim uses if it finds the queue empty. The key's value identifies the owner.
     ///
     /// etcd scans deleted keys on every read of the queue until it compacts them. A new key for each claim
     /// would therefore make every acquire slower than the one before.
     pub(crate) uncontended: String,
     pub(crate) owner: Owner,
-    /// The revision that created the claim's key, if it is known. It identifies a key whose value was overwritten.
+    /// The creation revision of the claim's key, if known. It identifies the key even if the value was overwritten.
     pub(crate) created: Option<i64>,
 }
 
 impl Keys {
-    /// Returns `true` if this key of the queue belongs to the claim. It must have been read with its value.
+    /// Returns `true` if this key belongs to the claim. The key must have been read together with its value.
     pub(crate) fn matches(&self, key: &KeyValue) -> bool {
         if !self.is_uncontended(key) {
             return key.key() == self.own.as_bytes();
@@ -82,12 +82,12 @@ impl Prefix {
         self.0.strip_suffix(LAST_PART)?.strip_suffix('/').filter(|prefix| prefix.ends_with('/'))
     }
 
-    /// The name of the lock for `etcdctl lock`.
+    /// Returns the name under which `etcdctl lock` takes the same lock.
     pub(crate) fn lock(&self, name: &Name) -> String {
         [&self.0, "/", &escape(name.as_str())].concat()
     }
 
-    /// The prefix of all keys in the queue of the lock.
+    /// Returns the prefix of all keys in the lock's queue.
     pub(crate) fn queue(&self, name: &Name) -> String {
         self.lock(name) + "/"
     }
@@ -103,24 +103,24 @@ impl Prefix {
         }
     }
 
-    /// The beginnings of the keys that a claim of this owner can have, whatever its shares.
+    /// Returns the prefixes of the two keys that this owner's claim can have, regardless of its shares.
     pub(crate) fn possible_keys(&self, name: &Name, owner: Owner) -> [String; 2] {
         [UNCONTENDED, &owner.to_hex()].map(|end| self.queue(name) + end)
     }
 
-    /// The key of a record.
+    /// Returns the etcd key of a record.
     pub(crate) fn record(&self, name: &Name, key: &str) -> String {
         [&self.0, "/", RECORDS, "/", &escape(name.as_str()), "/", &escape(key)].concat()
     }
 
-    /// The inverse of [`record`](Self::record). `None` for all other keys.
+    /// Reverses [`record`](Self::record). Returns `None` if the etcd key is not a record of this lock.
     pub(crate) fn record_key(&self, name: &Name, record: &[u8]) -> Option<String> {
         let escaped = str::from_utf8(record).ok()?.strip_prefix(&self.record(name, ""))?;
         let key = escaped.replace("%2F", "/").replace("%25", "%");
         (escape(&key) == escaped).then_some(key)
     }
 
-    /// The range of all records of a lock: its first key, and the first one after it.
+    /// Returns the half-open key range that contains all records of a lock.
     pub(crate) fn record_range(&self, name: &Name) -> (Vec<u8>, Vec<u8>) {
         let first = self.record(name, "").into_bytes();
         // UTF-8 has no byte 255.
@@ -128,7 +128,7 @@ impl Prefix {
         (first, end)
     }
 
-    /// The range of all keys of locks whose names begin like this: its first key, and the first one after it.
+    /// Returns the half-open key range that contains all locks whose names start with `beginning`.
     pub(crate) fn range(&self, beginning: &str) -> (Vec<u8>, Vec<u8>) {
         let first = [&self.0, "/", &escape(beginning)].concat().into_bytes();
         let mut end = first.clone();
@@ -139,7 +139,7 @@ impl Prefix {
         (first, end)
     }
 
-    /// Returns the name of the lock to whose queue this key belongs. `None` for all other keys.
+    /// Returns the name of the lock whose queue contains this key, or `None` if the key is not part of a queue.
     pub(crate) fn name(&self, key: &[u8]) -> Option<Name> {
         let key = str::from_utf8(key).ok()?.strip_prefix(&self.0)?.strip_prefix('/')?;
         let (escaped, _) = key.split_once('/')?;
@@ -147,7 +147,7 @@ impl Prefix {
         (escape(name.as_str()) == escaped).then_some(name)
     }
 
-    /// The command that gives a role all permissions that locks need.
+    /// Returns the command that gives a role all permissions that locks need.
     pub(crate) fn grant_command(&self) -> String {
         format!(
             "etcdctl role grant-permission ROLE --prefix=true readwrite {}",
@@ -155,7 +155,7 @@ impl Prefix {
         )
     }
 
-    /// A key that no claim uses, but that a user may read if the user may read the keys of claims.
+    /// Returns a key that no claim uses, but that requires the same permissions as the keys of claims.
     pub(crate) fn probe_key(&self) -> String {
         [&self.0, "/"].concat()
     }
@@ -172,7 +172,7 @@ pub(crate) fn is_foreign(key: &[u8]) -> bool {
     last_part(key).is_none_or(|id| id != UNCONTENDED && Claim::parse_id(id).is_none())
 }
 
-/// How much of the lock the claim with this key wants. Other programs want all of it.
+/// Returns the shares that the claim with this key requests. The keys of other programs count as exclusive.
 pub(crate) fn shares(key: &[u8]) -> Shares {
     last_part(key).and_then(Claim::parse_id).map_or(Shares::ALL, |(_, shares)| shares)
 }
@@ -181,7 +181,7 @@ fn last_part(key: &[u8]) -> Option<&str> {
     Some(str::from_utf8(key).ok()?.rsplit_once('/')?.1)
 }
 
-/// Escapes `/`, which ends a name, and `%`. Nothing else, so that names stay readable on the server.
+/// Escapes `%` and the separator `/`. All other characters are kept, so that names stay readable on the server.
 fn escape(name: &str) -> String {
     name.replace('%', "%25").replace('/', "%2F")
 }

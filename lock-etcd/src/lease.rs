@@ -6,18 +6,19 @@ use lock_core::backend::{Moment, lease_in};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lease {
     pub(crate) id: i64,
-    /// The length in seconds that was requested. The [pool](crate::lease_pool) finds leases by it.
+    /// The requested duration in seconds, by which the [pool](crate::lease_pool) looks up leases.
     pub(crate) requested: i64,
     /// The length in seconds that the server granted, which may be longer.
     pub(crate) granted: i64,
-    /// A time before the last request that renewed the lease was sent.
+    /// The start of the lease, measured just before the last successful grant or renewal was sent.
     pub(crate) since: Moment,
-    /// Whether earlier claims have used the lease, and it has not been checked for [their keys](crate::restored_keys) since.
+    /// Whether the lease is reused and has yet to be checked for [restored keys](crate::restored_keys) of earlier
+    /// claims.
     pub(crate) needs_check: bool,
 }
 
 impl Lease {
-    /// A lease of this length that begins now, which the server has not confirmed.
+    /// Returns a lease that is assumed to start now, although the server has not confirmed it.
     pub(crate) fn assumed(id: i64, seconds: i64) -> Self {
         Self { id, requested: seconds, granted: seconds, since: Moment::now(), needs_check: false }
     }
@@ -26,7 +27,7 @@ impl Lease {
         Duration::from_secs(self.granted.try_into().unwrap_or(0))
     }
 
-    /// How long ago the lease was renewed.
+    /// Returns the time since the lease was last renewed.
     pub(crate) fn age(&self) -> Duration {
         Moment::now().saturating_since(self.since)
     }
@@ -57,7 +58,7 @@ impl From<Lease> for lock_core::backend::Lease {
     }
 }
 
-/// The length to request for a lease: whole seconds, rounded up, at least one.
+/// Rounds a lease duration up to whole seconds, with a minimum of one second.
 pub(crate) fn seconds(lease: Duration) -> i64 {
     lease_in(lease, Duration::from_secs(1)).cast_signed()
 }

@@ -21,24 +21,25 @@ use crate::{
 
 /// How many idle leases of one length are kept.
 const MAX_IDLE: usize = 8;
-/// How many there may be for a moment. A batch ends many claims at once, and the next one needs as many leases.
+/// How many idle leases of one length are kept temporarily. A batch releases many claims at once, and the next batch
+/// usually needs as many leases.
 const MAX_WITH_SURPLUS: usize = 256;
-/// How long the surplus is kept if no claim uses it.
+/// How long unused leases beyond [`MAX_IDLE`] are kept.
 const SURPLUS_KEPT: Duration = Duration::from_secs(1);
 /// An idle lease is revoked if no claim has used it for this many times its length.
 const UNUSED_LENGTHS: u32 = 8;
-/// A longer lease is revoked instead of kept, because it would outlive a killed process by its length.
+/// The longest lease that is pooled. If the process is killed, its idle leases stay on the server for up to this long.
 const MAX_LENGTH: Duration = Duration::from_secs(10 * 60);
-/// The timeout of the pool's own requests. A request that was given up may still arrive within this time.
+/// The timeout of the pool's own requests. Also the time that an abandoned grant is given to reach the server.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Queued revocations wait while this many of the pool's tasks are running. The limit is low because
 /// revocations are not urgent and share a connection with lock renewals.
 const AT_ONCE: usize = 8;
 
-/// Idle leases that were granted before a claim needs them. So an acquire is one write on the server.
+/// A pool of idle leases for reuse, so that an acquire normally costs the server only one write.
 ///
-/// Only one claim at a time uses a lease, so a claim that nobody renews ends by itself. A lease returns to
-/// the pool only if its key is deleted, and no request is under way that could attach another key to it.
+/// Each lease serves one claim at a time, so a claim that nobody renews expires. A lease returns to the pool only after
+/// its key has been deleted, and only if no request in flight could attach another key to it.
 pub(crate) struct LeasePool {
     idle: Arc<IdleLeases>,
     revocations: mpsc::UnboundedSender<Revocation>,
@@ -47,7 +48,7 @@ pub(crate) struct LeasePool {
 /// A lease to revoke.
 struct Revocation {
     lease: Lease,
-    /// Whether the request that grants the lease may arrive later than the one that revokes it.
+    /// Whether the grant is unanswered, and could therefore reach the server after the revocation.
     may_be_granted_later: bool,
 }
 
@@ -61,12 +62,12 @@ struct IdleLeases {
 
 struct IdleLease {
     lease: Lease,
-    /// When its last claim ended.
+    /// When the last claim that used the lease ended.
     unused_since: Moment,
 }
 
 impl LeasePool {
-    /// Idle leases are renewed on the background thread. They are revoked when the pool is dropped.
+    /// Creates a pool whose idle leases are renewed on the background thread, and revoked when the pool is dropped.
     pub(crate) fn new(requests: Requests, thread: Arc<BackgroundThread>) -> Self {
         let (revocations, received) = mpsc::unbounded_channel();
         let idle = Arc::new(IdleLeases::default());
@@ -79,13 +80,13 @@ impl LeasePool {
         Self { idle, revocations }
     }
 
-    /// Returns a lease of at least this length that no claim uses. Requests a new one if there is none.
+    /// Takes an idle lease of at least this length, or asks the server for a new lease.
     pub(crate) async fn take(&self, requests: &Requests, length: Duration) -> Result<Lease, Failure> {
         let requested = seconds(length);
         if let Some(lease) = self.idle.take(requested) {
             return Ok(Lease { needs_check: true, ..lease });
         }
-        // If there is no connection, nothing is sent, and nothing has to be revoked.
+        // Connect first, so that a failure to connect does not queue a needless revocation.
         requests.connections.connection().await?;
         let id = random_id()?;
         let mut grant = PendingGrant { pool: self, id: Some(id), requested };
@@ -96,7 +97,7 @@ impl LeasePool {
         granted
     }
 
-    /// Returns a lease to the pool. It must have no key, and no request may be under way that uses it.
+    /// Returns a lease to the pool. The lease must have no key, and no request in flight may use it.
     pub(crate) fn put(&self, lease: Lease) {
         let can_be_kept = lease.length() <= MAX_LENGTH && lease.is_usable();
         if !can_be_kept || !self.idle.put(IdleLease { lease, unused_since: Moment::now() }) {
@@ -121,7 +122,7 @@ impl LeasePool {
     }
 }
 
-/// A lease that was requested. Dropping this revokes the lease, unless the server has answered.
+/// A guard for an unanswered grant. Dropping the guard revokes the lease, unless `id` has been cleared.
 struct PendingGrant<'a> {
     pool: &'a LeasePool,
     id: Option<i64>,
@@ -144,7 +145,7 @@ fn random_id() -> Result<i64, Failure> {
 }
 
 impl IdleLeases {
-    /// Takes the lease that was used last, so that the others are not used any more and can be revoked.
+    /// Takes the most recently added lease, so that unneeded leases stay idle and are eventually revoked.
     fn take(&self, requested: i64) -> Option<Lease> {
         let mut leases = self.leases.lock();
         let index =
@@ -155,7 +156,7 @@ impl IdleLeases {
     /// Returns `false` if there is no room for the lease.
     fn put(&self, idle: IdleLease) -> bool {
         let mut leases = self.leases.lock();
-        let others = count_like(&leases, &idle);
+        let others = count_same_length(&leases, &idle);
         if others >= MAX_WITH_SURPLUS {
             return false;
         }
@@ -167,7 +168,7 @@ impl IdleLeases {
         true
     }
 
-    /// When the first lease must be renewed.
+    /// Returns the earliest time at which a lease must be renewed.
     fn next_renewal(&self) -> Option<Moment> {
         self.leases.lock().iter().map(|idle| idle.lease.since + idle.lease.length() / 4).min()
     }
@@ -177,12 +178,12 @@ impl IdleLeases {
         self.leases.lock().extract_if(.., |idle| idle.lease.age() >= idle.lease.length() / 4).collect()
     }
 
-    /// When the oldest lease of the surplus must be revoked.
+    /// Returns the time at which the oldest surplus lease must be revoked.
     fn next_surplus(&self) -> Option<Moment> {
         oldest_surplus(&self.leases.lock()).map(|(_, end)| end)
     }
 
-    /// Takes a lease of the surplus that must be revoked now.
+    /// Takes a surplus lease that must be revoked now.
     fn take_surplus(&self) -> Option<Lease> {
         let mut leases = self.leases.lock();
         let (index, _) = oldest_surplus(&leases).filter(|(_, end)| *end <= Moment::now())?;
@@ -190,18 +191,17 @@ impl IdleLeases {
     }
 }
 
-/// Returns the index of the first lease of whose length there are too many, and until when it is kept.
+/// Finds the first lease whose length occurs more than [`MAX_IDLE`] times. Returns its index and when to revoke it.
 fn oldest_surplus(leases: &[IdleLease]) -> Option<(usize, Moment)> {
-    let index = leases.iter().position(|idle| count_like(leases, idle) > MAX_IDLE)?;
+    let index = leases.iter().position(|idle| count_same_length(leases, idle) > MAX_IDLE)?;
     Some((index, leases[index].unused_since + SURPLUS_KEPT))
 }
 
-/// Counts the leases with the same length as this one.
-fn count_like(leases: &[IdleLease], idle: &IdleLease) -> usize {
+fn count_same_length(leases: &[IdleLease], idle: &IdleLease) -> usize {
     leases.iter().filter(|other| other.lease.requested == idle.lease.requested).count()
 }
 
-/// Renews idle leases, and revokes those that are sent for it. When the pool is dropped, revokes all.
+/// Renews idle leases and processes queued revocations. Revokes all idle leases when the pool is dropped.
 async fn maintain(
     requests: Requests,
     idle: Arc<IdleLeases>,
@@ -212,7 +212,7 @@ async fn maintain(
         let next = idle.next_renewal();
         if next.is_none() {
             idle.is_unattended.store(true, Ordering::Release);
-            // A lease may have been added before that.
+            // A lease may have been added just before the flag was set.
             if idle.next_renewal().is_some() {
                 continue;
             }
@@ -260,7 +260,7 @@ async fn renew(requests: Requests, idle: Arc<IdleLeases>, due: IdleLease) {
     let unused = Moment::now().saturating_since(unused_since);
     if unused < lease.length() * UNUSED_LENGTHS
         && let Ok(Ok(Some(lease))) = timeout(TIMEOUT, requests.keep_idle_alive(lease)).await
-        // Other leases may have taken its room in the meantime.
+        // Other leases may have filled the pool during the renewal.
         && idle.put(IdleLease { lease, unused_since })
     {
         return;
@@ -268,8 +268,8 @@ async fn renew(requests: Requests, idle: Arc<IdleLeases>, due: IdleLease) {
     revoke(requests, Revocation { lease, may_be_granted_later: false }).await;
 }
 
-/// Repeats the request until the server answers or the lease has expired. If the lease may be granted later
-/// and is not there yet, revokes it once more.
+/// Revokes a lease, retrying until the server answers or the lease expires. If the lease does not exist but its grant
+/// may still arrive, tries once more after a pause.
 async fn revoke(requests: Requests, revocation: Revocation) {
     let Revocation { lease, mut may_be_granted_later } = revocation;
     let mut pause = Duration::from_millis(20);

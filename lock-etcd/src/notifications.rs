@@ -14,20 +14,22 @@ use crate::{
 
 /// Subscribes to the queues of locks.
 ///
-/// A queue is watched from when a claim joins it until this process has not competed for the lock for a few seconds.
-/// The watch reports all keys of the queue. So a hand-over needs neither a new watch nor a read.
-/// In a long queue, only the claims near the front do this; see `backend/long_queue.rs`.
+/// A watch starts when a claim joins the queue, and ends a few seconds after this process last competed for the lock.
+/// The watch covers all keys of the queue, so a hand-over needs neither a new watch nor a read. In a long queue, only
+/// the claims near the front use such a watch; see `backend/long_queue.rs`.
 pub(crate) struct Subscriptions {
-    /// Uses the same connection as the watches. The leases of waiting claims are renewed on it, too: if it
-    /// hangs, both move to another connection.
+    /// Sends requests on the watches' connection. Waiters renew their leases here too, so that a hung connection is
+    /// detected and the watches move to a new connection.
     pub(crate) requests: Requests,
     watched: WatchedQueues,
     to_watch: mpsc::UnboundedSender<Command>,
 }
 
 impl Subscriptions {
-    /// All watches are on one stream, which is opened for the first request. It lives on the current runtime, as the
-    /// waiting tasks do. On another thread, each change of a queue would wake two threads in every waiting process.
+    /// Starts the task that runs all watches on one lazily opened stream.
+    ///
+    /// The task runs on the current runtime, like the waiters. On another thread, each change to a queue would wake two
+    /// threads in every waiting process.
     pub(crate) fn new(requests: Requests) -> Self {
         let (to_watch, received) = mpsc::unbounded_channel();
         let watched = WatchedQueues::default();
@@ -62,8 +64,7 @@ impl Subscriptions {
         let _ = self.to_watch.send(Command::Leave(queue.to_owned()));
     }
 
-    /// Waits until the watch has reported the key that this revision created. Returns `false` if the watch
-    /// has ended.
+    /// Waits until the watch has reported the key with this creation revision. Returns `false` if the watch has ended.
     pub(crate) async fn wait_for_key(
         &self,
         mut subscription: Subscription,
@@ -80,7 +81,7 @@ impl Subscriptions {
         Ok(is_reported)
     }
 
-    /// Watches all queues on another connection, because this one reported a change too late.
+    /// Replaces the connection of all watches, after a watch has turned out to disagree with the server.
     pub(crate) fn reconnect(&self) {
         debug!("an etcd watch reported a change too late; reconnecting");
         self.requests.connections.discard_current();
@@ -94,9 +95,10 @@ impl Subscriptions {
     }
 }
 
-/// Resolves when the claim is not behind another one any more: when it is the first, when its key was deleted
-/// and must be created again, or when the watch has ended. Also resolves when the queue has become so long that the
-/// claim should watch a blocker instead.
+/// Returns a notification that resolves when a waiting claim should ask again.
+///
+/// That is the case when the claim gets the lock, its key is deleted, the watch ends, or the queue becomes so long that
+/// the claim should watch a blocker instead.
 pub(crate) fn notification(mut subscription: Subscription, keys: Keys, created: i64) -> Notification {
     Box::pin(async move {
         let _ = subscription

@@ -25,7 +25,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// # Ok(()) }
 /// ```
 ///
-/// The same as a URL: `etcds://locks@etcd-1:2379,etcd-2:2379`.
+/// The equivalent URL is `etcds://locks@etcd-1:2379,etcd-2:2379`.
 ///
 /// `Debug` does not show the password.
 #[derive(Clone, Debug)]
@@ -44,12 +44,13 @@ impl EtcdOptions {
     /// Each member is `host`, `host:port` or `[IPv6]:port`. The default port is 2379. It may begin with `http://`,
     /// or with `https://` for TLS.
     ///
-    /// One member is used at a time. If it does not answer, the next one in this order is used.
+    /// The client uses one member at a time. If that member does not answer, the client tries the next member in the
+    /// list.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if there is no address, or one is not
-    /// valid.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the list is empty, an address is
+    /// invalid, or the list mixes `http://` and `https://`.
     pub fn new<A: AsRef<str>>(members: impl IntoIterator<Item = A>) -> Result<Self> {
         let mut schemes = Schemes::default();
         let parse = |member: A| Address::parse(schemes.strip(member.as_ref()), PORT);
@@ -68,13 +69,13 @@ impl EtcdOptions {
     /// Parses `etcd://[user[:password]@]host[:port][,host[:port]…][/prefix][?key=value&…]`. The scheme
     /// `etcds` uses TLS. Endpoints such as `https://a:2379,https://b:2379` mean the same.
     ///
-    /// User, password and prefix are percent-encoded. Options: `password_file`, `tls`, `ca`, `cert` and `key` (PEM
-    /// files), `connect_timeout`.
+    /// The user, password and prefix must be percent-encoded. The options are `password_file`, `connect_timeout`,
+    /// `tls`, and the PEM files `ca`, `cert` and `key`.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error
-    /// does not repeat the user or the password.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is invalid. The error does
+    /// not include the user or the password.
     pub fn from_url(url: Url) -> Result<Self> {
         let mut url = endpoints::normalize(url)?;
         let authority = url.authority()?;
@@ -155,8 +156,8 @@ impl EtcdOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the prefix is empty, is longer than
-    /// 255 bytes, has control characters, or has `polylock` as one of its parts.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the prefix is empty, is longer than
+    /// 255 bytes, or contains a control character or a segment named `polylock`.
     pub fn prefix(mut self, prefix: impl Into<String>) -> Result<Self> {
         self.prefix = Prefix::new(prefix)?;
         Ok(self)
@@ -164,19 +165,20 @@ impl EtcdOptions {
 
     /// Sets the timeout for each step of opening a connection. The default is 1 s.
     ///
-    /// A login may take at least 10 s if there is no other member to try, because etcd checks passwords slowly. The
-    /// default does not limit the DNS lookup.
+    /// If there is no other member to try, the timeout for a login is at least 10 s, because etcd checks passwords
+    /// slowly. The default does not limit the DNS lookup.
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.login.connect_timeout = timeout;
         self
     }
 
-    /// Returns a client of the driver for the first member, logged in and with TLS as in the backend. For benchmarks.
+    /// Connects an `etcd_client` client to the first member, with the backend's login and TLS settings. The benchmarks
+    /// use this client.
     ///
     /// # Errors
     ///
-    /// A file cannot be read, or the login fails.
+    /// Returns an error if a file cannot be read, or if connecting or logging in fails.
     ///
     /// # Cancel safety
     ///

@@ -21,12 +21,12 @@ const TIME_FOR_FAILOVER: Duration = Duration::from_secs(15);
 #[derive(Default)]
 pub(crate) struct PendingClients {
     by_address: Mutex<HashMap<SocketAddr, (Client, Instant)>>,
-    /// When a held lock will be in danger, unless the server answers first.
+    /// The time from which sockets are no longer reused, because an unanswered renewal puts a held lock at risk.
     urgent_at: Mutex<Option<Moment>>,
 }
 
 impl PendingClients {
-    /// Returns a client that waits for one of these addresses, or else a new one.
+    /// Returns the pending client for one of these addresses, or opens a new client.
     pub(crate) async fn get_or_open(
         &self,
         addresses: &[SocketAddr],
@@ -62,8 +62,8 @@ impl PendingClients {
         self.by_address.lock().clear();
     }
 
-    /// Notes that a holder is renewing this lease. Once little of it is left, every attempt opens a new socket, because
-    /// the address may belong to a load balancer that picks another member.
+    /// Records that a holder is renewing this lease. When the lease is close to expiry, every connection attempt opens
+    /// a new socket, because the address may belong to a load balancer that would pick another member.
     pub(crate) fn renewing(&self, lease: Lease) {
         let at = lease.since + lease.length().saturating_sub(TIME_FOR_FAILOVER);
         let mut urgent_at = self.urgent_at.lock();

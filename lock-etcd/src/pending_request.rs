@@ -5,13 +5,12 @@ use std::{
 
 use crate::{connection::Connection, connection_manager::ConnectionManager};
 
-/// A request that is dropped sooner says nothing about its connection.
+/// The minimum time that a cancelled request must have waited before its connection is suspected.
 const MIN_WAIT: Duration = Duration::from_millis(40);
 
-/// A request that is under way.
+/// A guard for a request that is in flight.
 ///
-/// If it is dropped without an answer, and no other request was answered on the connection in the meantime,
-/// the connection is checked.
+/// Dropping the guard starts a check of the connection, unless the connection has answered any request in the meantime.
 pub(crate) struct PendingRequest<'a> {
     connections: &'a Arc<ConnectionManager>,
     pub(crate) connection: &'a Arc<Connection>,
@@ -26,14 +25,14 @@ impl<'a> PendingRequest<'a> {
         Self { connections, connection, began: Instant::now(), answers_before, has_ended: false }
     }
 
-    /// Marks that the server has answered.
+    /// Records that the server has answered.
     pub(crate) fn answered(mut self) {
         self.has_ended = true;
         self.connection.answers.fetch_add(1, Relaxed);
         self.connections.answered();
     }
 
-    /// Marks that the connection has failed.
+    /// Discards the connection after a failure.
     pub(crate) fn failed(mut self) {
         self.has_ended = true;
         self.connections.discard(self.connection.number);

@@ -1,5 +1,6 @@
-//! The requests about the queue of a lock, and how their answers are read. The oldest keys hold the lock: as many as fit
-//! into it together. A claim for the whole lock holds it alone.
+//! Builds requests about a lock's queue, and interprets their answers.
+//!
+//! The holders are the oldest keys whose shares fit into the lock together. An exclusive claim takes all shares.
 
 use std::time::Duration;
 
@@ -19,22 +20,21 @@ use crate::{
 
 /// The answer to a request that creates the key of a claim.
 pub(crate) enum Enqueued {
-    /// This revision created the uncontended key, so the claim holds the lock.
+    /// The uncontended key was created at this revision, so the claim holds the lock.
     Uncontended(i64),
-    /// This revision created the key. Whether there are older keys was not asked.
+    /// The key was created at this revision. The transaction did not look for older keys.
     Created(i64),
-    /// This revision created the key, and it is the oldest.
+    /// The key was created at this revision, and is the oldest in the queue.
     First(i64),
-    /// This revision created the key, and there is an older one.
+    /// The key was created at this revision, behind an older key.
     Behind(i64),
     /// The key existed already.
     Existing(KeyValue),
-    /// The key was not created, because the lock is taken. Has the length of the holder's lease, if it is
-    /// known.
+    /// The key was not created, because the lock is taken. Contains the duration of the holder's lease, if known.
     Taken(Option<Duration>),
 }
 
-/// The condition that nobody holds the lock or waits for it.
+/// Returns the condition that nobody holds the lock or waits for it.
 pub(crate) fn is_empty(keys: &Keys) -> Compare {
     Compare::create_revision(&*keys.queue, CompareOp::Equal, 0).with_prefix()
 }
@@ -44,7 +44,7 @@ pub(crate) fn is_empty(keys: &Keys) -> Compare {
 /// `present` must contain all keys of the queue. Returns `None` if the claim has no key yet and its shares do
 /// not fit beside the others.
 ///
-/// The request does nothing if the queue has got a new key since then.
+/// The transaction writes nothing if a key has joined the queue since `present` was read.
 pub(crate) fn enqueue_if_it_fits(
     keys: &Keys,
     value: String,
@@ -90,8 +90,10 @@ pub(crate) fn enqueued(keys: &Keys, answer: &TxnResponse) -> Result<Enqueued, Fa
     }
 }
 
-/// The conditions that the uncontended key is the claim's. They compare the owner, because a request may arrive when
-/// another claim has that key. The revision would not do: it repeats if the cluster loses its data.
+/// Returns the conditions that the uncontended key belongs to this claim.
+///
+/// A delayed request may arrive after another claim has taken the key. The conditions compare the owner rather than the
+/// revision, because revisions repeat if the cluster loses its data.
 pub(crate) fn has_uncontended(keys: &Keys) -> [Compare; 2] {
     let [lower, upper] = StoredClaim::bounds(keys.owner);
     [
@@ -100,44 +102,45 @@ pub(crate) fn has_uncontended(keys: &Keys) -> [Compare; 2] {
     ]
 }
 
-/// Reads the key that this revision created, and the key before it, or all keys before it if the claim wants a part of
-/// the lock.
+/// Returns options that read the key with this creation revision and its predecessor. For a shared claim, they read all
+/// older keys.
 pub(crate) fn own_and_older(created: i64, shares: Shares) -> GetOptions {
     let options = if shares == Shares::ALL { newest_two() } else { newest_first() };
     options.with_max_create_revision(created)
 }
 
-/// Returns `true` if there is room for all these claims in the lock.
+/// Returns `true` if all these claims can hold the lock together.
 pub(crate) fn fits(keys: &[KeyValue]) -> bool {
     Shares::fit(keys.iter().map(|key| keys::shares(key.key())))
 }
 
-/// Reads all keys of a queue. The values are not needed, but etcd 3.7 leaves out the leases with them.
+/// Returns options that read all keys of a queue. The values are not needed, but with `keys_only`, etcd 3.7 also omits
+/// the leases.
 pub(crate) fn all() -> GetOptions {
     GetOptions::new().with_prefix()
 }
 
-/// Reads all keys of a queue with their values, the oldest first.
+/// Returns options that read all keys of a queue with their values, oldest first.
 pub(crate) fn in_order() -> GetOptions {
     GetOptions::new().with_prefix().with_sort(SortTarget::Create, SortOrder::Ascend)
 }
 
-/// Reads the oldest key, which holds the lock.
+/// Returns options that read the oldest key, which holds the lock.
 pub(crate) fn holder() -> GetOptions {
     in_order().with_limit(1)
 }
 
-/// Reads the keys that show whether a claim holds the lock or its part of it.
+/// Returns options that read enough keys to decide whether a claim with these shares holds the lock.
 pub(crate) fn holders(shares: Shares) -> GetOptions {
     if shares == Shares::ALL { holder() } else { in_order() }
 }
 
-/// Returns how many of these keys hold the lock. The oldest is the first.
+/// Returns how many of these keys hold the lock. The keys must be sorted oldest first.
 pub(crate) fn count_holders(keys: &[KeyValue]) -> usize {
     Shares::count_holders(keys.iter().map(|key| keys::shares(key.key())))
 }
 
-/// Returns the claim's own key, if it holds the lock. The answer has the oldest keys.
+/// Returns the claim's key if it holds the lock. `oldest` must list the queue from the front.
 pub(crate) fn held<'a>(keys: &Keys, oldest: &'a GetResponse) -> Option<&'a KeyValue> {
     let holders = &oldest.kvs()[..count_holders(oldest.kvs())];
     holders.iter().find(|key| keys.matches(key))
@@ -148,7 +151,7 @@ pub(crate) fn own<'a>(keys: &Keys, answer: &'a GetResponse) -> Option<&'a KeyVal
     answer.kvs().first().filter(|key| keys.matches(key))
 }
 
-/// The fencing token of the claim with this key, if it holds the lock.
+/// Returns the fencing token of the holder with this key.
 pub(crate) fn token(key: &KeyValue) -> u64 {
     key.create_revision().try_into().unwrap_or(0)
 }
@@ -159,7 +162,7 @@ pub(crate) fn require_lease(key: &KeyValue) -> Result<(), Failure> {
     if key.lease() == 0 { Err(error::key_without_lease(key.key())) } else { Ok(()) }
 }
 
-/// Reads the claim's key and the holder's, which show why a key could not be created.
+/// Returns reads of the claim's key and the holder's key, which show why a transaction did not create a key.
 pub(crate) fn own_and_holder(keys: &Keys) -> [TxnOp; 2] {
     [TxnOp::get(&*keys.own, None), TxnOp::get(&*keys.queue, Some(holder()))]
 }

@@ -5,8 +5,8 @@ use lock_core::backend::Shares;
 
 use crate::keys;
 
-/// The most exclusive claims in a short queue. Up to here, sending every event to every waiter costs less than the
-/// watches and reads that a [`Blocker`] needs.
+/// The maximum number of exclusive claims in a short queue. Up to this length, sending every event to every waiter
+/// costs less than the watches and reads that a [`Blocker`] needs.
 const MAX_SHORT_QUEUE: usize = 40;
 
 /// How many exclusive claims are between a claim and its blocker. Watching the queue again takes two round trips, and
@@ -15,10 +15,12 @@ const CLAIMS_BETWEEN: usize = 2;
 
 /// The keys in the queue of one lock, as a watch reports them.
 ///
-/// It starts with a linearizable read that is sent when the watch exists. The watch reports every later
-/// change, in order. Revisions only grow, so no new key can get before an existing one: a claim that held the lock
-/// once holds it for as long as its key exists. A grant depends on nothing else in the view, and this
-/// is true even if the view is old. Whether the key still exists depends on its lease.
+/// The view starts from a linearizable read, which is sent after the watch has been created. The watch then reports
+/// every later change in order.
+///
+/// Even a stale view is safe for granting the lock. Revisions only grow, so a new key can never overtake an existing
+/// key, and a claim that has reached the front stays there for as long as its key exists. The claim's lease, not the
+/// view, guarantees that the key still exists.
 #[derive(Debug)]
 pub(crate) struct QueueView {
     entries: HashMap<Vec<u8>, Entry>,
@@ -34,7 +36,6 @@ struct Entry {
     /// The revision that created the key.
     created: i64,
     has_lease: bool,
-    /// How much of the lock the claim wants.
     shares: Shares,
 }
 
@@ -50,9 +51,9 @@ pub(crate) struct Blocker {
 pub(crate) enum Position {
     /// The claim's key is newer than the view.
     Unknown,
-    /// The claim's key is the oldest, or there is room for its shares beside those of all older ones.
+    /// The claim's key is the oldest, or the claim can share the lock with all older claims.
     Holds,
-    /// There is an older key, and no room beside it.
+    /// Older claims leave too few shares for this claim.
     Behind,
     /// There is an older key without a lease, which will never be deleted by the server.
     Blocked,
@@ -61,13 +62,13 @@ pub(crate) enum Position {
 }
 
 impl QueueView {
-    /// Makes a view of all keys in the queue, as they were at this revision.
+    /// Creates a view from all keys that the queue had at this revision.
     pub(crate) fn new(keys: &[KeyValue], revision: i64) -> Self {
         let entries = keys.iter().map(|kv| (kv.key().to_vec(), Entry::new(kv))).collect();
         Self { entries, revision, is_costly_to_read: false }
     }
 
-    /// Applies the events of the watch. Skips those that the view has already.
+    /// Applies the watch's events, skipping any that the view already includes.
     pub(crate) fn apply(&mut self, events: &[Event]) {
         let known = self.revision;
         for event in events {
@@ -201,7 +202,7 @@ pub(crate) mod tests {
         assert_eq!(positions(&view)[2..], [Position::Holds, Position::Holds]);
     }
 
-    /// A reader could get the lock beside another reader, so it would wait too long for that key.
+    /// Readers can hold the lock together, so a reader whose blocker is another reader would wait too long.
     #[test]
     fn only_an_exclusive_claim_in_a_long_queue_is_a_blocker() {
         let mut view = QueueView::new(&[], 0);

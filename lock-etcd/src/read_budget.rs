@@ -2,16 +2,16 @@ use std::{collections::HashMap, time::Duration};
 
 use tokio::time::Instant;
 
-/// After this many turns of every waiter, a read costs the server about as much as the events that it saves.
+/// Once every waiter has had this many turns, a read costs the server about as much as the watch events that it avoids.
 const MAX_READS: u32 = 100;
 
 /// How long etcd keeps deleted keys with the recommended compaction.
 const PERIOD: Duration = Duration::from_secs(3600);
 
-/// Limits how often this client reads a long queue in order to watch it again.
+/// Limits how often this client rereads a long queue when it switches from a blocker back to watching the whole queue.
 ///
-/// Each turn leaves a deleted key, which etcd scans on every read until it compacts its history. If a long queue moves
-/// quickly for a long time, it is therefore cheaper to keep watching it.
+/// Each hand-over leaves a deleted key, which etcd scans on every read until it compacts its history. If a long queue
+/// moves quickly for a long time, it is therefore cheaper to keep watching the whole queue.
 #[derive(Default)]
 pub(crate) struct ReadBudget(HashMap<String, (Instant, u32)>);
 

@@ -1,7 +1,7 @@
 //! Renews many claims with one stream of keep-alives and one read-only transaction. Each claim keeps its own lease.
 //!
-//! etcd handles the keep-alives of a stream one after the other, and a follower forwards each of them to the leader. A slow
-//! keep-alive or a distant leader would therefore delay the rest of a batch. So a batch waits only briefly for its
+//! etcd handles the keep-alives of a stream one after the other, and a follower forwards each of them to the leader. A
+//! slow keep-alive or a distant leader would therefore delay the rest of a batch. So a batch waits only briefly for its
 //! keep-alives, and the claims that are left without an answer renew alone.
 
 use std::{
@@ -24,7 +24,8 @@ const LONGEST_WAIT: Duration = Duration::from_millis(100);
 pub(crate) struct Renewals {
     requests: Requests,
     limit: TxnLimit,
-    /// How many keep-alives a stream is expected to answer in time. A late batch halves it, and a punctual one adds one.
+    /// How many keep-alives a stream is expected to answer in time. The limit drops to half the size of a late batch,
+    /// and grows by one after a full batch that was on time.
     per_stream: AtomicUsize,
 }
 
@@ -34,9 +35,9 @@ pub(crate) struct Holder {
     pub(crate) lease: Lease,
 }
 
-/// What a batch has achieved for one claim.
+/// The result of a batch for one claim.
 pub(crate) enum Renewed {
-    /// The lease was renewed, and this is the read of the claim's key.
+    /// The lease was renewed. Also contains the result of reading the claim's key.
     Yes(Lease, GetResponse),
     /// The keep-alive was late or has failed, so the claim must renew alone.
     Unconfirmed,
@@ -80,7 +81,7 @@ impl Batch for Renewals {
 
     async fn send(&self, holders: &[Holder]) -> Result<Vec<Option<Renewed>>> {
         let connections = &self.requests.connections;
-        // Alone, a renewal also tries the other members.
+        // Without a connection, let each claim renew individually, which retries the connection.
         let Ok(connection) = connections.connection().await else { return Ok(Vec::new()) };
         let (since, ids) = (Moment::now(), holders.iter().map(|holder| holder.lease.id).collect());
         let keep_alives = KeepAlives::send(&connections.runtime, connection.channel.clone(), ids);
@@ -99,8 +100,8 @@ impl Batch for Renewals {
         Ok(holders.iter().zip(reads).map(answer).map(Some).collect())
     }
 
-    /// A batch that renews fewer than two leases only adds load. That is the rule with a very distant leader, and behind
-    /// etcd's gRPC proxy, which forwards keep-alives only twice a second.
+    /// Returns `true` if the batch renewed fewer than two leases, and therefore only added load. That is usual with a
+    /// very distant leader, and behind etcd's gRPC proxy, which forwards keep-alives only twice a second.
     fn is_refusal(answers: &[Option<Renewed>]) -> bool {
         answers.iter().filter(|answer| matches!(answer, Some(Renewed::Yes(..)))).count() < 2
     }

@@ -21,7 +21,8 @@ use crate::{
 /// How long a request may stay unanswered before its connection is checked.
 const CHECK_AFTER: Duration = Duration::from_millis(500);
 
-/// How many connections a request may use. The first may have closed, and the login of the second may expire at once.
+/// How many connections a request may try. The first connection may have closed, and the second connection's login may
+/// expire immediately.
 const ATTEMPTS: usize = 3;
 
 /// Sends requests to the cluster.
@@ -58,8 +59,8 @@ impl Requests {
         .await
     }
 
-    /// Creates a lease with this id. The caller chooses the id, so it can revoke the lease even without an
-    /// answer.
+    /// Creates a lease with this ID. The caller chooses the ID so that it can revoke the lease even if the answer is
+    /// lost.
     pub(crate) async fn grant(&self, id: i64, seconds: i64) -> Result<Lease, Failure> {
         let since = Moment::now();
         let options = Some(LeaseGrantOptions::new().with_id(id));
@@ -80,7 +81,7 @@ impl Requests {
         Ok(none_if_expired(kept.await)?.filter(Answer::is_renewed).map(|_| Lease { since, ..lease }))
     }
 
-    /// Returns the granted length of a lease and what is left of it, or `None` if it has expired.
+    /// Returns the granted and the remaining duration of a lease, or `None` if the lease has expired.
     pub(crate) async fn time_to_live(&self, id: i64) -> Result<Option<LeaseTimeToLiveResponse>, Failure> {
         let answer = self
             .send("a lease lookup", async |connection| connection.lease.clone().time_to_live(id, None).await);
@@ -89,7 +90,8 @@ impl Requests {
         Ok(answer.filter(|answer| answer.ttl() >= 0))
     }
 
-    /// Returns the keys that are attached to a lease. Returns none if it has expired, or if the server refuses to list them.
+    /// Returns the keys that are attached to a lease. The list is empty if the lease has expired or the server refuses
+    /// the request.
     pub(crate) async fn attached_keys(&self, id: i64) -> Result<Vec<Vec<u8>>, Failure> {
         let options = || Some(LeaseTimeToLiveOptions::new().with_keys());
         let answer = self.send("a lease lookup", async |connection| {
@@ -101,8 +103,8 @@ impl Requests {
         }
     }
 
-    /// Revokes a lease. This deletes its keys, and makes every request fail that still wants to use the
-    /// lease. Returns `false` if there was no such lease.
+    /// Revokes a lease, which deletes its keys and makes any later request that uses it fail. Returns `false` if the
+    /// lease did not exist.
     pub(crate) async fn revoke(&self, id: i64) -> Result<bool, Failure> {
         let revoked =
             self.send("a lease revocation", async |connection| connection.lease.clone().revoke(id).await);
@@ -118,7 +120,7 @@ impl Requests {
         self.send("a member listing", async |connection| connection.cluster.clone().member_list().await).await
     }
 
-    /// Sends a request on the current connection. Repeats it on another one only if it certainly had no
+    /// Sends a request on the current connection. Retries on a new connection only if the request certainly had no
     /// effect. `name` describes the request in errors.
     async fn send<T: Send, F>(
         &self,
@@ -131,9 +133,9 @@ impl Requests {
         let mut attempts_left = ATTEMPTS;
         loop {
             let connection = match self.connections.connection().await {
-                // The manager pauses between its attempts.
+                // This is not a busy loop, because the manager pauses between connection attempts.
                 Err(failure) if failure.outcome == Outcome::Postponed => continue,
-                // The attempt to connect may have begun long before this request.
+                // The failed connection attempt may have started long before this request, so make a fresh attempt.
                 Err(failure) if failure.error.is_transient() && attempts_left == ATTEMPTS => {
                     attempts_left -= 1;
                     continue;

@@ -1,4 +1,4 @@
-//! Keeps a reused lease from keeping the keys of earlier claims alive.
+//! Prevents a reused lease from keeping the keys of earlier claims alive.
 //!
 //! Restoring a snapshot brings back keys that were released after it was taken, still attached to their leases. If a
 //! connected client went on renewing such a lease for other claims, the restored key would hold its lock for ever.
@@ -11,8 +11,9 @@ use crate::{error::Failure, lease::Lease, requests::Requests};
 impl Requests {
     /// Renews the lease of the claim whose key has this creation revision. Returns `None` if the lease has expired.
     ///
-    /// The first renewal of a reused lease also deletes the older keys that are attached to it. Once is enough, because a
-    /// snapshot that contains such a key cannot also contain this claim's: a later restore ends the claim.
+    /// The first renewal of a reused lease also deletes any older keys that are attached to the lease. One check is
+    /// enough: a snapshot that contains an older key cannot contain this claim's key, so restoring it later ends this
+    /// claim.
     pub(crate) async fn keep_claim_alive(
         &self,
         lease: Lease,

@@ -19,7 +19,7 @@ const PAGE: i64 = 1000;
 /// Returns `InvalidInput` if the URL is invalid.
 pub fn scratch(url: &str) -> Result<Scratch> {
     Scratch::new(&crate::DRIVER, url, |url, id| {
-        // A slash at the end of a prefix is part of it.
+        // A trailing slash is part of the prefix, so it must be preserved.
         let prefix = EtcdOptions::from_url(url.clone())?.prefix;
         let slash =
             if prefix.with_trailing_slash().is_some() && url.rest().ends_with('/') { "/" } else { "" };

@@ -7,13 +7,13 @@ use lock_core::backend::{Claim, Owner};
 
 use crate::lease::Lease;
 
-/// The first word of every value. It changes when the meaning of the others does.
+/// The format version, which is the first word of every value.
 const FORMAT: &str = "2";
 const EVICTED: &str = "evicted";
 
 /// The value of a claim's key, for example `2 8c1f… 33 1766000000 web-2:4711`.
 ///
-/// It has no effect on which key holds the lock. The age of the keys decides that, as for `etcdctl lock`.
+/// The value does not affect who holds the lock. As with `etcdctl lock`, only the age of the keys matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StoredClaim<'a> {
     pub(crate) owner: Owner,
@@ -27,7 +27,7 @@ pub(crate) struct StoredClaim<'a> {
 }
 
 impl<'a> StoredClaim<'a> {
-    /// The value of a claim that is made now.
+    /// Returns the value for a new claim.
     pub(crate) fn new(claim: &'a Claim, lease: Lease) -> Self {
         let since = UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs());
         Self {
@@ -39,8 +39,8 @@ impl<'a> StoredClaim<'a> {
         }
     }
 
-    /// Returns two texts between which all values of this owner sort, and no others. A transaction can compare a
-    /// value with a text, but cannot test how it begins.
+    /// Returns exclusive bounds that enclose exactly the values of this owner. A transaction needs them because it can
+    /// compare a value with a string, but cannot test for a prefix.
     pub(crate) fn bounds(owner: Owner) -> [String; 2] {
         let owner = owner.to_hex();
         // `!` is the next character after the space.
@@ -65,7 +65,7 @@ impl<'a> StoredClaim<'a> {
         words.next().is_none().then_some(Self { owner, lease, since, label, is_evicted })
     }
 
-    /// The value after the holder was told to release the lock.
+    /// Returns the same value, marked as evicted.
     pub(crate) fn evicted(self) -> Self {
         Self { is_evicted: true, ..self }
     }

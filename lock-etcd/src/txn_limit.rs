@@ -4,11 +4,12 @@ use lock_core::{ErrorKind, Result};
 
 use crate::error::{Failure, Outcome};
 
-/// By default, `--max-txn-ops` is 128, and the longest list of a transaction counts together with the longest list of a
-/// transaction inside it.
+/// The limit that fits etcd's default `--max-txn-ops` of 128. A nested transaction counts towards the same limit, and
+/// needs up to two comparisons.
 const DEFAULT: usize = 126;
 
-/// How many comparisons or operations a transaction may have. etcd does not report its limit, so refusals lower ours.
+/// The maximum number of comparisons or operations in a transaction. etcd does not report its limit, so the client
+/// lowers this estimate whenever a batch is too large.
 pub(crate) struct TxnLimit(AtomicUsize);
 
 impl TxnLimit {
@@ -20,13 +21,13 @@ impl TxnLimit {
         self.0.load(Relaxed)
     }
 
-    /// Turns the failure of a batch of this size into its answers. After a refusal there are none, so that each claim
-    /// sends its own request.
+    /// Handles the failure of a batch of this size. If the batch had no effect, returns an empty list of answers, so
+    /// that each claim sends its own request.
     pub(crate) fn batch_failed<T>(&self, size: usize, failure: Failure) -> Result<Vec<T>> {
         if failure.outcome == Outcome::Unknown {
             return Err(failure.error);
         }
-        // The server found the request invalid, which only its size can cause.
+        // The server rejected the batch as invalid, which can only mean that it was too large.
         if failure.error.kind() == ErrorKind::Internal {
             self.0.fetch_min(size / 2, Relaxed);
         }

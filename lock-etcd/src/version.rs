@@ -3,8 +3,8 @@
 /// The first version of each release line in which no known bug can expire a lease too early.
 const FIXED: [(u64, u64, u64); 3] = [(3, 4, 42), (3, 5, 28), (3, 6, 9)];
 
-/// Returns the version to upgrade to, if this one can expire a lease too early. `None` for a text that is not
-/// a version.
+/// Returns the version to upgrade to if `version` can expire a lease too early. Returns `None` if `version` is
+/// unaffected or cannot be parsed.
 pub(crate) fn fixed_in(version: &str) -> Option<String> {
     let (numbers, is_release) = match version.split_once(['-', '+']) {
         Some((numbers, _)) => (numbers, false),

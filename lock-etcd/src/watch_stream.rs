@@ -27,7 +27,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait before asking again after the server has refused a watch. Waiters poll in the meantime.
 const REFUSED_FOR: Duration = Duration::from_secs(10);
 
-/// What the backend asks of the stream.
+/// A command from the backend to the task that runs the stream.
 pub(crate) enum Command {
     Watch(WatchRequest),
     /// Ends the watch on this queue, unless it has subscribers.
@@ -40,7 +40,7 @@ pub(crate) struct WatchRequest {
     pub(crate) answer: oneshot::Sender<Subscription>,
 }
 
-/// Keeps one stream for all watches. Opens it when a queue is to be watched and there is none.
+/// Runs all watches on one stream, which is opened on demand and reopened after a failure.
 pub(crate) async fn run(
     requests: Requests,
     watched: WatchedQueues,
@@ -63,12 +63,12 @@ pub(crate) async fn run(
             // The old connection may hang, so its stream is replaced, too.
             _ = connection_changes.changed() => StreamEnd::Broken,
         };
-        // Unanswered requests get no subscription, and all subscribers are notified.
+        // This fails the pending watch requests and wakes all subscribers.
         drop(stream);
         watched.clear();
         match end {
             StreamEnd::Broken => was_refused = false,
-            // The login may have expired. The next connection has a new one.
+            // The login may have expired, so try once more on a new connection.
             StreamEnd::Refused if !was_refused => was_refused = true,
             StreamEnd::Refused => {
                 warn!("etcd does not allow this user to watch keys; waiters poll instead");
@@ -91,13 +91,14 @@ enum StreamEnd {
 struct WatchStream {
     requests: Requests,
     watched: WatchedQueues,
-    /// By watch: the queues whose keys are not read yet.
+    /// The watches whose queues have not been read yet, by watch ID.
     pending: HashMap<i64, PendingWatch>,
-    /// By watch: the names of the other queues.
+    /// The queues of the established watches, by watch ID.
     queues: HashMap<i64, String>,
     reads: JoinSet<(i64, Result<GetResponse, Failure>)>,
     budget: ReadBudget,
-    /// Watches are numbered from 0, because etcd's gRPC proxy may ignore the number in a request and count like this.
+    /// The ID of the latest watch. IDs count up from 0, because etcd's gRPC proxy may ignore the requested ID and
+    /// assign IDs in that way.
     last_id: i64,
     /// Whether the server has accepted a watch of this user.
     was_accepted: bool,
@@ -107,7 +108,7 @@ struct WatchStream {
 struct PendingWatch {
     queue: String,
     answers: Vec<oneshot::Sender<Subscription>>,
-    /// What the watch has reported in the meantime.
+    /// The events that have arrived while the queue is being read.
     events: Vec<Event>,
 }
 
@@ -198,10 +199,10 @@ impl WatchStream {
         }
     }
 
-    /// The options of the next watch.
+    /// Assigns the next watch ID, and returns the options for that watch.
     ///
-    /// It has no start revision. If it named one that is older than the current revision, it would wait for a
-    /// loop of the server that runs only ten times a second.
+    /// The options have no start revision, because etcd serves a watch that starts in the past from a loop that runs
+    /// only ten times a second.
     fn next_options(&mut self) -> WatchOptions {
         self.last_id += 1;
         WatchOptions::new().with_prefix().with_watch_id(self.last_id)
@@ -252,7 +253,7 @@ impl WatchStream {
         } else if let Some(queue) = self.queues.get(&id) {
             self.watched.apply(queue, response.events());
         }
-        // The server cancels a watch if, for example, it has not sent the events of a compacted revision yet.
+        // The server cancels a watch if, for example, a revision is compacted before its events have been sent.
         if response.canceled() {
             self.pending.remove(&id);
             if let Some(queue) = self.queues.remove(&id) {
@@ -261,7 +262,7 @@ impl WatchStream {
         }
     }
 
-    /// Makes the first view of a queue when its keys are read. Returns `false` if that failed.
+    /// Creates the initial view of a queue from a read of its keys. Returns `false` if the read failed.
     fn handle_read(&mut self, id: i64, read: Result<GetResponse, Failure>) -> bool {
         let Some(pending) = self.pending.remove(&id) else { return true };
         let Ok(read) = read else { return false };

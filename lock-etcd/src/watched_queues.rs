@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use crate::queue_view::QueueView;
 
-/// Has the current view of one queue, and is notified of its changes. Closed when the watch has ended.
+/// A receiver for the current view of one queue. The channel closes when the watch ends.
 pub(crate) type Subscription = watch::Receiver<QueueView>;
 
 /// The queues that the server watches, with their subscribers.
@@ -65,14 +65,15 @@ impl WatchedQueues {
         self.0.lock().remove(queue);
     }
 
-    /// Removes a queue that has no subscribers, and returns its watch.
+    /// Removes a queue if it has no subscribers, and returns its watch ID.
     pub(crate) fn remove_if_unsubscribed(&self, queue: &str) -> Option<i64> {
         self.remove_if(queue, |watched| watched.view.is_closed())
     }
 
-    /// Removes a long queue that has moved on without this process, and returns its watch.
+    /// Removes a long queue in which this process no longer waits, and returns its watch ID.
     ///
-    /// The first deletion is usually this process's own release, after which it may join the queue again.
+    /// One deletion is not enough to decide that. It is usually this process's own release, after which the process may
+    /// join the queue again.
     pub(crate) fn remove_if_left(&self, queue: &str) -> Option<i64> {
         self.remove_if(queue, |watched| watched.unseen_deletions > 1 && watched.view.borrow().uses_blockers())
     }
@@ -92,7 +93,7 @@ impl WatchedQueues {
         self.0.lock().is_empty()
     }
 
-    /// Removes the queues that have no subscribers, and had none at the last call. Returns their watches.
+    /// Removes the queues that have no subscribers now and had none at the previous call. Returns their watch IDs.
     ///
     /// A subscriber that came and went between the calls keeps the watch only if the queue was contended. Otherwise a
     /// lock in regular use would stay watched, and each of its claims would leave a deleted key.

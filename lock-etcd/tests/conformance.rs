@@ -6,7 +6,7 @@ use lock_conformance::{DriverFixture, Server, Suite, servers::Etcd};
 use lock_core::state::Record;
 use lock_etcd::DRIVER;
 
-/// The groups that depend on the servers most. The others test what is the same on a single server.
+/// The test groups that depend on replication. The other groups behave as they do on a single server.
 const ON_A_CLUSTER: &[&str] = &["exclusion", "fencing", "laws", "loss", "reconnect", "recovery"];
 
 fn main() -> ExitCode {
@@ -22,7 +22,7 @@ fn fixture(name: &'static str, start: fn() -> io::Result<Etcd>) -> DriverFixture
     DriverFixture::new(name, DRIVER, start).with_offers(Etcd::OFFERS).with_ttl(ttl).with_leftovers(leftovers)
 }
 
-/// Records stay for 100 days, and so do their leases.
+/// Lists leftover data, except for records and their leases, which are meant to stay for 100 days.
 fn leftovers(server: &dyn Server) -> io::Result<Vec<String>> {
     let keys = server.command(&["get", "--prefix", "", "--keys-only", "--write-out", "fields"])?;
     let field = |name| keys.lines().filter_map(move |line| line.strip_prefix(name));

@@ -15,16 +15,17 @@ use crate::{
     stored_claim::StoredClaim,
 };
 
-/// The keys of the other holders that the last eviction has read.
+/// A cache of the other holders' keys, which the last eviction has read.
 ///
-/// Holders are evicted one after the other, and reading the whole queue for each would take quadratic time. A claim
-/// that held the lock once holds it for as long as its key exists.
+/// Holders are evicted one at a time, so reading the whole queue for each holder would take quadratic time. The cache
+/// is safe because a granted claim holds the lock for as long as its key exists.
 #[derive(Default)]
 pub(super) struct KnownHolders(Mutex<HashMap<Owner, KeyValue>>);
 
 impl EtcdBackend {
-    /// Changes the value of the claim's key, if the claim holds the lock. The key keeps its lease and its
-    /// place in the queue.
+    /// Marks the claim as evicted in the value of its key. Returns `false` if the claim does not hold the lock.
+    ///
+    /// The key keeps its lease and its place in the queue.
     pub(super) async fn mark_evicted(&self, name: &Name, owner: Owner) -> Result<bool, Failure> {
         let queue = self.options.prefix.queue(name);
         let known = self.known_holders.0.lock().remove(&owner);
@@ -51,7 +52,7 @@ impl EtcdBackend {
             match answer.op_responses().as_slice() {
                 _ if answer.succeeded() => return Ok(true),
                 [TxnOpResponse::Get(now)] if now.kvs().is_empty() => return Ok(false),
-                // Somebody else has just evicted the claim, or another one has the key.
+                // Another client has just evicted the claim, or the key now belongs to a different claim.
                 _ => {}
             }
         }

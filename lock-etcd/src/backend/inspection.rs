@@ -1,4 +1,4 @@
-//! What people can see: who holds a lock, and which locks there are.
+//! Reads the status of a lock, and lists the names of locks.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::{
     stored_claim::StoredClaim,
 };
 
-/// How many keys to read at once. The size of an answer is limited.
+/// How many keys to read per request, so that each answer stays within the size limit.
 pub(super) const PAGE: i64 = 1000;
 
 impl EtcdBackend {
@@ -44,12 +44,12 @@ impl EtcdBackend {
             let Some(last) = page.kvs().last().filter(|_| page.more()) else { break };
             from = [last.key(), b"\0"].concat();
         }
-        // The keys of a lock follow each other.
+        // The keys of one lock are adjacent in the sorted listing.
         names.dedup();
         Ok(names)
     }
 
-    /// Returns the time that is left of a lease, if the user may read it.
+    /// Returns the remaining time of a lease, or `None` if the lease has expired or the user may not read it.
     async fn remaining(&self, lease: i64) -> Result<Option<Duration>, Failure> {
         match self.requests().time_to_live(lease).await {
             Ok(answer) => Ok(answer.and_then(|answer| answer.ttl().try_into().ok()).map(Duration::from_secs)),
@@ -60,7 +60,7 @@ impl EtcdBackend {
     }
 }
 
-/// Other programs end their keys with the id of their lease. That is the label then.
+/// Describes the claim that a key represents. Another program's key ends with its lease ID, which serves as the label.
 fn claim_status(queue: &str, key: &KeyValue) -> Result<ClaimStatus, Failure> {
     if keys::is_foreign(key.key()) {
         return Ok(ClaimStatus::new(String::from_utf8_lossy(

@@ -1,8 +1,8 @@
 //! Waits at the back of a long queue.
 //!
-//! If every waiter watched the whole queue, a hand-over would cost two events for each of them. In a long queue, a claim
-//! therefore watches only its [`Blocker`], a key a few places ahead. When that key is deleted, the claim watches the
-//! whole queue again, early enough to take its turn without a request.
+//! If every waiter watched the whole queue, each hand-over would send two events to every waiter. In a long queue, a
+//! claim therefore watches only its [`Blocker`], a key a few places ahead. When that key is deleted, the claim watches
+//! the whole queue again, early enough to get the lock without a further request.
 //!
 //! A blocker only decides when the claim looks at the queue. Its deletion never grants the lock. If somebody deletes
 //! the claim's own key, the claim notices that only at its periodic read, about once per lease.
@@ -18,7 +18,7 @@ use crate::{
 };
 
 impl EtcdBackend {
-    /// Watches the blocker instead of the queue. Returns `None` if it is already deleted or cannot be watched.
+    /// Watches the blocker instead of the queue. Returns `None` if the blocker is already deleted or cannot be watched.
     pub(crate) async fn watch_blocker(
         &self,
         claim: &Claim,

@@ -1,4 +1,4 @@
-//! Finds the position of a claim in the queue of its lock, and creates its key if there is none.
+//! Finds the position of a claim's key in the queue, and keeps the key's lease alive while the claim waits.
 
 use std::time::Duration;
 
@@ -21,16 +21,16 @@ use crate::{
 pub(crate) enum QueuePosition {
     /// The claim holds the lock.
     Holds(ClaimState),
-    /// The claim waits behind another one. This revision created its key.
+    /// The claim is waiting behind another claim. The number is the creation revision of its key.
     Behind(ClaimState, i64),
-    /// The claim is not in the queue, because the lock is taken and it does not wait. Has the length of the
-    /// holder's lease, if it is known.
+    /// The claim did not join the queue, because the lock is taken and the claim does not want to wait. Contains the
+    /// duration of the holder's lease, if known.
     Absent(Option<Duration>),
 }
 
 impl EtcdBackend {
-    /// Reads the position of a claim whose key was created. Renews the lease at the same time, unless
-    /// `skip_renewal` is set. Returns `None` if the claim has expired.
+    /// Asks the server for the position of the claim's key, and renews the lease at the same time unless `skip_renewal`
+    /// is set. Returns `None` if the claim has expired.
     pub(crate) async fn read_position(
         &self,
         claim: &Claim,
@@ -81,7 +81,8 @@ impl EtcdBackend {
         }
         let position = || subscription.borrow().position(&keys.own, created);
         if position() == Position::Deleted {
-            // A view that is ahead of a restored cluster takes every new key for deleted, so ask the server.
+            // After a restore, the view can be at a later revision than the cluster. Every new key then appears to be
+            // deleted, so ask the server.
             let read = self.read_position(claim, keys, created, state.lease, state.lease.is_fresh()).await?;
             if read.is_some() {
                 self.subscriptions.reconnect();
@@ -96,8 +97,8 @@ impl EtcdBackend {
 
     /// Keeps a claim at the position that a watch reports. Returns `None` if the claim has expired.
     ///
-    /// Renews the lease of a claim that asks again and still waits. A claim that holds the lock now is renewed
-    /// only if less than half of its lease is left.
+    /// If the claim is still waiting, a repeated request renews its lease. If the claim has just obtained the lock, its
+    /// lease is renewed only if less than half remains.
     pub(super) async fn keep_position(
         &self,
         claim: &Claim,
@@ -111,9 +112,8 @@ impl EtcdBackend {
             Position::Holds => state.lease.is_usable(),
             _ if !is_repeated => true,
             Position::Behind if state.position_age() > state.lease.length() => {
-                // If the watch ever misses an event, no claim waits for longer than this. The lease is
-                // renewed only if little of it is left. Otherwise the next request renews it, so that this is
-                // a single request, too.
+                // Read the position about once per lease, so that a missed watch event cannot block the claim forever.
+                // To keep this to one request, leave the renewal to the next attempt if enough of the lease remains.
                 let skip_renewal = state.lease.can_skip_a_renewal();
                 let read = self.read_position(claim, keys, created, state.lease, skip_renewal).await?;
                 if matches!(read, Some(QueuePosition::Holds(_))) && position() == Position::Behind {
@@ -138,8 +138,8 @@ impl EtcdBackend {
         })
     }
 
-    /// Takes over a claim that another process created, or that this process has forgotten. Its key tells
-    /// which lease it has. Returns `None` if the lease has expired.
+    /// Takes over a claim that another process created or that this process has forgotten, using the lease that is
+    /// attached to its key. Returns `None` if the lease has expired.
     pub(crate) async fn adopt(
         &self,
         claim: &Claim,
@@ -155,7 +155,7 @@ impl EtcdBackend {
         let (Some(lease), Some(found)) = (kept, found) else { return Ok(None) };
         let granted = found.granted_ttl();
         let lease = Lease { requested: granted, granted, ..lease };
-        // The other process may have requests under way that use this lease.
+        // The other process may still have requests in flight that use this lease.
         let state = ClaimState {
             created: Some(own.create_revision()),
             is_uncontended: keys.is_uncontended(own),
@@ -178,7 +178,7 @@ impl EtcdBackend {
         None
     }
 
-    /// Ends the use of a lease whose claim was not created with it.
+    /// Gives back a lease that the claim did not need. Revokes the lease if an unanswered request could still use it.
     pub(crate) async fn return_lease(&self, claim: &Claim, state: ClaimState) -> Result<(), Failure> {
         if state.in_doubt {
             self.requests().revoke(state.lease.id).await?;

@@ -1,4 +1,4 @@
-//! Records: small values beside a lock, which only its holder replaces.
+//! Reads and writes records, the small values that only the holder of a lock may replace.
 
 use etcd_client::{Compare, CompareOp, GetOptions, KeyValue, PutOptions, Txn, TxnOp, TxnOpResponse};
 use lock_core::{
@@ -14,11 +14,11 @@ use crate::{
     queue,
 };
 
-/// The lease of a record is renewed before the record is written. So it is a little longer than the record
-/// must live.
+/// Extra seconds for a record's lease, which starts before the record is written and must outlast the record's
+/// lifetime.
 const MARGIN: i64 = 3600;
 
-/// What the server knows at one moment.
+/// A consistent snapshot of a record and the holder of its lock.
 struct Found {
     /// The key of the record.
     record: Option<KeyValue>,
@@ -52,8 +52,8 @@ impl EtcdBackend {
         }
     }
 
-    /// Watches the record, and the queue for a change of the holder. The record is watched in the same way, as
-    /// a queue with one key.
+    /// Returns a notification that resolves when the record or the lock's holder changes. The record is watched as if
+    /// it were a queue with one key.
     pub(super) async fn follow_record(
         &self,
         name: &Name,
@@ -62,7 +62,7 @@ impl EtcdBackend {
         let record = self.subscriptions.subscribe(&self.options.prefix.record(name, key)).await?;
         let queue = self.subscriptions.subscribe(&self.options.prefix.queue(name)).await?;
         let (Some(mut record), Some(mut queue)) = (record, queue) else { return Ok(None) };
-        // The holder before the record is read.
+        // Remember the holder now, before the caller reads the record.
         let holder = queue.borrow().holder();
         Ok(Some(Box::pin(async move {
             tokio::select! {
@@ -74,8 +74,8 @@ impl EtcdBackend {
 
     /// Replaces a record, if the claim holds the lock.
     ///
-    /// No key can get before the oldest one. So a claim that was found to hold the lock holds it for as long
-    /// as its key exists, and the transaction checks only that.
+    /// A new key can never overtake the oldest key. Once the claim is known to hold the lock, the transaction therefore
+    /// only needs to check that the claim's key still exists.
     pub(super) async fn replace_record(
         &self,
         claim: &Claim,
@@ -142,10 +142,10 @@ impl EtcdBackend {
         }
     }
 
-    /// Renews the lease of a record, or creates it.
+    /// Renews the lease of a record, or creates the lease if it does not exist.
     ///
-    /// The key of the record determines the id of the lease. So a record never has a second lease: what a
-    /// dropped request has created is used by the next write.
+    /// The lease ID is derived from the record's key, so a record never gets a second lease. If a cancelled write
+    /// leaves the lease behind, the next write reuses it.
     async fn record_lease(&self, record_key: &str) -> Result<Lease, Failure> {
         let length = seconds(Record::LIFETIME) + MARGIN;
         let id = lease_id(record_key);
@@ -158,16 +158,18 @@ impl EtcdBackend {
 
 /// Returns `true` if the record was stored before the holder's key, so that the holder cannot have written it.
 ///
-/// The token alone does not show that. A record that was copied from another cluster can have the holder's token by chance.
+/// Comparing tokens is not enough, because a record that was copied from another cluster can have the holder's token by
+/// chance.
 fn predates(record: &KeyValue, holder: &KeyValue) -> bool {
     record.mod_revision() <= holder.create_revision()
 }
 
-/// The FNV-1a hash of the key. If two records share a lease, both only live longer.
+/// Derives a lease ID from the FNV-1a hash of the key. A collision is harmless, because it only makes two records live
+/// longer.
 fn lease_id(record_key: &str) -> i64 {
     let hash = record_key.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
     });
-    // The server wants a positive number.
+    // etcd requires a positive ID.
     ((hash >> 1) | 1).cast_signed()
 }

@@ -7,11 +7,11 @@ use super::EtcdBackend;
 use crate::{error::Failure, keys::Keys, queue};
 
 impl EtcdBackend {
-    /// Forgets a claim that has no key any more, and returns or revokes its lease. Returns `false` if the claim is unknown.
+    /// Forgets a claim whose key is gone, and recycles or revokes its lease. Returns `false` if the claim is unknown.
     pub(crate) async fn end_lease(&self, claim: &Claim, had_key: bool) -> Result<bool, Failure> {
         let Some(state) = self.claims.get(claim) else { return Ok(false) };
         if state.in_doubt || state.created.is_none() {
-            // A request that creates the key may still be under way. It fails if its lease is revoked.
+            // A request to create the key may still be in flight. Revoking the lease makes that request fail.
             self.requests().revoke(state.lease.id).await?;
         } else if had_key {
             self.leases.put(state.lease);
@@ -22,7 +22,7 @@ impl EtcdBackend {
         Ok(true)
     }
 
-    /// Deletes the uncontended key if it is the claim's, although its value no longer names the owner.
+    /// Deletes the uncontended key if it belongs to the claim but somebody has overwritten the owner in its value.
     pub(crate) async fn delete_overwritten(&self, keys: &Keys) -> Result<bool, Failure> {
         let answer = self.requests().get(&keys.uncontended, GetOptions::new()).await?;
         let Some(own) = queue::own(keys, &answer) else { return Ok(false) };

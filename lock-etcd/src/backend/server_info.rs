@@ -1,4 +1,4 @@
-//! The version of the cluster, and what is wrong with it or with the user's permissions.
+//! Reports the cluster's version, and problems with its settings or the user's permissions.
 
 use etcd_client::{Compare, CompareOp, GetOptions, Txn, TxnOp};
 use lock_core::{
@@ -12,7 +12,7 @@ use crate::{
     version,
 };
 
-/// A cluster that still has its first revision after this many is taken to have no compaction.
+/// If the first revision is still readable after this many revisions, compaction is assumed to be disabled.
 const LONG_HISTORY: i64 = 10_000;
 
 impl EtcdBackend {
@@ -38,7 +38,8 @@ impl EtcdBackend {
         Ok(info)
     }
 
-    /// etcd checks the permissions for both branches of a transaction, so this one need not write.
+    /// Tests the write permission without writing. This works because etcd also checks the permissions for the branch
+    /// of a transaction that it does not execute.
     async fn check_permission(&self) -> Result<Option<Finding>, Failure> {
         let key = self.options.prefix.probe_key();
         let never = Compare::version(&*key, CompareOp::Less, 0);
@@ -54,7 +55,7 @@ impl EtcdBackend {
     async fn check_members(&self) -> Result<Option<Finding>, Failure> {
         let Some(list) = none_if_refused(self.requests().members().await)? else { return Ok(None) };
         let voters: Vec<_> = list.members().iter().filter(|member| !member.is_learner()).collect();
-        // The proxy lists itself, and has no peers.
+        // etcd's gRPC proxy lists itself as a member without peer URLs.
         Ok(if voters.iter().all(|member| member.peer_urls().is_empty()) {
             let problem = "this is a gRPC proxy, which can confirm a renewal that it has not made";
             Some(Finding::risk(problem, "name the members of the cluster in the URL"))
@@ -89,7 +90,7 @@ impl EtcdBackend {
     }
 }
 
-/// Reads one of the errors in a member's status, such as `memberID:7 alarm:NOSPACE`.
+/// Converts an error in a member's status, such as `memberID:7 alarm:NOSPACE`, to a finding.
 fn alarm(error: &str) -> Option<Finding> {
     if error.contains("NOSPACE") {
         let remedy = "etcdctl compact REVISION && etcdctl defrag --cluster && etcdctl alarm disarm";
@@ -105,7 +106,7 @@ fn alarm(error: &str) -> Option<Finding> {
     })
 }
 
-/// A user may lack the permission to ask, and a compacted revision cannot be read.
+/// Converts a refusal to `None`. Refusals are expected if the user lacks a permission or a revision has been compacted.
 fn none_if_refused<T>(answer: Result<T, Failure>) -> Result<Option<T>, Failure> {
     match answer {
         Err(failure) if failure.outcome == Outcome::Refused => Ok(None),

@@ -37,23 +37,23 @@ pub(super) struct Handshake<'a> {
     pub(super) tls: Option<&'a lock_tls::Connector>,
 }
 
-/// A member that answers the requests of this user.
+/// The result of a successful handshake.
 pub(super) struct Reached {
     pub(super) connection: Connection,
     pub(super) cluster: u64,
-    /// Whether its cluster has most of the members in the URL. Only a client's first connection asks for this.
+    /// Whether the cluster lists most of the URL's members. Not checked if the cluster has the expected ID.
     pub(super) knows_most: bool,
 }
 
 impl Handshake<'_> {
-    /// `is_last` means that no other address is left to try.
+    /// Logs in and reads the cluster ID. `is_last` means that no other address is left to try.
     pub(super) async fn run(
         self,
         number: u64,
         credentials: Option<(String, String)>,
         is_last: bool,
     ) -> Result<Reached, Failure> {
-        // The first request includes the handshakes. That of TLS is a step of its own.
+        // The first request also waits for the TLS handshake, which gets a connect timeout of its own.
         let mut limit = self.login().connect_timeout.saturating_mul(1 + u32::from(self.tls.is_some()));
         let (began, mut logged_in) = (Instant::now(), None);
         if let Some((user, password)) = credentials {
@@ -61,7 +61,7 @@ impl Handshake<'_> {
             logged_in = self
                 .step("the login", if is_last { patient } else { limit }, self.log_in(user, password))
                 .await?;
-            // The member answers, but may be busy with the logins of others.
+            // The member is alive, but may be busy with other clients' logins.
             limit = patient;
         }
         let connection = Connection::new(number, self.member, &self.client, logged_in, began.elapsed());
@@ -88,8 +88,8 @@ impl Handshake<'_> {
         &self.connector.options.login
     }
 
-    /// Returns the user, or `None` if the cluster needs no login. etcd's own client also goes on without one, so that
-    /// clients can get their passwords before authentication is enabled.
+    /// Logs in and returns the user, or returns `None` if authentication is disabled. etcd's own client also continues
+    /// in that case, so that operators can distribute passwords before they enable authentication.
     async fn log_in(&self, user: String, password: String) -> Result<Option<String>, DriverError> {
         match self.client.log_in(user.clone(), password).await {
             Err(failed) if error::is_login_disabled(&failed) => {
@@ -118,7 +118,8 @@ impl Handshake<'_> {
         };
         self.pending.remove(&self.client);
         let failure = error::while_connecting(step, &failed, name, login, &self.connector.options.prefix);
-        // The driver hides most problems with TLS. A client that has worked without TLS does not look for them.
+        // The driver hides the cause of most TLS failures, so diagnose them separately. That is unnecessary if this
+        // client has already connected without TLS.
         let may_be_tls = self.tls.is_some() || self.connector.members.identity().is_none();
         if !(may_be_tls && failure.error.is_transient() && error::is_broken_connection(&failed)) {
             return Err(failure);
@@ -144,8 +145,8 @@ impl Handshake<'_> {
 
     /// Warns once if a member has a version that can expire a lease too early.
     ///
-    /// A user without permission to read the version can use the locks all the same. So can one who gets no
-    /// answer within a quarter of the connect timeout.
+    /// The check is skipped if the user may not read the version, or if the answer takes more than a quarter of the
+    /// connect timeout.
     async fn check_version(&self) {
         let (address, warned) = (self.name(), &self.connector.warned_of_version);
         if warned.load(Relaxed) {

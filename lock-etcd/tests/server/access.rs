@@ -1,4 +1,4 @@
-//! Users and passwords, and that no secret is shown.
+//! Tests users and passwords, and checks that no secret is revealed.
 
 use std::{
     pin::pin,
@@ -178,7 +178,7 @@ async fn a_key_can_be_released_after_the_password_changed_during_an_acquire() {
         assert!(since.elapsed() < TIMEOUT, "no key was created");
     }
     admin.user_change_password("locks", "other").await.unwrap();
-    // The request that is under way may still succeed. Later ones are denied.
+    // The request in flight may still succeed. Later requests are denied.
     drop(acquiring.await);
     let error = backend.acquire(&claim("a")).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Denied, "{error}");
@@ -205,7 +205,7 @@ fn server_with_jwt(ttl: &str, options: &[&str]) -> Server {
     server
 }
 
-/// Every change of a user ends all JWTs.
+/// Any change to a user invalidates all JWTs.
 #[tokio::test]
 async fn a_change_of_another_user_fails_no_request() {
     let server = server_with_jwt("1h", &[]);
@@ -235,7 +235,7 @@ async fn a_login_that_takes_longer_than_a_request_succeeds() {
     assert!(matches!(until_answered(|| backend.renew(&holder)).await, Renewal::Kept(_)));
 }
 
-/// Many logins at the same time are as slow as this one.
+/// One slow login simulates a server that is handling many logins at once.
 #[tokio::test]
 async fn a_login_may_take_longer_than_the_connect_timeout() {
     let server = Server::start(&[]);

@@ -12,7 +12,8 @@ use crate::support::{Server, claim_for, connect, held, keys};
 
 const CLAIMS: u64 = 40;
 
-/// Makes first tries of different locks. Each has an idle lease, so that all are sent at the same moment.
+/// Returns fresh claims for different locks. An idle lease is ready for each claim, so that all are sent at the same
+/// moment.
 async fn prepare(backend: &dyn Backend) -> Vec<Claim> {
     // The backend keeps eight leases of each length.
     let claim = |number| claim_for(&format!("n{number}"), Duration::from_secs(500 + number / 8));

@@ -1,4 +1,4 @@
-//! Servers that differ from the installed one, and what lies between them and the client.
+//! Tests compatibility with other etcd versions, proxies and earlier releases.
 
 use std::{
     io,

@@ -24,7 +24,7 @@ async fn the_server_counts_renewals_as_successful() {
     assert_eq!(ended(r#"grpc_code="OK""#), 10);
 }
 
-/// A lock is released while its renewal is under way.
+/// A lock is released while its renewal is in flight.
 #[tokio::test]
 async fn the_server_counts_a_renewal_that_is_given_up_as_successful() {
     let server = Server::start(&[]);

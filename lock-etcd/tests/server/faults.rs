@@ -146,7 +146,7 @@ async fn a_full_server_grants_no_lock() {
     assert_eq!(backend.release(&ours).await.unwrap(), Release::Removed);
     assert_eq!(keys(&mut admin).await, [""; 0]);
 
-    // The steps of etcd's manual.
+    // These are the recovery steps from etcd's manual.
     let deleted = admin.delete("filler/", Some(DeleteOptions::new().with_prefix())).await.unwrap();
     let header = deleted.header().unwrap();
     admin.compact(header.revision(), Some(CompactionOptions::new().with_physical())).await.unwrap();
@@ -209,7 +209,7 @@ async fn a_key_without_a_lease_is_reported_to_the_claims_behind_it() {
         backend.release(claim).await.unwrap();
     };
     refused(&late).await;
-    // It does not affect the claims before it.
+    // The key does not affect older claims.
     backend.release(&holder).await.unwrap();
     soon("a notification", answer.notification.unwrap()).await;
     held(&backend, &early).await;
@@ -285,12 +285,12 @@ async fn requests_that_are_given_up_do_not_close_the_connection() {
     assert!((1..=3).contains(&text.matches("connected to etcd").count()), "{text}");
 }
 
-/// Nothing is sent during the outage. Only requests that reach the server while it starts may fail and leave a
-/// lease, and few are under way at once.
+/// Nothing is sent during the outage. Only requests that reach the server while it starts can fail and leave a lease
+/// behind, and few requests are in flight at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outage_leaves_no_lease_for_each_attempt() {
     const TASKS: usize = 300;
-    const UNDER_WAY: u64 = 64;
+    const IN_FLIGHT: u64 = 64;
     let server = Server::start(&[]);
     let options = Options::default().with_ttl(Duration::from_secs(60)).with_request_timeout(TIMEOUT);
     let locks = Locks::with_options(server.backend().await, options).unwrap();
@@ -305,5 +305,5 @@ async fn an_outage_leaves_no_lease_for_each_attempt() {
     let guards = soon("all locks", waiting.join_all()).await;
     assert!(guards.iter().all(|guard| guard.as_ref().is_ok_and(lock_core::Guard::is_held)));
     let revoked = server.messages_of("LeaseRevoke");
-    assert!(revoked <= UNDER_WAY, "{revoked} leases were revoked");
+    assert!(revoked <= IN_FLIGHT, "{revoked} leases were revoked");
 }

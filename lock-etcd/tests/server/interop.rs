@@ -22,7 +22,7 @@ fn lock(server: &Server, name: &str) -> Child {
     server.etcdctl().args(["lock", &lock_name(server, name)]).stdout(Stdio::piped()).spawn().unwrap()
 }
 
-/// Waits until it holds the lock, and returns its key.
+/// Waits until the child process holds the lock, and returns its key.
 fn key_of(child: &mut Child) -> String {
     let mut key = String::new();
     BufReader::new(child.stdout.as_mut().unwrap()).read_line(&mut key).unwrap();

@@ -150,7 +150,7 @@ async fn delay_requests_about(
     .await
 }
 
-/// Looks for the first four bytes of the ID in the encoding of Protocol Buffers, which has seven bits in each.
+/// Searches for the first four bytes of the ID's varint encoding, which stores seven bits in each byte.
 fn contains_id(bytes: &[u8], id: i64) -> bool {
     let start = [0, 7, 14, 21].map(|shift| (id >> shift).to_le_bytes()[0] | 0x80);
     bytes.windows(start.len()).any(|window| window == start)

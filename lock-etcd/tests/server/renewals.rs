@@ -1,4 +1,4 @@
-//! The renewals of many locks share their requests, but not their fate.
+//! Renewals of many locks share requests, but succeed or fail independently.
 
 use std::{
     collections::HashSet,

@@ -95,7 +95,7 @@ impl Server {
         self.messages_of("")
     }
 
-    /// How many of them were for this method.
+    /// Returns how many gRPC messages the server has received for this method.
     pub(crate) fn messages_of(&self, method: &str) -> u64 {
         self.metric("grpc_server_msg_received_total", &[method])
     }

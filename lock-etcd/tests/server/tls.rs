@@ -66,7 +66,7 @@ async fn client_and_server_verify_each_other() {
 #[tokio::test]
 async fn a_self_signed_certificate_is_its_own_authority() {
     let certificates = Certificates::self_signed_p256().unwrap();
-    // As manuals make it: it is marked as an authority.
+    // The usual `openssl` command marks a self-signed certificate as an authority.
     let request =
         "req -x509 -key server.key -subj /CN=etcd -addext subjectAltName=DNS:localhost -out server.pem";
     certificates.openssl(request).unwrap();
@@ -78,7 +78,7 @@ async fn a_self_signed_certificate_is_its_own_authority() {
     assert_works(&format!("{url}&tls=verify-ca"), TlsMode::VerifyCa).await;
 }
 
-/// Its key is on the curve P-521.
+/// etcd generates the certificate's key on the curve P-521.
 #[tokio::test]
 async fn the_certificate_of_auto_tls_is_accepted() {
     let server = Server::start(&["--auto-tls"]);

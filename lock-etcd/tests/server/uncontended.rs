@@ -1,4 +1,4 @@
-//! The key that all claims use which find a lock free, one after another.
+//! Tests the fixed key that every exclusive claim uses when it finds the lock free.
 
 use std::time::Duration;
 
