@@ -1,5 +1,25 @@
-// The examples in the README use the crate `polylock`, so `tests/manual` compiles them.
-#![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
+//! Distributed locks on ZooKeeper, for polylock.
+//!
+//! Most programs use this backend through the crate `polylock`: enable its feature `zookeeper`, and pass a URL that
+//! starts with `zookeeper://` to `polylock::connect`. To configure the backend in code, create [`ZookeeperOptions`] and
+//! connect with [`ZookeeperBackend`]:
+//!
+//! ```no_run
+//! use lock_core::Locks;
+//! use lock_zookeeper::{ZookeeperBackend, ZookeeperOptions};
+//!
+//! # async fn example() -> lock_core::Result<()> {
+//! let options = ZookeeperOptions::new(["zk1", "zk2", "zk3"]).root("/locks")?;
+//! let locks = Locks::new(ZookeeperBackend::connect(options).await?)?;
+//! let guard = locks.lock("orders/42")?.acquire().await?;
+//! println!("send {} with every write", guard.fencing_token());
+//! guard.release().await?;
+//! # Ok(()) }
+//! ```
+//!
+//! TLS requires this crate's feature `tls`, which is called `zookeeper-tls` in `polylock`.
+//!
+//! For server settings, permissions, guarantees and limits, see `lock-zookeeper/README.md` in the repository.
 
 mod algorithm;
 mod backend;
