@@ -40,11 +40,12 @@ use crate::{
     stored_claim::StoredClaim,
 };
 
-/// How often to create a node whose parent is deleted each time.
+/// How many times to try creating a node if its parent keeps being deleted.
 const MAX_ATTEMPTS: usize = 100;
 
 impl Session {
-    /// Asks for the lock. The outer error is the driver's, and the inner one reports a queue that needs repair.
+    /// Tries to acquire the lock. The outer error comes from the driver, and the inner error reports a queue that needs
+    /// repair.
     ///
     /// The engine assumes that a refused claim has left nothing on the server, so this deletes the claim's node before
     /// it returns a refusal.
@@ -97,7 +98,8 @@ impl Session {
             let (node, children) = match found {
                 Found::Nothing => {
                     if !claim.queue && claim.shares != Shares::ALL {
-                        // A node that has to be deleted at once would keep others from their shares for a moment.
+                        // Check for free shares first, because even a node that is deleted immediately would briefly
+                        // block other claims.
                         let children = self.latest_children(entry.directory()).await?;
                         if !queue::has_room(&children, entry, claim.shares) {
                             self.require_ephemeral_holder(entry, &children).await?;
@@ -150,10 +152,11 @@ impl Session {
     /// Creates the ephemeral sequential node and lists the queue, in one round trip.
     async fn create_node(&self, entry: &Arc<QueueEntry>, claim: &Claim) -> Result<Found, Error> {
         let data = StoredClaim::new(&claim.label).to_string();
-        // A process that takes one lock usually finds that the servers have deleted its empty directory.
+        // The servers delete empty directories, so a process's first claim usually has to create its directory.
         let is_first = !self.shared.has_claimed.swap(true, Relaxed);
         let mut has_parent =
             !is_first && !self.shared.new_names.lock().is_probably_missing(entry.directory());
+        // Holds a permit while this claim sends its own request, so that concurrent claims form a batch.
         let mut _turn = None;
         if !is_first && claim.fresh && claim.shares == Shares::ALL {
             let write = || {
@@ -197,10 +200,11 @@ impl Session {
             let created = created.await;
             round_trip_done();
             let (stat, number) = match (created, parent) {
-                // The user may lack the permission to create the parent, while another client has just
-                // created it.
+                // Ignore any error for the parent. This user may not be allowed to create the parent, but another
+                // client may just have done so.
                 (Ok(created), _) => created,
-                // When the numbers of the directory are used up, every node of the claim has the same path.
+                // Once the directory's sequence numbers are exhausted, a repeated request collides with the claim's
+                // earlier node.
                 (Err(Error::NodeExists), _) => return self.find_node(entry).await,
                 (Err(Error::NoNode), Ok(()) | Err(Error::NodeExists)) => {
                     has_parent = false;
@@ -236,7 +240,7 @@ impl Session {
         node
     }
 
-    /// Keeps a held claim for a further lease.
+    /// Extends the lease of a claim that holds the lock.
     pub(crate) async fn renew(&self, entry: &Arc<QueueEntry>) -> Result<Renewal, Error> {
         self.connected().await?;
         let node = match self.claims.state(entry) {
@@ -254,8 +258,8 @@ impl Session {
             },
         };
         if !self.claims.is_held(entry) {
-            // The claim may only wait. polylock does not renew waiting claims, but other users of a backend
-            // may.
+            // The claim may still be waiting. The engine never renews a waiting claim, but other callers of the backend
+            // might.
             let Found::Own(_, children) = self.recheck_node(entry, node.clone()).await? else {
                 return Ok(Renewal::Lost);
             };
@@ -266,18 +270,19 @@ impl Session {
         }
         let Some(since) = self.confirm_node(entry, &node).await? else { return Ok(Renewal::Lost) };
         let since = self.claims.renew(entry, since).ok_or(Error::Timeout)?;
-        // An eviction changes the claim's node. So the watch on it has fired, and the node was read again.
+        // An eviction modifies the claim's node and fires its watch, so `confirm_node` has reread the node in that
+        // case.
         if self.claims.is_evicted(entry) {
             return Ok(Renewal::Evicted);
         }
         Ok(Renewal::Kept(Lease::new(since, self.lease)))
     }
 
-    /// Checks that the node of a held claim still exists. Returns when it certainly did, or `None` if it is
-    /// deleted.
+    /// Checks that a holder's node still exists. Returns a time at which the node certainly existed, or `None` if it
+    /// has been deleted.
     ///
-    /// If a watch was set before a write and has not fired when the write is acknowledged, the node exists.
-    /// So this needs no read.
+    /// This usually needs no read. If the node's watch was set before the heartbeat, and has not fired when the
+    /// heartbeat is acknowledged, then the node still exists.
     async fn confirm_node(&self, entry: &QueueEntry, node: &Node) -> Result<Option<Moment>, Error> {
         if self.claims.is_unchanged(entry) {
             let since = self.heartbeat.send(&self.connection()).acknowledged().await?;
@@ -296,7 +301,7 @@ impl Session {
         Ok(Some(since))
     }
 
-    /// Deletes the claim's node. If its sequence number is unknown, searches for it by the owner.
+    /// Deletes the claim's node. If the sequence number is unknown, finds the node by the owner in its name.
     pub(crate) async fn release(&self, entry: &Arc<QueueEntry>, claim: &Claim) -> Result<Release, Error> {
         self.batches.in_order(claim).await;
         self.connected().await?;
@@ -315,8 +320,10 @@ impl Session {
         Ok(if existed { Release::Removed } else { Release::Absent })
     }
 
-    /// Deletes a claim after a refusal, if its node exists or may exist. Returns the error for the caller:
-    /// the refusal, unless something may be left that polylock would not release.
+    /// Deletes any node that a refused claim may have created, and returns the error for the caller.
+    ///
+    /// The engine does not release a fresh claim after a refusal. If the deletion fails for such a claim, this method
+    /// therefore reports an unknown outcome instead of the refusal.
     async fn withdraw(&self, entry: &Arc<QueueEntry>, claim: &Claim, refusal: Error) -> Error {
         match self.release(entry, claim).await {
             Err(end) if error::is_session_end(&end) => end,
@@ -327,8 +334,8 @@ impl Session {
         }
     }
 
-    /// Answers for a claim whose node was created by another client. This client cannot keep that node alive,
-    /// so the lease has no length.
+    /// Returns the outcome for a claim whose node belongs to another client's session. This client cannot keep that
+    /// node alive, so a grant has a lease of zero.
     async fn acquire_for_other_client(
         &self,
         entry: &QueueEntry,
@@ -345,7 +352,8 @@ impl Session {
         })
     }
 
-    /// A waiting claim has a lease, too. It must ask again well before that lease ends.
+    /// Returns a busy answer that makes the waiter ask again after a third of its lease, so that its node is not
+    /// deleted.
     fn busy(&self, notification: Option<Notification>, claim: &Claim) -> Attempt {
         Attempt::Busy(Busy::new(notification, claim.lease.min(self.lease) / 3))
     }

@@ -21,30 +21,30 @@ use crate::{
     session_pool::SessionPool,
 };
 
-/// The lease that core requests by default. The first session is opened for it, before there is any claim.
+/// The engine's default lease. The first session uses this value, because it is opened before any claim exists.
 const DEFAULT_LEASE: Duration = Duration::from_secs(33);
 
-/// Locks in a ZooKeeper ensemble.
+/// A backend that stores locks in a ZooKeeper ensemble.
 ///
-/// A claim is an ephemeral sequential node below a node for the lock's name. The claim whose node has the
-/// smallest number holds the lock. The [documentation of the crate](crate) says what is guaranteed, which
-/// permissions the user needs, and what an operator sees on the servers.
+/// A claim is an ephemeral sequential node below the lock's node, and the claim with the smallest sequence number holds
+/// the lock. `lock-zookeeper/README.md` in the repository describes the guarantees, the required permissions and the
+/// stored data.
 ///
-/// Claims with leases of the same length share sessions. Each session has its own connection, and lives on
-/// polylock's background thread. A session is opened when it is needed. When it has ended, another one is
-/// opened. All are closed when the backend is dropped.
+/// Claims with the same lease duration share sessions. Each session has its own connection, which runs on polylock's
+/// background thread. The backend opens sessions on demand, replaces them when they expire, and closes them when it is
+/// dropped.
 pub struct ZookeeperBackend {
     sessions: SessionPool,
     options: ZookeeperOptions,
 }
 
 impl ZookeeperBackend {
-    /// Connects to the first server that answers.
+    /// Opens a session on a server of the ensemble.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`] if the options are not valid, [`ErrorKind::Denied`] if the user may not
-    /// write below the root or TLS fails, [`ErrorKind::Unavailable`] if no server opens a session in time.
+    /// Returns [`ErrorKind::InvalidInput`] if the options are invalid, [`ErrorKind::Denied`] if the user may not write
+    /// below the root or TLS fails, and [`ErrorKind::Unavailable`] if no server opens a session in time.
     ///
     /// [`ErrorKind::InvalidInput`]: lock_core::ErrorKind::InvalidInput
     /// [`ErrorKind::Denied`]: lock_core::ErrorKind::Denied
@@ -82,7 +82,7 @@ impl ZookeeperBackend {
             Err(DriverError::NoAuth) if self.sessions.authenticate().await => send().await?,
             answer => answer,
         };
-        // A request about a record consists of several of these.
+        // An operation on a record takes several requests, and each request gets its own timeout.
         answer.inspect(|_| round_trip_done()).map_err(|failure| error::from_driver(&failure))
     }
 }

@@ -13,14 +13,13 @@ use zookeeper_client::{Client, Connector, Error, SessionState};
 /// The authentication scheme for `user:password`.
 pub(crate) const SCHEME: &str = "digest";
 
-/// A client of the driver for one session and one server. The driver reconnects to that server by itself.
+/// The driver's client for one session on one server. The driver reconnects to that server automatically.
 ///
-/// After a lost connection, the driver pauses longer and longer between its attempts, in the end for as long
-/// as the outage has lasted. So the [session monitor](crate::session_monitor) stops the driver after the
-/// first attempts, and opens another connection for the same session.
+/// The driver's pauses between reconnection attempts grow until they are as long as the outage itself. The [session
+/// monitor](crate::session_monitor) therefore stops the driver early, and opens a new connection for the same session.
 pub(crate) struct Connection {
     client: Client,
-    /// The index of the server.
+    /// The server's position in the URL.
     pub(crate) server: usize,
     driver: DriverSpawner,
     replaced: CancellationToken,
@@ -71,13 +70,13 @@ impl Connection {
         self.driver.stopped.is_cancelled()
     }
 
-    /// Returns a token that is cancelled when this connection is dropped and the server has confirmed the end of the
-    /// session. `None` if the server cannot be told.
+    /// Returns a token that is cancelled once this connection has been dropped and the server has closed the session.
+    /// Returns `None` if the client is disconnected and therefore cannot close the session.
     pub(crate) fn closed(&self) -> Option<CancellationToken> {
         (self.client.state() == SessionState::SyncConnected).then(|| self.driver.finished.clone())
     }
 
-    /// Notifies everybody who waits for an event on this connection that there will be none.
+    /// Wakes all tasks that are waiting for an event on this connection, because no more events will arrive.
     pub(crate) fn mark_replaced(&self) {
         self.replaced.cancel();
     }
@@ -101,8 +100,8 @@ pub(crate) async fn within<T>(
 struct DriverSpawner {
     /// When this is cancelled, the task is not polled any more.
     stopped: CancellationToken,
-    /// When this is cancelled too, the task is dropped. The driver's watchers panic if that happens while somebody
-    /// waits for an event.
+    /// Cancelled when the connection is dropped. A stopped task must be kept until then, because the driver's watchers
+    /// panic if the task is dropped while they are waiting for an event.
     unused: CancellationToken,
     /// Cancelled when the task has ended or was dropped.
     finished: CancellationToken,

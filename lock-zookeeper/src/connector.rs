@@ -32,17 +32,19 @@ use crate::{
     tls::TlsSettings,
 };
 
-/// A connection on which the server sends nothing for this part of the session timeout is replaced by one to
-/// another server. This is early enough for two more attempts within the lease.
+/// The client switches servers after a silence of the session timeout divided by this number. That leaves time for two
+/// more attempts within the lease.
 const SILENCE: u32 = 5;
-/// The minimum silence, because a busy server may need as long. It is capped at two fifths of the session timeout.
+/// The shortest silence that counts as a failure, because a busy server can take this long to answer. The limit never
+/// exceeds two fifths of the session timeout.
 const MIN_SILENCE: Duration = Duration::from_secs(1);
 
 /// Opens connections, for new sessions and for existing ones.
 pub(crate) struct Connector {
     pub(crate) options: ZookeeperOptions,
     members: Members<Identity>,
-    /// The last known configuration of the client's ensemble. It identifies the ensemble if the URL's path is recreated.
+    /// The last known configuration of the client's ensemble. It identifies the ensemble if the URL's path is
+    /// recreated.
     configuration: Mutex<Configuration>,
     logins: Logins,
     has_worked: AtomicBool,
@@ -50,16 +52,17 @@ pub(crate) struct Connector {
     has_several_servers: AtomicBool,
     /// How long the slowest recent DNS lookup took, and when it ended.
     slowest_lookup: Mutex<Option<(Duration, Instant)>>,
-    /// When the TLS of each server was last examined, by index.
+    /// When a TLS failure was last diagnosed, by server index.
     diagnosed: Mutex<HashMap<usize, Instant>>,
     /// The index of the server that answered last. A new session tries it first.
     last_server: AtomicUsize,
     source: Arc<Credentials>,
-    /// `user:password` with every password that was used so far, the latest one last.
+    /// Every `user:password` pair that this client has used, oldest first.
     credentials: Mutex<Vec<String>>,
-    /// The certificates that were read last.
+    /// Returns the most recently read certificates.
     tls: LastValid<Option<TlsSettings>>,
-    /// After all servers have failed: the index of one that did so before the connect timeout.
+    /// The index of a server that failed without timing out, and is therefore worth diagnosing. Set once all servers
+    /// have failed.
     pub(crate) failed_early: watch::Sender<Option<usize>>,
     /// Keeps the thread running until all sessions are closed.
     thread: Arc<BackgroundThread>,
@@ -69,7 +72,7 @@ impl Connector {
     pub(crate) fn new(options: ZookeeperOptions) -> Result<Self> {
         let thread = BackgroundThread::shared()?;
         let servers = options.addresses()?;
-        // Clients spread over the servers.
+        // Start at a random server to spread the clients across the ensemble.
         let last_server = AtomicUsize::new(RandomState::new().hash_one(0) as usize % servers.len());
         Ok(Self {
             has_several_servers: AtomicBool::new(servers.len() > 1),
@@ -89,12 +92,12 @@ impl Connector {
         })
     }
 
-    /// The runtime of the background thread, which opens the connections and keeps them alive.
+    /// Returns the runtime of the background thread, which opens the connections and keeps them alive.
     pub(crate) fn background(&self) -> &Handle {
         self.thread.runtime()
     }
 
-    /// The session timeout to request for a lease, which uses two thirds of it.
+    /// Returns the session timeout to request: one and a half times the lease, and at least six ticks.
     pub(crate) fn session_timeout(&self, lease: Duration) -> Result<Duration> {
         let millis = lease.as_nanos().saturating_mul(3).div_ceil(2_000_000);
         let millis = i32::try_from(millis).map_err(|_| {
@@ -112,11 +115,13 @@ impl Connector {
         self.has_several_servers.load(Relaxed)
     }
 
-    /// Connects to the first server that answers: for a new session, or for one that has lost its connection to the
-    /// server with this index. Returns `None` if that session has ended. Must be called on the background thread.
+    /// Connects to a server of the client's ensemble. Must be called on the background thread.
     ///
-    /// Tries each server in turn, and all of them again until the connect timeout is over. The driver would choose at
-    /// random, and so could wait for the same silent server every time.
+    /// `lost` contains a session to resume and the index of its previous server. The result is `None` if that session
+    /// has expired. Without `lost`, this opens a new session.
+    ///
+    /// The servers are tried in order, and repeatedly until the connect timeout has passed. The driver would choose at
+    /// random, and could therefore wait for the same silent server every time.
     pub(crate) async fn connect(
         self: &Arc<Self>,
         session_timeout: Duration,
@@ -160,12 +165,13 @@ impl Connector {
                     if error.is_transient() && began.elapsed() < self.options.login.connect_timeout => {}
                 outcome => return outcome,
             }
-            // The longest pause, because a server that is down refuses at once.
+            // Use the longest pause to avoid a busy loop, because a server that is down refuses immediately.
             sleep(reconnect_pause(u32::MAX)).await;
         }
     }
 
-    /// Returns `false` if a new session has created the URL's path in another ensemble than that of most servers.
+    /// Returns `false` if a new session has created the URL's path in an ensemble to which most of the URL's servers do
+    /// not belong.
     ///
     /// All ensembles look alike while that path is missing, so the servers are asked again once it exists.
     pub(crate) async fn confirm_identity(self: &Arc<Self>, connection: &Connection) -> Result<bool> {
@@ -188,7 +194,7 @@ impl Connector {
         error::no_session(failure, &self.options.servers, self.options.login.connect_timeout)
     }
 
-    /// Reads the certificates. Earlier ones stay in use when the files cannot be read, or not in time.
+    /// Rereads the certificates. Returns the previous certificates if reading the files fails or times out.
     async fn read_tls(&self) -> Result<Option<TlsSettings>> {
         let limit = if self.tls().is_none() { Duration::MAX } else { self.options.login.connect_timeout };
         let read = timeout(limit, self.options.read_tls()).await;
@@ -200,7 +206,7 @@ impl Connector {
         self.tls.get().flatten()
     }
 
-    /// Sends a four-letter command to the server with this index. The answer is empty if there is none in time.
+    /// Sends a four-letter command to the server with this index. Returns an empty string after an error or a timeout.
     pub(crate) async fn ask(&self, index: usize, command: &'static str) -> String {
         let Some(server) = self.address(index) else { return String::new() };
         let (tls, limit, login) = (self.tls(), self.limit(), self.options.login.clone());
@@ -212,20 +218,19 @@ impl Connector {
         answer.await.ok().flatten().unwrap_or_default()
     }
 
-    /// The address of the server with this index.
     pub(crate) fn address(&self, index: usize) -> Option<Address> {
         self.members.listed().get(index).cloned()
     }
 
-    /// How long one server may take. The handshake of TLS is a step of its own.
+    /// Returns the timeout for connecting to one server. A TLS handshake gets a connect timeout of its own.
     pub(crate) fn limit(&self) -> Duration {
         self.options.login.connect_timeout.saturating_mul(1 + u32::from(self.options.has_tls()))
     }
 
-    /// Returns the credentials for the current password, after those for the earlier ones.
+    /// Rereads the password, and returns all credentials that this client has used, oldest first.
     ///
-    /// The earlier ones are still needed: nodes that were created with them are open to nobody else. If there are any,
-    /// they are returned when the password file cannot be read, or not in time.
+    /// Old credentials are still needed, because nothing else gives access to the nodes that were created with them. An
+    /// unreadable or slow password file is ignored once any credentials are known.
     pub(crate) async fn credentials(&self) -> Result<Vec<String>> {
         let source = self.source.clone();
         let limit = if self.credentials.lock().is_empty() {

@@ -11,8 +11,8 @@ use tokio::time::timeout;
 
 use crate::{connector::Connector, four_letters, tls};
 
-/// Waits for the first session. When every server has failed once, one of them is examined meanwhile, so a mistake with
-/// TLS is reported without waiting for the connect timeout.
+/// Waits for the first session, and explains a failure. The diagnosis starts as soon as every server has failed once,
+/// so a TLS mistake is reported without waiting for the connect timeout.
 pub(crate) async fn explained<T>(
     connector: &Connector,
     opening: impl Future<Output = Result<T>>,
@@ -56,7 +56,7 @@ async fn examine(connector: &Connector, index: usize) -> Option<Error> {
         if let Ok(Some(cause)) = timeout(limit, tls::diagnose(&server, tls.as_ref(), &login)).await {
             return Ok(Some(cause));
         }
-        // A port with TLS needs five bytes to see that the client has none.
+        // The newline is a fifth byte, which a TLS port needs before it rejects a plain-text client.
         let answer = timeout(limit, four_letters::ask(&server, &addresses, tls.as_ref(), "srvr\n")).await;
         Ok::<_, Error>(answer.ok().map(|answer| match answer {
             Err(cause) => Error::new(ErrorKind::Unavailable, no_session).with_source(cause),
@@ -69,7 +69,7 @@ async fn examine(connector: &Connector, index: usize) -> Option<Error> {
     cause.wait().await.ok()?
 }
 
-/// Explains why a server opens no session although it has given this answer to `srvr`.
+/// Uses a server's answer to `srvr` to explain why the server does not accept sessions.
 fn why_refused(status: &str) -> &'static str {
     if status.contains("not currently serving") || four_letters::value(status, "Mode:") == Some("read-only") {
         "is running, but is still starting or has no quorum; check that a majority of the servers run and reach each other"
@@ -78,7 +78,7 @@ fn why_refused(status: &str) -> &'static str {
     }
 }
 
-/// The error for a server that accepts connections, and closes them without an answer.
+/// Returns the error for a server that accepts connections and then closes them without answering.
 fn closes_connections(server: &Address, login: &Login) -> Error {
     let advice = match login.tls_mode() {
         TlsMode::Off => format!("If this is its `secureClientPort`, {}", login.advice(TlsMode::Verify)),

@@ -67,7 +67,7 @@ pub(crate) fn not_ephemeral(path: &str) -> Error {
     Error::new(ErrorKind::ForeignData, text)
 }
 
-/// The data of a node has a format that this version does not know.
+/// Reports a node whose data has a format that this version does not know.
 pub(crate) fn unknown_format(path: &str) -> Error {
     let text = format!(
         "the ZooKeeper node {path:?} has an unknown format; if a newer polylock wrote it, upgrade this one"
@@ -75,7 +75,7 @@ pub(crate) fn unknown_format(path: &str) -> Error {
     Error::new(ErrorKind::ForeignData, text)
 }
 
-/// Returns `true` if the session has ended, so the request must be sent in another one.
+/// Returns `true` if the session has ended, so that the request needs a new session.
 pub(crate) fn is_session_end(error: &DriverError) -> bool {
     matches!(error, DriverError::SessionExpired | DriverError::SessionMoved | DriverError::ClientClosed)
 }

@@ -1,4 +1,4 @@
-//! The commands of four letters, with which a server describes itself.
+//! Sends ZooKeeper's four-letter commands, such as `srvr`, which report a server's status.
 
 use std::{io, net::SocketAddr, time::Duration};
 
@@ -10,8 +10,7 @@ use crate::tls::TlsSettings;
 /// How many bytes of an answer are read.
 const MAX_ANSWER: u64 = 64 * 1024;
 
-/// Sends a command on a connection of its own. Returns what the server has sent until the connection ended.
-/// The caller sets a time limit.
+/// Sends a command on a new connection, and returns the server's whole answer. The caller must apply a timeout.
 pub(crate) async fn ask(
     server: &Address,
     addresses: &[SocketAddr],

@@ -14,19 +14,19 @@ const SURVIVED: Faults = Faults::of(&[
     Fault::Failover,
 ]);
 
-/// What is guaranteed if the servers have the usual `tickTime`.
+/// Returns the guarantees for servers with the usual `tickTime`.
 pub(crate) fn least() -> Guarantees {
     with_tick(DEFAULT_TICK)
 }
 
-/// What is guaranteed if the servers have this `tickTime`.
+/// Returns the guarantees for servers with this `tickTime`.
 pub(crate) fn with_tick(tick: Duration) -> Guarantees {
     let mut guarantees = Guarantees::nothing("ZooKeeper", Scope::Network);
     guarantees.exclusion = SURVIVED;
     guarantees.fencing = SURVIVED;
     guarantees.takeover = Takeover::AfterLease;
-    // A session lasts half as long again as the lease in it, and servers allow at most 20 ticks by default.
-    // They notice the end of a session up to two ticks late.
+    // A session outlasts its lease by a third of the session timeout, which is at most 20 ticks by default. The servers
+    // also notice an expired session up to two ticks late.
     guarantees.expiry_lag = (tick.saturating_mul(26) / 3).saturating_add(Duration::from_millis(100));
     guarantees.fairness = Fairness::Fifo;
     guarantees.wakeup = Wakeup::Push;

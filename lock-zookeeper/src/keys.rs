@@ -1,7 +1,8 @@
 use lock_core::{Error, Name, Result};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-/// What is escaped in the name of a node: `/`, control characters, everything that is not ASCII, and `%`.
+/// The characters that are percent-encoded in a node's name: everything except ASCII letters, digits and those listed
+/// here.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'_')
@@ -14,10 +15,10 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b',')
     .remove(b' ');
 
-/// The node below which all records are. No lock has this node, because `%` is escaped in names.
+/// The node that contains all records. It cannot collide with a lock, because `%` is escaped in lock names.
 const RECORDS: &str = "%records";
 
-/// The node below which all locks are. Empty for the root node of the servers.
+/// The path of the node that contains all locks. The path is empty for ZooKeeper's root node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Root(String);
 
@@ -44,34 +45,34 @@ impl Root {
         Ok(Self(path.to_owned()))
     }
 
-    /// The path of the node. `None` for the root node of the servers, which always exists.
+    /// Returns the path, or `None` for ZooKeeper's root node, which always exists.
     pub(crate) fn path(&self) -> Option<&str> {
         Some(self.0.as_str()).filter(|path| !path.is_empty())
     }
 
-    /// The path of the node whose children are the queue of a lock.
+    /// Returns the path of the lock's *directory*, the node whose children form the lock's queue.
     pub(crate) fn directory(&self, name: &Name) -> String {
         [&self.0, "/", &escape(name.as_str())].concat()
     }
 
-    /// The name of the lock whose queue is in this child of the root. `None` for all other children.
+    /// Returns the lock name that a child of the root represents, or `None` if the child is not a lock's directory.
     pub(crate) fn name(&self, child: &str) -> Option<Name> {
         let name = Name::new(percent_decode_str(child).decode_utf8().ok()?).ok()?;
         (escape(name.as_str()) == child).then_some(name)
     }
 
-    /// The path of the node above all records.
+    /// Returns the path of the node that contains all records.
     pub(crate) fn records(&self) -> String {
         format!("{}/{RECORDS}", self.0)
     }
 
-    /// The path of a record's node.
+    /// Returns the path of a record's node.
     ///
     /// The records are spread over 256 parents, because a node with too many children is hard to list.
     pub(crate) fn record(&self, name: &Name, key: &str) -> String {
         let mut node = escape(name.as_str());
         if !key.is_empty() {
-            // `!` is escaped in names.
+            // The separator is unambiguous, because `!` is escaped in names.
             node = [&node, "!", &escape(key)].concat();
         }
         // FNV-1a
@@ -81,7 +82,8 @@ impl Root {
         format!("{}/{RECORDS}/{:02x}/{node}", self.0, hash % 256)
     }
 
-    /// The path of the node that a session writes to. No lock has this node, because `%` is escaped in names.
+    /// Returns the path of a session's heartbeat node. It cannot collide with a lock, because `%` is escaped in lock
+    /// names.
     pub(crate) fn session_node(&self, session: i64) -> String {
         format!("{}/%session-{session:016x}", self.0)
     }
@@ -97,18 +99,18 @@ pub(crate) fn record_keys(name: &Name, nodes: &[String]) -> Vec<String> {
     nodes.iter().filter_map(key).collect()
 }
 
-/// The servers refuse these characters in a path, and control characters.
+/// Returns `true` for the characters, other than control characters, that ZooKeeper forbids in a path.
 fn is_refused(c: char) -> bool {
     matches!(c, '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..='\u{ffff}')
 }
 
-/// The name of a lock's node. No two locks have the same.
+/// Converts a lock name to a legal node name. Different locks always get different nodes.
 fn escape(name: &str) -> String {
     match name {
         // A node may contain dots, but may not have one of these names.
         "." => "%2E".into(),
         ".." => "%2E%2E".into(),
-        // The servers' own node.
+        // ZooKeeper reserves this name for its own node.
         "zookeeper" => "%7Aookeeper".into(),
         _ => utf8_percent_encode(name, ESCAPED).to_string(),
     }

@@ -24,7 +24,7 @@ const PORT: u16 = 2181;
 /// # Ok(()) }
 /// ```
 ///
-/// The same as a URL: `zookeeper://shop@zk1,zk2,zk3/locks/shop?password_file=/run/secrets/zookeeper`.
+/// The equivalent URL is `zookeeper://shop@zk1,zk2,zk3/locks/shop?password_file=/run/secrets/zookeeper`.
 ///
 /// `Debug` does not show the password.
 #[derive(Clone, Debug)]
@@ -57,13 +57,13 @@ impl ZookeeperOptions {
     /// Parses `zookeeper://[user[:password]@]host[:port][,host[:port]…][/path][?key=value&…]`. The scheme `zk`
     /// means the same, and `zookeepers` uses TLS.
     ///
-    /// User, password and path are percent-encoded. Options: `password_file`, `tick`, `connect_timeout`, `tls`, and the
-    /// PEM files `ca`, `cert` and `key`.
+    /// The user, password and path must be percent-encoded. The options are `password_file`, `tick`, `connect_timeout`,
+    /// `tls`, and the PEM files `ca`, `cert` and `key`.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error
-    /// does not repeat the user or the password.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is invalid. The error does
+    /// not include the user or the password.
     pub fn from_url(mut url: Url) -> Result<Self> {
         let authority = url.authority()?;
         let servers = Address::parse_list(&authority.servers, PORT).ok_or_else(|| {
@@ -86,19 +86,17 @@ impl ZookeeperOptions {
         Ok(options)
     }
 
-    /// Sets the parent node of all locks. It is created if it does not exist. The default is the root
-    /// node of the servers.
+    /// Sets the parent node of all locks, which the backend creates if necessary. The default is `/`.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the path is not valid.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the path is invalid.
     pub fn root(mut self, path: &str) -> Result<Self> {
         self.root = Root::new(path)?;
         Ok(self)
     }
 
-    /// Sets the user for the authentication scheme `digest`. Only this user can access the nodes that are
-    /// created.
+    /// Sets the user for `digest` authentication. Only this user can access the locks that the backend creates.
     #[must_use]
     pub fn user(mut self, user: impl Into<String>) -> Self {
         self.login.user = Some(user.into());
@@ -163,12 +161,12 @@ impl ZookeeperOptions {
         self
     }
 
-    /// Returns a connector of the driver with the login and the TLS of the backend, and the connect string for it. That
-    /// has all servers, but not the [root](Self::root). For benchmarks.
+    /// Returns a `zookeeper_client` connector with the backend's login and TLS settings, and a connect string. The
+    /// string lists all servers, but not the [root](Self::root). The benchmarks use this connector.
     ///
     /// # Errors
     ///
-    /// A file cannot be read, or the driver cannot do this TLS.
+    /// Returns an error if a file cannot be read, or if the driver does not support the TLS settings.
     ///
     /// # Cancel safety
     ///
@@ -196,7 +194,7 @@ impl ZookeeperOptions {
             .collect()
     }
 
-    /// Returns the path after the last server, which the driver takes for the root node of all of them.
+    /// Returns the path that follows the last server. The driver treats that path as the root node on every server.
     pub(crate) fn chroot(&self) -> &str {
         let last = self.servers.rsplit(',').next().unwrap_or_default().trim_start_matches("tcp://");
         last.find('/').map_or("", |slash| &last[slash..])

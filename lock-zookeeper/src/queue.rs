@@ -13,24 +13,24 @@ const MARKERS: [&str; 2] = ["lock-", "__lock__"];
 /// The position of a node in the queue.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Position<'a> {
-    /// The node is the first, or there is room for its shares beside those of all nodes before it. So its claim holds
-    /// the lock, for as long as the node exists.
+    /// The node is first, or can share the lock with all earlier nodes. Its claim holds the lock for as long as the
+    /// node exists.
     Holds,
-    /// Other nodes are before it, and there is no room beside them. So its claim waits.
+    /// Earlier nodes leave too few shares, so the claim must wait.
     Behind {
-        /// The node right before it.
+        /// The node directly ahead of the claim's node.
         predecessor: &'a str,
         /// The node before the predecessor. `None` if the predecessor is the first.
         second: Option<&'a str>,
     },
 }
 
-/// What decides the order of two nodes in a queue. Nodes with a number of their own come first.
+/// The sort key of a node in a queue. Nodes with a unique sequence number come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Order {
     /// The sequence number.
     Number(i32),
-    /// The transaction that created the node, if it has no number of its own.
+    /// The transaction that created the node, which is used once the sequence numbers are exhausted.
     Transaction(i64),
 }
 
@@ -39,7 +39,7 @@ pub(crate) fn claims(children: &[String]) -> impl Iterator<Item = &str> {
     children.iter().map(String::as_str).filter(|child| sequence(child).is_some())
 }
 
-/// Returns the node that is the first in the queue. Returns several if their names do not show which one is.
+/// Returns the first node in the queue, or all candidates if exhausted sequence numbers leave the order open.
 pub(crate) fn first(children: &[String]) -> Vec<&str> {
     let number = |child: &&str| sequence(child).filter(|number| !is_used_up(*number));
     match claims(children).filter(|child| number(child).is_some()).min_by_key(number) {
@@ -48,8 +48,8 @@ pub(crate) fn first(children: &[String]) -> Vec<&str> {
     }
 }
 
-/// Returns the place of a node in the queue. `None` if it is not in the queue, or if its place depends on the
-/// transaction that created it, which is not given.
+/// Returns a node's sort key. Returns `None` if the node is not a claim, or if the sequence numbers are exhausted and
+/// `created` is `None`.
 pub(crate) fn order(child: &str, created: Option<i64>) -> Option<Order> {
     match sequence(child)? {
         number if is_used_up(number) => created.map(Order::Transaction),
@@ -57,20 +57,20 @@ pub(crate) fn order(child: &str, created: Option<i64>) -> Option<Order> {
     }
 }
 
-/// Returns the nodes whose names do not show in which order they were created, if `own` is one of them.
+/// Returns the nodes that lack a unique sequence number, or nothing if the node `own` has such a number.
 ///
-/// There are none until 2^31 claims were made on one lock without a pause. Then the server stops counting,
-/// and gives every further node the same number.
+/// Such nodes appear only after 2^31 claims on a lock whose directory was never deleted. The server then stops
+/// counting, and gives every further node the same number.
 pub(crate) fn without_number<'a>(children: &'a [String], own: &str) -> impl Iterator<Item = &'a str> {
     let is_affected = sequence(own).is_some_and(is_used_up);
     let nodes = claims(children).filter(|child| sequence(child).is_some_and(is_used_up));
     nodes.take(if is_affected { usize::MAX } else { 0 })
 }
 
-/// Returns the position of the node `own` among the children of its directory. `None` if it is not there.
+/// Returns the position of the node `own` among the children of its directory, or `None` if the node is missing.
 ///
-/// Children that are not in the queue do not count. `created` has the transactions that created the nodes
-/// [`without_number`]. Those that it does not have are deleted.
+/// Children that are not claims are ignored. `created` maps each node from [`without_number`] to the transaction that
+/// created it. Such a node counts as deleted if it is missing from the map.
 pub(crate) fn position<'a>(
     children: &'a [String],
     own: &str,
@@ -102,14 +102,14 @@ pub(crate) fn position<'a>(
     })
 }
 
-/// Returns `true` if there is room for this claim beside all others.
+/// Returns `true` if this claim can share the lock with all other claims in the queue.
 pub(crate) fn has_room(children: &[String], entry: &QueueEntry, wanted: Shares) -> bool {
     let others = claims(children).filter(|child| !child.starts_with(entry.prefix()));
     Shares::fit(others.map(shares).chain([wanted]))
 }
 
-/// Returns `true` if the server has no larger number. While requests are under way, it adds one to the
-/// largest number and gets negative ones.
+/// Returns `true` if this number shows that the sequence is exhausted. The counter stops at `i32::MAX`, but concurrent
+/// requests can overflow it and get negative numbers.
 fn is_used_up(number: i32) -> bool {
     number == i32::MAX || number < 0
 }

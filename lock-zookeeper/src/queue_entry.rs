@@ -7,7 +7,7 @@ use crate::keys::Root;
 /// The path of a claim's node in the queue of its lock, without the number that the server appends.
 #[derive(Debug)]
 pub(crate) struct QueueEntry {
-    /// The beginning of the node's path. No two claims have the same.
+    /// The path without the sequence number, which is unique to the claim.
     pub(crate) path: Arc<str>,
     /// The index of the last slash in `path`.
     directory_end: usize,
@@ -21,41 +21,41 @@ impl QueueEntry {
         Self { path, directory_end: directory.len() }
     }
 
-    /// The path of the parent, whose children are the queue.
+    /// Returns the path of the parent node, whose children form the queue.
     pub(crate) fn directory(&self) -> &str {
         &self.path[..self.directory_end]
     }
 
-    /// The beginning of the node's name.
+    /// Returns the node's name without the sequence number.
     pub(crate) fn prefix(&self) -> &str {
         &self.path[self.directory_end + 1..]
     }
 
-    /// How many bytes the path of the node takes in a transaction: its length in four bytes, then the path
-    /// with its number.
+    /// Returns the size of the node's path in a transaction, including a four-byte length and the sequence number.
     pub(crate) fn size(&self) -> usize {
         4 + self.path.len() + 11
     }
 
-    /// The path of another node in the queue.
+    /// Returns the path of another node in the same queue.
     pub(crate) fn sibling(&self, name: &str) -> String {
         [self.directory(), "/", name].concat()
     }
 }
 
-/// Returns the owner of a node in the queue, and how much of the lock it wants. `None` if polylock did not create it.
+/// Parses the owner and the shares from a node's name. Returns `None` if polylock did not create the node.
 pub(crate) fn claim(node: &str) -> Option<(Owner, Shares)> {
     let (id, _) = node.strip_prefix("_c_")?.split_once("-lock-")?;
     Claim::parse_id(id)
 }
 
-/// Returns the [`QueueEntry::path`] of the node with this path. `None` if it is not the node of a claim.
+/// Strips the sequence number from a node's path, which gives its [`QueueEntry::path`]. Returns `None` if the node is
+/// not a claim.
 pub(crate) fn path_of(node_path: &str) -> Option<&str> {
     let (_, number) = node_path.rsplit_once('/')?.1.split_once("-lock-")?;
     node_path.strip_suffix(number)
 }
 
-/// How much of the lock a node in the queue wants. Other programs want all of it.
+/// Returns the shares that a node requests. The nodes of other programs count as exclusive.
 pub(crate) fn shares(node: &str) -> Shares {
     claim(node).map_or(Shares::ALL, |(_, shares)| shares)
 }

@@ -10,7 +10,8 @@ use crate::{ZookeeperOptions, error};
 /// How many requests are in flight at once.
 const REQUESTS: usize = 256;
 
-/// Chooses a [`Scratch`] namespace: a node below the URL's path. Removing it needs the permission `DELETE` on that path.
+/// Chooses a [`Scratch`] namespace: a node below the URL's path. Removing it needs the permission `DELETE` on that
+/// path.
 ///
 /// # Errors
 ///
@@ -18,7 +19,7 @@ const REQUESTS: usize = 256;
 pub fn scratch(url: &str) -> Result<Scratch> {
     Scratch::new(&crate::DRIVER, url, |url, id| {
         let rest = url.rest().trim_end_matches('/');
-        // No lock has a node whose name begins with `%s`, so the application does not list this one as a lock.
+        // No escaped lock name begins with `%s`, so the application never lists the namespace as a lock.
         *url = url.clone().respelled(url.scheme(), &format!("{rest}/%25scratch-{id}"));
         let options = ZookeeperOptions::from_url(url.clone())?;
         Ok(Subtree { path: options.root.path().unwrap_or_default().into(), options })
@@ -37,7 +38,7 @@ impl Namespace for Subtree {
     }
 
     async fn remove(&self) -> Result<Option<String>> {
-        // A session of the backend would create nodes of its own in the namespace.
+        // Use the driver directly, because a backend would create a heartbeat node in the namespace.
         let (connector, servers) = self.options.driver_connector().await?;
         let deleted = async { self.delete(&connector.connect(&servers).await?).await };
         deleted
@@ -73,7 +74,7 @@ impl Subtree {
     }
 }
 
-/// The servers delete ephemeral nodes and empty containers at any time.
+/// Ignores a missing node, because the servers can delete ephemeral nodes and empty containers at any time.
 fn allow_missing<T: Default>(answer: Result<T, DriverError>) -> Result<T, DriverError> {
     match answer {
         Err(DriverError::NoNode) => Ok(T::default()),

@@ -13,7 +13,7 @@ use crate::{connector::Connector, four_letters, session::Session};
 /// How long the driver may try to reconnect by itself. Its pauses grow to half a second in this time.
 const MAX_DRIVER_RECONNECT: Duration = Duration::from_secs(1);
 
-/// Keeps a session connected, for as long as the servers know it and somebody uses it.
+/// Keeps a session connected until it expires or is dropped.
 pub(crate) struct SessionMonitor {
     session: Weak<Session>,
     info: SessionInfo,
@@ -31,7 +31,8 @@ pub(crate) struct SessionMonitor {
 impl SessionMonitor {
     pub(crate) fn new(session: &Arc<Session>, connector: Arc<Connector>, requested: Duration) -> Self {
         let connection = session.connection();
-        // The driver knows only one address, and does not read the certificates again.
+        // The driver would retry only the same address with the same certificates, so take over immediately if either
+        // can change.
         let longest = if connector.has_several_servers() || connector.options.has_tls() {
             Duration::ZERO
         } else {
@@ -49,8 +50,7 @@ impl SessionMonitor {
         }
     }
 
-    /// Runs until the session has ended. Has all locks renewed when the session is connected again, and when
-    /// it has ended.
+    /// Runs until the session ends. Asks all holders to renew after each reconnection, and when the session ends.
     pub(crate) async fn run(mut self) {
         loop {
             let mut state = self.states.changed().await;
@@ -95,9 +95,8 @@ impl SessionMonitor {
     /// Opens another connection for the session. Returns `false` if the session has ended or is no longer
     /// used.
     ///
-    /// The driver alone would not notice the end of the session if a server has lost its data or was restored
-    /// to an older state: such a server refuses a client that has seen newer data, but it answers a new
-    /// connection.
+    /// The driver alone would not notice that the session has ended if the server has lost its data or was restored
+    /// from a backup. Such a server rejects a client that has seen newer transactions, but answers a fresh client.
     async fn reconnect(&mut self) -> bool {
         let Some(session) = self.session.upgrade() else { return false };
         warn!(session = %self.info.id(), "lost the connection to ZooKeeper; reconnecting");

@@ -20,7 +20,8 @@ use crate::{
 pub(crate) struct SessionOpener {
     pub(crate) connector: Arc<Connector>,
     shared: Arc<Shared>,
-    /// ZooKeeper accepts any password, so a wrong one shows only when the session's first node is denied.
+    /// Tracks refused logins. ZooKeeper accepts any password, so a wrong password shows only when the server refuses to
+    /// create the heartbeat node.
     logins: Logins,
     warned: AtomicBool,
 }
@@ -40,7 +41,7 @@ impl SessionOpener {
     pub(crate) async fn open(&self, session_timeout: Duration) -> Result<Arc<Session>> {
         for _ in 0..self.connector.server_count() {
             let session = self.start(session_timeout).await?;
-            // The monitor must also see a connection that breaks during the confirmation.
+            // Create the monitor first, so that it notices a connection that breaks during the confirmation.
             let monitor = SessionMonitor::new(&session, self.connector.clone(), session_timeout);
             if self.connector.confirm_identity(&session.connection()).await? {
                 // The task ends with the session. Until then it keeps the background thread running.
@@ -53,7 +54,7 @@ impl SessionOpener {
         Err(Error::new(ErrorKind::Unavailable, text))
     }
 
-    /// Connects, and creates the session's node and any missing nodes above it.
+    /// Connects, and creates the session's heartbeat node and any missing ancestors.
     async fn start(&self, session_timeout: Duration) -> Result<Arc<Session>> {
         let servers = &self.connector.options.servers;
         self.logins.admit(servers)?;

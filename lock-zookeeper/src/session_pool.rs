@@ -13,13 +13,13 @@ use crate::{
     connector::Connector, error, queue_entry::QueueEntry, session::Session, session_opener::SessionOpener,
 };
 
-/// How many session timeouts a program can use in turn without opening a session each time.
+/// How many different session timeouts a program can alternate between without reopening sessions.
 const MAX_RECURRING: usize = 8;
 
-/// The sessions of a backend: for each length of lease, as many as its claims need.
+/// The sessions of a backend. Each lease duration gets as many sessions as its claims need.
 ///
-/// A session is opened when it is needed, and another one when it has ended. All sessions live on the
-/// background thread, so no task of the application can keep them from being renewed.
+/// Sessions are opened on demand and replaced when they end. They all run on the background thread, so a blocked
+/// application cannot make them expire.
 pub(crate) struct SessionPool {
     opener: Arc<SessionOpener>,
     slots: Mutex<Slots>,
@@ -29,7 +29,7 @@ struct Slots {
     by_timeout: BTreeMap<Duration, Vec<Slot>>,
     /// The session timeout that was needed last.
     latest: Duration,
-    /// The timeouts of the sessions that were opened last, the oldest first.
+    /// The timeouts of the most recently opened sessions, oldest first.
     recent: VecDeque<Duration>,
 }
 
@@ -38,14 +38,15 @@ struct Slot {
     attempt: SharedAttempt<Arc<Session>>,
     /// How many attempts in a row failed before this one.
     failures: u32,
-    /// Whether the session replaces a recent one with the same timeout. It will probably be needed again.
+    /// Whether a session with the same timeout was opened recently. Such a session is kept while unused, because it
+    /// will probably be needed again.
     is_recurring: bool,
 }
 
 type Opened = Result<Arc<Session>>;
 
 impl SessionPool {
-    /// Makes a pool without any session. [`ready`](Self::ready) opens the first one, for this lease.
+    /// Creates an empty pool. [`ready`](Self::ready) opens the first session, with a timeout that suits `lease`.
     pub(crate) fn new(connector: Connector, lease: Duration) -> Result<Self> {
         let latest = connector.session_timeout(lease)?;
         let slots = Mutex::new(Slots { by_timeout: BTreeMap::new(), latest, recent: VecDeque::new() });
@@ -56,7 +57,7 @@ impl SessionPool {
         &self.opener.connector
     }
 
-    /// The session timeout that was requested last.
+    /// Returns the most recently requested session timeout.
     pub(crate) fn latest_timeout(&self) -> Duration {
         self.slots.lock().latest
     }
@@ -72,9 +73,10 @@ impl SessionPool {
         }
     }
 
-    /// Returns the session that has this claim, or else one with room for it and with leases of this length.
+    /// Returns the session that tracks this claim, or reserves space for the claim in a session with this lease
+    /// duration.
     ///
-    /// Dropping the future does not stop the attempt to open a session, because others may wait for it.
+    /// Dropping the future does not cancel the attempt to open a session, because other callers may be waiting for it.
     pub(crate) async fn session_with_room(&self, entry: &Arc<QueueEntry>, lease: Duration) -> Opened {
         if let Some(session) = self.session_of(entry) {
             return Ok(session);
@@ -83,7 +85,7 @@ impl SessionPool {
             .await
     }
 
-    /// Returns the session that has this claim, or else any one with leases of this length.
+    /// Returns the session that tracks this claim, or else any session with this lease duration.
     pub(crate) async fn session(&self, entry: &QueueEntry, lease: Duration) -> Opened {
         if let Some(session) = self.session_of(entry) {
             return Ok(session);
@@ -104,8 +106,8 @@ impl SessionPool {
         accepted
     }
 
-    /// Closes the sessions in which no claim is held or waits, and waits until the servers have confirmed that. They
-    /// delete the nodes whose release was not answered.
+    /// Closes the sessions that have no holders or waiters, and waits for the servers' confirmation. Closing a session
+    /// also deletes any nodes whose release went unanswered.
     pub(crate) async fn close(&self) {
         let mut closing = Vec::new();
         for same in self.slots.lock().by_timeout.values_mut() {
@@ -127,8 +129,8 @@ impl SessionPool {
         loop {
             match self.current(timeout, &fits) {
                 Ok(session) => return Ok(session),
-                // The next round takes the session from its slot, under the lock. Until then it could be
-                // closed as unused.
+                // The next iteration takes the session from its slot under the mutex, because the session could be
+                // removed as unused in the meantime.
                 Err(attempt) => drop(attempt.wait().await?),
             }
         }
@@ -144,7 +146,7 @@ impl SessionPool {
         slots.latest = timeout;
         let same = slots.by_timeout.entry(timeout).or_default();
         if let Some(session) = same.iter().find_map(|slot| slot.session().filter(|session| fits(session))) {
-            // Sessions are filled in order. So the last one becomes unused when there are fewer claims again.
+            // Sessions are filled in order, so the last session is the first to become unused when the load drops.
             if same.len() > 1 && session.claims.is_half_empty() && same.last().is_some_and(Slot::is_unused) {
                 same.pop();
             }
@@ -161,7 +163,7 @@ impl SessionPool {
             recent.pop_front();
         }
         recent.push_back(timeout);
-        // Closes the sessions that nobody uses. Otherwise they would be kept alive for nothing.
+        // Close the unused sessions, which would otherwise stay alive indefinitely.
         by_timeout.retain(|timeout, same| {
             let is_needed = |slot: &Slot| !slot.is_unused() || slot.is_recurring && recent.contains(timeout);
             same.retain(|slot| slot.is_opening() || slot.session().is_some() && is_needed(slot));
@@ -194,7 +196,7 @@ impl Slot {
         self.attempt.look(|outcome| outcome.is_none())
     }
 
-    /// Returns `true` if the session has no claims, and no request is under way that could add one.
+    /// Returns `true` if the session has no claims, and no request in progress could add a claim.
     fn is_unused(&self) -> bool {
         self.attempt.look(|outcome| match outcome {
             Some(Ok(session)) => session.claims.is_empty() && Arc::strong_count(session) == 1,
@@ -205,13 +207,13 @@ impl Slot {
     /// Like [`is_unused`](Self::is_unused), but the session may have claims that are being deleted.
     fn is_idle(&self) -> bool {
         self.attempt.look(|outcome| match outcome {
-            // In this order, because a request that is under way can create an expired claim again.
+            // Check the references first, because a request in progress can recreate an expired claim.
             Some(Ok(session)) => Arc::strong_count(session) == 1 && session.claims.have_all_expired(),
             _ => false,
         })
     }
 
-    /// The session, if it is open.
+    /// Returns the session if it is open.
     fn session(&self) -> Option<Arc<Session>> {
         self.attempt.look(|outcome| match outcome {
             Some(Ok(session)) if !session.has_ended() => Some(session.clone()),
@@ -219,7 +221,7 @@ impl Slot {
         })
     }
 
-    /// How many attempts in a row have failed.
+    /// Returns the number of consecutive failed attempts.
     fn failures(&self) -> u32 {
         self.attempt.look(|outcome| match outcome {
             Some(Err(_)) => self.failures.saturating_add(1),

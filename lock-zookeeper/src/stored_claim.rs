@@ -1,12 +1,12 @@
 use std::fmt;
 
-/// The first word of the data. It changes when the meaning of the others does.
+/// The format version, which is the first word of a node's data.
 const FORMAT: &str = "1";
 const EVICTED: &str = "evicted";
 
 /// The data of a claim's node, for example `1 web-2:4711`.
 ///
-/// It has no effect on who holds the lock. The names of the nodes alone decide that, as for Curator.
+/// The data does not affect who holds the lock. As with Curator, only the names of the nodes matter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StoredClaim<'a> {
     pub(crate) label: &'a str,

@@ -6,7 +6,7 @@ use lock_conformance::{DriverFixture, Need, Server, ServerAction, Suite, servers
 use lock_zookeeper::DRIVER;
 use zookeeper_client::Client;
 
-/// The groups that depend on the servers most. The others test what is the same on a single server.
+/// The test groups that depend on replication. The other groups behave as they do on a single server.
 const ON_AN_ENSEMBLE: &[&str] = &["exclusion", "fencing", "laws", "loss", "reconnect", "recovery"];
 
 fn main() -> ExitCode {
@@ -25,8 +25,8 @@ fn fixture(name: &'static str, start: fn() -> io::Result<ZooKeeper>) -> DriverFi
         .with_leftovers(leftovers)
 }
 
-/// Claims that are left. The directories are deleted by ZooKeeper, and the nodes of sessions with them.
-/// Records stay for 100 days.
+/// Lists leftover claims. Ignores directories and heartbeat nodes, which ZooKeeper deletes, and records, which stay for
+/// 100 days.
 fn leftovers(server: &dyn Server) -> io::Result<Vec<String>> {
     let dump = server.command(&["dump"])?;
     let nodes = dump.lines().map(str::trim).filter(|line| line.starts_with('/'));

@@ -1,4 +1,4 @@
-//! What people can see and do: who holds a lock, and eviction.
+//! Reads the status of a lock, and evicts its holders.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -25,8 +25,9 @@ impl ZookeeperBackend {
         Ok(LockStatus::new(holders, waiting.iter().map(claim_status).collect::<Result<_>>()?))
     }
 
-    /// Changes the data of the claim's node, if the claim holds the lock. The node keeps its place in the
-    /// queue.
+    /// Marks the claim as evicted in the data of its node. Returns `false` if the claim does not hold the lock.
+    ///
+    /// The node keeps its place in the queue.
     pub(super) async fn mark_evicted(&self, name: &Name, owner: Owner) -> Result<bool> {
         let directory = &self.options.root.directory(name);
         loop {
@@ -41,7 +42,7 @@ impl ZookeeperBackend {
                 let session = self.sessions.ready().await?;
                 Ok(session.replace_data(&node.path, data.as_bytes(), node.stat.version).await)
             };
-            // Otherwise the claim has ended, or somebody else has just evicted it.
+            // The write fails if the claim has ended or another client has just evicted it.
             if self.request(replace).await? {
                 return Ok(true);
             }
@@ -49,7 +50,8 @@ impl ZookeeperBackend {
     }
 }
 
-/// Other programs write their own data into their nodes. That is the label then, or else the node's name.
+/// Describes the claim that a node represents. For another program's node, the label is the node's data if that is
+/// printable, and otherwise the node's name.
 fn claim_status(node: &QueuedNode) -> Result<ClaimStatus> {
     let mut status = if let Some(owner) = node.owner() {
         let data = StoredClaim::parse(&node.data).ok_or_else(|| error::unknown_format(&node.path))?;

@@ -1,4 +1,4 @@
-//! Records: small values beside a lock, which only its holder replaces.
+//! Reads and writes records, the small values that only the holder of a lock may replace.
 
 use lock_core::{
     Name, Result,
@@ -31,11 +31,11 @@ impl ZookeeperBackend {
 
     /// Replaces a record, if the claim holds the lock.
     ///
-    /// A claim that was found to hold the lock holds it for as long as its node exists. So the transaction
-    /// that writes the record checks only that.
+    /// A granted claim holds the lock for as long as its node exists. The transaction that writes the record therefore
+    /// only needs to check that node, rather than the whole queue.
     pub(super) async fn replace_record(&self, claim: &Claim, write: &RecordWrite) -> Result<Written> {
         let (entry, path) = (&self.queue_entry(claim), &self.options.root.record(&claim.name, &write.key));
-        // The session of the claim has certainly seen that the claim holds the lock.
+        // Use the claim's own session, whose view of the queue is at least as recent as the grant.
         let session = || self.sessions.session(entry, claim.lease);
         loop {
             let holder =
@@ -66,7 +66,7 @@ impl ZookeeperBackend {
             let data = &write.to_bytes();
             let unchanged = found.as_ref().map(|(_, stat)| stat.version);
             let request = async || Ok(session().await?.write_record(&own.path, path, data, unchanged).await);
-            // Otherwise the claim has ended, or the record has changed.
+            // The write fails if the claim has ended or the record has changed.
             if self.request(request).await? {
                 return Ok(Written::Written);
             }
@@ -76,7 +76,8 @@ impl ZookeeperBackend {
 
 /// Returns `true` if the record was stored before the holder's node, so that the holder cannot have written it.
 ///
-/// The token alone does not show that. A record that was copied from another ensemble can have the holder's token by chance.
+/// Comparing tokens is not enough, because a record that was copied from another ensemble can have the holder's token
+/// by chance.
 fn predates(record: &Stat, holder: &Stat) -> bool {
     record.mzxid <= holder.czxid
 }

@@ -1,4 +1,4 @@
-//! The version of the servers, and what is wrong with their settings or with the user's permissions.
+//! Reports the servers' version, and problems with their settings or the user's permissions.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use zookeeper_client::Error as DriverError;
 use super::ZookeeperBackend;
 use crate::four_letters::{self, value};
 
-/// Earlier versions have lost acknowledged writes.
+/// The oldest recommended version. Earlier versions can lose acknowledged writes.
 const FIXED: [u32; 3] = [3, 9, 4];
 
 /// The node that lists the servers of an ensemble.
@@ -61,7 +61,7 @@ impl ZookeeperBackend {
         Ok(info)
     }
 
-    /// `members` is zero if it is not known.
+    /// Checks that the ensemble and the URL have enough servers. `members` is zero if the ensemble's size is unknown.
     fn check_members(&self, mode: Option<&str>, members: usize) -> Option<Finding> {
         let more = "run three servers: `server.N=HOST:2888:3888` in zoo.cfg. Add them one at a time, because two empty \
                     servers can elect a leader without your data. Every write then waits for a majority";
@@ -78,10 +78,11 @@ impl ZookeeperBackend {
         })
     }
 
-    /// An open session has proved the permission `CREATE`.
+    /// Checks the user's permissions, except for `CREATE`, which opening the session has already required.
     async fn check_permissions(&self) -> Result<Vec<Finding>> {
         let root = self.options.root.path().unwrap_or("/");
-        // The servers check the permission before they look for the node. No session has this one.
+        // No session has the ID 0. Deleting its node still tests `DELETE`, because the servers check the permission
+        // before they look for the node.
         let absent = &self.options.root.session_node(0);
         let records = &self.options.root.records();
         let (may_read, may_delete, may_read_records) = self

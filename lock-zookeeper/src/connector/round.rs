@@ -1,6 +1,6 @@
 //! Tries every address of every server once.
 //!
-//! The attempts never overlap, because the last server that receives a session takes it away from the others.
+//! The attempts never overlap, because resuming a session on one server disconnects it from every other server.
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -21,7 +21,7 @@ use crate::{
     error, tls,
 };
 
-/// How long a slow DNS lookup is expected to be slow for the driver too.
+/// How long after a slow DNS lookup the driver gets extra time for its own lookup.
 const SLOW_LOOKUP_LASTS: Duration = Duration::from_secs(60);
 
 /// The minimum time between two extra connections that find out why a server's TLS fails.
@@ -38,14 +38,14 @@ pub(super) struct Round<'a> {
 
 /// A server's answer. The connection is `None` if the server does not know the session that was to be resumed.
 enum Answer {
-    /// The server is the only one, or it has accepted the session's password.
+    /// No identity check is needed, because there is only one server or the server has resumed the session.
     Certain(Option<Connection>),
     /// The answer counts only if the server belongs to the client's ensemble.
     From { identity: Identity, configuration: Configuration, connection: Option<Connection> },
 }
 
 impl Round<'_> {
-    /// Begins with the server that has this index. Returns `None` if the session has ended.
+    /// Tries the servers, starting at index `first`. Returns `None` if the session has ended.
     pub(super) async fn run(&self, first: usize) -> Result<Option<Connection>> {
         let (members, logins) = (self.members, &self.connector.logins);
         let (mut search, mut failed_early) = (members.search(first), None);
@@ -102,7 +102,7 @@ impl Round<'_> {
         })
     }
 
-    /// Returns what to give the driver for this server, and how long each attempt may take.
+    /// Returns the driver's connect strings for this server, and the timeout for each attempt.
     ///
     /// With TLS, the driver needs the name to verify the certificate. It then looks the name up again, and chooses one
     /// address itself.
@@ -132,7 +132,8 @@ impl Round<'_> {
         if let Some(session) = self.session {
             match open(self.driver.clone().with_session(session.clone())).await {
                 Err(end) if error::is_session_end(&end) && is_only => return Ok(Answer::Certain(None)),
-                // A server of another ensemble gives the same answer. Only a new session can ask for its identity.
+                // A server of another ensemble would also report the session as expired, so open a new session to check
+                // the server's identity.
                 Err(end) if error::is_session_end(&end) => {}
                 resumed => return Ok(Answer::Certain(Some(resumed?))),
             }
@@ -152,8 +153,8 @@ impl Round<'_> {
         })
     }
 
-    /// Finds out in the background whether TLS has failed, which the driver does not tell. If so, the cause is logged
-    /// and this server is tried less often. [`diagnosis`](crate::diagnosis) does this for the first session.
+    /// Checks in the background whether a failure was caused by TLS, which the driver does not report. If so, the cause
+    /// is logged and this server is tried less often. [`diagnosis`](crate::diagnosis) does this for the first session.
     fn start_diagnosis(&self, index: usize, endpoint: &str) {
         let (connector, endpoint) = (self.connector.clone(), endpoint.to_owned());
         let Some(tls) = connector.tls().filter(|_| connector.has_worked.load(Relaxed)) else { return };

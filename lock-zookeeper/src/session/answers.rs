@@ -1,13 +1,13 @@
-//! Errors of the servers that are ordinary answers to some requests.
+//! Converts expected ZooKeeper errors to ordinary results.
 
 use zookeeper_client::Error;
 
-/// A directory that does not exist has no children.
+/// Treats a missing directory as empty.
 pub(crate) fn empty_if_missing(children: Result<Vec<String>, Error>) -> Result<Vec<String>, Error> {
     none_if_missing(children).map(Option::unwrap_or_default)
 }
 
-/// The answer to a request about a node. Returns `None` if the node does not exist.
+/// Converts the error for a missing node to `None`.
 pub(super) fn none_if_missing<T>(answer: Result<T, Error>) -> Result<Option<T>, Error> {
     match answer {
         Err(Error::NoNode) => Ok(None),
@@ -15,7 +15,7 @@ pub(super) fn none_if_missing<T>(answer: Result<T, Error>) -> Result<Option<T>, 
     }
 }
 
-/// The answer to the creation of a node that may exist already.
+/// Treats a creation as successful if the node already exists.
 pub(super) fn allow_existing<T>(created: Result<T, Error>) -> Result<(), Error> {
     match created {
         Ok(_) | Err(Error::NodeExists) => Ok(()),

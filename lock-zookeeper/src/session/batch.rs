@@ -9,16 +9,19 @@ use super::{
 };
 use crate::{connection::Connection, error, queue_entry::QueueEntry};
 
-/// How many claims a batch may have. Their paths cannot exceed `jute.maxbuffer`, because those of the whole session do not.
+/// The maximum number of claims in a batch. A batch cannot exceed `jute.maxbuffer`, because the session already limits
+/// the total size of its paths.
 const MAX_CLAIMS: usize = 64;
 
-/// A `multi` fails as a whole. It is sent once more without the claims that made it fail, and then each goes alone.
+/// How many times to send a batch. One failed write fails the whole `multi`, so the second attempt omits the writes
+/// that caused the failure. Any remaining writes are then sent individually.
 const ATTEMPTS: usize = 2;
 
-/// Creates the nodes of many claims in one `multi`, or deletes many.
+/// Creates or deletes the nodes of many claims in one `multi` transaction.
 ///
-/// A lock that is taken does not make it fail: the node joins the queue, as it would alone. The nodes of a batch have the
-/// same `czxid`, so a batch has each lock only once. It uses the session's connection, where no later request overtakes it.
+/// A busy lock does not fail the batch, because the new node simply joins the queue. All nodes of a batch get the same
+/// `czxid`, which is their fencing token, so a batch contains each lock only once. Batches use the session's
+/// connection, so later requests cannot overtake them.
 pub(crate) struct Multis {
     pub(super) connection: Arc<Mutex<Arc<Connection>>>,
     pub(super) claims: Arc<Claims>,
@@ -26,7 +29,7 @@ pub(crate) struct Multis {
     pub(super) acls: Acls<'static>,
 }
 
-/// What a claim asks for.
+/// One claim's operation in a batch.
 pub(crate) enum Write {
     Create {
         entry: Arc<QueueEntry>,
@@ -40,9 +43,9 @@ pub(crate) enum Write {
     Delete(Arc<Node>),
 }
 
-/// What became of a [`Write`].
+/// The result of a [`Write`].
 pub(crate) enum Outcome {
-    /// The node was created by a request that was sent after `since`. `children` is its queue after that.
+    /// The node was created by a request that was sent after `since`. `children` lists the queue after the creation.
     Created {
         node: Node,
         since: Moment,
@@ -53,7 +56,8 @@ pub(crate) enum Outcome {
     Deleted,
 }
 
-/// `None` if the write is to be sent alone. After an error, it may have had an effect.
+/// The answer to a write, or `None` if the write must be sent individually. A write that failed may still have taken
+/// effect.
 type Answer = Option<Result<Outcome, Error>>;
 
 impl Batch for Multis {
@@ -95,8 +99,8 @@ impl Batch for Multis {
 }
 
 impl Multis {
-    /// Sends one `multi`, and lists the directories of new nodes in the same round trip. Removes the writes from `left` that
-    /// are done, or would make the next attempt fail.
+    /// Sends one `multi`, and lists the directories of the new nodes in the same round trip. Removes from `left` every
+    /// write that has finished or would make the next attempt fail.
     async fn attempt(&self, client: &Client, left: &mut Vec<(&Write, &mut Answer)>) -> Result<(), Error> {
         let (since, mut multi) = (Moment::now(), client.new_multi_writer());
         let with_directories = matches!(left.first(), Some((Write::CreateWithDirectory { .. }, _)));
@@ -122,11 +126,11 @@ impl Multis {
         }
         let directories = || left.iter().filter_map(|(write, _)| write.directory());
         if directories().next().is_some() {
-            // The answer to this has the number of the transaction. That to a creation may not (ZOOKEEPER-4026).
+            // This write reveals the transaction ID, which the result of a creation may lack (ZOOKEEPER-4026).
             multi.add_set_data(self.heartbeat.path(), b"", None)?;
         }
         let written = multi.commit();
-        // Not one `multiRead`, because ZooKeeper 3.5 closes the connection if it gets one.
+        // List each directory separately, because ZooKeeper 3.5 closes the connection if it receives a `multiRead`.
         let listings: Vec<_> = directories()
             .filter(|_| !with_directories)
             .map(|directory| client.list_children(directory))
@@ -143,12 +147,12 @@ impl Multis {
                 if index == 2 * left.len() {
                     self.heartbeat.send(client);
                 }
-                // Alone, a claim succeeds whether or not its directory exists.
+                // An individual request succeeds whether or not the directory exists.
                 left.drain(..).for_each(|(_, answer)| *answer = Some(Ok(Outcome::NoDirectory)));
             }
             Err(MultiWriteError::OperationFailed { index, .. }) => {
                 if index == left.len() {
-                    // This creates the node of the session again.
+                    // The write to the heartbeat node has failed. Sending a heartbeat recreates that node.
                     self.heartbeat.send(client);
                     left.clear();
                 }
@@ -160,7 +164,7 @@ impl Multis {
 }
 
 impl Write {
-    /// The directory in which a node is to be created.
+    /// Returns the directory of the node to create, or `None` for a deletion.
     fn directory(&self) -> Option<&str> {
         match self {
             Self::Create { entry, .. } | Self::CreateWithDirectory { entry, .. } => Some(entry.directory()),
@@ -198,7 +202,7 @@ fn answer_all(
     }
 }
 
-/// Removes the write at which a `multi` failed, and those whose directory could not be listed.
+/// Removes the write that made a `multi` fail, and all writes whose directories could not be listed.
 fn remove_causes(left: &mut Vec<(&Write, &mut Answer)>, failed: usize, lists: &[Result<Vec<String>, Error>]) {
     let mut index = 0;
     left.retain_mut(|(_, answer)| {

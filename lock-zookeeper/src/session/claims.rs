@@ -6,21 +6,21 @@ use tokio::sync::Notify;
 use super::predecessor::{SharedPredecessor, Watch};
 use crate::queue_entry::{self, QueueEntry};
 
-/// How many bytes the paths of a session's nodes may have together.
+/// The maximum total size of the paths of a session's nodes, in bytes.
 ///
-/// When a session ends, the servers write one transaction with the paths of all its nodes. If it is larger
-/// than `jute.maxbuffer`, 1 MB by default, it can be written but not read, and no server starts again. This
-/// is a quarter of that limit.
+/// When a session ends, the servers log one transaction with the paths of all its nodes. If that transaction exceeds
+/// `jute.maxbuffer` (1 MB by default), the servers cannot read it back and fail to restart. This limit is a quarter of
+/// that default.
 const MAX_SIZE: usize = 256 * 1024;
 
 /// The claims of one session, each with a lease of its own.
 ///
-/// The session keeps all its nodes alive. So the client itself must remove a claim that nobody renews: see
+/// A session keeps all its nodes alive, so the client itself must delete a claim that nobody renews. See
 /// [`cleanup`](super::cleanup).
 pub(crate) struct Claims {
     lease: Duration,
     tracked: Mutex<TrackedClaims>,
-    /// Notified of every new claim. The cleanup has no lease to wait for while there is none.
+    /// Wakes the cleanup task when a claim is added. Without claims, that task has no timer running.
     pub(crate) added: Notify,
 }
 
@@ -28,9 +28,9 @@ pub(crate) struct Claims {
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) path: String,
-    /// The transaction that created the node. It is larger than that of every earlier node.
+    /// The ID of the transaction that created the node, which is larger than for any earlier node of the lock.
     pub(crate) token: u64,
-    /// Whether the directory was created for this node. Only then it is known to be a container.
+    /// Whether the directory was created for this node. Only then is the directory known to be a container.
     pub(crate) has_new_directory: bool,
 }
 
@@ -39,7 +39,7 @@ pub(crate) struct Node {
 pub(crate) enum ClaimState {
     /// The session has not asked the server to create the node, or the node is deleted.
     Unknown,
-    /// The server was asked to create the node. Whether it did is not known.
+    /// The session has asked the server to create the node, but does not know the outcome.
     Requested,
     /// The node existed when it was last seen.
     Created(Arc<Node>),
@@ -49,9 +49,9 @@ pub(crate) enum ClaimState {
 
 #[derive(Default)]
 struct TrackedClaims {
-    /// By the path of the queue entry.
+    /// The claims, by [`QueueEntry::path`].
     by_path: HashMap<Arc<str>, TrackedClaim>,
-    /// How many bytes the paths of the nodes have together.
+    /// The total size of the nodes' paths, in bytes.
     size: usize,
     /// The largest token of any node that the session has had.
     newest_token: u64,
@@ -67,11 +67,11 @@ struct TrackedClaim {
     held: bool,
     /// Whether the lease has ended, or the claim is being released.
     expired: bool,
-    /// Whether the cleanup knows that the lease has ended.
+    /// Whether the claim has already been handed to the cleanup task.
     is_swept: bool,
     /// A watch on the claim's own node.
     watch: Option<Watch>,
-    /// Set while the claim waits.
+    /// The watches on the nodes ahead, while the claim is waiting.
     predecessor: Option<SharedPredecessor>,
 }
 
@@ -84,7 +84,7 @@ impl Claims {
         self.tracked.lock().by_path.is_empty()
     }
 
-    /// Returns `true` if no claim is held or waits.
+    /// Returns `true` if no claim is holding a lock or waiting for one.
     pub(crate) fn have_all_expired(&self) -> bool {
         self.tracked.lock().by_path.values().all(|claim| claim.expired)
     }
@@ -106,7 +106,7 @@ impl Claims {
         }
     }
 
-    /// Adds a claim before its node is requested. Returns `false` if there is no room for it.
+    /// Reserves space for a claim before its node is requested. Returns `false` if the session is full.
     pub(crate) fn reserve(&self, entry: &Arc<QueueEntry>) -> bool {
         let mut tracked = self.tracked.lock();
         if tracked.by_path.contains_key(&entry.path) {
@@ -121,12 +121,12 @@ impl Claims {
         true
     }
 
-    /// Marks that the server is about to be asked to create the node.
+    /// Records that a request to create the claim's node is about to be sent.
     pub(crate) fn requesting(&self, entry: &Arc<QueueEntry>, since: Moment) {
         self.insert(entry, None, since);
     }
 
-    /// Sets the node of a claim. The node has existed since a request that was sent at this time.
+    /// Records the claim's node. `since` is the time just before the request that created or found the node.
     pub(crate) fn found(&self, entry: &Arc<QueueEntry>, node: Arc<Node>, since: Moment) {
         let mut tracked = self.tracked.lock();
         tracked.newest_token = tracked.newest_token.max(node.token);
@@ -145,8 +145,8 @@ impl Claims {
         self.added.notify_one();
     }
 
-    /// Keeps the claim for a further lease that began at this time. Returns when its lease began, or `None`
-    /// if the claim is removed or expired.
+    /// Extends the claim with a lease that began at `since`. Returns the start of the claim's latest lease, or `None`
+    /// if the claim has been removed or has expired.
     pub(crate) fn renew(&self, entry: &QueueEntry, since: Moment) -> Option<Moment> {
         let mut tracked = self.tracked.lock();
         let claim = tracked.by_path.get_mut(&entry.path).filter(|claim| !claim.expired)?;
@@ -154,8 +154,8 @@ impl Claims {
         Some(claim.since)
     }
 
-    /// Marks that the claim with this node is the first in the queue. Returns when its lease began, or `None`
-    /// if the claim is removed or expired.
+    /// Records that the claim holds the lock. Returns the start of its lease, or `None` if the claim has been removed,
+    /// has expired or now has a different node.
     pub(crate) fn hold(&self, entry: &QueueEntry, node: &Node) -> Option<Moment> {
         let mut tracked = self.tracked.lock();
         let claim = tracked.by_path.get_mut(&entry.path).filter(|claim| !claim.expired)?;
@@ -191,8 +191,8 @@ impl Claims {
         }
     }
 
-    /// Calls `send` only if the lease of the claim has ended. A request that creates the claim again is
-    /// certain to be sent after that.
+    /// Calls `send` only if the claim has expired. The mutex stays locked during the call, so a request that recreates
+    /// the claim cannot be sent first.
     pub(crate) fn if_expired<T>(&self, entry: &QueueEntry, send: impl FnOnce() -> T) -> Option<T> {
         let tracked = self.tracked.lock();
         tracked.by_path.get(&entry.path).is_some_and(|claim| claim.expired).then(send)
@@ -202,14 +202,15 @@ impl Claims {
         self.tracked.lock().newest_token
     }
 
-    /// Calls `send` only if this is the path of a claim's node, and the session does not have that claim. A request that
-    /// creates the claim again is certain to be sent after that.
+    /// Calls `send` only if the path belongs to a claim that this session does not track. The mutex stays locked during
+    /// the call, so a request that recreates the claim cannot be sent first.
     pub(crate) fn if_unknown<T>(&self, node_path: &str, send: impl FnOnce() -> T) -> Option<T> {
         let tracked = self.tracked.lock();
         (!tracked.by_path.contains_key(queue_entry::path_of(node_path)?)).then(send)
     }
 
-    /// Marks the claims whose lease has ended as expired. Returns them, and when the next lease ends.
+    /// Marks all claims whose leases have ended as expired. Returns those claims, and the time at which the next lease
+    /// ends.
     pub(crate) fn expire(&self, now: Moment) -> (Vec<Arc<QueueEntry>>, Option<Moment>) {
         let (mut expired, mut next) = (Vec::new(), None);
         for claim in self.tracked.lock().by_path.values_mut().filter(|claim| !claim.is_swept) {
@@ -257,13 +258,13 @@ impl Claims {
 }
 
 impl Node {
-    /// The last part of the path.
+    /// Returns the last segment of the path.
     pub(crate) fn name(&self) -> &str {
         self.path.rsplit_once('/').map_or(&self.path, |(_, name)| name)
     }
 }
 
-/// The fencing token of a node that this transaction has created.
+/// Converts the ID of the transaction that created a node to a fencing token.
 pub(crate) fn token(czxid: i64) -> u64 {
     // Transaction numbers are positive until 2^31 leaders have been elected.
     u64::try_from(czxid).unwrap_or(0)

@@ -19,14 +19,14 @@ use crate::{error, queue_entry::QueueEntry};
 /// The pause before an unanswered deletion is repeated.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The timeout of a deletion. A request can be lost with its connection.
+/// The timeout of a deletion. Without it, a request on a replaced connection could wait forever.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Deletes the nodes of claims that nobody renews, for as long as the session lives.
 ///
-/// The session keeps the nodes of all its claims alive, so the client measures the lease of each claim
-/// itself. A deletion is repeated until the server answers. If the server refuses it, the node stays until
-/// the session ends, so that one such node does not hold up the others.
+/// A session keeps all its nodes alive, so the client enforces each claim's lease itself. It retries a deletion until
+/// the server answers. If the server refuses, the node is left until the session ends, so that the cleanup of other
+/// nodes can continue.
 pub(super) async fn delete_expired(claims: Arc<Claims>, session: Weak<Session>) {
     loop {
         let added = claims.added.notified();
@@ -46,7 +46,8 @@ pub(super) async fn delete_expired(claims: Arc<Claims>, session: Weak<Session>) 
     }
 }
 
-/// Returns `false` if the session has ended or was dropped. The servers delete the node with the session.
+/// Deletes an expired claim's node, with retries. Returns `false` if the session has ended or was dropped, in which
+/// case the servers delete the node.
 async fn delete(session: &Weak<Session>, entry: &Arc<QueueEntry>) -> bool {
     debug!(path = &*entry.path, "deleting a claim whose lease has ended");
     loop {
@@ -71,8 +72,8 @@ async fn delete(session: &Weak<Session>, entry: &Arc<QueueEntry>) -> bool {
 }
 
 impl Session {
-    /// Deletes nodes that this session has released, and that a restored backup has brought back. The servers would keep
-    /// them for as long as the session lives. Needs ZooKeeper 3.6 or later.
+    /// Deletes nodes that this session has released, and that a restored backup has brought back. The servers would
+    /// keep them for as long as the session lives. Needs ZooKeeper 3.6 or later.
     ///
     /// The future does not keep the session open.
     pub(crate) fn delete_restored(&self) -> impl Future<Output = Result<(), Error>> + Send + use<> {
@@ -104,10 +105,11 @@ impl Session {
         Ok(())
     }
 
-    /// Deletes the node of an expired claim if the answer to its creation was not seen. Returns `true` if it existed.
+    /// Finds and deletes the node of an expired claim whose sequence number is unknown. Returns `true` if the node
+    /// existed.
     ///
-    /// Only an answer tells the number of the node. It may come later than the caller waits, in every attempt. So this
-    /// continues if the future is dropped.
+    /// The deletion must wait for a listing of the queue, which on a slow server could outlast the caller's timeout on
+    /// every attempt. The work therefore continues in a task if the future is dropped.
     pub(crate) async fn find_and_delete(&self, entry: &Arc<QueueEntry>) -> Result<bool, Error> {
         let (client, claims, entry) = (self.connection(), self.claims.clone(), entry.clone());
         let task = self.runtime.spawn(async move {

@@ -3,22 +3,24 @@ use std::{
     hash::BuildHasher,
 };
 
-/// How many directories are left to the servers. A program with fewer locks never deletes one.
+/// How many recent directories are left for the servers to clean up. A program with fewer lock names never deletes a
+/// directory itself.
 const KEPT: usize = 100;
 
 /// How many directories are deleted in one transaction.
 const DELETED_TOGETHER: usize = 10;
 
-/// How many directories are recognized when they are created again.
+/// How many directories are remembered, so that they are not deleted twice.
 const REMEMBERED: usize = 100_000;
 
 /// The directories that this client has created for its claims, and that are probably empty now.
 ///
-/// The servers delete at most 10,000 empty containers a minute. So a client that uses each name once must delete them
-/// itself. It deletes none twice, because a lock that is used again is faster if its directory exists.
+/// The servers delete at most 10,000 empty containers a minute, so a client that uses each name only once must delete
+/// its own directories. The client does not delete the same directory twice, because a lock that is reused is faster if
+/// its directory exists.
 #[derive(Debug, Default)]
 pub(super) struct EmptyDirectories {
-    /// The oldest is the first.
+    /// The paths of the directories, oldest first.
     kept: VecDeque<String>,
     /// The hashes of the paths that were added.
     seen: HashSet<u64>,

@@ -6,21 +6,20 @@ use zookeeper_client::{Acls, Client, CreateMode, Error};
 
 use super::answers::allow_existing;
 
-/// A heartbeat that is not answered yet and was sent within this time is shared, so that a burst of renewals
-/// costs few writes.
+/// How long further renewals may share an unanswered heartbeat, so that a burst of renewals costs few writes.
 const SHARED_FOR: Duration = Duration::from_millis(20);
 
-/// Proves that a session is alive, by a write to a node of its own. Only the leader can acknowledge a write.
+/// Proves that a session is alive by writing to a dedicated node. A write succeeds only if the leader accepts it.
 ///
-/// A server that was cut off from the leader still answers reads and pings for a while. It does not know then
-/// whether the session has expired. A write to the node of a claim would notify the next claim in the queue,
-/// so the session has a node for this purpose.
+/// A read or a ping would prove nothing, because a server that is cut off from the leader keeps answering them for a
+/// while, without knowing whether the session has expired. Writing to a claim's node instead would wake the next
+/// waiter.
 #[derive(Debug)]
 pub(crate) struct Heartbeat {
     path: String,
     acls: Acls<'static>,
     shared_for: Duration,
-    /// The runtime of the session. The caller's may end before the answer arrives.
+    /// The session's runtime. The caller's runtime may shut down before the answer arrives.
     runtime: Handle,
     last: Mutex<Option<SentHeartbeat>>,
 }
@@ -43,13 +42,12 @@ impl Heartbeat {
         &self.path
     }
 
-    /// Creates the node.
     pub(crate) async fn create_node(&self, client: &Client) -> Result<(), Error> {
         create(client, &self.path, self.acls).await
     }
 
-    /// Sends a heartbeat, or returns one that was sent just now and is not answered yet. The server answers
-    /// later requests of the client after the heartbeat.
+    /// Sends a heartbeat, or shares a very recent heartbeat that is still unanswered. The server answers the heartbeat
+    /// before any later request of this client.
     pub(crate) fn send(&self, client: &Client) -> SentHeartbeat {
         let mut last = self.last.lock();
         let can_be_shared =
@@ -75,11 +73,11 @@ impl Heartbeat {
 }
 
 impl SentHeartbeat {
-    /// Waits for the acknowledgement. Returns a time before the heartbeat was sent: the session was alive
-    /// then.
+    /// Waits for the acknowledgement. Returns the time just before the heartbeat was sent, at which the session was
+    /// certainly alive.
     pub(crate) async fn acknowledged(mut self) -> Result<Moment, Error> {
         let answer = self.answer.wait_for(Option::is_some).await;
-        // Without an answer, the task that waits for it has ended with the background thread.
+        // The answer is missing only if the background thread has shut down.
         let answer = answer.ok().and_then(|answer| answer.clone()).unwrap_or(Err(Error::Timeout));
         answer.map(|()| self.since)
     }

@@ -1,4 +1,4 @@
-//! Reads the queues of locks, for people who have no claim in them.
+//! Reads the queues of locks without joining them.
 
 use lock_core::{
     FencingToken, Name,
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{queue, queue_entry};
 
-/// How many queues to list at the same time. The claims of the session have to wait for so many answers.
+/// How many queues to list concurrently. The session's lock requests may have to wait behind this many listings.
 const LISTED_AT_ONCE: usize = 100;
 
 /// A node in the queue of a lock, as the server knows it.
@@ -31,12 +31,11 @@ impl QueuedNode {
         queue_entry::claim(&self.name).map(|(owner, _)| owner)
     }
 
-    /// How much of the lock the claim wants.
     pub(crate) fn shares(&self) -> Shares {
         queue_entry::shares(&self.name)
     }
 
-    /// The fencing token of the claim, if it holds the lock.
+    /// Returns the fencing token that the claim has when it holds the lock.
     pub(crate) fn token(&self) -> FencingToken {
         FencingToken::new(token(self.stat.czxid))
     }
@@ -55,7 +54,7 @@ impl Session {
         Ok((nodes, waiting))
     }
 
-    /// Reads the node of this owner, if it holds the lock. Reads no other node if the names show the order.
+    /// Reads this owner's node if it holds the lock. Other nodes are read only if the sequence numbers are exhausted.
     pub(crate) async fn read_if_holder(
         &self,
         directory: &str,
@@ -71,8 +70,8 @@ impl Session {
         Ok(nodes.into_iter().find(|node| holds && node.name == own))
     }
 
-    /// Reads the node that holds a lock. It holds the lock for as long as it exists, because no other node
-    /// can get in front of it.
+    /// Reads the first node in the queue. That node holds the lock for as long as it exists, because no other node can
+    /// overtake it.
     pub(crate) async fn read_holder(&self, directory: &str) -> Result<Option<QueuedNode>, Error> {
         self.connected().await?;
         loop {
@@ -82,15 +81,14 @@ impl Session {
                 return Ok(None);
             }
             let nodes = self.read_nodes(directory, first).await?;
-            // If there is none, the holder was deleted meanwhile.
+            // If the holder has been deleted since the listing, list the queue again.
             if let Some(holder) = nodes.into_iter().min_by_key(|node| node.stat.czxid) {
                 return Ok(Some(holder));
             }
         }
     }
 
-    /// Lists the locks that are held or waited for and whose names begin like this. Leaves out those that the
-    /// user may not read.
+    /// Lists the locks that have claims and whose names start with `beginning`. Omits locks that the user may not read.
     pub(crate) async fn taken_locks(&self, beginning: &str) -> Result<Vec<Name>, Error> {
         let (client, root) = (self.connection(), &self.shared.root);
         let children = self.latest_children(root.path().unwrap_or("/")).await?;
@@ -111,7 +109,7 @@ impl Session {
         Ok(taken)
     }
 
-    /// Reads these children of a directory. Leaves out those that are deleted meanwhile.
+    /// Reads these children of a directory, skipping any that have been deleted.
     async fn read_nodes(&self, directory: &str, names: Vec<&str>) -> Result<Vec<QueuedNode>, Error> {
         let client = self.connection();
         let reads: Vec<_> = names

@@ -1,11 +1,15 @@
-//! One session on the servers, and the requests about its claims.
+//! A ZooKeeper session, and the requests for its claims.
 //!
-//! [`algorithm`](crate::algorithm) has acquire, renew and release. They use `nodes`, which finds and deletes the node of
-//! a claim, and `notifications`, which watches the nodes before it in the queue. `claims` is what the session
-//! knows about its claims. `heartbeat` proves that the session is alive, and `cleanup` deletes the claims
-//! that nobody renews. `inspection` reads the queues of locks, and `records` what their holders have written.
-//! `parents` creates the nodes above locks and records, and `directories` chooses the empty ones to delete.
-//! `batch` creates or deletes the nodes of many claims at once, and `new_names` guesses which need a directory.
+//! [`algorithm`](crate::algorithm) implements acquire, renew and release on top of these modules:
+//!
+//! - `claims` tracks the state and the lease of each claim, and `cleanup` deletes the claims that nobody renews.
+//! - `nodes` finds and deletes a claim's node, and `notifications` watches the nodes ahead of it.
+//! - `heartbeat` proves that the session is alive.
+//! - `batch` creates or deletes the nodes of many claims at once.
+//! - `new_names` guesses whether a lock's node (its *directory*) is missing, `parents` creates the nodes above, and
+//!   `directories` chooses the empty directories to delete.
+//!
+//! In addition, `inspection` reads the queues of locks, and `records` reads and writes their records.
 
 pub(crate) mod answers;
 pub(crate) mod batch;
@@ -49,18 +53,18 @@ use crate::{
 
 /// A session on the servers, and the claims that it keeps alive.
 ///
-/// Its requests share one connection, and the server answers them in order. The driver sends a request when
-/// its method is called. So a read that is sent right after a write sees that write, even before either is
-/// answered.
+/// All requests of a session share one connection, and the server answers them in order. The driver sends a request as
+/// soon as its method is called, without waiting for the future to be polled. A read that directly follows a write
+/// therefore sees that write, even if the client has not awaited the write.
 pub(crate) struct Session {
     connection: Arc<Mutex<Arc<Connection>>>,
     pub(crate) claims: Arc<Claims>,
     pub(crate) heartbeat: Arc<Heartbeat>,
     pub(crate) batches: Batches<Multis>,
     pub(crate) shared: Arc<Shared>,
-    /// The length of every lease.
+    /// The lease duration of every claim in this session.
     pub(crate) lease: Duration,
-    /// Cancelled when the session has ended and its connection has not noticed it.
+    /// Cancelled when the session monitor ends the session, which a stopped driver would not notice.
     ended: CancellationToken,
     /// The runtime of the background thread.
     runtime: Handle,
@@ -68,24 +72,24 @@ pub(crate) struct Session {
     _open: OpenSession,
 }
 
-/// What all sessions of a backend share.
+/// The state that all sessions of a backend share.
 #[derive(Debug)]
 pub(crate) struct Shared {
     root: Root,
     /// The permissions of the nodes that are created.
     pub(crate) acls: Acls<'static>,
-    /// Notifies the holders of locks in all sessions.
+    /// Asks the holders in all sessions to renew immediately.
     pub(crate) renew_notifier: RenewNotifier,
     session_ids: Arc<SessionIds>,
     empty_directories: Mutex<EmptyDirectories>,
     pub(crate) new_names: Mutex<NewNames>,
-    /// Whether the node of any claim was requested yet.
+    /// Whether this backend has ever tried to create a claim's node.
     pub(crate) has_claimed: AtomicBool,
 }
 
 impl Shared {
     pub(crate) fn new(options: &ZookeeperOptions) -> Self {
-        // With a password, only its user can access the nodes.
+        // If the client logs in, only the same user can access its nodes.
         let acls = if options.login.user.is_some() { Acls::creator_all() } else { Acls::anyone_all() };
         let (root, renew_notifier) = (options.root.clone(), RenewNotifier::new());
         let (session_ids, empty_directories, new_names, has_claimed) = Default::default();
@@ -94,14 +98,14 @@ impl Shared {
 }
 
 impl Session {
-    /// Starts to use a new session. Each step may take as long as `limit`. Must be called on the background thread.
+    /// Sets up a newly opened session, with the timeout `limit` for each step. Must be called on the background thread.
     pub(crate) async fn start(
         connection: Connection,
         shared: Arc<Shared>,
         limit: Duration,
     ) -> Result<Arc<Self>, Error> {
         let (id, timeout) = (connection.session_id().0, connection.session_timeout());
-        // The README says under "Leases" why the last third is not used.
+        // The last third is a safety margin, because a client cannot ask how long its session has left.
         let lease = timeout * 2 / 3;
         let _open = shared.session_ids.add(id, timeout);
         let heartbeat = Arc::new(Heartbeat::new(shared.root.session_node(id), shared.acls, timeout));
@@ -146,14 +150,14 @@ impl Session {
 
     /// Sends all further requests on another connection.
     pub(crate) fn replace_connection(&self, connection: Connection) {
-        // The new server may not have all changes yet that this session has seen. It has them when it answers
-        // a write.
+        // The new server may lag behind what this session has already seen. A write forces the server to catch up
+        // before it answers later requests.
         self.heartbeat.send(&connection);
         let mut current = self.connection.lock();
         std::mem::replace(&mut *current, Arc::new(connection)).mark_replaced();
     }
 
-    /// Marks that the servers have ended the session.
+    /// Records that the session has ended, and wakes all tasks that wait on its connection.
     pub(crate) fn end(&self) {
         self.ended.cancel();
         self.connection().mark_replaced();
@@ -164,8 +168,8 @@ impl Session {
         self.ended.is_cancelled() || ended(self.connection().state())
     }
 
-    /// Waits until there is a connection. Otherwise a request could be sent long after its caller has given
-    /// up.
+    /// Waits until the session is connected. The driver would otherwise queue a request, and could send it long after
+    /// the caller has given up.
     pub(crate) async fn connected(&self) -> Result<(), Error> {
         while !self.has_ended() {
             let connection = self.connection();
@@ -186,7 +190,8 @@ impl Session {
 }
 
 impl Drop for Session {
-    /// The driver closes the session when nobody uses its connection. So nobody may go on waiting on it.
+    /// Wakes the tasks that still wait on the connection, because the driver closes the session only when they have all
+    /// dropped it.
     fn drop(&mut self) {
         self.connection().mark_replaced();
     }

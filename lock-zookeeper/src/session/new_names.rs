@@ -1,12 +1,13 @@
 use std::{collections::HashSet, hash::BuildHasher};
 
-/// How many directories are recognized when they are used again.
+/// How many directories are remembered as used.
 const REMEMBERED: usize = 100_000;
 
-/// Guesses whether a lock's directory has to be created, which saves a new name a failed request.
+/// Guesses whether a lock's directory has to be created, which avoids a failed request for each new name.
 ///
-/// A name that this client has not used before is probably like the previous such name. A name that it has used is
-/// never taken for a new one, so a program can mix both kinds. A wrong guess only costs time.
+/// For a name that this client has not used before, the guess is whatever was true of the previous new name. The
+/// directory of a familiar name is assumed to exist, so a program can mix both kinds of names. A wrong guess only costs
+/// time.
 #[derive(Debug, Default)]
 pub(crate) struct NewNames {
     /// The hashes of the directories that were used.

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{error::AcquireError, queue, queue_entry::QueueEntry};
 
-/// What was found of a claim.
+/// The result of looking for a claim's node.
 pub(crate) enum Found {
     /// The claim's node, which belongs to this session, and all children of its parent.
     Own(Arc<Node>, Vec<String>),
@@ -26,15 +26,15 @@ pub(crate) enum Found {
 }
 
 impl Node {
-    /// A node that was found in a queue.
+    /// Describes an existing node that was found in a queue.
     fn found(path: String, stat: &Stat) -> Self {
         Self { path, token: token(stat.czxid), has_new_directory: false }
     }
 }
 
 impl Session {
-    /// Checks whether there is an older node of the same owner than the one that was just created. If it
-    /// belongs to another client, it is the claim's, and the new one is deleted.
+    /// Looks for other nodes with the same owner as the newly created node. If another client has created such a node,
+    /// that node represents the claim, and the new node is deleted.
     pub(crate) async fn resolve_duplicates(
         &self,
         entry: &QueueEntry,
@@ -52,8 +52,8 @@ impl Session {
                     children.retain(|child| *child != node.name());
                     return Ok(Found::OtherClient(duplicate, children));
                 }
-                // It belongs to an earlier session of this client, and would be deleted when that session
-                // ends.
+                // The duplicate belongs to an earlier session of this client. It cannot represent the claim, because it
+                // would disappear with that session.
                 self.delete(&duplicate.path).await?;
             }
             children.swap_remove(index);
@@ -61,7 +61,7 @@ impl Session {
         Ok(Found::Own(node, children))
     }
 
-    /// Finds the node of a claim by its owner. After an unknown outcome, nothing else is known of the node.
+    /// Finds a claim's node by the owner in its name, which is all that the client knows after an unanswered request.
     ///
     /// Deletes nodes that earlier sessions of this client have left.
     pub(crate) async fn find_node(&self, entry: &Arc<QueueEntry>) -> Result<Found, Error> {
@@ -98,7 +98,7 @@ impl Session {
         Ok(found)
     }
 
-    /// Checks that a node still exists, and keeps its claim for a further lease.
+    /// Checks that a node still exists, and extends the lease of its claim.
     pub(crate) async fn recheck_node(
         &self,
         entry: &Arc<QueueEntry>,
@@ -107,7 +107,7 @@ impl Session {
         let (heartbeat, found) = (self.heartbeat.send(&self.connection()), self.check_node(entry, node));
         let (since, found) = tokio::try_join!(heartbeat.acknowledged(), found)?;
         if matches!(found, Found::Own(..)) && self.claims.renew(entry, since).is_none() {
-            // Its lease has ended meanwhile.
+            // The claim's lease has expired during the request.
             self.delete_expired(entry).await?;
             return Ok(Found::Nothing);
         }
@@ -151,17 +151,18 @@ impl Session {
         }
     }
 
-    /// Lists a directory with all changes that the leader knows by now.
+    /// Lists a directory after the server has caught up with the leader.
     pub(crate) async fn latest_children(&self, directory: &str) -> Result<Vec<String>, Error> {
         let client = self.connection();
         let synced = client.sync(directory);
         let children = client.list_children(directory);
-        // Without the sync, the read may be stale. But some servers refuse to sync a node that does not exist.
+        // The sync prevents a stale read. Some servers refuse to sync a missing node, which is not an error here.
         none_if_missing(synced.await)?;
         empty_if_missing(children.await).inspect(|_| round_trip_done())
     }
 
-    /// Deletes the node of a claim, and perhaps the directories of earlier ones. Returns `true` if the node existed.
+    /// Deletes a claim's node, and occasionally the empty directories of earlier claims. Returns `true` if the node
+    /// existed.
     pub(crate) async fn delete_own(
         &self,
         entry: &QueueEntry,
@@ -187,13 +188,13 @@ impl Session {
         Ok(existed)
     }
 
-    /// Sends a write with the next batch, or returns the turn to send it alone.
+    /// Sends a write with the next batch, or returns a permit to send it individually.
     pub(crate) async fn join(
         &self,
         claim: &Claim,
         write: impl FnOnce() -> Write + Send,
     ) -> Result<Batched<Multis>, Error> {
-        // The errors of the servers are in the answers. What is left is a batch that was not answered.
+        // Server errors are reported inside the answers, so an error here means that the batch was not answered.
         self.batches.join(claim, write).await.map_err(|_| Error::Timeout)
     }
 
@@ -203,17 +204,17 @@ impl Session {
     }
 }
 
-/// Deletes those of the directories that still exist and have no claims.
+/// Deletes each of these directories that still exists and is empty.
 async fn delete_empty(client: &Client, directories: &[String]) {
     let mut multi = client.new_multi_writer();
     let added = directories.iter().try_for_each(|directory| multi.add_delete(directory, None));
     if added.is_err() || multi.commit().await.is_err() {
-        // A `multi` fails as a whole. These requests are sent without waiting.
+        // One failed deletion fails the whole `multi`, so send the deletions individually and ignore the results.
         directories.iter().for_each(|directory| drop(client.delete(directory, None)));
     }
 }
 
-/// Deletes all nodes of a claim among these children. Returns `true` if there was one.
+/// Deletes all of the claim's nodes among these children. Returns `true` if any existed.
 pub(crate) async fn delete_all(
     client: &Client,
     entry: &QueueEntry,

@@ -1,4 +1,4 @@
-//! How a waiting claim is notified that it is the first in the queue.
+//! Notifies a waiting claim when it reaches the front of the queue.
 
 use std::{collections::HashMap, pin::Pin, sync::Arc};
 
@@ -22,8 +22,8 @@ use crate::{
 type QueueChange = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 impl Session {
-    /// Resolves when the claim should ask again. If it certainly is the first by then, it gets the grant, on
-    /// the lease that it had in the queue.
+    /// Returns a notification that resolves when the claim should ask again. If the watches prove that the claim is now
+    /// first, the notification carries a grant with the lease that the claim had while waiting.
     pub(crate) fn notification(
         self: Arc<Self>,
         predecessor: SharedPredecessor,
@@ -49,8 +49,8 @@ impl Session {
         })
     }
 
-    /// Watches the whole queue for a claim that wants a part of the lock: there may be room for it when any of the nodes
-    /// before it is deleted. Returns `None` if the claim does not have to wait any more.
+    /// Watches the whole queue for a shared claim, because deleting any earlier node may free enough shares. Returns
+    /// `None` if the claim no longer has to wait.
     ///
     /// The notification resolves when the claim should ask again.
     pub(crate) async fn watch_queue(
@@ -68,7 +68,8 @@ impl Session {
         })))
     }
 
-    /// Resolves when the queue has changed, or the connection was replaced. `None` if the claim does not have to wait.
+    /// Returns a future that resolves when the queue changes or the connection is replaced. Returns `None` if the claim
+    /// does not have to wait.
     async fn watch_if_behind(&self, entry: &QueueEntry, node: &Node) -> Result<Option<QueueChange>, Error> {
         let connection = self.connection();
         let (children, watcher) = match connection.list_and_watch_children(entry.directory()).await {
@@ -88,8 +89,8 @@ impl Session {
         Ok(Some(Box::pin(changed)))
     }
 
-    /// Watches the two nodes before the claim, and its own, in one round trip. Returns `None` if the
-    /// predecessor is deleted already.
+    /// Watches the claim's node and the two nodes ahead of it, in one round trip. Returns `None` if the predecessor or
+    /// the claim's node has already been deleted.
     pub(crate) async fn watch_predecessor(
         &self,
         entry: &QueueEntry,
@@ -127,8 +128,8 @@ impl Session {
         Ok(Some(predecessor))
     }
 
-    /// Lists the queue again, and watches the node that is before the predecessor now. Returns `false` if the
-    /// predecessor is deleted, too.
+    /// Lists the queue again, and watches the node that is now ahead of the predecessor. Returns `false` if the
+    /// predecessor has been deleted too.
     async fn watch_second(
         &self,
         entry: &QueueEntry,
@@ -154,14 +155,14 @@ impl Session {
         }
     }
 
-    /// Keeps a waiting claim for a further lease. Returns `None` if its position may have changed, so that
-    /// the caller must look at the queue.
+    /// Extends the lease of a waiting claim. Returns `None` if the claim's position may have changed, in which case the
+    /// caller must list the queue.
     ///
-    /// If no watch has fired by the time a write is acknowledged, nothing has changed. So this reads nothing.
+    /// This needs no read: if no watch has fired when the heartbeat is acknowledged, the watched nodes are unchanged.
     pub(crate) async fn keep_waiting(&self, entry: &QueueEntry) -> Result<Option<SharedPredecessor>, Error> {
         let Some(predecessor) = self.claims.predecessor(entry) else { return Ok(None) };
-        // While somebody waits for a change, the predecessor is locked. Whether it has changed is not known
-        // then.
+        // A pending notification keeps the predecessor locked. In that case, assume that the predecessor may have
+        // changed.
         let is_unchanged = || {
             self.claims.is_unchanged(entry) && predecessor.try_lock().is_ok_and(|mut it| it.is_unchanged())
         };

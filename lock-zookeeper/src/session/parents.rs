@@ -7,16 +7,16 @@ use zookeeper_client::{Acl, Acls, Client, CreateMode, Error, Permission};
 use super::{Shared, answers::allow_existing};
 
 impl Shared {
-    /// Creates the node below which all locks are, and those above it.
+    /// Creates the parent node of all locks, and any missing ancestors.
     pub(crate) async fn create_root(&self, client: &Client) -> Result<(), Error> {
         let Some(root) = self.root.path() else { return Ok(()) };
         self.create_parent(client, parent(root)).await?;
         allow_existing(client.create(root, b"", &CreateMode::Persistent.with_acls(self.acls)).await)
     }
 
-    /// Creates a node whose children may belong to different users, and those above it, in two round trips.
+    /// Creates a node whose children may belong to different users, and any missing ancestors, in two round trips.
     ///
-    /// Whoever may create children of the nearest node that exists may do so below the new ones, too.
+    /// Every user who may create children of the nearest existing ancestor gets the same permission on the new nodes.
     pub(super) async fn create_parent(&self, client: &Client, path: &str) -> Result<(), Error> {
         let paths = iter::successors(Some(path), |path| (*path != "/").then(|| parent(path)));
         let looks: Vec<_> = paths.map(|path| (path, client.get_acl(path))).collect();
@@ -44,13 +44,13 @@ impl Shared {
     }
 }
 
-/// The path of a node's parent.
+/// Returns the path of a node's parent.
 pub(super) fn parent(path: &str) -> &str {
     path.rsplit_once('/').map(|(parent, _)| parent).filter(|parent| !parent.is_empty()).unwrap_or("/")
 }
 
-/// Returns the permissions on a new parent for somebody who has these on the node above it. Creating a record also reads
-/// and writes its parent.
+/// Returns the ACL entry that a new parent inherits from this entry of its ancestor, if any. The entry gains `READ` and
+/// `WRITE`, because creating a record also reads and writes the record's parent.
 fn inherited(acl: &Acl) -> Option<Acl> {
     // The servers hide the hashes of passwords from users without the permission `ADMIN`.
     let is_hidden = acl.scheme() == "digest" && acl.id().ends_with(":x");

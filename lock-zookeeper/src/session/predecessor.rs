@@ -11,9 +11,9 @@ use zookeeper_client::{Error, EventType, WatchedEvent};
 use super::answers::none_if_missing;
 use crate::{connection::Connection, stored_claim::StoredClaim};
 
-/// Waits for the next event of one node.
+/// A one-time watch on a node.
 pub(crate) struct Watch {
-    /// `None` after the event.
+    /// The pending event and its connection, or `None` once the watch has fired.
     event: Option<(Event, Arc<Connection>)>,
     /// Whether the node's claim had been evicted when the watch was set.
     pub(super) is_evicted: bool,
@@ -23,7 +23,7 @@ pub(crate) struct Watch {
 
 type Event = Pin<Box<dyn Future<Output = WatchedEvent> + Send>>;
 
-/// The node right before a claim's own in the queue, with a watch on it and on the one before that.
+/// The node directly ahead of a claim in the queue, with watches on that node and on the next node ahead.
 pub(crate) struct Predecessor {
     pub(crate) name: String,
     watch: Watch,
@@ -35,25 +35,24 @@ pub(crate) struct Predecessor {
     is_first: bool,
 }
 
-/// A predecessor that is kept with its claim, so that asking again sets no new watches. It is locked while
-/// somebody waits for a change.
+/// A predecessor that is stored with its claim, so that a repeated acquire reuses the watches. A notification holds the
+/// mutex while it waits for a change.
 pub(crate) type SharedPredecessor = Arc<Mutex<Predecessor>>;
 
-/// What has changed in front of a claim.
+/// A change to the nodes ahead of a claim.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// The predecessor was the first in the queue, and it is deleted. So the claim is the first.
+    /// The predecessor was first in the queue and has been deleted, so the claim is now first.
     ClaimIsFirst,
-    /// The node before the predecessor is deleted. Looking now whether the predecessor is the first saves a
-    /// look when it is deleted, too. There is time for that, because the predecessor will hold the lock
-    /// for a while.
+    /// The node ahead of the predecessor has been deleted. Checking now whether the predecessor is first, while it is
+    /// still using the lock, saves a request during the hand-over.
     SecondDeleted,
     /// Anything else. The caller must ask again.
     Unknown,
 }
 
 impl Predecessor {
-    /// [`set_second`](Self::set_second) must be called next.
+    /// Creates a predecessor. The caller must call [`set_second`](Self::set_second) next.
     pub(crate) fn new(name: String, watch: Watch) -> Self {
         Self { name, watch, second: None, is_first: false }
     }
@@ -65,7 +64,8 @@ impl Predecessor {
         self.second = second;
     }
 
-    /// Waits for a change. Can be dropped and called again until the predecessor itself has changed.
+    /// Waits for a change. This method is cancel safe, and can be called repeatedly until the predecessor itself
+    /// changes.
     pub(crate) async fn changed(&mut self) -> Change {
         let predecessor = pin!(self.watch.changed());
         let event = match &mut self.second {
@@ -119,8 +119,7 @@ impl Watch {
         Ok(Self { event: Some((event, connection.clone())), is_evicted: false, is_persistent: false })
     }
 
-    /// Returns the event. `None` if it was returned before, or if the connection was replaced and cannot
-    /// report it.
+    /// Waits for the event. Returns `None` if the watch has already fired or its connection has been replaced.
     pub(super) async fn changed(&mut self) -> Option<WatchedEvent> {
         let (event, connection) = self.event.as_mut()?;
         let event = tokio::select! {
@@ -134,7 +133,8 @@ impl Watch {
 
     /// Returns `true` if the node has not changed since the watch was set.
     pub(crate) fn is_unchanged(&mut self) -> bool {
-        // In a task that has used up its budget, the future would be pending although the event is there.
+        // Without `unconstrained`, a task that has exhausted Tokio's cooperative budget would see `Pending` even if the
+        // event has arrived.
         let changed = pin!(unconstrained(self.changed()));
         matches!(changed.poll(&mut Context::from_waker(Waker::noop())), Poll::Pending)
     }

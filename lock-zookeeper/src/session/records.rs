@@ -1,4 +1,4 @@
-//! How the nodes of records are read, written, and deleted after their lifetime.
+//! Reads and writes the nodes of records, and deletes expired records.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -18,24 +18,25 @@ use super::{
 };
 use crate::keys;
 
-/// How many other records to look at when one is created. About one in so many can be older than its lifetime
-/// without being deleted.
+/// How many records to check for expiry whenever a record is created. In the long run, about one in this many stored
+/// records is expired.
 const TIDIED_AT_ONCE: usize = 16;
 
-/// How many parents of records to list at the same time. The claims of the session have to wait for so many answers.
+/// How many parents of records to list concurrently. The session's lock requests may have to wait behind this many
+/// listings.
 const LISTED_AT_ONCE: usize = 64;
 
 impl Session {
-    /// Reads a node with all changes that the leader knows by now. Returns `None` if it does not exist.
+    /// Reads a node after the server has caught up with the leader. Returns `None` if the node does not exist.
     pub(crate) async fn latest_data(&self, path: &str) -> Result<Option<(Vec<u8>, Stat)>, Error> {
         let client = self.connection();
         let (synced, data) = (client.sync(path), client.get_data(path));
-        // Without the sync, the read may be stale. But some servers refuse to sync a node that does not exist.
+        // The sync prevents a stale read. Some servers refuse to sync a missing node, which is not an error here.
         none_if_missing(synced.await)?;
         none_if_missing(data.await)
     }
 
-    /// Lists the keys of the records of a lock. They may be below any of the parents.
+    /// Lists the keys of a lock's records. This must search all parents, because records are distributed by hash.
     pub(crate) async fn record_keys(&self, name: &Name) -> Result<Vec<String>, Error> {
         let (client, records) = (self.connection(), self.shared.root.records());
         let mut found = Vec::new();
@@ -50,7 +51,7 @@ impl Session {
         Ok(found)
     }
 
-    /// Watches the node of a record, which may not exist yet, and that of the lock's holder.
+    /// Watches a record's node, which may not exist yet, and the node of the lock's holder.
     pub(crate) async fn watch_record(
         &self,
         path: &str,
@@ -66,7 +67,7 @@ impl Session {
             let holder = async {
                 match &mut holder {
                     Some(holder) => holder.changed().await,
-                    // A new holder writes the record.
+                    // A new holder matters only once it writes the record, which the other watch reports.
                     None => std::future::pending().await,
                 }
             };
@@ -82,8 +83,8 @@ impl Session {
         Ok(none_if_changed(self.connection().set_data(path, data, Some(version)).await)?.is_some())
     }
 
-    /// Writes a record, if the node of the lock's holder still exists, and that of the record still has this
-    /// version, or does not exist if there is none. Returns `false` if something has changed.
+    /// Writes a record if the holder's node still exists and the record's node still has this version. A version of
+    /// `None` means that the record must not exist. Returns `false` if a condition fails.
     pub(crate) async fn write_record(
         &self,
         holder: &str,
@@ -93,20 +94,20 @@ impl Session {
     ) -> Result<bool, Error> {
         let client = self.connection();
         let mut request = client.new_multi_writer();
-        // The version -1 stands for any.
+        // The version -1 matches any version.
         request.add_check_version(holder, -1)?;
         if let Some(version) = version {
             request.add_set_data(path, data, Some(version))?;
             return Ok(none_if_changed(request.commit().await.map_err(Error::from))?.is_some());
         }
         let parent = parent(path);
-        // This gives the parent a new version, for `delete_old_records`.
+        // Update the parent's version and modification time, on which `delete_old_records` relies.
         request.add_set_data(parent, b"", None)?;
         request.add_create(path, data, &CreateMode::Persistent.with_acls(self.shared.acls))?;
         let written = request.commit().await.map_err(Error::from);
         round_trip_done();
         if written == Err(Error::NoNode) {
-            // The holder has ended, or this is the first record below the parent.
+            // Either the holder's node or the record's parent is missing.
             self.shared.create_parent(&client, parent).await?;
         }
         if none_if_changed(written)?.is_none() {
@@ -118,13 +119,13 @@ impl Session {
         Ok(true)
     }
 
-    /// Looks at some of the records below a parent, right after one was created there. Deletes those that
-    /// were not written for their lifetime.
+    /// Deletes the expired records in a random sample of a parent's children. Must be called right after a record has
+    /// been created there.
     async fn delete_old_records(&self, parent: &str) -> Result<(), Error> {
         let client = self.connection();
         let (children, parent_stat) = client.get_children(parent).await?;
         round_trip_done();
-        // By the clock of the servers, which has just changed the parent.
+        // The parent was just modified, so its `mtime` is the current time on the servers' clock.
         let lifetime = i64::try_from(Record::LIFETIME.as_millis()).unwrap_or(i64::MAX);
         let oldest = parent_stat.mtime.saturating_sub(lifetime);
         let random = RandomState::new().hash_one(0) as usize % children.len().max(1);
@@ -137,13 +138,13 @@ impl Session {
             })
             .collect();
         let mut request = client.new_multi_writer();
-        // If another client has deleted a record and a holder has created it again, its version may be the
-        // same as before. That of the parent is not.
+        // A record that is deleted and recreated in the meantime can have the same version as before. Check the
+        // parent's version too, which changes with every creation.
         request.add_check_version(parent, parent_stat.version)?;
         let mut has_old = false;
         for (path, look) in looks {
             let record = match look.await {
-                // It belongs to another user.
+                // The record belongs to another user.
                 Err(Error::NoAuth) => None,
                 record => record?,
             };
@@ -159,7 +160,7 @@ impl Session {
     }
 }
 
-/// The answer to a request that depends on the versions of nodes. Returns `None` if they have changed.
+/// Converts the errors of a conditional request to `None` if they mean that a node has changed.
 fn none_if_changed<T>(answer: Result<T, Error>) -> Result<Option<T>, Error> {
     match answer {
         Err(Error::NoNode | Error::NodeExists | Error::BadVersion) => Ok(None),

@@ -5,11 +5,12 @@ use lock_core::backend::{Moment, Mutex};
 /// The sessions of this client, including recently closed ones. The client may delete their nodes.
 #[derive(Debug, Default)]
 pub(crate) struct SessionIds {
-    /// By session: `None` while it is open, then until when the servers may keep its nodes.
+    /// Maps each session ID to the time until which the servers may keep its nodes, or to `None` while the session is
+    /// open.
     sessions: Mutex<HashMap<i64, Option<Moment>>>,
 }
 
-/// An open session. Dropping this marks it as closed.
+/// A guard that marks its session as closed when it is dropped.
 #[derive(Debug)]
 pub(crate) struct OpenSession {
     ids: Arc<SessionIds>,

@@ -7,7 +7,7 @@ use lock_core::{
 use tokio::net::TcpStream;
 use zookeeper_client::Connector;
 
-/// There are none in this build.
+/// An uninhabited placeholder, because this build has no TLS.
 #[derive(Clone)]
 pub(crate) enum TlsSettings {}
 

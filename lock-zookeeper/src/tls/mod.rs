@@ -1,4 +1,4 @@
-//! TLS with the driver's own handshake. Without the feature `tls`, a stand-in refuses it.
+//! Configures the driver's TLS. Without the feature `tls`, a stub returns an error instead.
 
 #[cfg(not(feature = "tls"))]
 mod absent;

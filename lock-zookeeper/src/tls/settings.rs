@@ -14,16 +14,16 @@ use rustls::{
 use tokio::net::TcpStream;
 use zookeeper_client::{Connector, TlsOptions};
 
-/// The certificates of a connection, as they were in their files at one moment.
+/// A snapshot of the certificate files for one connection.
 #[derive(Clone)]
 pub(crate) struct TlsSettings {
     driver: TlsOptions,
-    /// Does the same handshake as the driver, which does not tell why one fails.
+    /// Repeats the driver's handshake for diagnosis, because the driver does not report why a handshake fails.
     own: lock_tls::Connector,
 }
 
 impl TlsSettings {
-    /// Reads the files. Refuses what the driver cannot do, and everything that would make it panic.
+    /// Reads the certificate files. Rejects settings that the driver does not support or that would make it panic.
     pub(crate) async fn load(login: &Login, servers: &[Address]) -> Result<Self> {
         if login.tls_mode() != TlsMode::Verify {
             let text = format!(
@@ -75,10 +75,10 @@ impl TlsSettings {
     }
 }
 
-/// Finds out whether TLS is why this server has closed a connection. The caller sets a time limit.
+/// Returns an error if a TLS problem explains why this server closes connections. The caller must apply a timeout.
 pub(crate) async fn diagnose(server: &Address, tls: Option<&TlsSettings>, login: &Login) -> Option<Error> {
     let problem = lock_tls::diagnose(server, tls.map(|tls| &tls.own), b"srvr").await?;
-    // The usual advice for these includes modes that the driver does not have.
+    // The shared advice for these problems suggests TLS modes that this driver does not support.
     let cause = match problem {
         Problem::NotTrusted => format!(
             "is not signed by a trusted authority. With the certificate of its authority, or its own if it is \
@@ -112,8 +112,8 @@ fn refusal(server: &Address, cause: &str) -> Error {
 
 /// Does what the driver's call of `ClientConfig::builder` does, but returns an error where that would panic.
 ///
-/// That call uses the default provider of the process. If there is none, it installs the only one of the build, and
-/// panics if the build has two.
+/// That call uses the process's default crypto provider. Without a default, rustls installs the provider that was
+/// compiled in, and panics if there are two.
 fn config_builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>> {
     let provider = match CryptoProvider::get_default() {
         Some(installed) => installed.clone(),

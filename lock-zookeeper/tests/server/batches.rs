@@ -17,7 +17,7 @@ const CLAIMS: usize = 40;
 /// The type of this request in ZooKeeper's protocol.
 const MULTI: i32 = 14;
 
-/// Makes first tries of different locks, whose directories stay.
+/// Returns fresh claims for different locks, whose directories are persistent.
 async fn prepare(backend: &ZookeeperBackend, admin: &Client) -> Vec<Claim> {
     let persistent = CreateMode::Persistent.with_acls(Acls::anyone_all());
     for number in 0..CLAIMS {
@@ -89,14 +89,15 @@ async fn new_names_share_transactions_with_their_directories() {
     for (claim, token) in claims.iter().zip(acquire(&backend, &claims).await) {
         assert_eq!(queue(&admin, claim).await, [token.unwrap().unwrap()]);
     }
-    // Four claims go alone with three requests each, and the rest share one. A slow machine splits that batch.
+    // Four claims are sent individually with three requests each, and the rest share a batch, which a slow machine may
+    // split.
     let requests = tap.counted().1;
     assert!(requests.values().sum::<usize>() < 2 * CLAIMS, "{requests:?}");
     release(&backend, &claims).await;
     // The server deletes the empty containers, which leaves the first lock and the node of the session.
     until_children(&admin, "/locks", 2).await;
 
-    // A name that is new to this client can be taken.
+    // Another client may hold a lock whose name is new to this client.
     let other = server.backend().await;
     held(&other, &long_claim("b20")).await;
     for (index, token) in acquire(&backend, &new("b")).await.into_iter().enumerate() {
@@ -145,7 +146,7 @@ async fn a_taken_or_damaged_lock_in_a_batch_harms_no_other() {
     }
 }
 
-/// The second claim joins the queue, and would hold the lock under the token of the first.
+/// In a shared transaction, the second claim would get the same fencing token as the first.
 #[tokio::test]
 async fn claims_of_one_lock_share_no_transaction() {
     let server = Ensemble::start(1);

@@ -52,7 +52,7 @@ async fn tokens_grow_when_the_sequence_numbers_start_again() {
     let first = claim("a");
     let token = held(&backend, &first).await.token;
     backend.release(&first).await.unwrap();
-    // The server may have deleted it already.
+    // The server may already have deleted the empty directory.
     let _ = admin.delete("/locks/a", None).await;
     let second = claim("a");
     assert!(held(&backend, &second).await.token > token);
@@ -253,7 +253,7 @@ async fn a_waiter_whose_session_has_ended_queues_again() {
     held(&waiter, &waiting).await;
 }
 
-/// The claim behind it is the first in the queue.
+/// The claim behind the deleted waiter becomes the first in the queue.
 #[tokio::test]
 async fn a_waiter_whose_node_was_deleted_is_not_granted_the_lock_by_a_release() {
     let server = Ensemble::start(1);
@@ -347,7 +347,7 @@ async fn waiters_that_give_up_leave_no_watches() {
     let server = Ensemble::start(1);
     let (holder, client) = (server.backend().await, server.backend().await);
     let options = Options::default().with_ttl(Duration::from_secs(30));
-    // It is renewed, however long the tries take.
+    // The holder's lock is renewed, however long the attempts take.
     let holder = Locks::with_options(holder, options.clone()).unwrap();
     let _held = holder.lock("a").unwrap().acquire().await.unwrap();
     let locks = Locks::with_options(client, options).unwrap();
@@ -450,7 +450,7 @@ async fn locks_can_be_below_the_root_node_of_the_servers() {
     for name in ["a", "zookeeper", ".", "..", "/"] {
         held(&backend, &claim(name)).await;
     }
-    // Other nodes of the servers are no locks.
+    // ZooKeeper's own nodes are not listed as locks.
     assert_eq!(backend.names("").await.unwrap().len(), 5);
     let nodes = server.admin().await.list_children("/").await.unwrap();
     for node in ["a", "%7Aookeeper", "%2E", "%2E%2E", "%2F", "zookeeper"] {

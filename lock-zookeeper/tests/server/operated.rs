@@ -67,7 +67,7 @@ async fn a_claim_that_was_copied_without_its_session_is_an_error_that_names_the_
     held(&backend, &long_claim("a")).await;
 }
 
-/// The client's session survives the restore, and the server would keep the session's restored nodes for as long.
+/// The client's session survives the restore, so the server would keep the session's restored nodes indefinitely.
 #[tokio::test]
 async fn a_connected_client_catches_up_with_a_restored_server() {
     let server = Ensemble::start(1);

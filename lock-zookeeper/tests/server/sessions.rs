@@ -117,7 +117,7 @@ async fn closing_ends_the_sessions_in_which_no_lock_is_held() {
     assert_eq!(sessions().await, 0);
 }
 
-/// The driver alone would pause for as long again as the outage has lasted.
+/// The driver's own backoff would add a pause as long as the outage itself.
 #[tokio::test]
 async fn a_lock_is_renewed_as_soon_as_the_server_is_back() {
     let server = Ensemble::start(1);

@@ -72,7 +72,7 @@ async fn data_of_an_unknown_format_is_refused() {
     assert_eq!(backend.release(&ours).await.unwrap(), Release::Removed);
 }
 
-/// They are deleted when another record is created below the same parent.
+/// Expired records are deleted when another record is created below the same parent.
 #[tokio::test]
 async fn only_records_that_are_older_than_their_lifetime_are_deleted() {
     let server = Ensemble::start(1);
@@ -155,7 +155,7 @@ async fn the_documented_permissions_are_enough() {
     }
 }
 
-/// Each user's records are closed to the other. Their parents are open to both, and to nobody else.
+/// Neither user can access the other's records. Both can access the records' parents, and nobody else can.
 #[tokio::test]
 async fn two_users_share_a_path() {
     let server = Ensemble::start(1);

@@ -40,8 +40,8 @@ impl Tap {
     }
 }
 
-/// Forwards frame by frame. A frame starts with its length. All but the first have a number and the type
-/// next.
+/// Forwards and counts frames. Each frame starts with its length, followed by a request number and a type in all but
+/// the first frame.
 async fn count(
     mut client: OwnedReadHalf,
     mut server: OwnedWriteHalf,
