@@ -91,15 +91,15 @@ impl Round<'_> {
 
     /// Returns `true` if a server's configuration shows that the server belongs to the client's ensemble.
     ///
-    /// A new client can only compare the configuration with the URL. A running client compares it with the previous
-    /// configuration, whose quorum ports also distinguish two ensembles on the same hosts.
+    /// The configuration must name most servers in the URL, because unrelated ensembles can have identical lines with
+    /// local names such as `zoo1`. For a running client it must also be unchanged, because only the quorum ports
+    /// distinguish two ensembles on the same hosts.
     fn recognizes(&self, member: &Member, configuration: &Configuration) -> bool {
-        if self.members.identity().is_some() {
-            return configuration.is_same_ensemble(&self.connector.configuration.lock());
-        }
-        self.members.most(|index, server| {
+        let names_most = self.members.most(|index, server| {
             index == member.index || configuration.includes(server, self.members.listed())
-        })
+        });
+        let is_new = self.members.identity().is_none();
+        names_most && (is_new || configuration.is_same_ensemble(&self.connector.configuration.lock()))
     }
 
     /// Returns the driver's connect strings for this server, and the timeout for each attempt.

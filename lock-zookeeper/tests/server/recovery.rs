@@ -58,7 +58,16 @@ async fn a_server_of_another_ensemble_grants_nothing_until_most_servers_have_mov
 async fn without_a_majority_a_recreated_path_is_accepted_but_another_ensemble_is_not() {
     let (ours, other) = (Ensemble::start(3), Ensemble::start(1));
     let server = Switch::to(&ours.servers()[0]).await;
-    let servers = [server.address.clone(), format!("127.0.0.1:{}", free_port())];
+    // The ensemble's configuration has the host 127.0.0.1, so it names the missing server only in the first URL.
+    let [servers, unnamed] = ["127.0.0.1", "127.0.0.2"]
+        .map(|host| [server.address.replace("127.0.0.1", "localhost"), format!("{host}:{}", free_port())]);
+    let uncertain = ZookeeperBackend::connect(options(unnamed)).await.unwrap();
+    let refuses = async |backend: &ZookeeperBackend, claim| {
+        let explained = async {
+            while !backend.acquire(&claim).await.unwrap_err().to_string().contains("cannot tell") {}
+        };
+        tokio::time::timeout(TIMEOUT, explained).await.unwrap();
+    };
     let (backend, admin) = (ZookeeperBackend::connect(options(servers)).await.unwrap(), ours.admin().await);
     for child in admin.list_children("/locks").await.unwrap() {
         admin.delete(&format!("/locks/{child}"), None).await.unwrap();
@@ -66,12 +75,10 @@ async fn without_a_majority_a_recreated_path_is_accepted_but_another_ensemble_is
     admin.delete("/locks", None).await.unwrap();
     // Each new lease duration needs a new session, which checks the identity of the ensemble.
     held_eventually(&backend, &long_claim("a")).await;
+    refuses(&uncertain, long_claim("a")).await;
 
     server.move_to(&other.servers()[0]).await;
-    let explained = async {
-        while !backend.acquire(&claim("a")).await.unwrap_err().to_string().contains("cannot tell") {}
-    };
-    tokio::time::timeout(TIMEOUT, explained).await.unwrap();
+    refuses(&backend, claim("a")).await;
 }
 
 #[tokio::test]
