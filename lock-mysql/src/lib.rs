@@ -1,5 +1,27 @@
-// The examples in the README use the crate `polylock`, so `tests/manual` compiles them.
-#![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
+//! Distributed locks on MySQL and MariaDB, for polylock.
+//!
+//! Most programs use this backend through the crate `polylock`: enable its feature `mysql`, and pass a URL that
+//! starts with `mysql://` to `polylock::connect`. To configure the backend in code, create [`MysqlOptions`] and
+//! connect with [`MysqlBackend`]:
+//!
+//! ```no_run
+//! use lock_core::Locks;
+//! use lock_mysql::{MysqlBackend, MysqlOptions};
+//!
+//! # async fn example() -> lock_core::Result<()> {
+//! let options = MysqlOptions::new("db.internal", "app", "locks").password_file("/run/secrets/mysql");
+//! let locks = Locks::new(MysqlBackend::connect(options).await?)?;
+//! let guard = locks.lock("orders/42")?.acquire().await?;
+//! println!("send {} with every write", guard.fencing_token());
+//! guard.release().await?;
+//! # Ok(()) }
+//! ```
+//!
+//! [`MysqlOptions::from_pool`] reuses the login of your sqlx pool. [`Fence`] protects your own transactions
+//! from a holder that has lost its lock.
+//!
+//! For server settings, permissions, guarantees and limits, see `lock-mysql/README.md` and `docs/sql.md` in the
+//! repository.
 
 mod algorithm;
 mod backend;

@@ -1,5 +1,27 @@
-// The examples in the README use the crate `polylock`, so `tests/manual` compiles them.
-#![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
+//! Distributed locks on PostgreSQL, for polylock.
+//!
+//! Most programs use this backend through the crate `polylock`: enable its feature `postgres`, and pass a URL that
+//! starts with `postgres://` to `polylock::connect`. To configure the backend in code, create [`PostgresOptions`] and
+//! connect with [`PostgresBackend`]:
+//!
+//! ```no_run
+//! use lock_core::Locks;
+//! use lock_postgres::{PostgresBackend, PostgresOptions};
+//!
+//! # async fn example() -> lock_core::Result<()> {
+//! let options = PostgresOptions::new("db.internal", "app", "locks").password_file("/run/secrets/postgres");
+//! let locks = Locks::new(PostgresBackend::connect(options).await?)?;
+//! let guard = locks.lock("orders/42")?.acquire().await?;
+//! println!("send {} with every write", guard.fencing_token());
+//! guard.release().await?;
+//! # Ok(()) }
+//! ```
+//!
+//! [`PostgresBackend::from_pool`] borrows connections from your sqlx pool. [`Fence`] protects your own
+//! transactions from a holder that has lost its lock.
+//!
+//! For server settings, permissions, guarantees and limits, see `lock-postgres/README.md` and `docs/sql.md` in the
+//! repository.
 
 mod algorithm;
 mod backend;
@@ -43,7 +65,7 @@ pub use fence::Fence;
 pub use options::PostgresOptions;
 pub use scratch::scratch;
 
-/// What polylock's own crates share. This is not part of the API.
+/// Helpers for polylock's own crates. They are not part of the API.
 #[doc(hidden)]
 pub mod __private {
     pub use crate::check::prepare_check;

@@ -1,4 +1,33 @@
-#![doc = include_str!("../README.md")]
+//! Internal code that polylock's MySQL and PostgreSQL backends share.
+//!
+//! Do not depend on this crate directly. To keep locks in an SQL database, use the crate `polylock` with its feature
+//! `mysql` or `postgres`, and see `docs/sql.md` in the repository. To support another server, implement
+//! [`lock_core::backend::Backend`].
+//!
+//! # Overview for maintainers
+//!
+//! This crate builds on sqlx, but contains no SQL and enables no database driver. `lock-mysql` and `lock-postgres`
+//! supply both through the following traits, from which [`SqlBackend`] builds a backend:
+//!
+//! | Trait | Purpose |
+//! | --- | --- |
+//! | [`Dialect`] | Classifies the server's errors, configures the driver and starts TLS. |
+//! | [`Connector`] | Opens, tests and closes a connection. |
+//! | [`LockRequests`], [`Renew`] | Acquire, release and renew locks, both singly and in batches. |
+//! | [`RecordRequests`], [`OperatorRequests`] | Read and write records, and inspect locks and the server. |
+//! | [`Retry`] | Creates missing tables before a request is retried. |
+//! | [`RowRequests`] | Detects that another transaction has locked a row. |
+//!
+//! These types do the work that is the same for both databases:
+//!
+//! | Type | Purpose |
+//! | --- | --- |
+//! | [`SqlOptions`], [`Syntax`] | Parse and store the common URL options. |
+//! | [`Access`] | Logs in with a timeout, and explains failed logins. |
+//! | [`Pool`], [`Pools`] | Manage connections so that a request can be cancelled at any time. |
+//! | [`LockBatches`], [`RenewalBatches`] | Combine concurrent requests into one statement. |
+//! | [`Subscriptions`], [`ListenerTasks`] | Deliver notifications to waiting tasks. |
+//! | [`UnusedRows`] | Schedules the deletion of old rows. |
 
 mod access;
 mod account;
@@ -62,7 +91,7 @@ pub use syntax::{Effect, Syntax, authority};
 pub use target::Target;
 pub use unused_rows::UnusedRows;
 
-/// What only polylock's own backends use. It is not part of the API.
+/// Helpers for polylock's own backends. They are not part of the API.
 #[doc(hidden)]
 pub mod __private {
     pub use crate::failure::unsupported_product;
