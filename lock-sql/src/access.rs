@@ -23,15 +23,15 @@ use crate::{
     certificates::Certificates, is_local, is_socket, on_blocking_thread, relay::Relay, server_name,
 };
 
-/// Logs in to servers.
+/// Opens connections to a server: loads the credentials, resolves the name, negotiates TLS and logs in.
 pub struct Access<D: Dialect> {
     login: Login,
     source: Source<D::Options>,
     account: Account,
     addresses: Addresses,
     certificates: Mutex<BTreeMap<Option<TlsMode>, Arc<Certificates>>>,
-    /// The strongest mode in which each server has accepted a login. The default mode depends on the password, and
-    /// must not become weaker when that disappears.
+    /// The strongest TLS mode in which each server has accepted a login. The default mode depends on whether there is a
+    /// password, and must not become weaker if the password disappears.
     accepted_modes: Mutex<HashMap<Address, Option<TlsMode>>>,
     /// Whether the last login has needed a [`Relay`].
     needs_relay: AtomicBool,
@@ -40,9 +40,9 @@ pub struct Access<D: Dialect> {
 
 /// Where the driver's options come from, before the login is applied to them.
 pub enum Source<O> {
-    /// From the options of the backend.
+    /// The backend has built the options from its own settings.
     Own(O),
-    /// From the pool of an application, which may change its password.
+    /// The function returns the current options of the application's pool, whose password can change.
     Pool(Box<dyn Fn() -> O + Send + Sync>),
 }
 
@@ -79,7 +79,7 @@ impl<D: Dialect> Access<D> {
         self.relays.wait().await;
     }
 
-    /// The user, password and TLS settings.
+    /// Returns the user, password and TLS settings.
     pub fn login(&self) -> &Login {
         &self.login
     }
@@ -122,7 +122,7 @@ impl<D: Dialect> Access<D> {
     ///
     /// # Errors
     ///
-    /// Those of [`connect`](Self::connect).
+    /// Fails for the same reasons as [`connect`](Self::connect).
     pub async fn open<T: Send, F>(
         &self,
         target: &Target,
@@ -148,14 +148,14 @@ impl<D: Dialect> Access<D> {
     ///
     /// # Errors
     ///
-    /// Those of [`connect`](Self::connect).
+    /// Fails for the same reasons as [`connect`](Self::connect).
     pub async fn driver_options(&self, target: &Target) -> Result<D::Options> {
         self.open(target, |options| async { Ok(options) }).await
     }
 
     /// Returns the TLS mode that connections to this target use, or `None` if they do not cross a network.
     ///
-    /// The server cannot tell: behind a pooler, it knows only the pooler's connection.
+    /// Asking the server would not work, because behind a pooler the server sees only the pooler's connection.
     pub async fn protection(&self, target: &Target) -> Option<TlsMode> {
         let mode = self.mode(target).unwrap_or_else(|| D::mode(&self.base()));
         if mode != TlsMode::Prefer {
@@ -186,12 +186,12 @@ impl<D: Dialect> Access<D> {
         })
     }
 
-    /// Waits for one step of the preparation that follows a login. It has more time than a login, because it may
-    /// create tables.
+    /// Waits for one step of the setup that follows a login. A step gets more time than a login, because it may create
+    /// tables.
     ///
     /// # Errors
     ///
-    /// That of the step, or `Unavailable` after three times `connect_timeout`.
+    /// Returns the step's error, or `Unavailable` after three times `connect_timeout`.
     pub async fn step<T, E: Into<Failure<D>>>(
         &self,
         server: &Address,
@@ -205,31 +205,37 @@ impl<D: Dialect> Access<D> {
         answer.map_err(Into::into)
     }
 
-    /// The driver also trusts the authorities of the system, so it cannot trust a file alone.
+    /// Returns `true` if a [`Relay`] must handle TLS instead of the driver.
+    ///
+    /// The driver always trusts the system's certificate authorities, so only a relay can restrict trust to a CA file.
     fn is_relayed(&self, target: &Target) -> bool {
         match target.mode.filter(|_| !is_socket(&target.server)) {
             None | Some(TlsMode::Off) => false,
             Some(TlsMode::VerifyCa) => true,
-            // A relay would need a Unix socket, and the password and the client certificate of a pool.
+            // A relay needs a Unix socket. It also needs the password and the client certificate, which an
+            // application's pool does not reveal.
             Some(TlsMode::Verify) if self.login.tls.ca.is_some() && cfg!(unix) && self.is_own() => true,
             Some(_) => self.needs_relay.load(Relaxed),
         }
     }
 
-    /// Whether the driver has refused a certificate for its form, which OpenSSL accepts.
+    /// Returns `true` if the driver has rejected a kind of certificate that OpenSSL and the relay accept.
     fn relay_may_help(&self, server: &Address, failure: &Failure<D>) -> bool {
         self.is_own()
             && !is_socket(server)
             && matches!(failure.tls_problem(), Some(Problem::IsAuthority | Problem::OldVersion))
     }
 
-    /// At a user's first login on a socket, MySQL expects the password itself. The driver sends that only with TLS.
+    /// Returns `true` if a refused login on a Unix socket should be repeated with TLS.
+    ///
+    /// At a user's first login on a socket, MySQL expects the plain password, which the driver sends only over TLS.
     fn socket_may_need_tls(&self, target: &Target, failure: &Failure<D>) -> bool {
         let is_default = self.login.tls.mode.is_none() && target.password.is_some();
         is_default && is_socket(&target.server) && failure.class() == Class::MayNeedTls
     }
 
-    /// Returns `true` if a server has begun to require TLS, which the client has left off only by default.
+    /// Returns `true` if the server may have started to require TLS since an earlier login, and the user has not
+    /// explicitly turned TLS off.
     fn may_need_tls_now(&self, target: &Target, failure: &Failure<D>) -> bool {
         let is_default = self.login.tls.mode.is_none() && target.mode == Some(TlsMode::Off);
         is_default
@@ -242,7 +248,7 @@ impl<D: Dialect> Access<D> {
         target.mode.max(self.accepted_modes.lock().get(&target.server).copied().flatten())
     }
 
-    /// Logs in, in any of the ways that the target's mode allows.
+    /// Logs in. After a failure, tries the alternatives that the target's TLS mode allows, such as a relay.
     async fn negotiate<T: Send, F>(
         &self,
         target: &Target,

@@ -10,11 +10,11 @@ use lock_core::{
 
 use crate::{authority, syntax::take_credentials};
 
-/// Follows the password file and the URL file.
+/// Tracks the credentials in the password file and the URL file, which can change while the client runs.
 pub(crate) struct Account {
     credentials: Credentials,
     first_user: Option<String>,
-    /// Whether the user's name also chooses the database. Such a user must not change.
+    /// Whether the database is named after the user. If so, the user must not change.
     pub(crate) names_database: bool,
     last: LastValid<(Option<String>, Option<String>)>,
 }
@@ -48,7 +48,7 @@ impl Account {
     }
 }
 
-/// Reads only the credentials of a URL, because nothing else may change.
+/// Reads only the credentials of a URL, because a running client adopts no other change of its URL.
 fn parse(mut url: Url) -> Result<Login> {
     let (mut authority, mut login) = (authority(&url)?, Login::new(Duration::ZERO));
     take_credentials(&mut url, &mut authority);

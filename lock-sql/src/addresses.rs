@@ -24,8 +24,9 @@ pub(crate) struct Addresses(Mutex<HashMap<Address, (SocketAddr, Instant)>>);
 impl Addresses {
     /// Returns the first successful login, or else the server's refusal, or else all errors.
     ///
-    /// `log_in` reports a refusal as `Ok(Err(…))`. As in libpq, no further address is tried after that. A login that has
-    /// already begun may still succeed, because a server can accept a user over IPv4 and refuse the same user over IPv6.
+    /// `log_in` reports a refusal as `Ok(Err(…))`. As in libpq, no further address is tried after that. A login that
+    /// has already begun may still succeed, because a server can accept a user over IPv4 and refuse the same user over
+    /// IPv6.
     pub(crate) async fn first_answer<T: Send, E: Send, F>(
         &self,
         server: &Address,

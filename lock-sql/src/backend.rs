@@ -18,7 +18,7 @@ use crate::{
 /// The pause between two reads of a locked table, during which other requests can use the connection.
 const LOCKED_TABLE_PAUSE: Duration = Duration::from_millis(300);
 
-/// What one try of a request returns.
+/// The result of one attempt at a request.
 type Tried<R, T> = Result<T, Failure<<R as Retry>::Dialect>>;
 
 /// The requests of [`Backend`] for records and tokens. Each method makes one attempt, and [`SqlBackend`] retries it
@@ -61,7 +61,7 @@ impl<R: LockRequests + Renew> SqlBackend<R> {
     ///
     /// # Errors
     ///
-    /// There is no runtime, or no background thread.
+    /// Fails if called outside a Tokio runtime, or if the background thread cannot be started.
     pub fn new(requests: R, guarantees: Guarantees) -> Result<Self> {
         requests.pools().application().allow_suspension();
         let requests = Arc::new(requests);
@@ -87,10 +87,11 @@ impl<R: LockRequests + Renew> SqlBackend<R> {
         }
     }
 
-    /// Sends a read, and repeats it while its table is locked if the backend [asks for that](Retry::READS_WAIT_FOR_TABLES).
+    /// Sends a read, and repeats it while its table is locked if the backend [asks for
+    /// that](Retry::READS_WAIT_FOR_TABLES).
     ///
-    /// Unlike [`Retry::recover`], this loop runs in the caller's future and does not restart the caller's timeout. So no
-    /// further attempt begins after the caller has given up.
+    /// Unlike [`Retry::recover`], this loop runs in the caller's future and does not restart the caller's timeout. So
+    /// no further attempt begins after the caller has given up.
     async fn read<A, T, F>(&self, retries: Retries, arguments: A, request: fn(Arc<R>, A) -> F) -> Result<T>
     where
         A: Clone + Send + Sync + 'static,

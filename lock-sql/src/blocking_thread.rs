@@ -3,7 +3,7 @@ use tokio::{runtime::Handle, sync::oneshot, task::spawn_blocking};
 
 use crate::runtime_shut_down;
 
-/// Polls a future on a thread for blocking work. The sockets that it opens belong to the current runtime.
+/// Runs a future on Tokio's blocking thread pool. Sockets that the future opens belong to the current runtime.
 ///
 /// Whenever the driver verifies a server, it reads the system's root certificates with blocking calls. That must
 /// not delay the thread that renews all locks. The future must not use timers, which panic on another thread if
@@ -11,7 +11,7 @@ use crate::runtime_shut_down;
 ///
 /// # Errors
 ///
-/// The runtime has shut down.
+/// Fails if the runtime has shut down.
 ///
 /// # Cancel safety
 ///

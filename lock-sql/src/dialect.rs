@@ -51,11 +51,12 @@ pub trait Dialect: fmt::Debug + Send + Sync + 'static {
     /// Returns the TLS mode of these options.
     fn mode(options: &Self::Options) -> TlsMode;
 
-    /// Returns the address by which the driver finds a Unix socket in this folder, and the path of that socket. A
-    /// folder that begins with a zero byte is in Linux's abstract namespace.
+    /// Returns the address to give to the driver for a Unix socket in this folder, and the path that the driver will
+    /// then open. A folder that begins with a zero byte is in Linux's abstract namespace.
     fn socket_in(folder: &str) -> (Address, String);
 
-    /// Asks the server for TLS on behalf of a driver that uses none. Returns `None` if the server has no TLS.
+    /// Negotiates TLS with the server on behalf of a driver that sends plain text. Returns `None` if the server does
+    /// not offer TLS.
     async fn start_tls(handshake: Handshake<'_>) -> io::Result<Option<TlsStream>>;
 }
 
@@ -63,11 +64,11 @@ pub trait Dialect: fmt::Debug + Send + Sync + 'static {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Class {
-    /// The server shuts down, or has ended the session.
+    /// The server is shutting down, or has ended the session.
     Disconnect,
-    /// The server has rolled back the transaction because of another one, so it can be repeated.
+    /// The server has rolled back the transaction because it conflicted with another transaction. A retry is safe.
     Conflict,
-    /// Only the statement was ended, by another session or by a limit for its duration.
+    /// Another session or a statement timeout has cancelled the statement. The connection is still usable.
     Interruption,
     /// Another session has kept a row or table locked for too long.
     LockedRow,
@@ -75,7 +76,7 @@ pub enum Class {
     MissingObject,
     /// The user lacks a permission on a table.
     MissingRight,
-    /// The session that a statement should end does not exist.
+    /// The target session of a `KILL` statement does not exist.
     UnknownSession,
     /// The server refuses a login without TLS.
     NeedsTls,
@@ -116,8 +117,9 @@ pub fn is_socket(server: &Address) -> bool {
     server.host.starts_with(['/', '\0'])
 }
 
-/// Returns `true` for `localhost`, 127.0.0.1, `::1` and Unix sockets. No name is resolved, because whoever answers for
-/// a name could then choose the protection.
+/// Returns `true` for `localhost`, 127.0.0.1, `::1` and Unix sockets.
+///
+/// This function resolves no names, because an attacker who controls DNS could otherwise weaken the default TLS mode.
 #[must_use]
 pub fn is_local(server: &Address) -> bool {
     let is_loopback = |ip: IpAddr| ip == Ipv4Addr::LOCALHOST || ip == Ipv6Addr::LOCALHOST;

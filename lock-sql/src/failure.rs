@@ -16,7 +16,7 @@ pub(crate) const NO_TLS: &str = "server does not support TLS";
 pub enum Failure<D> {
     /// The server returned an error, or the connection failed.
     Sql(sqlx::Error, PhantomData<D>),
-    /// Anything else.
+    /// An error that did not come from the driver.
     Other(Error),
 }
 
@@ -60,7 +60,8 @@ impl<D: Dialect> Failure<D> {
         matches!(self, Self::Sql(..)) && !self.is_disconnect()
     }
 
-    /// Ranks the failures at the addresses of one name. An address at which nothing listens explains the least.
+    /// Ranks this failure, so that the most informative error is reported when all addresses of a server fail. An
+    /// unreachable address ranks lowest.
     pub(crate) fn relevance(&self) -> u8 {
         match self {
             _ if self.tls_problem().is_some() => 3,
@@ -72,7 +73,7 @@ impl<D: Dialect> Failure<D> {
         }
     }
 
-    /// Why TLS failed, if it did.
+    /// Returns the cause of a TLS failure, or `None` for any other failure.
     pub(crate) fn tls_problem(&self) -> Option<Problem> {
         match self {
             Self::Sql(sqlx::Error::Tls(cause), _) if cause.to_string() == NO_TLS => Some(Problem::NoTls),
@@ -81,7 +82,7 @@ impl<D: Dialect> Failure<D> {
         }
     }
 
-    /// The error for a login. It names the URL that would work, and does not repeat the password.
+    /// Converts a failed login to an error that hides the password, and suggests a working URL where possible.
     pub(crate) fn into_login_error(self, target: &Target, login: &Login) -> Error {
         let (server, password) = (&target.server, target.password.as_deref());
         if let Some(problem) = self.tls_problem() {
@@ -92,7 +93,7 @@ impl<D: Dialect> Failure<D> {
             return Error::new(ErrorKind::Denied, text);
         }
         let remedy = match self.class() {
-            // This mode works with any certificate, and protects more than the one that was refused.
+            // Suggest `Encrypt`, which works with any certificate and is safer than the plain text that was refused.
             Class::NeedsTls => format!(
                 "the server requires TLS, or does not let this user in at all. To encrypt without verifying it, {}",
                 login.advice(TlsMode::Encrypt)
@@ -124,7 +125,7 @@ impl<D: Dialect> Failure<D> {
             Self::Sql(sqlx::Error::Io(cause), _) => connection_error::<D>(cause, step, server),
             // Retrying does not help: client and server are configured differently.
             Self::Sql(sqlx::Error::Tls(cause), _) => {
-                // The other lines quote a file, which may have a key.
+                // Keep only the first line, because the others quote a file that may contain a private key.
                 let cause = cause.to_string();
                 let cause = cause.lines().next().unwrap_or_default();
                 Error::new(ErrorKind::Denied, format!("TLS with {name} failed: {cause}"))
@@ -140,7 +141,7 @@ impl<D: Dialect> Failure<D> {
     }
 }
 
-/// Adds to an error that the server is a product which only imitates the database. The error keeps its kind, because a
+/// Extends an error to say that the server is an unsupported product, such as TiDB. The error keeps its kind, because a
 /// later version of that product may work.
 #[must_use]
 pub fn unsupported_product(product: &str, error: &Error) -> Error {

@@ -1,4 +1,4 @@
-//! What `polylock check` says about all SQL servers.
+//! The findings of `polylock check` that apply to all SQL servers.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ pub const CHECK_PAUSES: [Duration; 3] =
 /// How many of the most recently used rows `polylock check` reads, so that it stays fast on a table with millions.
 pub const RECENT_ROWS: u32 = 10_000;
 
-/// A process may need this many connections for one lock that it waits for.
+/// The number of connections that a process may need while it waits for a lock.
 const CONNECTIONS_OF_A_PROCESS: i64 = 4;
 
 /// Returns a warning if the last fencing token is too far ahead of the server's clock. The difference is given in

@@ -6,7 +6,7 @@ use tokio::net::TcpStream as UnixStream;
 #[cfg(unix)]
 use tokio::net::UnixStream;
 
-/// A connection to a server with TLS.
+/// An encrypted connection to a server.
 pub type TlsStream = lock_tls::TlsStream<TcpStream>;
 
 /// The input of [`Dialect::start_tls`](crate::Dialect::start_tls). Nothing has been sent on either connection yet.
@@ -17,7 +17,7 @@ pub struct Handshake<'a> {
     pub server: TcpStream,
     /// The name of the server.
     pub host: &'a str,
-    /// Does the handshake.
+    /// Performs the TLS handshake.
     pub connector: &'a lock_tls::Connector,
     /// The password with which the driver logs in.
     pub password: &'a str,

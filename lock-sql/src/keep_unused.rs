@@ -7,10 +7,10 @@ const DAY: Duration = Duration::from_hours(24);
 /// The longest setting, which is about ten years.
 const MAX_DAYS: u32 = 3650;
 
-/// From this number of rows on, `polylock check` suggests a shorter setting.
+/// `polylock check` suggests a shorter setting if the table has at least this many rows.
 const MANY_ROWS: i64 = 1_000_000;
 
-/// How long the row of an unused lock stays. It counts whole days, because a row stores only the date of its last use.
+/// How long the row of an unused lock is kept. The unit is days, because a row stores only the date of its last use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeepUnused(u32);
 

@@ -12,7 +12,7 @@ pub struct ListenerTasks {
 }
 
 impl ListenerTasks {
-    /// Starts a task. When its token is cancelled, it must close its connections and end.
+    /// Spawns a task. The task must close its connections and return when its token is cancelled.
     pub fn spawn<F>(&self, runtime: &Handle, task: impl FnOnce(CancellationToken) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -21,18 +21,18 @@ impl ListenerTasks {
         self.tasks.spawn_on(task(stop), runtime);
     }
 
-    /// Stops the tasks that run now, and waits for their end.
+    /// Stops the tasks that are currently running, and waits until they have finished.
     ///
     /// # Cancel safety
     ///
-    /// The tasks stop all the same.
+    /// The tasks stop even if the future is dropped.
     pub async fn close(&self) {
         mem::take(&mut *self.stop.lock()).cancel();
         self.tasks.close();
         self.tasks.wait().await;
     }
 
-    /// Stops all tasks, also those that start later.
+    /// Stops all tasks, including any that are spawned later.
     pub fn stop(&self) {
         self.stop.lock().cancel();
     }

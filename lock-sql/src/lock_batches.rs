@@ -14,19 +14,19 @@ use crate::{
     with_round_trips,
 };
 
-/// Acquires and releases the locks of [`LockBatches`].
+/// The requests with which [`LockBatches`] acquires and releases locks.
 pub trait LockRequests: Retry + fmt::Debug + Send + 'static {
     /// Tracks an acquire in flight, so that it cannot take effect after the claim's release.
     type Pending: Send + Sync + 'static;
 
-    /// Notes that these claims are about to ask for their locks. `sent` must be set when something is sent.
+    /// Starts tracking an acquire of these claims. The backend must set `sent` before it sends a request.
     fn begin(&self, claims: &[Claim], sent: Arc<AtomicBool>) -> Self::Pending;
 
     /// Returns `false` if an earlier request of this claim may still arrive, or its lock is known to be contended.
     fn may_batch(&self, claim: &Claim) -> bool;
 
-    /// Acquires the lock, or enters the queue. The lease counts from `since`, a time before the call, even if this
-    /// takes two requests.
+    /// Acquires the lock, or adds the claim to the lock's queue. The lease counts from `since`, which the caller reads
+    /// before this call, even if the acquire takes several requests.
     fn acquire(
         &self,
         claim: &Claim,
@@ -40,19 +40,24 @@ pub trait LockRequests: Retry + fmt::Debug + Send + 'static {
         async { Ok(false) }
     }
 
-    /// Releases the lock, or leaves the queue. Sets `sent` when something is sent.
+    /// Releases the lock, or removes the claim from the queue. Sets `sent` before it sends a request.
     fn release(&self, claim: &Claim, sent: &AtomicBool) -> impl Future<Output = Result<Release>> + Send;
 
-    /// Acquires those locks that are free and that nobody waits for, and returns the tokens of their owners. The claims
-    /// are exclusive, have different locks, and the same lease and label. It must not wait for a locked row.
+    /// Acquires the locks that are free and have no waiters, and returns the token of each new holder.
+    ///
+    /// The claims are exclusive, are for different locks, and have the same lease and label. The request must not wait
+    /// for a locked row.
     fn try_acquire_batch(
         &self,
         claims: &[Claim],
         pending: &Self::Pending,
     ) -> impl Future<Output = Result<HashMap<Owner, FencingToken>, Failure<Self::Dialect>>> + Send;
 
-    /// Releases those locks that these claims hold and that nobody waits for, and returns their owners. It must not wait
-    /// for a locked row. An error of the server, other than a disconnect, must mean that nothing was released.
+    /// Releases the locks that these claims hold and that have no waiters, and returns the owners of the released
+    /// claims.
+    ///
+    /// The request must not wait for a locked row. Any server error other than a disconnect must mean that nothing was
+    /// released.
     fn try_release_batch(
         &self,
         claims: &[Claim],
@@ -69,7 +74,7 @@ pub struct LockBatches<R: LockRequests> {
     background: Batches<Statements<R>>,
 }
 
-/// The statements for many claims.
+/// Sends a batch of acquires or releases as one statement.
 #[derive(Debug)]
 struct Statements<R> {
     requests: Arc<R>,
@@ -83,20 +88,20 @@ enum RequestKind {
 
 enum Answer {
     Granted(FencingToken),
-    /// The claim has to ask alone. Unlike one that was in no batch, it may be known to the server.
+    /// The claim must send its own acquire. It no longer counts as fresh, because the batch may have stored it.
     NotGranted,
     Removed,
-    /// The user lacks a right for the batch. The claim has to ask alone, because procedures may have more rights than
-    /// their caller, and a policy may forbid only another claim's name.
+    /// The user lacks a permission that the batch needs. The claim's own request may still succeed, because a stored
+    /// procedure can have more privileges than its caller, and a row policy may forbid only another claim's name.
     Denied,
 }
 
 impl<R: LockRequests> LockBatches<R> {
-    /// Sends batches with these requests. Call it on the runtime on which their pools were opened.
+    /// Creates the batch queues. Call this on the runtime that opened the pools of `requests`.
     ///
     /// # Errors
     ///
-    /// There is no runtime, or no background thread.
+    /// Fails if called outside a Tokio runtime, or if the background thread cannot be started.
     pub fn new(requests: Arc<R>) -> Result<Self> {
         let statements = Statements { requests };
         let background = {
@@ -110,11 +115,11 @@ impl<R: LockRequests> LockBatches<R> {
     ///
     /// # Errors
     ///
-    /// That of the request or of its batch.
+    /// Returns the error of the request, or of the batch that contained it.
     ///
     /// # Cancel safety
     ///
-    /// A request that was sent goes on for a moment, see [`start`].
+    /// If the future is dropped, a request that was already sent keeps running briefly; see [`start`].
     pub async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
         let (since, mut fresh) = (Moment::now(), claim.fresh);
         let turn = match self.join(RequestKind::Acquire, claim).await? {
@@ -140,11 +145,11 @@ impl<R: LockRequests> LockBatches<R> {
     ///
     /// # Errors
     ///
-    /// That of the request or of its batch.
+    /// Returns the error of the request, or of the batch that contained it.
     ///
     /// # Cancel safety
     ///
-    /// A request that was sent goes on for a moment, see [`start`].
+    /// If the future is dropped, a request that was already sent keeps running briefly; see [`start`].
     pub async fn release(&self, claim: &Claim) -> Result<Release> {
         let turn = match self.join(RequestKind::Release, claim).await? {
             Some(Batched::Answered(Answer::Removed)) => return Ok(Release::Removed),
@@ -159,12 +164,12 @@ impl<R: LockRequests> LockBatches<R> {
         with_round_trips(|| start(pool, lease, request)).await.map_err(runtime_shut_down)?
     }
 
-    /// Returns `None` for a request that is not fit for a batch.
+    /// Offers a request for batching. Returns `None` if this request can never be part of a batch.
     async fn join(&self, kind: RequestKind, claim: &Claim) -> Result<Option<Batched<Statements<R>>>> {
         let requests = &self.statements.requests;
         let is_background = Arc::ptr_eq(requests.pools().of_this_thread(), requests.pools().background());
         let batches = if is_background { &self.background } else { &self.application };
-        // Only after the end of an earlier batch does `may_batch` know whether that was answered.
+        // Wait for any earlier batch of this claim, because `may_batch` needs to know whether that batch was answered.
         batches.in_order(claim).await;
         let is_plain = !is_shared(claim) && (claim.fresh || kind == RequestKind::Release);
         if !is_plain || !requests.may_batch(claim) || requests.pools().locked_rows().contains(&claim.name) {
@@ -180,10 +185,14 @@ impl<R: LockRequests> Batch for Statements<R> {
 
     const UNDER_WAY: usize = 4;
 
-    /// Two batches make the next requests wait, because planning a statement costs the server as much as many of its rows.
+    /// With this weight, new requests queue once two batches are in flight. A few large batches are cheaper than many
+    /// small batches, because planning a statement costs the server as much as changing many rows.
     const WEIGHT: usize = 3;
 
-    /// A batch ends when all its callers have given up. With the same lease, they do that at about the same time.
+    /// Returns `true` if the request can join this batch.
+    ///
+    /// A batch is cancelled only when all of its callers have timed out. With equal leases, they time out at about the
+    /// same time.
     fn fits(&self, batch: &[(RequestKind, Claim)], (kind, next): &(RequestKind, Claim)) -> bool {
         let (first_kind, first) = &batch[0];
         (first_kind, first.lease, &first.label) == (kind, next.lease, &next.label)
@@ -229,8 +238,10 @@ impl<R: LockRequests> Statements<R> {
     }
 }
 
-/// Turns an error of the server into an empty answer, for a request that only saves work. Each claim then sends its own
-/// request, which reports the error if it concerns that claim. Returns `None` for a missing right.
+/// Converts a server error to an empty answer, or to `None` if the user lacks a permission.
+///
+/// Use this for requests that are only an optimisation, such as batches. Each claim then sends its own request, which
+/// reports the error if it concerns that claim.
 pub(crate) fn unless_refused<T: Default, D: Dialect>(
     answer: Result<T, Failure<D>>,
 ) -> Result<Option<T>, Failure<D>> {

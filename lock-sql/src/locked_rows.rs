@@ -5,54 +5,56 @@ use lock_core::{
     backend::{Moment, Mutex},
 };
 
-/// How long a request waits for a locked row, here as on the server.
+/// How long a request waits for a locked row. The sessions on the server have the same lock timeout.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Replaces [`TIMEOUT`] while rows are known to stay locked, so that waiting requests do not use up the engine's limit.
+/// Replaces [`TIMEOUT`] once some row is known to stay locked, so that blocked requests do not exhaust the engine's
+/// limit on requests in flight.
 pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_millis(20);
 
-/// For how long a locked row is remembered. polylock repeats a failed request sooner.
+/// How long a locked row is remembered. The engine retries a failed request within this time.
 const REMEMBER_FOR: Duration = Duration::from_secs(5);
 
-/// What the requests of a backend have found out about locked rows.
+/// Remembers which rows other transactions keep locked. The module `row_requests` explains the probes that find them.
 #[derive(Debug, Default)]
 pub(crate) struct LockedRows(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// When a row was last found that had been locked for [`TIMEOUT`].
+    /// The last time that any row was found to have been locked for [`TIMEOUT`].
     timed_out: Option<Moment>,
     rows: HashMap<Name, Row>,
-    /// At this length, `rows` is searched for those that nobody looks at any more.
+    /// When `rows` reaches this length, the entries that have not been probed recently are removed.
     prune_at: usize,
 }
 
-/// A row that was locked at the last look.
+/// A row that the last probe found locked.
 #[derive(Debug)]
 struct Row {
     version: u64,
-    /// The first look that found this version.
+    /// When a probe first found this version.
     since: Moment,
     seen: Moment,
 }
 
 impl LockedRows {
-    /// Notes that a statement has timed out waiting for a row.
+    /// Records that a statement has timed out waiting for a row.
     pub(crate) fn timed_out(&self) {
         self.0.lock().timed_out = Some(Moment::now());
     }
 
-    /// Returns `true` if this row was locked a moment ago. It would spoil a batch.
+    /// Returns `true` if a recent probe found this row locked. Such a row could make a whole batch fail.
     pub(crate) fn contains(&self, name: &Name) -> bool {
         self.0.lock().rows.get(name).is_some_and(|row| is_recent(row.seen, Moment::now()))
     }
 
-    /// Returns `true` if some row has stayed locked recently.
+    /// Returns `true` if any row has recently stayed locked for [`TIMEOUT`].
     pub(crate) fn are_known(&self) -> bool {
         self.0.lock().timed_out.is_some_and(|at| is_recent(at, Moment::now()))
     }
 
-    /// Notes what a look has found. Returns for how long the row has been locked, or `None` if the request can be sent.
+    /// Records the result of a probe, and returns how long the row has been locked without changing. Returns `None` if
+    /// the row is free or has changed, so that the request can be sent.
     pub(crate) fn found(&self, name: &Name, locked_version: Option<u64>, now: Moment) -> Option<Duration> {
         let mut state = self.0.lock();
         let earlier = state.rows.remove(name).filter(|row| is_recent(row.seen, now));

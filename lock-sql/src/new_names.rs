@@ -12,7 +12,8 @@ const MAX_NAMES: usize = 1000;
 
 /// Guesses whether a lock has no row yet, so that its acquire can start with an `INSERT` instead of an `UPDATE`.
 ///
-/// An unfamiliar name is expected to be new if the previous one was. A wrong guess only costs a round trip.
+/// A name that this client has not seen is assumed to be new if the last attempted `INSERT` succeeded. A wrong guess
+/// only costs a round trip.
 #[derive(Debug)]
 pub struct NewNames {
     familiar: Hints<()>,

@@ -31,7 +31,7 @@ impl SqlOptions {
         Self { database: database.into(), login, connections: 10, keep_unused: KeepUnused::default() }
     }
 
-    /// The user to log in as.
+    /// Returns the user to log in as.
     #[must_use]
     pub fn user(&self) -> &str {
         self.login.user.as_deref().unwrap_or_default()

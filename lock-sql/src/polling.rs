@@ -13,8 +13,8 @@ use crate::{
 /// How many waiting claims are remembered.
 const MAX_CLAIMS: usize = 10_000;
 
-/// The longest time between two acquires of a claim, however long its lease is. Each one tries again to subscribe to
-/// notifications.
+/// The longest time between two acquires of a polling claim, however long its lease is. Each acquire tries again to
+/// subscribe to notifications.
 const MAX_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Answers most polls of a waiting claim with a read.

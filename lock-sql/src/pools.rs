@@ -25,21 +25,21 @@ impl<C: Connector> Pools<C> {
     ///
     /// # Errors
     ///
-    /// There is no background thread.
+    /// Fails if the background thread cannot be started.
     pub fn open(application: Arc<C>, background: &Arc<C>, max_connections: u32) -> Result<Self> {
         let mut first = Some(application);
         let open = || Ok(Pool::new(first.take().unwrap_or_else(|| background.clone()), max_connections));
         Ok(Self { pools: Connections::open(open)?, locked_rows: LockedRows::default() })
     }
 
-    /// The connections for a request that starts on this thread.
+    /// Returns the pool for a request that starts on the current thread.
     #[must_use]
     pub fn here(&self) -> &Arc<Pool<C>> {
         let pool = self.of_this_thread();
         if pool.is_suspended() { self.background() } else { pool }
     }
 
-    /// Like [`here`](Self::here), but also returns a suspended pool.
+    /// Like [`here`](Self::here), but returns the application's pool even while that pool is suspended.
     pub(crate) fn of_this_thread(&self) -> &Arc<Pool<C>> {
         let pool = self.pools.here();
         if pool.is_shut_down() { self.background() } else { pool }
@@ -49,7 +49,7 @@ impl<C: Connector> Pools<C> {
         self.pools.both()[0]
     }
 
-    /// The connections that belong to the background thread.
+    /// Returns the pool that belongs to the background thread.
     #[must_use]
     pub fn background(&self) -> &Arc<Pool<C>> {
         self.pools.both()[1]
@@ -64,7 +64,7 @@ impl<C: Connector> Pools<C> {
     ///
     /// # Errors
     ///
-    /// Those of [`Pool::ready`].
+    /// Fails for the same reasons as [`Pool::ready`].
     pub async fn ready(&self) -> Result<()> {
         self.here().ready().await?;
         // Each pool may have to replace a dead connection, so each gets a timeout of its own.
@@ -76,7 +76,7 @@ impl<C: Connector> Pools<C> {
     ///
     /// # Errors
     ///
-    /// That of the request, or `NoRuntime` if its runtime has shut down.
+    /// Returns the request's error, or `NoRuntime` if its runtime has shut down.
     pub async fn ask<T: Send + 'static>(
         &self,
         request: impl Future<Output = Result<T>> + Send + 'static,

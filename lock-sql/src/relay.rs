@@ -11,10 +11,11 @@ use tokio_util::task::TaskTracker;
 
 use crate::{Dialect, Handshake, Target, failure::NO_TLS, relay_socket::RelaySocket};
 
-/// Does TLS for one connection of the driver, which takes neither a verifier of certificates nor a stream.
+/// A local proxy that adds TLS to one connection of the driver. It exists because sqlx accepts neither a custom
+/// certificate verifier nor an established stream.
 ///
-/// The driver connects to a [`RelaySocket`]. To a request, the relay is a part of the network: it keeps the order, and
-/// ends both sides together.
+/// The driver sends plain text to a [`RelaySocket`]. The relay behaves like a part of the network: it forwards bytes in
+/// order, and closes each side when the other side closes.
 #[derive(Debug)]
 pub(crate) struct Relay {
     /// Where the driver connects.
@@ -23,7 +24,8 @@ pub(crate) struct Relay {
 }
 
 impl Relay {
-    /// Starts a task on the current runtime. `limit` is the time until TLS must have begun.
+    /// Spawns the relay on the current runtime. `limit` applies separately to waiting for the driver, the TLS handshake
+    /// and the shutdown.
     pub(crate) async fn start<D: Dialect>(
         Target { server, password, .. }: Target,
         remote: SocketAddr,
@@ -45,7 +47,7 @@ impl Relay {
             let stream = timeout(limit, starting).await.map_err(too_late)??;
             let (mut answers, mut to_server) = split(stream.ok_or_else(|| sqlx::Error::Tls(NO_TLS.into()))?);
             let (mut requests, mut to_driver) = driver.split();
-            // The other direction is not waited for: a server that is silent would keep this task forever.
+            // Stop as soon as either direction ends. Otherwise a silent server would keep this task alive forever.
             tokio::select! {
                 biased;
                 copied = copy(&mut answers, &mut to_driver) => copied?,
@@ -57,10 +59,10 @@ impl Relay {
         Ok(Self { address, task })
     }
 
-    /// Waits until the relay has ended, and returns why if the driver cannot know that.
+    /// Waits until the relay has ended, and returns its error. The driver itself sees only a closed connection.
     pub(crate) async fn error(self) -> Option<sqlx::Error> {
         let error = self.task.await.ok()?.err()?;
-        // A server that refuses a login says why, and may then close without ending TLS.
+        // A server that refuses a login sends the reason, and may then close the connection without a TLS shutdown.
         let is_end = matches!(&error, sqlx::Error::Io(cause) if cause.kind() == io::ErrorKind::UnexpectedEof);
         (!is_end).then_some(error)
     }

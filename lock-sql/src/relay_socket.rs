@@ -17,9 +17,9 @@ use crate::{Dialect, on_blocking_thread};
 
 /// The Unix socket on which a relay waits for the driver.
 ///
-/// Whoever connects would log in with our client certificate, so other users must be kept out. On Linux, the socket has
-/// an abstract name, which needs no file system, and accepts only this process. Elsewhere it is in a folder that only
-/// this user can enter.
+/// Any process that connects could log in with our client certificate, so other users must be kept out. On Linux, the
+/// socket has an abstract name, which needs no file system, and accepts only this process. On other systems, the socket
+/// is in a folder that only this user can enter.
 pub(crate) struct RelaySocket {
     listener: UnixListener,
     folder: Option<Folder>,
@@ -29,7 +29,7 @@ pub(crate) struct RelaySocket {
 struct Folder(PathBuf);
 
 impl RelaySocket {
-    /// Returns a new socket, and the address by which the driver finds it.
+    /// Returns a new socket, and the address to give to the driver.
     pub(crate) async fn bind<D: Dialect>() -> Result<(Self, Address)> {
         if cfg!(not(unix)) {
             let text = "these TLS settings need a Unix socket, which this system lacks; verify the server's name too, \
@@ -64,7 +64,8 @@ impl RelaySocket {
         }
     }
 
-    /// Uses `/tmp` if `temporary` is relative, not writable, or too long for the path of a socket.
+    /// Creates the socket in a private folder inside `temporary`. Falls back to `/tmp` if `temporary` is relative, is
+    /// not writable, or is too long for the path of a socket.
     fn in_folder(
         temporary: &Path,
         name: &str,
@@ -75,7 +76,7 @@ impl RelaySocket {
             let (address, socket) = socket_in(&folder.0.to_string_lossy());
             Ok((Self { listener: listen(&socket)?, folder: Some(folder) }, address))
         };
-        // The driver would take a relative path for a host.
+        // The driver would interpret a relative path as a host name.
         temporary
             .is_absolute()
             .then(|| bind(temporary))
@@ -104,7 +105,7 @@ fn listen(socket: &str) -> io::Result<UnixListener> {
     UnixListener::bind(socket)
 }
 
-/// Other users could connect to a TCP port.
+/// Always fails. A TCP port is no substitute for a Unix socket, because other users could connect to it.
 #[cfg(not(unix))]
 fn listen(_socket: &str) -> io::Result<UnixListener> {
     Err(io::ErrorKind::Unsupported.into())

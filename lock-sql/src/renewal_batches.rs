@@ -15,29 +15,29 @@ use crate::{
     Connector, Pool, is_shared, request::is_small, round_trips::for_caller, runtime_shut_down, start,
 };
 
-/// Renews the locks of [`RenewalBatches`].
+/// The requests with which [`RenewalBatches`] renews locks.
 #[async_trait]
 pub trait Renew: fmt::Debug + Send + Sync + 'static {
     /// The type that opens the pool's connections.
     type Connector: Connector;
 
-    /// The connections for renewals. They belong to polylock's background thread.
+    /// Returns the pool for renewals, which belongs to polylock's background thread.
     fn pool(&self) -> &Arc<Pool<Self::Connector>>;
 
-    /// Renews claims that have the same lease, in one statement. Returns the owners whose locks were renewed. The
-    /// others are renewed one by one then. Sets `sent` when something is sent.
+    /// Renews claims that have the same lease in one statement, and returns the new leases. The caller renews any claim
+    /// that is missing from the result separately. Sets `sent` before it sends a request.
     async fn renew_batch(&self, claims: &[Claim], sent: &AtomicBool) -> Result<HashMap<Owner, Lease>>;
 
-    /// Returns `false` if this exclusive claim would make a batch fail for all.
+    /// Returns `false` if this exclusive claim would make a whole batch fail.
     fn may_batch(&self, _claim: &Claim) -> bool {
         true
     }
 
-    /// Renews one claim. Sets `sent` when something is sent.
+    /// Renews one claim. Sets `sent` before it sends a request.
     async fn renew(&self, claim: &Claim, sent: &AtomicBool) -> Result<Renewal>;
 
-    /// Renews shared claims that have the same lock and the same lease. Leaves out those that are lost. Sets `sent`
-    /// when something is sent.
+    /// Renews shared claims that have the same lock and the same lease. A claim that is missing from the result has
+    /// lost the lock. Sets `sent` before it sends a request.
     async fn renew_shares(&self, claims: &[Claim], sent: &AtomicBool) -> Result<HashMap<Owner, Renewal>> {
         let mut renewals = HashMap::new();
         for claim in claims {
@@ -49,22 +49,23 @@ pub trait Renew: fmt::Debug + Send + Sync + 'static {
 
 /// Renews many claims in one statement, because most of the server's work for a renewal is the commit.
 ///
-/// The first renewal is sent immediately. Those that come while it is under way are sent together, see [`Batches`].
+/// The first renewal is sent immediately. Renewals that arrive while it is in flight are sent together; see
+/// [`Batches`].
 ///
 /// All renewals run on the background thread, so that no task of the application can delay them.
 #[derive(Debug)]
 pub struct RenewalBatches<R: Renew> {
     requests: Arc<R>,
-    /// Each renewal gets the error if there is no background thread.
+    /// An error if the background thread could not be started. Every renewal then returns that error.
     batches: Result<Batches<Renewals<R>>>,
 }
 
-/// The statements for many renewals.
+/// Sends a batch of renewals as one statement.
 #[derive(Debug)]
 struct Renewals<R>(Arc<R>);
 
 impl<R: Renew> RenewalBatches<R> {
-    /// Sends batches with these requests.
+    /// Creates the batch queue on the runtime of [`Renew::pool`].
     pub fn new(requests: Arc<R>) -> Self {
         let batches = {
             let _inside = requests.pool().runtime().enter();
@@ -116,7 +117,8 @@ impl<R: Renew> Batch for Renewals<R> {
     /// No caller waits for a renewal, so large batches matter more than a quick answer.
     const UNDER_WAY: usize = 1;
 
-    /// Claims that share one lock all need its row, so none can delay another.
+    /// Returns `true` if the renewal can join this batch. Shared claims are batched only with claims for the same lock,
+    /// because their statement may wait for that lock's row, and must not delay other locks.
     fn fits(&self, batch: &[Claim], next: &Claim) -> bool {
         let first = &batch[0];
         let is_alike = is_shared(first) == is_shared(next) && (!is_shared(next) || first.name == next.name);
@@ -174,7 +176,7 @@ mod tests {
         }
     }
 
-    /// Only batches are answered.
+    /// Answers batches, but never answers a single renewal.
     #[derive(Debug)]
     struct Requests(Arc<Pool<Unreachable>>);
 

@@ -16,11 +16,11 @@ use tokio::sync::oneshot;
 
 use crate::{Connector, Pool, round_trips::for_caller};
 
-/// The most claims in one batch.
+/// The maximum number of claims in one batch.
 pub(crate) const MAX_CLAIMS: usize = 100;
 
-/// The most bytes of their names together. A text has each name up to eight times over, and must pass a server whose
-/// packets are limited to 128 kB.
+/// The maximum total length of the names in one batch, in bytes. A request needs up to eight bytes for each byte of a
+/// name, and must be accepted by a server that limits packets to 128 kB.
 const MAX_NAME_BYTES: usize = 8 * 1024;
 
 /// Returns `true` if these claims are few enough for one batch.
@@ -30,11 +30,12 @@ pub(crate) fn is_small<'a>(claims: impl Iterator<Item = &'a Claim>) -> bool {
     count <= MAX_CLAIMS && bytes <= MAX_NAME_BYTES
 }
 
-/// Starts a request on this thread, which usually sends it, and leaves the rest to a task on the pool's runtime. So
-/// the request goes on even if the caller does not poll, or is gone.
+/// Polls a request once on this thread, which usually sends it, and then moves it to a task on the pool's runtime. The
+/// request therefore makes progress even if the caller stops polling.
 ///
-/// The request sets the flag when it is sent. If the caller is gone before that, the request is dropped. After that,
-/// it has a moment to end, so that its connection need not be closed.
+/// The request must set the flag that it receives before it sends anything. If the caller drops the receiver while the
+/// flag is unset, the request is cancelled immediately. Otherwise the request gets up to 500 ms to finish, so that its
+/// connection can be reused.
 pub fn start<C, T, F>(
     pool: &Arc<Pool<C>>,
     lease: Duration,
@@ -48,10 +49,10 @@ where
     let (mut caller, answer) = oneshot::channel();
     let sent = Arc::new(AtomicBool::new(false));
     let mut request = Box::pin(for_caller(request(sent.clone())));
-    // Connections that it opens must belong to the runtime of the pool.
+    // Any connection that the request opens must belong to the pool's runtime.
     let runtime = pool.runtime();
     let inside = runtime.enter();
-    // The task polls it again immediately, so it needs no waker yet.
+    // No waker is needed yet, because the task below polls the request again immediately.
     let started = request.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     drop(inside);
     if let Poll::Ready(done) = started {
@@ -60,8 +61,8 @@ where
     }
     let pool = pool.clone();
     runtime.spawn(async move {
-        // `abandoned` sets a timer only when the caller is gone, because a timer for each request would cost a
-        // noticeable part of it.
+        // `abandoned` starts a timer only after the caller has gone, because a timer would make every request
+        // noticeably more expensive.
         tokio::select! {
             biased;
             answer = request => drop(caller.send(answer)),
@@ -71,8 +72,8 @@ where
     answer
 }
 
-/// Resolves when a request should be dropped because its caller is gone: immediately if it was not sent, otherwise
-/// after up to 500 ms, so that its connection can be used again. `pool` is that of the request.
+/// Resolves when a request should be dropped because its caller has gone. That is immediately if the request was not
+/// sent, and otherwise after up to 500 ms, so that its connection can return to `pool`.
 async fn abandoned<C: Connector>(
     pool: &Pool<C>,
     caller_gone: impl Future<Output = ()>,
@@ -82,7 +83,7 @@ async fn abandoned<C: Connector>(
     let since = Moment::now();
     caller_gone.await;
     let time_to_finish = (lease / 4).clamp(Duration::from_millis(50), Duration::from_millis(500));
-    // A caller that gives up sooner has other reasons than a connection that does not answer.
+    // A caller that gives up very quickly was cancelled rather than timed out, which is no sign of dead connections.
     if Moment::now().saturating_since(since) >= time_to_finish / 8 {
         pool.close_idle_unless_answered(since);
     }

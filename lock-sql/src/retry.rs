@@ -9,13 +9,14 @@ use crate::{Class, Connector, Dialect, Failure, Pools, is_shared, round_trips::r
 /// Repeats the requests of a backend where that is safe.
 #[async_trait]
 pub trait Retry: Sync {
-    /// The database.
+    /// The kind of database.
     type Dialect: Dialect;
 
     /// The type that opens connections.
     type Connector: Connector;
 
-    /// Whether a read of a locked table is repeated until its caller gives up. Otherwise it fails with the server's error.
+    /// Whether a read of a locked table is repeated until its caller gives up. Otherwise it fails with the server's
+    /// error.
     #[doc(hidden)]
     const READS_WAIT_FOR_TABLES: bool = false;
 
@@ -31,12 +32,13 @@ pub trait Retry: Sync {
     /// Creates the tables that a request has not found.
     async fn create_missing(&self, retries: &Retries) -> Result<()>;
 
-    /// Returns the error for a failure that is not retried. A backend can override this to ask the server for the cause.
+    /// Returns the error for a failure that is not retried. A backend can override this to ask the server for the
+    /// cause.
     async fn explain(&self, failure: Failure<Self::Dialect>) -> Error {
         failure.into_error(self.server())
     }
 
-    /// Sends a request until it succeeds or may not be repeated any more.
+    /// Sends a request, and repeats it until it succeeds or has no retries left.
     fn retry<T: Send, F>(
         &self,
         mut retries: Retries,
@@ -55,11 +57,11 @@ pub trait Retry: Sync {
         }
     }
 
-    /// Prepares the next attempt.
+    /// Prepares for a retry, for example by closing broken connections or creating missing tables.
     ///
     /// # Errors
     ///
-    /// The failure, if the request may not be repeated.
+    /// Returns the failure as an error if the request must not be retried.
     async fn recover(&self, failure: Failure<Self::Dialect>, retries: &mut Retries) -> Result<()> {
         let class = failure.class();
         let left = match class {
@@ -95,7 +97,7 @@ pub struct Retries {
     after_disconnect: u32,
     after_rollback: u32,
     after_lock_timeout: u32,
-    /// Whether the request needs the table of records besides those of locks.
+    /// Whether the request needs the table of records in addition to the lock tables.
     pub records: bool,
     /// Whether the request needs the table of shared claims.
     pub shares: bool,

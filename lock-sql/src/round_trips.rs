@@ -1,4 +1,7 @@
-//! Requests run in tasks of their own, but only the future of their caller can begin its timeout anew.
+//! Restarts the caller's timeout after each round trip of a request.
+//!
+//! Only the caller's own future can restart that timeout. Requests run in separate tasks, so they report their round
+//! trips to the caller through a task-local `Notify`.
 
 use std::{pin::pin, sync::Arc};
 
@@ -15,11 +18,11 @@ tokio::task_local! {
 ///
 /// # Errors
 ///
-/// Those of the answer.
+/// Returns the request's output unchanged, including any error.
 ///
 /// # Cancel safety
 ///
-/// That of the future that `begin` returns.
+/// This function is cancel safe if the future that `begin` returns is cancel safe.
 pub async fn with_round_trips<F: Future + Send>(begin: impl FnOnce() -> F + Send) -> F::Output {
     let caller = Arc::new(Notify::new());
     let mut answer = pin!(CALLER.sync_scope(Some(caller.clone()), begin));
@@ -32,12 +35,12 @@ pub async fn with_round_trips<F: Future + Send>(begin: impl FnOnce() -> F + Send
     }
 }
 
-/// Makes a future report its round trips to the present caller, in whichever task it runs.
+/// Makes a future report its round trips to the current caller, even if the future moves to another task.
 pub(crate) fn for_caller<F: Future>(request: F) -> impl Future<Output = F::Output> {
     CALLER.scope(caller(), request)
 }
 
-/// Like [`backend::round_trip_done`], but also works in a request of [`start`](crate::start).
+/// Like [`backend::round_trip_done`], but also works inside a request that [`start`](crate::start) has spawned.
 pub fn round_trip_done() {
     caller().map_or_else(backend::round_trip_done, |caller| caller.notify_one());
 }

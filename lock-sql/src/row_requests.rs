@@ -1,13 +1,14 @@
 //! Keeps requests for locked rows from using up the connections.
 //!
-//! A statement waits a second for a row that another transaction has locked, and occupies a connection meanwhile. Many
-//! such statements would leave no connection for other locks. So once a row has stayed locked that long, each request
-//! first *looks* at its row without waiting, and is sent only if the row is free.
+//! A statement waits up to a second for a row that another transaction has locked, and occupies a connection meanwhile.
+//! Many such statements would leave no connection for other locks. So once any row has stayed locked that long, each
+//! request first *probes* its row with a query that does not wait, and is sent only if the row is free.
 //!
-//! A request on the pool's spare connection always looks first. That connection serves the other locks during the first
-//! second, and finds a locked row even if no caller waits that long.
+//! A request on the pool's spare connection always probes first. The spare connection therefore keeps other locks
+//! working during the first second, and detects a locked row even if every caller gives up within that second.
 //!
-//! The row of a busy lock is also locked most of the time, but its version keeps changing.
+//! The row of a heavily used lock is also locked most of the time. A probe tells the two cases apart by the row's
+//! version, which keeps changing while the lock is in normal use.
 
 use std::time::Duration;
 
@@ -19,12 +20,13 @@ use crate::{
     server_name,
 };
 
-/// The pause between two looks of a request grows from [`SHORT_TIMEOUT`] to this.
+/// The longest pause between two probes of one request. The first pause is [`SHORT_TIMEOUT`].
 const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 
-/// Gives a connection to a request that locks the row of a lock, unless another transaction keeps that row locked.
+/// Checks out connections for requests that must lock a row, and holds a request back while its row is blocked.
 pub trait RowRequests: Retry {
-    /// Returns the version of the lock's row if another transaction has locked it. It must not wait for the row.
+    /// Returns the version of the lock's row if another transaction has locked the row. The query must not wait for the
+    /// row.
     fn locked_version(
         &self,
         connection: &mut PooledConnection<Self::Connector>,
@@ -40,7 +42,7 @@ pub trait RowRequests: Retry {
     ///
     /// # Errors
     ///
-    /// There is no connection, or the row stays locked. The request has had no effect.
+    /// Fails if no connection can be opened, or if the row stays locked. The request has had no effect in either case.
     fn checkout_for(&self, name: &Name) -> impl Future<Output = Checkout<Self>> + Send {
         unless_locked(self, name, || self.pools().here().checkout())
     }
@@ -49,7 +51,7 @@ pub trait RowRequests: Retry {
     ///
     /// # Errors
     ///
-    /// Those of [`checkout_for`](Self::checkout_for).
+    /// Fails for the same reasons as [`checkout_for`](Self::checkout_for).
     fn checkout_to_renew(&self, name: &Name) -> impl Future<Output = Checkout<Self>> + Send {
         unless_locked(self, name, || self.pools().background().checkout_for_renewal())
     }
@@ -74,9 +76,11 @@ where
         loop {
             let version = match requests.locked_version(&mut connection, name).await.map_err(Failure::from) {
                 Err(failure) if failure.is_disconnect() => return Err(failure),
-                // A look never waits for a row, so the whole table is locked. The request would only wait again.
+                // A probe never waits for a row, so the whole table is locked. The request would time out in the same
+                // way.
                 Err(failure) if failure.class() == Class::LockedRow => return Err(failure),
-                // The request gets the same error, or has rights through a procedure that the user lacks.
+                // Ignore other errors. The request will either report the same error, or succeed because it calls a
+                // procedure that has more privileges than the user.
                 version => version.unwrap_or(None),
             };
             let Some(locked_for) = rows.found(name, version, Moment::now()) else {

@@ -1,12 +1,13 @@
-//! Readers and the permits of semaphores: *shared claims*.
+//! Support for *shared claims*, which are the readers of a lock and the permits of a semaphore.
 //!
-//! The row of a lock has room for one holder. While shared claims hold the lock, that holder is a *stand-in* with the
-//! latest of their deadlines, and each of them has a row in a table of its own. So the statements of exclusive claims,
-//! also those of earlier releases, need not know that table.
+//! The row of a lock can store only one holder. While shared claims hold the lock, the row names a *stand-in* holder,
+//! whose owner is all zeros and whose deadline is the latest of their deadlines. The claims themselves are rows in a
+//! separate table. The statements for exclusive claims, including those of earlier releases, can ignore that table.
 //!
-//! All claims wait in the same queue. An exclusive claim hands the whole lock to the first one, whatever that asks for.
-//! So a shared claim that is notified always asks again. Each request of a shared claim puts the stand-in in the place of
-//! such a holder, and admits all claims that fit.
+//! Shared and exclusive claims wait in the same queue. An exclusive holder hands the whole lock to the first waiter,
+//! even if that waiter asked for only a share. A shared claim therefore always repeats its acquire after a
+//! notification. That request replaces the claim with the stand-in, and admits the following waiters for as long as
+//! shares are free.
 
 use lock_core::{
     backend::{Claim, Owner, Shares},
@@ -28,11 +29,11 @@ pub fn may_be_shared(status: &LockStatus) -> bool {
     !status.waiting.is_empty() || status.holders.iter().any(|holder| holder.owner == stand_in)
 }
 
-/// Turns the failure of a statement into `None` if the table of shared claims does not exist for this user.
+/// Converts a failure to `None` if the table of shared claims does not exist, or the user may not access it.
 ///
 /// # Errors
 ///
-/// Any other failure.
+/// Returns any other failure unchanged.
 pub fn if_shares_exist<T, D: Dialect>(answer: sqlx::Result<T>) -> Result<Option<T>, Failure<D>> {
     match answer.map_err(Failure::from) {
         Err(failure) if matches!(failure.class(), Class::MissingObject | Class::MissingRight) => Ok(None),

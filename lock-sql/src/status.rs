@@ -13,15 +13,15 @@ pub struct ClaimRow {
     pub owner: Option<Owner>,
     /// The label of the claim.
     pub label: String,
-    /// How many microseconds are left of its lease.
+    /// How many microseconds are left of the claim's lease.
     pub remaining: Option<i64>,
     /// The fencing token, or `None` if the claim is waiting.
     pub token: Option<u64>,
-    /// For how many microseconds it has held the lock.
+    /// For how many microseconds the claim has held the lock.
     pub held_for: Option<i64>,
     /// Whether the holder has been evicted.
     pub evicted: bool,
-    /// How much of the lock it asks for. `None` if it is exclusive.
+    /// How many shares the claim asks for, or `None` if it is exclusive.
     pub shares: Option<u64>,
 }
 

@@ -6,12 +6,13 @@ use std::{
 
 use lock_core::backend::{Moment, Mutex, Owner};
 
-/// The pause before the next listener if one could not connect, or failed at once.
+/// The pause before reconnecting, after a listener could not connect or has failed right after connecting.
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 
-/// The claims of a process that wait for a notification, and its *listener*: the connection on which it is notified.
+/// Tracks a client's waiting claims and its *listener*, which is the connection that receives their notifications.
 ///
-/// `L` is how other processes address the listener. `S` notifies a claim. Dropping an `S` makes the claim ask again.
+/// `L` is the name by which other processes notify the listener. `S` passes a notification on to one claim. Dropping an
+/// `S` makes that claim repeat its acquire.
 #[derive(Debug)]
 pub struct Subscriptions<L, S> {
     state: Mutex<State<L, S>>,
@@ -69,20 +70,20 @@ impl<L: Clone + PartialEq, S> Subscriptions<L, S> {
         self.state.lock().listener.clone()
     }
 
-    /// Returns `false` if a listener has failed a moment ago.
+    /// Returns `false` if the previous listener failed too recently to try again.
     pub fn may_connect(&self) -> bool {
         let failed_at = self.state.lock().failed_at;
         failed_at.is_none_or(|at| Moment::now().saturating_since(at) >= RECONNECT_PAUSE)
     }
 
-    /// Notes that the listener is connected, or that it could not connect.
+    /// Records that a listener has connected, or with `None` that it could not connect.
     pub fn set_connected(&self, listener: Option<L>) {
         let mut state = self.state.lock();
         state.failed_at = listener.is_none().then(Moment::now);
         state.listener = listener;
     }
 
-    /// Notes that the connection of a listener has ended. All claims ask again then.
+    /// Records that a listener's connection has ended, and makes all subscribed claims repeat their acquire.
     pub fn set_ended(&self, listener: &L, connected_at: Moment) {
         let now = Moment::now();
         let mut state = self.state.lock();
@@ -94,7 +95,7 @@ impl<L: Clone + PartialEq, S> Subscriptions<L, S> {
         }
     }
 
-    /// Notes that the last listener has not failed, but was closed. The next one may connect immediately.
+    /// Records that the last listener was closed on purpose, so that a new listener may connect immediately.
     pub fn set_closed(&self) {
         self.state.lock().failed_at = None;
     }
@@ -118,7 +119,7 @@ impl<L, S> Subscription<L, S> {
 
 impl<L, S> Drop for Subscription<L, S> {
     fn drop(&mut self) {
-        // The claim may have asked again meanwhile, and have another subscription.
+        // The claim may have repeated its acquire meanwhile, and its newer subscription must stay.
         if let Entry::Occupied(subscriber) = self.subscriptions.state.lock().subscribers.entry(self.owner)
             && subscriber.get().0 == self.id
         {

@@ -7,10 +7,12 @@ use crate::{SqlOptions, keep_unused::KeepUnused};
 
 /// The URL options that a database's other clients use, and how polylock treats them.
 ///
-/// An option that asks for protection is obeyed or refused. One that weakens nothing and is of no use is ignored.
+/// polylock either obeys or rejects a security option. It ignores an unneeded option only if that cannot weaken
+/// security.
 #[derive(Clone, Copy, Debug)]
 pub struct Syntax {
-    /// The names of the TLS options. Advice uses the first that has the mode.
+    /// The alternative names of the TLS options. Advice in error messages uses the first spelling that can express the
+    /// suggested mode.
     pub spellings: &'static [TlsSpelling],
     /// Other security options, each with its supported values.
     pub switches: &'static [(&'static str, &'static [(&'static str, Effect)])],
@@ -25,7 +27,7 @@ pub struct Syntax {
 pub enum Effect {
     /// Turns TLS off, or requires at least this mode.
     Mode(TlsMode),
-    /// TLS, with a verified server unless another option chooses the mode.
+    /// Requires TLS, and verifies the server unless another option chooses the mode.
     Tls,
     /// Has no effect, because polylock already behaves this way.
     Nothing,
@@ -97,7 +99,8 @@ impl Syntax {
         if !effects.is_empty() {
             let mode = strongest(login.tls.mode, &effects)
                 .ok_or_else(|| url.invalid("one option turns TLS on and another turns it off"))?;
-            // Advice changes the mode. So it starts from a URL with the same meaning in which one option sets that.
+            // Error messages suggest URLs with a different TLS mode. To make that a change of a single option, read the
+            // login again from an equivalent URL in which only one option sets the mode.
             keys.extend(self.spellings.iter().map(|spelling| spelling.mode).chain(["tls"]));
             let value = |spelling: &TlsSpelling| spelling.modes.iter().find(|(_, its)| *its == mode);
             let usual =
@@ -114,7 +117,7 @@ impl Syntax {
         match tls.mode {
             None => {}
             Some(mode) if is_own_spelling => login.deny_unused_certificates(mode)?,
-            // As in libpq.
+            // As in libpq, naming a CA file turns on verification.
             Some(TlsMode::Encrypt) if tls.ca.is_some() => tls.mode = Some(TlsMode::VerifyCa),
             Some(_) => {}
         }
@@ -124,7 +127,8 @@ impl Syntax {
         Ok(login)
     }
 
-    /// Returns the options that have an effect, and their effects.
+    /// Removes the [switches](Self::switches) from the URL, and returns the keys and effects of those that have an
+    /// effect.
     fn take_switches(&self, url: &mut Url) -> Result<(Vec<&'static str>, Vec<Effect>)> {
         let mut found = Vec::new();
         for (key, values) in self.switches.iter().chain([&SSL_ACCEPT]) {
@@ -132,7 +136,7 @@ impl Syntax {
             match values.iter().find(|(value, _)| value.eq_ignore_ascii_case(given)) {
                 Some((_, Effect::Nothing)) => {}
                 Some((_, effect)) => found.push((*key, *effect)),
-                // The spellings read the other values.
+                // This key is also an ordinary TLS option, so leave its other values to `Login::read`.
                 None if *key == "tls" || self.spellings.iter().any(|spelling| spelling.ca == *key) => {
                     continue;
                 }
@@ -151,14 +155,14 @@ impl Syntax {
     }
 }
 
-/// Applies the options `user` and `password`, which override the login in front of the servers.
+/// Applies the options `user` and `password`, which override the `user:password@` part of the URL.
 pub(crate) fn take_credentials(url: &mut Url, authority: &mut Authority) {
     let mut take = |key| url.take_option(key).filter(|value| !value.is_empty());
     authority.user = take("user").or_else(|| authority.user.take());
     authority.password = take("password").or_else(|| authority.password.take());
 }
 
-/// The mode that satisfies all, or `None` if one asks for TLS and another one for none.
+/// Returns the TLS mode that satisfies all options, or `None` if one option turns TLS on and another turns it off.
 fn strongest(chosen: Option<TlsMode>, effects: &[Effect]) -> Option<TlsMode> {
     let modes =
         effects.iter().filter_map(|effect| if let Effect::Mode(mode) = effect { Some(*mode) } else { None });
@@ -175,11 +179,12 @@ fn cannot_obey(url: &Url, key: &str, unless: &str) -> lock_core::Error {
 
 /// Parses the part of a URL before its options.
 ///
-/// `me:12/ab@host` is a login whose password begins with digits, and not a server with a database that has an `@`.
+/// `me:12/ab@host` is read as the user `me` with the password `12/ab`, not as the server `me:12` with the database
+/// `ab@host`.
 ///
 /// # Errors
 ///
-/// Those of [`Url::authority`].
+/// Fails for the same reasons as [`Url::authority`].
 pub fn authority(url: &Url) -> Result<Authority> {
     let first = url.rest().trim_start_matches('/').split('/').next().unwrap_or_default();
     if first.contains(':') && !first.contains('@') { url.authority_after_last_at() } else { url.authority() }

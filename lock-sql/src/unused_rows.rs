@@ -10,11 +10,11 @@ use tokio::time::timeout;
 
 use crate::{Connector, Pool, PooledConnection};
 
-/// After how many new rows old ones are deleted.
+/// The number of new rows after which a cleanup is due.
 const INTERVAL: u32 = 100;
 
-/// How many cleanups are skipped after one that has deleted all old rows. Even a cleanup that finds nothing costs the
-/// server as much as several locks.
+/// How many cleanups are skipped once no old rows are left. Even a cleanup that finds nothing costs the server as much
+/// as several locks.
 const SKIPPED: u32 = 9;
 
 /// Triggers the deletion of old rows after this process has added many new ones.
@@ -25,8 +25,8 @@ pub struct UnusedRows {
 }
 
 impl UnusedRows {
-    /// How many rows to delete from each table. Twice as many as were added, so that a table that has grown for a while
-    /// gets smaller again.
+    /// The maximum number of rows that a cleanup deletes from each table. This is twice the number of rows added
+    /// between cleanups, so that a table with a backlog shrinks again.
     pub const LIMIT: u32 = 2 * INTERVAL;
 
     /// Records how many rows a cleanup has deleted, which determines when the next one runs.
@@ -35,7 +35,7 @@ impl UnusedRows {
         self.to_skip.store(if rows < Self::LIMIT.into() { SKIPPED } else { 0 }, Relaxed);
     }
 
-    /// Counts a new row. If it is time, calls `delete` in the background.
+    /// Counts a new row, and calls `delete` in the background if a cleanup is due.
     pub fn row_added<C: Connector, F: Future<Output = ()> + Send>(
         &self,
         pool: &Arc<Pool<C>>,
@@ -50,7 +50,7 @@ impl UnusedRows {
         let (runtime, pool) = (pool.runtime().clone(), pool.clone());
         runtime.spawn(async move {
             if let Ok(connection) = pool.checkout().await {
-                // Whatever is not deleted now is deleted another time.
+                // A timeout does no harm, because a later cleanup deletes the remaining rows.
                 let _ = timeout(pool.connector().timeout(), delete(connection)).await;
             }
         });

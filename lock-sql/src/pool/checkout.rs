@@ -23,30 +23,33 @@ use crate::{round_trips::round_trip_done, runtime_shut_down};
 /// How long a request waits for a connection that is in use after the server has refused a new one.
 const RETURN_PATIENCE: Duration = Duration::from_millis(500);
 
-/// How much longer than the last test the test of an idle connection may take before the request opens a new one. The
-/// test goes on meanwhile. This must leave time for a login within the request's timeout.
+/// How long a request waits for the test of an idle connection, in addition to the duration of the previous test. After
+/// that, the request opens a new connection while the test continues. This must leave time for a login within the
+/// request's timeout.
 const TEST_PATIENCE: Duration = Duration::from_millis(150);
 
 /// A connection, and the token that counts it as in use.
 type InUse<C> = (<C as Connector>::Connection, TaskTrackerToken);
 
-/// A connection for one request. It dereferences to that of the driver. Dropping it closes the connection.
+/// A connection that is checked out for one request. It dereferences to the driver's connection.
+///
+/// Dropping this value closes the connection, so call [`put_back`](Self::put_back) after a successful request.
 #[derive(Debug)]
 pub struct PooledConnection<C: Connector> {
     connection: C::Connection,
     pub(super) pool: Arc<Pool<C>>,
-    /// Both are taken away when the connection only waits for a late answer.
+    /// The permit and the token are released early if the caller gives up and the connection waits for a late answer.
     pub(super) permit: Arc<Mutex<Option<(OwnedSemaphorePermit, TaskTrackerToken)>>>,
-    /// Its request must not wait for a locked row.
+    /// Whether this connection uses the spare permit. If so, its request must not wait for a locked row.
     pub(crate) is_spare: bool,
 }
 
 impl<C: Connector> Pool<C> {
-    /// Returns a connection that was alive a moment ago.
+    /// Returns a connection that has recently answered, or opens a new connection.
     ///
     /// # Errors
     ///
-    /// Those of [`Connector::connect`]. Nothing was sent then.
+    /// Returns the error of [`Connector::connect`]. In that case, no request has been sent.
     ///
     /// # Cancel safety
     ///
@@ -66,15 +69,15 @@ impl<C: Connector> Pool<C> {
         Ok(PooledConnection::new(connection, self, permit))
     }
 
-    /// Like [`checkout`](Self::checkout), for a renewal. Waits for other renewals only.
+    /// Like [`checkout`](Self::checkout), but for a renewal, which never queues behind other kinds of request.
     ///
     /// # Errors
     ///
-    /// Those of [`checkout`](Self::checkout).
+    /// Fails for the same reasons as [`checkout`](Self::checkout).
     ///
     /// # Cancel safety
     ///
-    /// That of [`checkout`](Self::checkout).
+    /// If the future is dropped, a connection that was being opened stays in the pool.
     pub async fn checkout_for_renewal(self: &Arc<Self>) -> Result<PooledConnection<C>> {
         let connection = || async {
             match self.idle_connection().await {
@@ -115,7 +118,7 @@ impl<C: Connector> Pool<C> {
         None
     }
 
-    /// How long a request waits for an open connection that may be dead.
+    /// Returns how long a request should wait for an open connection that may be dead.
     fn patience(&self, least: Duration) -> Duration {
         (least + self.state.lock().round_trip).min(self.connector.timeout())
     }
@@ -140,10 +143,11 @@ impl<C: Connector> Pool<C> {
         Ok((returned, self.in_use.token()))
     }
 
-    /// Opens a connection, unless another one returns first. Keeps `permit` until the attempt has ended.
+    /// Opens a connection, or takes a connection that returns to the pool first. Keeps `permit` until the login has
+    /// ended.
     async fn new_connection(self: &Arc<Self>, permit: Option<OwnedSemaphorePermit>) -> Result<C::Connection> {
-        // Connecting is a task of its own. On a slow network, a connection may open only after its caller has
-        // given up. The next caller gets it then.
+        // Connect in a separate task. On a slow network, the login may finish only after its caller has given up, and
+        // the next caller can then use the connection.
         let (pool, (caller, mut connected)) = (self.clone(), oneshot::channel());
         self.runtime.spawn(async move {
             let connected = pool.connector.connect().await;
@@ -168,7 +172,7 @@ impl<C: Connector> Pool<C> {
         Ok(returned)
     }
 
-    /// Waits for a connection that is in use. Returns `None` as soon as there is no such connection.
+    /// Waits until a connection returns to the pool. Returns `None` as soon as no connection is in use.
     async fn next_returned_if_any(&self) -> Option<C::Connection> {
         loop {
             tokio::select! {
@@ -199,7 +203,7 @@ impl<C: Connector> PooledConnection<C> {
         Self { connection, pool: pool.clone(), permit: Arc::new(Mutex::new(Some((permit, token)))), is_spare }
     }
 
-    /// Returns the connection to its pool. It must not be inside a transaction.
+    /// Returns the connection to its pool. The connection must not have an open transaction.
     pub fn put_back(self) {
         self.pool.put_back(self.connection);
     }

@@ -9,14 +9,14 @@ pub trait Connector: fmt::Debug + Send + Sync + 'static {
     /// The connection type that the pool stores. It dereferences to the driver's connection.
     type Connection: DerefMut<Target: Sized> + fmt::Debug + Send + 'static;
 
-    /// How long opening or testing a connection may take.
+    /// Returns how long opening or testing a connection may take.
     fn timeout(&self) -> Duration;
 
     /// Opens a connection.
     ///
     /// # Errors
     ///
-    /// The server cannot be reached, or refuses the login.
+    /// Fails if the server cannot be reached, or refuses the login.
     async fn connect(&self) -> Result<Self::Connection>;
 
     /// Returns `true` if the server answers on this connection.
@@ -25,12 +25,12 @@ pub trait Connector: fmt::Debug + Send + Sync + 'static {
     /// Closes a connection gracefully, so that the server does not log it as aborted.
     async fn close(&self, _connection: Self::Connection) {}
 
-    /// Whether the pool may use one connection more than its limit while all others are busy.
+    /// Returns `true` if the pool may exceed its limit by one connection while all others are busy.
     fn allows_spare(&self) -> bool {
         true
     }
 
-    /// Whether the server ends a session that is silent for a minute or more.
+    /// Returns `true` if the server ends idle sessions, so that even an idle client must send keepalives.
     #[doc(hidden)]
     fn has_idle_timeout(&self) -> bool {
         false

@@ -8,7 +8,7 @@ const QUEUE_TIME: Duration = Duration::from_millis(50);
 
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// How long the pool makes do with its connections after a full server has refused another one.
+/// How long the pool stops growing after a full server has refused a new connection.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Decides when a pool whose connections are all in use opens another one.
@@ -48,7 +48,8 @@ impl Growth {
             }
             state.paused_until.max(wait.began + QUEUE_TIME.saturating_sub(state.queued))
         };
-        // Timers round up to a millisecond, by which time a fast server has always returned the connection.
+        // Do not sleep if the deadline has passed. Timers round up to a millisecond, and a fast server always frees a
+        // connection within that time, so the pool would never grow.
         if deadline > wait.began {
             sleep_until(deadline).await;
         }

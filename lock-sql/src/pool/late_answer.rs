@@ -6,12 +6,12 @@ use super::{Connector, LATE_ANSWER_TIMEOUTS, PooledConnection};
 use crate::round_trips::round_trip_done;
 
 impl<C: Connector> PooledConnection<C> {
-    /// Sends a request. If this future is dropped, the request goes on in the background for at most `limit`, and
-    /// `late` gets its answer.
+    /// Sends a request. If this future is dropped, the request continues in the background for at most `limit`, and its
+    /// answer is passed to `late`.
     ///
-    /// While all answers are late, no new connection opens in time, because a login needs several. This
-    /// connection is then the only way on which a release can reach the server. While it waits, it does not count
-    /// against the limit of the pool, because it may never answer.
+    /// When the server answers very slowly, no new connection opens in time, because a login takes several round trips.
+    /// Keeping this connection is then the only way for a release to reach the server. While the connection waits, it
+    /// does not count against the pool's limit, because the answer may never come.
     ///
     /// # Cancel safety
     ///

@@ -1,4 +1,4 @@
-//! The timer that closes the connections which a pool no longer needs, and looks after the one that it must keep.
+//! The timer task that closes a pool's surplus connections, and keeps its reserved connection alive.
 //!
 //! A backend *reserves* a connection in a pool for as long as a lock may depend on it. Without a reservation, the
 //! background pool merely keeps its last connection. The application's pool is *suspended* instead: it closes all of

@@ -38,18 +38,18 @@ use tokio_util::{
 pub use self::{checkout::PooledConnection, connector::Connector};
 use self::{growth::Growth, permits::Permits};
 
-/// A connection that was idle for longer is tested before it is used. The server or a firewall may have
-/// closed it meanwhile.
+/// A connection that has been idle for this long is tested before use, because the server or a firewall may have closed
+/// it.
 const TEST_AFTER_IDLE: Duration = Duration::from_secs(5);
 
-/// How many times [`Connector::timeout`] a connection may take to answer a request for which nobody waits any more.
+/// How long a connection waits for the answer to an abandoned request, as a multiple of [`Connector::timeout`].
 const LATE_ANSWER_TIMEOUTS: u32 = 5;
 
-/// A pool of connections. They belong to the runtime on which the pool was made.
+/// A pool of connections that belong to the runtime on which the pool was created.
 ///
-/// Only a connection whose request has ended well returns to the pool. Any other is closed when it is
-/// dropped, and the server rolls its transaction back. This is why the pool is not that of `sqlx`: a request
-/// can be dropped in any state.
+/// polylock does not use the pool of `sqlx`, because a cancelled request can leave its connection in any state. A
+/// connection returns to this pool only if its request explicitly puts it back. Otherwise the connection is closed, and
+/// the server rolls back any open transaction.
 #[derive(Debug)]
 pub struct Pool<C: Connector> {
     connector: Arc<C>,
@@ -69,12 +69,12 @@ pub struct Pool<C: Connector> {
     growth: Growth,
     is_suspended: AtomicBool,
     permits: Permits,
-    /// Renewals have their own, so that they never wait for other requests.
+    /// Renewals have separate permits, so that they never wait for other requests.
     renewal_permits: Permits,
-    /// Limits the connections that are being opened, except for renewals. `permits` cannot do that, because an
-    /// attempt to connect goes on after its caller has given up.
+    /// Limits the number of concurrent logins, except those for renewals. `permits` cannot do that, because a login
+    /// continues after its caller has given up and released its permit.
     connect_permits: Arc<Semaphore>,
-    /// Limits the connections that wait for a late answer. They have given their other permit back.
+    /// Limits the connections that wait for a late answer, which no longer count against `permits`.
     late_permits: Arc<Semaphore>,
     /// The last attempt to find out whether the server can be reached.
     attempt: Mutex<Option<SharedAttempt<()>>>,
@@ -82,9 +82,9 @@ pub struct Pool<C: Connector> {
 
 #[derive(Debug)]
 struct State<C> {
-    /// The one that was used last is at the end.
+    /// The idle connections, with the most recently used connection last.
     idle: Vec<Idle<C>>,
-    /// When a request last ended well, unless a connection has broken or failed to open since.
+    /// When a request last succeeded. This is reset when a connection breaks or fails to open.
     last_success: Option<Moment>,
     last_refusal: Option<(Moment, Error)>,
     /// How long the last successful test of a connection took.
@@ -113,9 +113,10 @@ impl<C: Connector> Pool<C> {
         let permits = || Arc::new(Semaphore::new(max_connections));
         let (shut_down, dropped, runtime) =
             (CancellationToken::new(), CancellationToken::new(), Handle::current());
-        // A runtime that shuts down drops its tasks, and so this guard.
+        // A runtime drops its tasks when it shuts down. The maintenance task owns this guard, so the token is cancelled
+        // then.
         let (guard, pool_dropped) = (shut_down.clone().drop_guard(), dropped.clone());
-        // Only a closed tracker reports that it is empty.
+        // `TaskTracker::wait` resolves only if the tracker is closed as well as empty.
         let in_use = TaskTracker::new();
         in_use.close();
         let with_spare = || Permits::new(max_connections, connector.allows_spare());
@@ -159,7 +160,7 @@ impl<C: Connector> Pool<C> {
         &self.connector
     }
 
-    /// The runtime to which the connections belong.
+    /// Returns the runtime to which the connections belong.
     pub fn runtime(&self) -> &Handle {
         &self.runtime
     }
@@ -179,7 +180,8 @@ impl<C: Connector> Pool<C> {
         self.state.lock().is_closed = true;
         let closing = async {
             self.close_idle_gracefully().await;
-            // The requests of a runtime that shuts down never end. And no renewal may have to wait behind this.
+            // Wait for the requests in flight, unless their runtime has shut down and they will never finish. The
+            // permits for renewals are left alone, because closing must not delay a renewal.
             if !self.is_shut_down() {
                 drop(
                     self.permits.regular.acquire_many(u32::try_from(self.max_idle).unwrap_or(u32::MAX)).await,
@@ -197,16 +199,18 @@ impl<C: Connector> Pool<C> {
         }
     }
 
-    /// Closes all idle connections: if one has broken, the others probably have, too.
+    /// Closes all idle connections. Call this when a connection has broken, because the others have probably broken
+    /// too.
     pub fn close_idle(&self) {
         let mut state = self.state.lock();
         state.idle.clear();
         state.last_success = None;
     }
 
-    /// Closes all idle connections after a request that timed out, unless another request was answered since
-    /// that one was sent. A firewall may have forgotten all connections and drop what is sent on them. Each
-    /// of them would then cost another request its whole timeout.
+    /// Closes all idle connections, unless the server has answered any request since `since`.
+    ///
+    /// Call this after a timeout. A firewall may have forgotten all connections and silently drop their packets. Each
+    /// idle connection would then cost another request its whole timeout.
     pub fn close_idle_unless_answered(&self, since: Moment) {
         let answered = self.state.lock().last_success.is_some_and(|at| at >= since);
         if !answered {
@@ -214,8 +218,10 @@ impl<C: Connector> Pool<C> {
         }
     }
 
-    /// Keeps a connection of the pool's runtime for the next request. Closes the one that was idle for the longest time if there
-    /// are too many: during an outage, callers give up, and their connections may open later.
+    /// Stores a connection for the next request. The connection must belong to the pool's runtime.
+    ///
+    /// If the pool is full, this closes the connection that has been idle longest. That can happen after an outage,
+    /// when logins finish although their callers have given up.
     pub fn put_back(&self, connection: C::Connection) {
         let (now, kept) = (Moment::now(), self.connector.keep(connection));
         let mut state = self.state.lock();
@@ -242,8 +248,8 @@ impl<C: Connector> Pool<C> {
         self.runtime.spawn(async move { timeout(connector.timeout(), connector.close(connection)).await });
     }
 
-    /// Tests a connection, and returns it to the pool if the server answers. The test is patient, because a server that
-    /// is slow may also be too full for a replacement.
+    /// Tests a connection, and returns it to the pool if the server answers. The test has a long timeout, because a
+    /// slow server may also be too full to accept a replacement.
     fn test_in_background(self: &Arc<Self>, mut connection: C::Connection) -> JoinHandle<bool> {
         let pool = self.clone();
         let test = async move {
@@ -259,7 +265,7 @@ impl<C: Connector> Pool<C> {
         self.in_use.spawn_on(test, &self.runtime)
     }
 
-    /// Takes the connection that was used last, so that the others grow old and are closed.
+    /// Takes the most recently used connection, so that surplus connections stay idle and are eventually closed.
     fn take_idle(&self) -> Option<Idle<C::Connection>> {
         self.state.lock().idle.pop()
     }

@@ -6,12 +6,13 @@ use tokio::{
     time::sleep,
 };
 
-/// How long a request waits for a regular permit before it also takes the spare one.
+/// How long a request waits for a regular permit before it also competes for the spare permit.
 const SPARE_AFTER: Duration = Duration::from_millis(50);
 
-/// Limits the requests of one kind that are under way.
+/// Limits how many requests of one kind are in flight.
 ///
-/// All of them may be waiting for locked rows. So there is a spare permit, under which no request waits for a row.
+/// Requests that wait for locked rows could use up all regular permits. There is therefore one spare permit, whose
+/// request never waits for a row.
 #[derive(Debug)]
 pub(super) struct Permits {
     pub(super) regular: Arc<Semaphore>,
@@ -30,7 +31,8 @@ impl Permits {
         Self { regular: Arc::new(Semaphore::new(regular)), spare: Arc::new(Semaphore::new(has_spare.into())) }
     }
 
-    /// Gets a connection under a permit. If the server has no room for a spare one, this waits for a regular permit.
+    /// Takes a permit and then calls `connect`. If connecting fails with the spare permit, as on a full server, this
+    /// waits for a regular permit and tries again.
     pub(super) async fn admit<C: Send, F>(&self, connect: impl Fn() -> F + Send) -> Result<(C, Permit)>
     where
         F: Future<Output = Result<C>> + Send,

@@ -16,7 +16,7 @@ impl<C: Connector> Pool<C> {
     ///
     /// # Errors
     ///
-    /// Those of [`checkout`](Self::checkout).
+    /// Fails for the same reasons as [`checkout`](Self::checkout).
     pub async fn ready(self: &Arc<Self>) -> Result<()> {
         if let Some(outcome) = self.last_outcome() {
             return outcome;
@@ -27,7 +27,7 @@ impl<C: Connector> Pool<C> {
                 Some(attempt) => attempt.clone(),
                 None => match self.last_outcome() {
                     Some(outcome) => return outcome,
-                    // An idle connection that has to be tested makes progress on its own runtime only.
+                    // Use the pool's runtime, because only that runtime can drive the test of an idle connection.
                     None => last.insert(SharedAttempt::start(&self.runtime, self.clone().reach())).clone(),
                 },
             }
@@ -43,7 +43,7 @@ impl<C: Connector> Pool<C> {
         connected
     }
 
-    /// Whether the server could be reached a moment ago. `None` if this is not known.
+    /// Returns the outcome of a recent attempt to reach the server, or `None` if there is no recent outcome.
     fn last_outcome(&self) -> Option<Result<()>> {
         let (now, state) = (Moment::now(), self.state.lock());
         if state.last_success.is_some_and(|at| now.saturating_since(at) < TEST_AFTER_IDLE) {

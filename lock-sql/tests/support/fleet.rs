@@ -112,7 +112,7 @@ pub(crate) async fn a_candidate_needs_one_connection_beside_its_listener<B: Back
     let lock = locks.lock("leader").unwrap();
     let campaign = tokio::spawn(async move { lock.acquire().await });
     until("the candidate waits", || locks.statistics().acquire.answers > 0).await;
-    // Nothing is closed sooner, and each look at the server starts a process.
+    // No connection is closed before this time, and polling the server would start a process for each query.
     sleep(Duration::from_secs(10)).await;
     until("the candidate has closed a connection", is_minimal).await;
 

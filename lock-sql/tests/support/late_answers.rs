@@ -1,4 +1,4 @@
-//! A server whose answers are so late that no login ends in time.
+//! Simulates a server that answers so slowly that every login times out.
 
 use std::{
     sync::{
@@ -50,7 +50,7 @@ impl LateRelay {
         self.relay.address.rsplit(':').next().unwrap().parse().unwrap()
     }
 
-    /// `is_held` asks the server itself.
+    /// `is_held` must query the server directly, without the relay.
     pub(crate) async fn a_release_follows_a_late_answer(
         &self,
         backend: &impl Backend,
@@ -63,7 +63,7 @@ impl LateRelay {
             answer = backend.acquire(claim) => panic!("{answer:?}"),
             () = until("the server has granted the lock", &is_held) => {}
         }
-        // Longer than a request has to end after its caller is gone.
+        // Wait longer than the time that a cancelled request gets to finish.
         sleep(Duration::from_secs(1)).await;
         self.relay.hold_answers(false);
         until_answered(|| backend.release(claim)).await;

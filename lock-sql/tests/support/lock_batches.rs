@@ -12,7 +12,7 @@ use lock_core::{
 
 pub(crate) const LOCKS: usize = 90;
 
-/// The first requests of claims for the locks `PREFIX0`, `PREFIX1` and so on.
+/// Returns fresh claims for the locks `PREFIX0`, `PREFIX1` and so on.
 pub(crate) fn claims(prefix: &str) -> Vec<Claim> {
     let claim = |number| {
         let name = Name::new(format!("{prefix}{number}")).unwrap();
@@ -89,7 +89,7 @@ pub(crate) async fn a_lock_with_trouble_harms_no_other<T>(
         assert_eq!(backend.status(&claim.name).await.unwrap().holders[0].owner, Some(claim.owner));
     }
 
-    // The request of a locked row fails after a second. Those of the other locks do not fail with it.
+    // The request of a locked row fails after a second. The requests for the other locks do not fail with it.
     let ours = claims("locked");
     acquire_all(backend, &ours).await;
     let _row_lock = lock_row("locked70").await;

@@ -7,7 +7,8 @@ use lock_conformance::support::{TIMEOUT, until};
 use lock_core::{Ended, Guard, Lock, Locks, Options, backend::Backend};
 use tokio::{task::JoinSet, time::timeout};
 
-/// `lock_rows` locks the rows of all locks whose names begin with `locked`. Its transaction ends when `unlock` is called.
+/// `lock_rows` locks the rows of all locks whose names begin with `locked`. Its transaction ends when `unlock` is
+/// called.
 pub(crate) async fn locked_rows_cost_no_other_lock<T>(
     backend: impl Backend,
     connections: usize,

@@ -21,7 +21,7 @@ pub(crate) fn reader(name: &str) -> Claim {
     writer(name).sharing(Shares::ONE)
 }
 
-/// Needs a client for each claim, so that each is notified by another one.
+/// Uses a separate client for each claim, so that every notification has to cross the server.
 pub(crate) async fn all_who_fit_are_notified<B: Backend>([first, others @ ..]: &[B; 4]) {
     for gives_up in [false, true] {
         let name = format!("notified/{gives_up}");
@@ -86,7 +86,7 @@ pub(crate) async fn each_claim_in_a_batch_gets_its_own_answer(backend: &impl Bac
     backend.release(&claims[0]).await.unwrap();
     assert!(backend.evict(&claims[1].name, claims[1].owner).await.unwrap());
     let renew = async |index: usize| backend.renew(&claims[index]).await.unwrap();
-    // The first may be sent alone.
+    // The first renewal may be sent outside the batch.
     let renewals = tokio::join!(renew(2), renew(0), renew(1), renew(2), renew(3), renew(4));
     use Renewal::{Evicted, Kept, Lost};
     assert!(matches!(renewals, (Kept(_), Lost, Evicted, Kept(_), Kept(_), Kept(_))), "{renewals:?}");
@@ -101,7 +101,7 @@ pub(crate) async fn the_permit_of_a_dead_holder_passes_on(backend: &impl Backend
     assert_eq!(backend.release(&dead).await.unwrap(), Release::Absent);
 }
 
-/// Earlier releases see only the stand-in, and so does a user without a right on the table of shared claims.
+/// Earlier releases see only the stand-in, and so does a user without permission on the table of shared claims.
 pub(crate) async fn evicting_the_stand_in_evicts_its_holders(backend: &impl Backend) {
     let (early, late) = (reader("evicted"), reader("evicted"));
     held(backend, &early).await;
@@ -112,7 +112,7 @@ pub(crate) async fn evicting_the_stand_in_evicts_its_holders(backend: &impl Back
     assert!(matches!(backend.renew(&late).await.unwrap(), Renewal::Kept(_)));
 }
 
-/// For a user who may not use the table of shared claims, whether it exists or not.
+/// The backend's user must lack permission on the table of shared claims, whether or not that table exists.
 pub(crate) async fn only_exclusive_locks_work(backend: &impl Backend) {
     let (holder, waiter) = (writer("restricted"), writer("restricted"));
     held(backend, &holder).await;
@@ -128,7 +128,7 @@ pub(crate) async fn only_exclusive_locks_work(backend: &impl Backend) {
     assert_eq!(backend.release(&waiter).await.unwrap(), Release::Removed);
 }
 
-/// Enters the queue, and returns a notification that has stayed silent: a listener that connects notifies for nothing.
+/// Queues the claim, and returns a notification that has stayed pending. A new listener can wake a claim spuriously.
 async fn subscribed(backend: &impl Backend, claim: &Claim) -> Notification {
     let since = Instant::now();
     loop {

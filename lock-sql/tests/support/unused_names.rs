@@ -88,7 +88,7 @@ pub(crate) async fn the_cleanup_deletes_only_what_nobody_needs<B: Backend>(
     acquire_all(&backend, &[claim("held"), claim("queued")]).await;
     busy(&backend, &waiter).await;
     expire("queued");
-    // After three days, the clock has passed this token by only one.
+    // After three days of ageing, this token is only one day in the past, so its row must stay.
     backend.raise_token(&Name::new("copied").unwrap(), FencingToken::new(now() + 2 * DAY)).await.unwrap();
     age();
     lock_and_unlock(&backend, "recent").await;

@@ -18,13 +18,14 @@ const MARK: &str = "outcome: ";
 
 /// What the URLs of a test have in common.
 pub(crate) struct UrlTable<'a> {
-    /// `{files}` stands for their folder. The system trusts only `self-signed`, unless a row begins with `PUBLIC`.
+    /// `{files}` in a row stands for the folder of these certificates. The system trusts only `self-signed`, unless a
+    /// row begins with `PUBLIC`.
     pub(crate) certificates: &'a Certificates,
-    /// What is pasted for `***` in the advice of an error.
+    /// The password that replaces `***` in a URL that an error suggests.
     pub(crate) password: &'a str,
-    /// What is pasted for the path of an authority's certificate.
+    /// The CA file that replaces the example path in a URL that an error suggests.
     pub(crate) ca: &'a str,
-    /// Further words of the rows, and what they stand for.
+    /// Further placeholders in the rows, and their values.
     pub(crate) words: &'a [(&'a str, String)],
 }
 
