@@ -3,9 +3,10 @@
 //! A lock is one row with an owner, a deadline by the server's clock, and a fencing token. The row lock of the database
 //! makes each step atomic, but is never held between two requests.
 //!
-//! While nobody waits, each step is one guarded `UPDATE`, or one `INSERT` for a new name. Otherwise, acquire and release
-//! are transactions that lock the row with `SELECT … FOR UPDATE` and maintain a queue. The comments below abbreviate the
-//! SQL, and name the files in `statements/` that contain it. `requests/` has the variants for batches and for shared locks.
+//! While nobody waits, each step is one guarded `UPDATE`, or one `INSERT` for a new name. Otherwise, acquire and
+//! release are transactions that lock the row with `SELECT … FOR UPDATE` and maintain a queue. The comments below
+//! abbreviate the SQL, and name the files in `statements/` that contain it. `requests/` has the variants for batches
+//! and for shared locks.
 
 use std::sync::{
     Arc,
@@ -38,10 +39,10 @@ use crate::{
     statements::Dialect,
 };
 
-/// How often a single try is repeated while the table is locked, so that it outlasts a short backup.
+/// How often an acquire that does not queue is retried while the table is locked, so that it outlasts a short backup.
 ///
-/// Each attempt waits a second (see `session.sql`). One longer wait would exceed the request timeout, whose error cannot
-/// name the cause. If only the row is locked, `checkout_for` ends the first retry.
+/// Each attempt waits a second (see `session.sql`). One longer wait would exceed the request timeout, whose error
+/// cannot name the cause. If only the row is locked, `checkout_for` ends the first retry.
 const TABLE_LOCK_RETRIES: u32 = 3;
 
 // Acquire
@@ -54,8 +55,8 @@ impl Requests {
         since: Moment,
         pending: &Arc<PendingAcquire>,
     ) -> Result<Attempt> {
-        // If this process is releasing the lock, waiting for that avoids the queue. A claim for a contended lock has to
-        // queue in any case.
+        // If this process is still releasing the same lock, wait for that release, so that the claim finds the lock
+        // free. That would not help with a contended lock, where the claim has to queue anyway.
         if !is_shared(claim) && !self.contended.contains(&claim.name) {
             self.releases.wait_for(&claim.name, self.background().runtime()).await;
         }
@@ -101,8 +102,9 @@ impl Requests {
                 return held(claim, acquired.last_insert_id(), since);
             }
         }
-        // If the connection broke after `acquire.sql` granted the lock, the repeat changes no row. The transaction then
-        // finds that the claim holds the lock.
+        // If the connection broke after `acquire.sql` granted the lock, the retry changes no row. The transaction then
+        // finds that the claim already holds the lock.
+        //
         // Boxed, so that the future of an uncontended acquire stays small.
         Box::pin(self.acquire_contended(connection, claim, since, pending)).await
     }
@@ -133,7 +135,8 @@ impl Requests {
         Ok(token)
     }
 
-    /// Acquires a lock that is new, held or waited for. A claim that has to wait is notified when its turn comes.
+    /// Acquires a lock that has no row yet, has a holder, or has waiters. A claim that has to wait is notified when its
+    /// turn comes.
     async fn acquire_contended(
         &self,
         connection: PooledConnection,
@@ -141,14 +144,14 @@ impl Requests {
         since: Moment,
         pending: &Arc<PendingAcquire>,
     ) -> Result<Attempt, Failure> {
-        // Subscribes before it asks, so that it is notified of every hand-over after the answer.
+        // Subscribe before sending the request, so that no hand-over after the answer is missed.
         let mut subscription = if claim.queue { self.notifications.subscribe(claim) } else { None };
         let mut attempt =
             self.acquire_or_queue(connection, claim, subscription.as_ref(), since, pending).await?;
         let mut connecting = None;
         if claim.queue && subscription.is_none() && matches!(attempt, Attempt::Busy(_)) {
-            // Only a claim that has to wait needs the listener. If it takes long to connect, the claim waits
-            // without it at first.
+            // Open the listener only now that the claim has to wait. If it connects quickly, repeat the acquire, so
+            // that the claim's queue entry names the listener.
             connecting = self.notifications.connect();
             if let Some(connected) = &mut connecting
                 && timeout(claim.lease / 24, connected).await.is_ok()
@@ -163,7 +166,8 @@ impl Requests {
         if let Attempt::Busy(busy) = &mut attempt {
             busy.notification = match (subscription, connecting) {
                 (Some(subscription), _) => Some(Box::pin(subscription.notified())),
-                // The claim asks again, and subscribes, once the listener is connected or has failed.
+                // Wake the claim once the listener has connected or failed, so that it repeats the acquire and
+                // subscribes.
                 (None, Some(connected)) => Some(Box::pin(async move { connected.await.ok().and(None) })),
                 (None, None) => None,
             };
@@ -206,7 +210,7 @@ impl Requests {
             self.answer_or_kill(connection, pending, |connection| transaction.run(connection), late).await
         };
 
-        // Others have waited for a contended lock, so it has a row.
+        // A lock that is known to be contended should already have a row, so the `INSERT` can be skipped.
         let create_row = !self.contended.contains(&claim.name);
         let mut committed = send(connection, create_row).await?;
         if !create_row && AcquireAnswer::read(&committed.row)?.lock_row == LockRow::Missing {
@@ -249,7 +253,8 @@ impl Requests {
             }
             Ok(_) => {}
             Err(failure) => {
-                // Keep the connection, because the server may be full. After other errors, reconnect to find the primary.
+                // Keep the connection, because the server may be full. After other errors, reconnect to find the
+                // primary.
                 if failure.is_contention() {
                     connection.put_back();
                 }
@@ -272,7 +277,7 @@ impl Requests {
 
 // Release
 impl Requests {
-    /// Releases the lock, or leaves the queue.
+    /// Releases the lock, or removes the claim from the queue.
     pub(crate) async fn release_alone(&self, claim: &Claim, sent: &AtomicBool) -> Result<Release> {
         // An acquire that is still in flight could otherwise take the lock after this release.
         if !self.acquires.wait_for_end(claim.owner).await {
@@ -300,7 +305,8 @@ impl Requests {
         is_gone: Arc<AtomicBool>,
     ) -> Result<Release, Failure> {
         let mut connection = self.checkout_for(&claim.name).await?;
-        // Asking again would take up to three more late answers, for which the next release of this lock would wait.
+        // A late answer has shown that an earlier attempt succeeded. Repeating the release would take up to three more
+        // slow round trips, and would delay the next release of this lock.
         if is_gone.load(Relaxed) {
             connection.put_back();
             return Ok(Release::Absent);
@@ -312,7 +318,7 @@ impl Requests {
         if !self.contended.contains(&claim.name) {
             let text = self.statements.release();
             let (name, owner) = (claim.name.as_str().as_bytes(), claim.owner.as_bytes().as_slice());
-            // Preparing first would keep the lock taken for another round trip, which is long while answers are late.
+            // Do not prepare the statement first, because that would keep the lock taken for another round trip.
             let query = if connection.inner().has_prepared(text) {
                 Either::Left(sqlx::query(AssertSqlSafe(text.clone())).bind(name).bind(owner))
             } else {
@@ -338,7 +344,7 @@ impl Requests {
             let released;
             (connection, released) = connection.send(claim.lease, request, late).await?;
             if released.rows_affected() > 0 {
-                // This only makes the next release faster, so its error does not matter.
+                // Preparing only makes the next release faster, so an error does not matter.
                 let _ = prepare(connection, text).await.map(PooledConnection::put_back);
                 return Ok(Release::Removed);
             }

@@ -26,13 +26,12 @@ use crate::{
 
 /// A backend that keeps locks in a MySQL or MariaDB database.
 ///
-/// A lock is a row with its owner, its fencing token, and its deadline by the server's clock. The [crate's
-/// documentation](crate) says what is guaranteed, which permissions the user needs, and what operators see.
+/// A lock is a row with its owner, its fencing token, and its deadline by the server's clock. `lock-mysql/README.md` in
+/// the repository describes the guarantees, the required permissions and the tables.
 ///
-/// If the caller of a request is gone, the request goes on in a task of its own for a moment, so that its
-/// connection can be used again. After that, the connection is closed, unless it waits for the late answer to an
-/// acquire or a release. Renewals run on polylock's background
-/// thread, on connections of their own.
+/// A cancelled request keeps running briefly in a separate task, so that its connection can be reused. After that, the
+/// connection is closed, unless it is waiting for the late answer to an acquire or a release. Renewals run on
+/// polylock's background thread, which has its own connections.
 #[derive(Debug)]
 pub struct MysqlBackend(SqlBackend<Requests>);
 
@@ -45,12 +44,10 @@ impl MysqlBackend {
     ///
     /// # Errors
     ///
-    /// `InvalidInput` for invalid options. `Denied` for a wrong user, password or
-    /// certificate, or if the user may not create or convert the tables. `Unsupported` if the tables
-    /// have an engine without transactions. `ForeignData` if the tables were not created by polylock,
-    /// or are damaged.
-    /// `Unavailable` if the server cannot be reached. `NoRuntime` outside a Tokio
-    /// runtime.
+    /// `InvalidInput` for invalid options. `Denied` for a wrong user, password or certificate, or if the user may not
+    /// create or convert the tables. `Unsupported` if the tables have an engine without transactions. `ForeignData` if
+    /// the tables were not created by polylock, or are damaged. `Unavailable` if the server cannot be reached.
+    /// `NoRuntime` outside a Tokio runtime.
     ///
     /// # Cancel safety
     ///
@@ -78,8 +75,8 @@ impl MysqlBackend {
 
 lock_core::forward_backend!(impl for MysqlBackend, self => self.0);
 
-// `SqlBackend` decides which claims share a batch. These two traits lead it to `algorithm.rs` for a single claim, and to
-// `requests/batches.rs` for several.
+// `SqlBackend` decides which claims share a batch. Through these two traits, it calls `algorithm.rs` for a single
+// claim, and `requests/batches.rs` for several.
 impl LockRequests for Requests {
     type Pending = Arc<PendingAcquire>;
 

@@ -35,11 +35,11 @@ pub trait Fence {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Lost`] if a later holder was faster. [`ErrorKind::InvalidInput`] if the database does not have the
+    /// [`ErrorKind::Lost`] if a later holder has written. [`ErrorKind::InvalidInput`] if the database lacks the
     /// table. [`ErrorKind::Denied`] if the user may not use it. [`ErrorKind::Unavailable`] if the server did not
     /// answer, or refused the request for another reason. [`ErrorKind::ForeignData`] if the table is damaged.
     ///
-    /// After each of them, drop the transaction. The server would still commit it.
+    /// After any error, drop the transaction to roll it back. The server would still allow you to commit it.
     ///
     /// # Cancel safety
     ///

@@ -18,12 +18,12 @@ pub(crate) const REMEDIES: &[(Promise, &str)] = &[
     (Promise::Push, "connect to the server itself, not through a proxy"),
 ];
 
-/// What every server guarantees, whatever its configuration.
+/// Returns the guarantees that every server gives, whatever its configuration.
 pub(crate) fn minimum() -> Guarantees {
     let mut minimum = Guarantees::nothing("MySQL, MariaDB", Scope::Network);
     minimum.exclusion = Faults::of(&[Fault::HolderCrash, Fault::HolderPause, Fault::Partition]);
-    // A token is larger than the last one in the table, and at least the server's clock: one of the two is
-    // enough. After a failover, neither the table nor the clock can be relied on.
+    // A new token exceeds the stored token and is at least the server's time, so tokens grow as long as either the
+    // table or the clock is intact. After a failover, neither can be relied on.
     minimum.fencing = Faults::of(&[
         Fault::HolderCrash,
         Fault::HolderPause,
@@ -46,11 +46,12 @@ pub(crate) async fn read(
 ) -> Result<Guarantees, Failure> {
     let mut guarantees = minimum();
     let flush = connector.step(variable(connection, "innodb_flush_log_at_trx_commit")).await?;
-    // With 1 and 2, the operating system has every answered write when the server is killed.
+    // With 1 or 2, each commit reaches the operating system before it is acknowledged, so it survives a crash of the
+    // server process.
     if matches!(flush.as_deref(), Some("1" | "2")) {
         guarantees.exclusion = guarantees.exclusion.with(Fault::ServerRestart);
     }
-    // Another node of a Galera cluster may grant the same lock until their writes meet.
+    // Two nodes of a Galera cluster can grant the same lock before they see each other's writes.
     if connector.step(variable(connection, "wsrep_on")).await?.is_some_and(|on| on.eq_ignore_ascii_case("on"))
     {
         (guarantees.exclusion, guarantees.fencing) = (Faults::NONE, Faults::NONE);
@@ -61,8 +62,8 @@ pub(crate) async fn read(
     Ok(guarantees)
 }
 
-/// Notifications need user-level locks, which the nodes of a cluster may refuse, and real connection ids,
-/// which a proxy may replace.
+/// Returns `true` if notifications work. They need user-level locks, which the nodes of a cluster may refuse, and real
+/// connection IDs, which a proxy may replace.
 async fn can_notify(connection: &mut PooledConnection) -> Result<bool, Failure> {
     let lock = SessionLock::random()?;
     let text = format!(

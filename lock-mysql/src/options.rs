@@ -32,8 +32,8 @@ pub struct MysqlOptions {
 }
 
 impl MysqlOptions {
-    /// The main URL options of this backend, in addition to the common [`Options`](lock_core::Options). See the
-    /// [crate documentation](crate) for the others.
+    /// The main URL options of this backend, in addition to the common [`Options`](lock_core::Options).
+    /// `lock-mysql/README.md` in the repository lists the others.
     pub const URL_KEYS: &'static [&'static str] = &[
         "ca",
         "cert",
@@ -66,8 +66,8 @@ impl MysqlOptions {
 
     /// Reuses the login of your application's pool. Each new connection uses the pool's current connect options.
     ///
-    /// Locks have connections of their own all the same. Their sessions have other settings, and user-level locks by
-    /// which the server finds them, and the application must not find those in its connections.
+    /// polylock still opens its own connections. Its sessions need different settings and hold user-level locks,
+    /// neither of which may leak into your application's connections.
     #[must_use]
     pub fn from_pool(pool: MySqlPool) -> Self {
         let options = pool.connect_options();
@@ -84,7 +84,8 @@ impl MysqlOptions {
 
     /// Parses `mysql://user[:password]@host[:port]/database[?key=value&…]`. `mariadb:` means the same.
     ///
-    /// User, password and database are percent-encoded. The [crate's documentation](crate) lists the options.
+    /// The user, password and database must be percent-encoded. `lock-mysql/README.md` in the repository lists the
+    /// options.
     ///
     /// # Errors
     ///
@@ -119,8 +120,8 @@ impl MysqlOptions {
         self
     }
 
-    /// Reads the password from a file, without the line end. The file is read for each new connection, so the
-    /// password can be changed while the program runs.
+    /// Reads the password from a file, ignoring a trailing newline. The file is read for each new connection, so you
+    /// can change the password while the program runs.
     #[must_use]
     pub fn password_file(mut self, path: impl AsRef<Path>) -> Self {
         self.sql.login.password = Some(Password::in_file(path));
@@ -136,7 +137,7 @@ impl MysqlOptions {
     }
 
     /// Uses TLS, and verifies the server's certificate and name against the certificates in this file, and no others.
-    /// With [a pool](Self::from_pool) and on Windows, the driver also trusts those of the system.
+    /// With [a pool](Self::from_pool) and on Windows, the driver also trusts the system's root certificates.
     #[must_use]
     pub fn root_certificates(mut self, pem_file: impl AsRef<Path>) -> Self {
         self.sql.set_tls(TlsMode::Verify, Some(pem_file.as_ref()));
@@ -173,7 +174,7 @@ impl MysqlOptions {
     /// # Errors
     ///
     /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the name has more than 57
-    /// characters, or others than letters, digits and underscores.
+    /// characters, or contains anything other than letters, digits and underscores.
     pub fn table(mut self, table: impl Into<String>) -> Result<Self> {
         self.table = Table::new(table)?;
         Ok(self)
@@ -193,8 +194,8 @@ impl MysqlOptions {
 
     /// Sets how long the row of an unused lock stays, rounded up to whole days from 1 to 3,650. The default is 30 days.
     ///
-    /// Fencing tokens can get smaller if the server's clock is set back by more than this time. Each client also deletes
-    /// the rows of other clients, so the shortest setting applies to all of them.
+    /// Fencing tokens can get smaller if the server's clock is set back by more than this time. Each client also
+    /// deletes the rows of other clients, so the shortest setting applies to all of them.
     #[must_use]
     pub fn keep_unused(mut self, time: Duration) -> Self {
         self.sql.keep_unused = KeepUnused::new(time);
@@ -230,7 +231,7 @@ impl MysqlOptions {
         access.driver_options(&target).await
     }
 
-    /// Logs in with these options, or with those of the application's pool.
+    /// Returns an [`Access`] that logs in with these options, or with the options of the application's pool.
     pub(crate) fn access(&self) -> Access<Mysql> {
         let source = match self.pool.clone() {
             Some(pool) => Source::Pool(Box::new(move || MySqlConnectOptions::clone(&pool.connect_options()))),

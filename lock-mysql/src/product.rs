@@ -11,7 +11,8 @@ use crate::connection::{
     pool::Pool,
 };
 
-/// Returns the error for a failed request. If the server did not understand the request, this asks for its name.
+/// Returns the error for a failed request. If the server did not understand the request, this also checks whether the
+/// server is an unsupported product.
 pub(crate) async fn explain(failure: Failure, pool: &Arc<Pool>) -> Error {
     let is_suspect = matches!(
         &failure,

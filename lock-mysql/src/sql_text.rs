@@ -1,4 +1,4 @@
-//! Turns the files of the folder `statements` into what is sent.
+//! Turns the files in `statements/` into the SQL that is sent to the server.
 
 use sqlx::{AssertSqlSafe, RawSql};
 
@@ -8,7 +8,7 @@ pub(crate) fn without_comments(file: &str) -> String {
     code.map(str::trim_end).filter(|line| !line.is_empty()).collect::<Vec<_>>().join("\n")
 }
 
-/// Removes comments, line breaks and indentation, for a text that is sent and parsed every time.
+/// Removes comments, line breaks and indentation, to shorten SQL that is sent with every request.
 pub(crate) fn on_one_line(file: &str) -> String {
     without_comments(file).split_whitespace().collect::<Vec<_>>().join(" ")
 }
@@ -27,7 +27,7 @@ pub(crate) fn on_primary(text: impl Into<String>) -> RawSql {
     sqlx::raw_sql(AssertSqlSafe(for_primary(text.into())))
 }
 
-/// Puts literals in place of the parameters, for a text that is not prepared.
+/// Replaces each `?` with the next literal, for SQL that is sent without being prepared.
 pub(crate) fn with_literals(text: &str, literals: &[&str]) -> AssertSqlSafe<String> {
     let length = text.len() + literals.iter().map(|literal| literal.len()).sum::<usize>();
     let mut filled = String::with_capacity(length);
@@ -39,7 +39,8 @@ pub(crate) fn with_literals(text: &str, literals: &[&str]) -> AssertSqlSafe<Stri
     AssertSqlSafe(filled)
 }
 
-/// Writes bytes as a literal that no character set, SQL mode or quote can change.
+/// Formats bytes as a hexadecimal literal, which needs no escaping and means the same in every character set and SQL
+/// mode.
 pub(crate) fn hex(bytes: impl AsRef<[u8]>) -> String {
     let mut text = String::from("X'");
     for byte in bytes.as_ref() {
@@ -51,7 +52,7 @@ pub(crate) fn hex(bytes: impl AsRef<[u8]>) -> String {
     text
 }
 
-/// Writes a list of such literals.
+/// Formats the items as a comma-separated list of hexadecimal literals.
 pub(crate) fn hex_list(items: impl IntoIterator<Item = impl AsRef<[u8]>>) -> String {
     items.into_iter().map(hex).collect::<Vec<_>>().join(", ")
 }

@@ -73,7 +73,7 @@ pub(crate) const SYNTAX: Syntax = Syntax {
         ("ssl_verify_identity", &[("true", Mode(TlsMode::Verify)), ("false", Nothing)]),
         ("enabledTLSProtocols", &[("TLSv1.2", Nothing), ("TLSv1.2,TLSv1.3", Nothing)]),
     ],
-    // Each session sets its own character set, and uses no time zone.
+    // These options do not matter, because polylock configures its own sessions and does not depend on a time zone.
     ignored: "allowNativePasswords allowPublicKeyRetrieval autoReconnect characterEncoding charset collation \
               connectTimeout encoding interpolateParams loc multiStatements parseTime readTimeout \
               rewriteBatchedStatements serverTimezone socketTimeout timezone useUnicode writeTimeout",
@@ -102,7 +102,8 @@ pub(crate) fn take_server(url: &mut Url, servers: &str) -> Result<Address> {
         .ok_or_else(|| url.invalid("the server must be host, host:port or [IPv6]:port"))
 }
 
-/// For MySQL's client, `ssl-ca` alone means `VERIFY_CA`. The certificate that the server makes itself names no host.
+/// Returns `VERIFY_CA` if the URL sets `ssl-ca` without a TLS mode, as MySQL's own client does. Verifying the name
+/// would fail with the server's automatically generated certificate, which names no host.
 pub(crate) fn implied_mode(url: &Url) -> Option<Effect> {
     let mut modes = SYNTAX.spellings.iter().map(|spelling| spelling.mode).chain(["tls"]);
     let is_alone = modes.all(|key| url.option(key).is_none());

@@ -6,7 +6,7 @@ use lock_conformance::{DriverFixture, Server, Suite, servers::Mysql};
 use lock_core::guarantees::{Fault, Wakeup};
 use lock_mysql::DRIVER;
 
-/// The other groups send it no other statements than MariaDB.
+/// The groups that also run on MySQL. The other groups send the same statements to both servers.
 const ON_MYSQL: &[&str] = &[
     "cancellation",
     "exclusion",

@@ -16,7 +16,7 @@ use crate::{
     sql_text::{on_one_line, with_literals},
 };
 
-/// How many statements of `session.sql` must succeed. The next one takes the session's lock.
+/// How many statements of `session.sql` must succeed. The statement after them takes the [`SessionLock`], and may fail.
 const REQUIRED_STATEMENTS: u32 = 3;
 
 /// Opens connections.
@@ -83,12 +83,12 @@ impl lock_sql::Connector for Connector {
     }
 
     async fn close(&self, connection: Connection) {
-        // It is closed in any case.
+        // The socket is closed even if the graceful shutdown fails.
         let _ = connection.mysql.close().await;
     }
 }
 
-/// Configures a session. Returns its lock, unless the server has refused that.
+/// Configures a session. Returns the session's lock, or `None` if the server refuses user-level locks.
 async fn configure(mysql: &mut MySqlConnection, lock: SessionLock) -> sqlx::Result<Option<SessionLock>> {
     let text = with_literals(&on_one_line(include_str!("../statements/session.sql")), &[&lock.quoted()]);
     let (mut answers, mut done) = (mysql.execute_many(sqlx::raw_sql(text)), 0);

@@ -16,7 +16,7 @@ use crate::{
     url,
 };
 
-/// What the shared code must know about MySQL and MariaDB.
+/// The [`Dialect`] of MySQL and MariaDB.
 #[derive(Debug)]
 pub(crate) struct Mysql;
 
@@ -36,10 +36,11 @@ impl Dialect for Mysql {
     }
 
     fn configure(options: MySqlConnectOptions, settings: Settings<'_>) -> MySqlConnectOptions {
-        // `session.sql` sets all that is needed, in one request.
+        // Turn off the driver's own session setup, because `session.sql` sets everything in one request.
         let mut options =
             options.pipes_as_concat(false).no_engine_substitution(false).timezone(None).set_names(false);
-        // The requests count the rows that match, even if the application's pool counts only those that change.
+        // polylock needs `rows_affected` to count matched rows, even if the application's pool counts only changed
+        // rows.
         options = options.found_rows(true);
         if let Some(server) = settings.server {
             let Address { host, port, .. } = server;
@@ -63,7 +64,7 @@ impl Dialect for Mysql {
             TlsMode::Off => MySqlSslMode::Disabled,
             TlsMode::Prefer => MySqlSslMode::Preferred,
             TlsMode::Encrypt => MySqlSslMode::Required,
-            // Only a Unix socket has this mode without the relay.
+            // The driver gets this mode only for a Unix socket. Over TCP, the relay handles it.
             TlsMode::VerifyCa => MySqlSslMode::VerifyCa,
             _ => MySqlSslMode::VerifyIdentity,
         })

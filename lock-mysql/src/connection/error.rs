@@ -14,7 +14,8 @@ pub(crate) fn is_disconnect(error: &sqlx::Error) -> bool {
     error.as_database_error().is_none_or(|error| Mysql::class(error) == Class::Disconnect)
 }
 
-/// The server has `read_only` set. It would let an administrator write all the same.
+/// Returns the error for a server with `read_only` set. polylock checks that setting itself, because the server would
+/// still let an administrator write.
 pub(crate) fn read_only(server: &Address) -> Error {
     Error::new(
         ErrorKind::Unavailable,
@@ -22,7 +23,7 @@ pub(crate) fn read_only(server: &Address) -> Error {
     )
 }
 
-/// An answer that none of the statements returns.
+/// Returns the error for an answer that none of polylock's statements should produce.
 pub(crate) fn unexpected_answer() -> Error {
     Error::new(ErrorKind::Unavailable, "MySQL returned an unexpected answer")
 }

@@ -1,4 +1,4 @@
-//! What the codes of the server's errors mean.
+//! Classifies the server's error codes.
 
 use lock_core::ErrorKind;
 use lock_sql::Class;
@@ -29,14 +29,14 @@ pub(crate) fn class(number: u16) -> Class {
 
 pub(crate) fn kind(number: u16) -> ErrorKind {
     match number {
-        // The user, the password, the client's address or a right on a table.
+        // The server rejects the user, the password or the client's address, or the user lacks a permission.
         1044 | 1045 | 1095 | 1130 | 1142 | 1143 | 1227 | 1251 | 1370 | 1396 | 1410 | 1524 | 1698 | 1820
         | 1862 | 3118 | 3159 | 3955 | 4151 => ErrorKind::Denied,
         1049 => ErrorKind::InvalidInput,
         // A column is missing or has another type, or the table is a view.
         1054 | 1136 | 1264 | 1265 | 1288 | 1347 | 1364 | 1366 | 1406 => ErrorKind::ForeignData,
         1235 | 1286 | 1665 | 4707 => ErrorKind::Unsupported,
-        // Read-only, full, stopped, overloaded, locked, or unknown.
+        // The server is read-only, full, stopping or overloaded, a row is locked, or the code is unknown.
         _ => ErrorKind::Unavailable,
     }
 }

@@ -1,4 +1,6 @@
-//! The login with TLS, for a driver that logs in without. MySQL begins TLS in the middle of its login.
+//! Adds TLS to the login of a driver that sends plain text to the relay.
+//!
+//! MySQL starts TLS in the middle of the login, so the relay has to read and rewrite the login packets.
 
 use std::io;
 
@@ -8,17 +10,17 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 /// The capability `CLIENT_SSL`, in the second byte of the capabilities.
 const SSL: u8 = 0x08;
 
-/// The request for TLS is this many bytes of the login, up to the name of the user.
+/// The length of the packet that requests TLS. That packet is the start of the login packet, up to the user name.
 const SSL_REQUEST: usize = 32;
 
 const OK: u8 = 0x00;
 const ERROR: u8 = 0xff;
 
-/// Passes the login on, with TLS towards the server. Returns `None` if the server has no TLS.
+/// Forwards the driver's login to the server over TLS. Returns `None` if the server does not offer TLS.
 pub(crate) async fn start_tls(handshake: Handshake<'_>) -> io::Result<Option<TlsStream>> {
     let Handshake { driver, mut server, host, connector, password } = handshake;
     let (_, greeting) = read(&mut server).await?;
-    // The driver reports the error that a server sends instead of a greeting, and closes.
+    // If the server sends an error instead of a greeting, forward it, so that the driver reports it.
     if greeting.first() != Some(&ERROR) && !offers_tls(&greeting) {
         return Ok(None);
     }
@@ -33,8 +35,8 @@ pub(crate) async fn start_tls(handshake: Handshake<'_>) -> io::Result<Option<Tls
     write(&mut server, 2, &login).await?;
     loop {
         let (number, packet) = read(&mut server).await?;
-        // `caching_sha2_password` or `sha256_password` asks for the password itself. The driver would ask for a key to
-        // encrypt it with.
+        // `caching_sha2_password` or `sha256_password` asks for the plain password. Answer here, because the driver
+        // does not know that the connection is encrypted, and would request an RSA key instead.
         if packet == [1, 4] || packet.starts_with(b"\xfesha256_password\0") {
             write(&mut server, number.wrapping_add(1), &[password.as_bytes(), &[0]].concat()).await?;
             continue;
@@ -49,7 +51,8 @@ pub(crate) async fn start_tls(handshake: Handshake<'_>) -> io::Result<Option<Tls
     }
 }
 
-/// The capabilities follow the server's version, which ends with a zero, and 13 other bytes.
+/// Returns `true` if the greeting offers TLS. The capability flags come 13 bytes after the zero that ends the server's
+/// version string.
 fn offers_tls(greeting: &[u8]) -> bool {
     let end = greeting.iter().position(|byte| *byte == 0);
     end.and_then(|end| greeting.get(end + 15)).is_some_and(|capabilities| capabilities & SSL != 0)

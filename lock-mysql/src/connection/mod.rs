@@ -22,8 +22,8 @@ use crate::connection::session_lock::SessionLock;
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(crate) mysql: MySqlConnection,
-    /// The session has this lock while it lives, so that another connection can end it and wait for its end.
-    /// `None` if the server refuses such locks.
+    /// The lock that this session holds for its whole life, so that another connection can kill the session and wait
+    /// until it has ended. `None` if the server refuses user-level locks.
     pub(crate) lock: Option<SessionLock>,
     /// The statements for acquiring and releasing a lock that the driver has prepared on this connection.
     prepared: Mutex<Vec<Arc<str>>>,

@@ -7,15 +7,16 @@ use crate::connection::{connector::Connector, error::Failure};
 
 pub(crate) type Pools = lock_sql::Pools<Connector>;
 
-/// Connections for requests, one for each that is in flight.
+/// A pool that provides one connection for each request in flight.
 pub(crate) type Pool = lock_sql::Pool<Connector>;
 
 pub(crate) type PooledConnection = lock_sql::PooledConnection<Connector>;
 
 /// Prepares a statement in a request of its own, unless the connection has prepared it already.
 ///
-/// The driver would prepare and execute it in one future, which goes on after its caller has given up. On a slow link,
-/// that would take the lock so late that the session is killed, and no connection would be left for the release.
+/// The driver would prepare and execute the statement in one future, which keeps running after its caller has given up.
+/// On a slow network, the acquire would then be sent so late that its session is killed, and no connection would be
+/// left for the release.
 pub(crate) async fn prepare(
     connection: PooledConnection,
     text: &Arc<str>,
@@ -48,8 +49,9 @@ pub(crate) async fn read(
 
 /// Returns an answer together with its connection.
 ///
-/// If the request has failed because of another transaction or a missing table, the connection goes back to its pool,
-/// because the server may be too full for another one. After other errors, a new connection may find a new primary.
+/// If the request has failed because of another transaction or a missing table, the connection returns to its pool,
+/// because the server may be too full for a replacement. Any other error closes the connection, because reconnecting
+/// may reach a new primary.
 pub(crate) async fn or_put_back<T: Send>(
     mut connection: PooledConnection,
     answer: Result<T, impl Into<Failure> + Send>,

@@ -2,10 +2,10 @@ use std::{fmt, sync::Arc};
 
 use lock_core::{Result, backend::Owner};
 
-/// A user-level lock of the server (`GET_LOCK`), by which other connections find the session that has it.
+/// A user-level lock (`GET_LOCK`) with a random name, which lets other connections find the session that holds it.
 ///
-/// The server frees it when the session ends. Connection ids would not do: a proxy may have invented them,
-/// and the server uses them again.
+/// The server frees the lock when the session ends. Connection IDs cannot serve this purpose, because a proxy may make
+/// them up, and the server reuses them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SessionLock(Arc<str>);
 
@@ -14,17 +14,17 @@ impl SessionLock {
         Ok(Self(Owner::random()?.to_hex()[..16].into()))
     }
 
-    /// The lock with this nonce, as the tables store it.
+    /// Returns the lock for a nonce that was read from a table.
     pub(crate) fn from_nonce(nonce: String) -> Self {
         Self(nonce.into())
     }
 
-    /// 16 hexadecimal digits.
+    /// Returns the random part of the lock's name, which consists of 16 hexadecimal digits.
     pub(crate) fn nonce(&self) -> &str {
         &self.0
     }
 
-    /// The name of the lock, as a literal.
+    /// Returns the name of the lock as an SQL string literal.
     pub(crate) fn quoted(&self) -> String {
         format!("'{self}'")
     }

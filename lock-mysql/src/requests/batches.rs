@@ -25,21 +25,21 @@ use crate::{
     requests::pending_acquires::PendingAcquire,
 };
 
-/// What the statements of one text return.
+/// The combined results of all statements in one request.
 #[derive(Default)]
 struct Answer {
     rows: Vec<MySqlRow>,
     changed: u64,
 }
 
-/// A connection that is still usable, and what the server has said on it.
+/// A connection that is still usable, and the result of its request.
 type Answered = (PooledConnection, Result<Answer, Failure>);
 
 /// The fencing token of each holder.
 type Tokens = HashMap<Owner, FencingToken>;
 
 impl Requests {
-    /// Acquires those locks that are free, and returns the token of each owner.
+    /// Acquires the locks that are free and have no waiters, and returns the token of each new holder.
     pub(crate) async fn acquire_together(
         &self,
         claims: &[Claim],
@@ -57,7 +57,7 @@ impl Requests {
         Ok(tokens)
     }
 
-    /// Acquires the free locks that have a row, and then those that have none.
+    /// Acquires the free locks that already have a row, and then inserts rows for the new locks.
     async fn update_or_insert(
         &self,
         claims: &[Claim],
@@ -79,7 +79,7 @@ impl Requests {
     async fn insert(&self, claims: &[Claim], pending: &Arc<PendingAcquire>) -> Result<Tokens, Failure> {
         let Some(text) = self.statements.batches.acquire_new(claims) else { return Ok(Tokens::new()) };
         let tokens = match self.send_acquires(text, pending).await {
-            // This must not fail the whole batch, whose other grants may be committed already.
+            // A conflict must not fail the whole batch, whose other grants may already be committed.
             Err(failure) if failure.is_contention() => Tokens::new(),
             answer => tokens_in(&answer?.rows)?,
         };
@@ -89,7 +89,10 @@ impl Requests {
         Ok(tokens)
     }
 
-    /// Renews all or none: none if one of them is lost or evicted, or its row is locked by another transaction.
+    /// Renews exclusive claims with one statement.
+    ///
+    /// The server reports only how many rows matched. So the result is empty if any claim is lost or evicted, or if
+    /// another transaction has locked its row. The caller then renews each claim separately.
     pub(crate) async fn renew_together(
         &self,
         claims: &[Claim],
@@ -109,7 +112,7 @@ impl Requests {
         }
     }
 
-    /// Returns when the statement was sent, or `None` if some of the claims were not renewed.
+    /// Returns the time at which the statement was sent, or `None` if any claim was not renewed.
     async fn try_renew_batch(
         &self,
         mut connection: PooledConnection,
@@ -125,7 +128,7 @@ impl Requests {
         Ok((renewed?.rows_affected() == claims.len() as u64).then_some(since))
     }
 
-    /// Releases those locks that nobody waits for, and returns their owners.
+    /// Releases the locks that have no waiters, and returns their owners.
     pub(crate) async fn release_together(
         &self,
         claims: &[Claim],
@@ -141,7 +144,8 @@ impl Requests {
         let before = request(batches.release(claims)).await?;
         let mut removed = before.rows.iter().map(owner_in).collect::<Result<HashSet<_>, _>>()?;
         if before.changed < claims.len() as u64 {
-            // Some locks are released by now, so this must not look like a refusal of the batch.
+            // The caller takes a `Failure::Sql` to mean that nothing was released. That is no longer true, so convert
+            // the error.
             let after = request(batches.holders(claims)).await;
             for row in after.map_err(|failure| failure.into_error(self.server()))?.rows {
                 removed.remove(&owner_in(&row)?);
@@ -166,7 +170,7 @@ fn tokens_in(rows: &[MySqlRow]) -> Result<Tokens, Failure> {
     Ok(tokens)
 }
 
-/// Sends statements that each commit by themselves. Fails only if the connection does.
+/// Sends statements that each commit separately. The outer result is an error only if the connection breaks.
 async fn send(mut connection: PooledConnection, text: String) -> Result<Answered, Failure> {
     match read(&mut connection, text).await {
         Err(error) if is_disconnect(&error) => Err(error.into()),
@@ -186,7 +190,8 @@ async fn read(connection: &mut MySqlConnection, text: String) -> sqlx::Result<An
     Ok(answer)
 }
 
-/// After an error other than a locked row, the connection is closed, because a new one may find a new primary.
+/// Returns the connection to its pool, and unwraps the answer. An error other than contention closes the connection
+/// instead, because reconnecting may reach a new primary.
 fn put_back((connection, answer): Answered) -> Result<Answer, Failure> {
     if answer.as_ref().err().is_none_or(Failure::is_contention) {
         connection.put_back();

@@ -6,11 +6,11 @@ use lock_core::{
 /// How many names are remembered.
 const MAX_NAMES: usize = 1000;
 
-/// The locks that other claims waited for when this process last asked, each with the claim of this process
-/// that was notified since.
+/// Remembers which locks had waiters at this client's last request, and which of this client's claims has since been
+/// handed each lock.
 ///
-/// The short statements for uncontended locks would fail there, and cost a round trip. This is only a guess:
-/// the server decides, and every statement is right for every lock.
+/// For these locks, the client skips the fast `UPDATE`, which would match no row and waste a round trip. This is only a
+/// hint: every statement is correct for every lock.
 #[derive(Debug)]
 pub(crate) struct ContendedNames(Hints<Option<Owner>>);
 
@@ -25,14 +25,14 @@ impl ContendedNames {
         self.0.contains(name)
     }
 
-    /// Returns `true` if other claims are in front of this one. A claim that was notified is the first, but
-    /// only when it asks for the first time since.
+    /// Returns `true` if other claims are probably ahead of this claim. A claim that was notified counts as first in
+    /// line, but only for its next request.
     pub(crate) fn has_others_before(&self, claim: &Claim) -> bool {
         self.0.with(&claim.name, |notified| notified.take_if(|owner| *owner == claim.owner).is_none())
             == Some(true)
     }
 
-    /// Remembers what the server has answered.
+    /// Records whether the server has reported waiters for this lock.
     pub(crate) fn set(&self, name: &Name, contended: bool) {
         if contended {
             self.0.add(name, None);

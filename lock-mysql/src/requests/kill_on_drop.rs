@@ -19,8 +19,10 @@ use crate::{
 };
 
 impl Requests {
-    /// Waits for the answer to a request to acquire. Without an answer, ends the session on the server, so
-    /// that the request cannot have an effect later. If the answer comes before that, `late` gets it.
+    /// Sends an acquire and waits for the answer.
+    ///
+    /// If the future is dropped or the connection breaks, this kills the session on the server, so that the request
+    /// cannot take effect later. An answer that arrives before the kill is passed to `late`.
     pub(crate) async fn answer_or_kill<T, F, L>(
         &self,
         connection: PooledConnection,
@@ -35,7 +37,7 @@ impl Requests {
     {
         pending.set_sent();
         let session = connection.inner().lock.clone();
-        // If nobody can end the session, its connection must be closed before the release.
+        // A session without a lock cannot be killed, so its connection must be closed before the release is sent.
         let limit = if session.is_some() { pending.lease() } else { Duration::ZERO };
         let kill = KillOnDrop::new(session, pending, self.background());
         let answered = kill.answered();
@@ -55,16 +57,16 @@ impl Requests {
     }
 }
 
-/// Ends the session of a request to acquire if it is dropped before the request was answered.
+/// A guard that kills the session of an unanswered acquire when it is dropped.
 ///
-/// The server may still act on such a request: a server that was stopped does so when it continues, and a
-/// slow network delivers late. The acquire counts as pending until the session has ended. The release, which
-/// waits for that, is therefore the last request that has an effect.
+/// The server may still execute such an acquire, for example after the server was paused or the network has delayed the
+/// request. The acquire counts as pending until its session has ended. The claim's release waits for pending acquires,
+/// so the release always takes effect last.
 #[derive(Debug)]
 pub(crate) struct KillOnDrop {
     session: Option<SessionLock>,
     acquire: Arc<PendingAcquire>,
-    /// Its connections end the session.
+    /// The pool that sends the `KILL`.
     background: Arc<Pool>,
     answered: CancellationToken,
 }
@@ -79,12 +81,12 @@ impl KillOnDrop {
         Self { session, acquire: acquire.clone(), background: background.clone(), answered }
     }
 
-    /// Cancel this token if the answer arrives after the drop. The session need not end then.
+    /// Returns a token that calls off the kill. Cancel it if the answer arrives after this guard was dropped.
     pub(crate) fn answered(&self) -> CancellationToken {
         self.answered.clone()
     }
 
-    /// The request was answered.
+    /// Drops the guard without killing the session, because the request was answered.
     pub(crate) fn disarm(mut self) {
         self.session = None;
     }
@@ -96,7 +98,7 @@ impl Drop for KillOnDrop {
         let (acquire, background) = (self.acquire.clone(), self.background.clone());
         let answered = self.answered();
         self.background.runtime().spawn(self.answered().run_until_cancelled_owned(async move {
-            // After that time polylock has given up the release, and nobody waits any more.
+            // The engine abandons the release after one lease, so nothing waits for the kill after that.
             let deadline = Moment::now() + acquire.lease();
             let mut pause = Duration::from_millis(10);
             while Moment::now() < deadline {
@@ -117,16 +119,17 @@ impl Drop for KillOnDrop {
     }
 }
 
-/// Returns `true` if the session has ended.
+/// Tries to kill the session, and returns `true` if it has ended.
 ///
-/// While all answers are late, no new connection opens. So this must not cost the one that the release or a renewal needs.
+/// If this future is dropped, its connection waits for the late answer instead of closing. A very slow server completes
+/// no login in time, so the release or a renewal may depend on that connection.
 async fn kill(
     pool: &Arc<Pool>,
     session: &SessionLock,
     answered: &CancellationToken,
 ) -> Result<bool, Failure> {
     let connection = pool.checkout().await?;
-    // It may be the connection of the request itself.
+    // The answer may have arrived meanwhile, in which case this may be the very connection that was to be killed.
     if answered.is_cancelled() {
         connection.put_back();
         return Ok(false);
@@ -135,7 +138,8 @@ async fn kill(
     connection.send(Duration::MAX, request, |_| async {}).await
 }
 
-/// Returns `true` if the session has ended. The server frees its lock last, so whoever gets that lock knows.
+/// Sends `KILL`, and returns `true` if the session has ended. The server frees a session's user-level locks last, so
+/// getting the lock proves that the session can do nothing more.
 async fn end_session(
     mut connection: PooledConnection,
     session: SessionLock,
@@ -151,7 +155,7 @@ async fn end_session(
             sqlx::raw_sql(AssertSqlSafe(text)).execute(&mut *connection).await?;
             break;
         }
-        // The session may serve another request by now.
+        // If the answer has arrived, the session may already be serving another request, and must not be killed.
         if answered.is_cancelled() {
             break;
         }

@@ -47,8 +47,8 @@ use crate::{
 
 /// Sends requests, and repeats them where that is safe.
 ///
-/// Dropping the future of a request closes its connection. That of an acquire or a release first waits for a late
-/// answer.
+/// Dropping the future of a request closes its connection, except that an acquire or a release first waits in the
+/// background for a late answer.
 #[derive(Debug)]
 pub(crate) struct Requests {
     pools: Pools,
@@ -59,7 +59,8 @@ pub(crate) struct Requests {
     pub(crate) releases: PendingReleases,
     pub(crate) new_names: NewNames,
     unused_rows: Arc<UnusedRows>,
-    /// Whether this client has asked for a lock. Until then it can start no job, so it may read records from a replica.
+    /// Whether this client has ever tried to acquire a lock. Until then it cannot start a job, so it may read stale
+    /// records from a replica.
     pub(crate) takes_locks: AtomicBool,
 }
 
@@ -81,12 +82,12 @@ impl Requests {
         }
     }
 
-    /// The connections for a request that starts on this thread.
+    /// Returns the pool for a request that starts on the current thread.
     pub(crate) fn pool(&self) -> &Arc<Pool> {
         self.pools.here()
     }
 
-    /// The connections that belong to the background thread.
+    /// Returns the pool that belongs to the background thread.
     pub(crate) fn background(&self) -> &Arc<Pool> {
         self.pools.background()
     }
@@ -99,7 +100,7 @@ impl Requests {
         }
     }
 
-    /// Counts a new row, and deletes old ones in the background if it is time.
+    /// Counts a new row, and deletes old rows in the background if a cleanup is due.
     pub(crate) fn row_added(&self) {
         let (statements, unused_rows) = (self.statements.clone(), self.unused_rows.clone());
         let delete = async move |connection| {
@@ -126,7 +127,8 @@ impl Requests {
         self.finish(claim, committed).await
     }
 
-    /// Remembers whether more claims wait, and makes sure that the claim that got the lock is notified.
+    /// Records whether the lock still has waiters, makes sure that its new holder is notified, and returns the result
+    /// row.
     pub(crate) async fn finish(&self, claim: &Claim, committed: Committed) -> Result<MySqlRow, Failure> {
         let (contended, hand_over) = committed.queue()?;
         let Committed { row, notified } = committed;
@@ -199,13 +201,12 @@ impl RowRequests for Requests {
 /// Returns the answer for a busy lock. `left` is the rest of the holder's lease, in microseconds.
 pub(crate) fn busy(claim: &Claim, left: Option<i64>) -> Attempt {
     let left = Duration::from_micros(u64::try_from(left.unwrap_or(0)).unwrap_or(0));
-    // Every waiting claim asks again when the holder's lease ends, not only the first one, whose process
-    // may have died.
+    // Every waiter retries when the holder's lease ends, because the process of the first waiter may have died.
     let retry_within = if claim.queue { left.min(claim.lease / 3) } else { left };
     Attempt::Busy(Busy::new(None, retry_within))
 }
 
-/// Reads the first column of a row.
+/// Decodes the owner in the first column of a row.
 fn owner_in(row: &MySqlRow) -> Result<Owner, Failure> {
     let owner = row.try_get_unchecked::<&[u8], _>(0)?.try_into().map_err(|_| unexpected_answer())?;
     Ok(Owner::from_bytes(owner))

@@ -11,13 +11,13 @@ use std::{
 use lock_core::backend::{Claim, Mutex, Owner};
 use tokio::sync::Notify;
 
-/// How many owners are remembered whose acquires were never sent, or whose releases have not ended.
+/// The maximum number of entries in each of `State::unsent` and `State::releases`.
 const MAX_OWNERS: usize = 10_000;
 
-/// The acquires that have not ended yet.
+/// Tracks the acquires that are still in flight.
 ///
-/// An acquire whose caller is gone goes on in its task. The release that follows waits for its end. Otherwise
-/// the release could find nothing, and the acquire would then take the lock for nobody.
+/// A cancelled acquire keeps running in its task, so the claim's release must wait for it to end. Otherwise the release
+/// could find nothing to remove, and the acquire would then take a lock that nobody uses.
 #[derive(Debug, Default)]
 pub(crate) struct PendingAcquires {
     state: Mutex<State>,
@@ -27,25 +27,25 @@ pub(crate) struct PendingAcquires {
 #[derive(Debug, Default)]
 struct State {
     counts: HashMap<Owner, usize>,
-    /// Owners that the server certainly does not know, because there was no connection in time. Their release
-    /// costs no request.
+    /// The owners whose acquires were cancelled before anything was sent. Their release needs no request.
     unsent: HashSet<Owner>,
     /// See [`PendingAcquires::begin_release`].
     releases: HashMap<Owner, Arc<AtomicBool>>,
 }
 
-/// One acquire, or a batch of them. It has ended when this is dropped.
+/// One acquire or a batch of acquires, which counts as in flight until this value is dropped.
 #[derive(Debug)]
 pub(crate) struct PendingAcquire {
     acquires: Arc<PendingAcquires>,
-    /// Each owner, and whether no earlier request of it was sent.
+    /// Each owner, with `true` if no earlier request for that owner can have reached the server.
     owners: Vec<(Owner, bool)>,
     lease: Duration,
     sent: Arc<AtomicBool>,
 }
 
 impl PendingAcquires {
-    /// The claims have the same lease. `sent` says whether a request was sent.
+    /// Starts tracking an acquire of these claims, which must have the same lease. `sent` records whether a request was
+    /// sent.
     pub(crate) fn begin(self: &Arc<Self>, claims: &[Claim], sent: Arc<AtomicBool>) -> PendingAcquire {
         let mut state = self.state.lock();
         let begin = |claim: &Claim| {
@@ -59,7 +59,7 @@ impl PendingAcquires {
         PendingAcquire { acquires: self.clone(), owners, lease: claims[0].lease, sent }
     }
 
-    /// Returns `true` if an acquire of this owner has not ended, or none was ever sent.
+    /// Returns `true` if this owner has an acquire in flight, or if all of its acquires ended without being sent.
     pub(crate) fn contains(&self, owner: Owner) -> bool {
         let state = self.state.lock();
         state.counts.contains_key(&owner) || state.unsent.contains(&owner)
@@ -69,7 +69,7 @@ impl PendingAcquires {
     pub(crate) async fn wait_for_end(&self, owner: Owner) -> bool {
         while self.state.lock().counts.contains_key(&owner) {
             let mut ended = pin!(self.ended.notified());
-            // Subscribes before it looks again, so that no end between the two is missed.
+            // Register for the wake-up before checking again, so that an acquire that ends in between is not missed.
             ended.as_mut().enable();
             if self.state.lock().counts.contains_key(&owner) {
                 ended.await;
@@ -78,8 +78,8 @@ impl PendingAcquires {
         !self.state.lock().unsent.remove(&owner)
     }
 
-    /// Returns the flag by which a late answer tells the retry of a release that the claim is gone. A new acquire of
-    /// the owner discards the flag.
+    /// Returns a flag that all attempts of this owner's release share. If an attempt succeeds after its timeout, it
+    /// sets the flag, so that the retry can skip its request. A new acquire by the owner discards the flag.
     pub(crate) fn begin_release(&self, owner: Owner) -> Arc<AtomicBool> {
         let releases = &mut self.state.lock().releases;
         if releases.len() >= MAX_OWNERS {
@@ -98,7 +98,7 @@ impl PendingAcquire {
         self.lease
     }
 
-    /// Notes that a request is sent.
+    /// Records that a request is about to be sent.
     pub(crate) fn set_sent(&self) {
         self.sent.store(true, Relaxed);
     }

@@ -18,7 +18,7 @@ use crate::{
     statements::layout::RECORDS,
 };
 
-/// The format of a record that this version writes and knows.
+/// The only record format that this release reads and writes.
 const FORMAT: i64 = 1;
 
 impl RecordRequests for Requests {
@@ -27,7 +27,7 @@ impl RecordRequests for Requests {
             read(self.pool().checkout().await?, self.statements.read_record(name, key)).await?;
         let replica = rows.pop_if(|row| matches!(row.try_get_unchecked::<Option<i64>, _>(0), Ok(None)));
         if replica.is_some() && self.takes_locks.load(Relaxed) {
-            // This closes the connection. A new one may reach the primary.
+            // Returning here closes the connection, so that the next request may reach the primary.
             return Err(read_only(self.server()).into());
         }
         connection.put_back();
@@ -65,7 +65,7 @@ impl RecordRequests for Requests {
         connection.put_back();
         let keys: Vec<Vec<u8>> =
             rows.iter().map(|row| row.try_get_unchecked(0)).collect::<sqlx::Result<_>>()?;
-        // Only somebody else can have stored a key that is not UTF-8.
+        // Skip keys that are not UTF-8, which only another program can have stored.
         Ok(keys.into_iter().filter_map(|key| String::from_utf8(key).ok()).collect())
     }
 

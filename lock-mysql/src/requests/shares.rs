@@ -1,4 +1,4 @@
-//! The requests of readers and of the permits of semaphores.
+//! Acquires, renews and releases shared claims, which are readers and semaphore permits.
 
 use std::{
     collections::HashMap,
@@ -31,11 +31,12 @@ use crate::{
     },
 };
 
-/// How long a release waits until all claims that it has admitted are notified. Its process may be about to end.
+/// How long a release waits for the newly admitted claims to be notified. The release waits because its process may
+/// exit right afterwards.
 const NOTIFYING: Duration = Duration::from_millis(100);
 
 impl Requests {
-    /// Sends the transaction of a shared claim that acquires the lock, or enters the queue.
+    /// Acquires the shares of a claim, or adds the claim to the queue.
     pub(crate) async fn acquire_shares(
         &self,
         connection: PooledConnection,
@@ -61,7 +62,7 @@ impl Requests {
         })
     }
 
-    /// Removes a shared claim, and admits those that fit then.
+    /// Removes a shared claim, and admits the waiters for which enough shares are now free.
     pub(crate) async fn release_shares(
         &self,
         connection: PooledConnection,
@@ -96,14 +97,16 @@ impl Requests {
             Ok((owner_in(row)?, renewal))
         };
         let renewals: Result<_, Failure> = rows.and_then(|rows| rows.iter().map(renewal).collect());
-        // The server may have no other connection left. After other errors, a new one may find a new primary.
+        // Keep the connection if possible, because the server may be full. After other errors, reconnect to find the
+        // primary.
         if renewals.as_ref().err().is_none_or(Failure::is_contention) {
             connection.put_back();
         }
         renewals
     }
 
-    /// Notifies the processes that the transaction has not notified itself.
+    /// Notifies the processes of the admitted claims, except for the first claim, which the transaction itself
+    /// notifies.
     fn notify_admitted(&self, row: &MySqlRow) -> Result<Option<JoinHandle<()>>, Failure> {
         let Some(nonces) = row.try_get_unchecked::<Option<&str>, _>(4)? else { return Ok(None) };
         let listeners = nonces.split(',').map(|nonce| SessionLock::from_nonce(nonce.into()));

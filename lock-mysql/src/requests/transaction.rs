@@ -23,39 +23,40 @@ use crate::{
     statements::Dialect,
 };
 
-/// A transaction about one claim: `acquire_contended.sql`, `release_contended.sql`, or one of a shared claim.
+/// A transaction that acquires or releases one claim: `acquire_contended.sql`, `release_contended.sql`, or their
+/// counterparts in `shares/`.
 #[derive(Debug)]
 pub(crate) struct Transaction {
     pub(crate) text: Arc<str>,
     pub(crate) dialect: Dialect,
     pub(crate) claim: Claim,
-    /// How this process is notified. `None` if it is not.
+    /// This client's listener, if it has one.
     pub(crate) listener: Option<SessionLock>,
 }
 
 /// The answer to a [`Transaction`].
 pub(crate) struct Committed {
-    /// The server sends it after the commit.
+    /// The result row, which the server sends after the commit.
     pub(crate) row: MySqlRow,
     pub(crate) notified: Notified,
 }
 
-/// Resolves when the whole text has run. Its last statement notifies the process whose claim got the lock:
-/// the result is `false` if that process was not found.
+/// A future that resolves when all statements of the request have run. The last statement notifies the process of the
+/// new holder, and the result is `false` if that process was not found.
 pub(crate) type Notified = Pin<Box<dyn Future<Output = (PooledConnection, Result<bool, Failure>)> + Send>>;
 
-/// A claim that was handed the lock, and how its process is notified.
+/// A claim that was handed the lock, and the listener of its process.
 #[derive(Debug)]
 pub(crate) struct HandOver {
     pub(crate) owner: Owner,
     pub(crate) listener: SessionLock,
 }
 
-/// The answers to several statements in one text.
+/// The results of the statements in one request.
 type Answers<'a> = BoxStream<'a, sqlx::Result<Either<MySqlQueryResult, MySqlRow>>>;
 
 impl Transaction {
-    /// The transaction of a shared claim. Both servers get it as MySQL gets the others.
+    /// Creates the transaction of a shared claim. It uses MySQL's dialect on both servers, so it is never prepared.
     pub(crate) fn of_shares(text: Arc<str>, claim: &Claim, listener: Option<SessionLock>) -> Self {
         Self { text, dialect: Dialect::MySql, claim: claim.clone(), listener }
     }
@@ -69,7 +70,7 @@ impl Transaction {
             let ended = loop {
                 match answers.try_next().await {
                     Ok(Some(Either::Left(_))) => {}
-                    // The receiver cannot be gone: whoever polls this future has it.
+                    // Sending cannot fail, because `run` keeps the receiver until the row has arrived.
                     Ok(Some(Either::Right(row))) => drop(sender.take().map(|sender| sender.send(Ok(row)))),
                     Ok(None) => break Ok(()),
                     Err(error) => break Err(Failure::from(error)),
@@ -77,7 +78,7 @@ impl Transaction {
             };
             drop(answers);
             let Some(sender) = sender else { return (connection, was_notified(ended)) };
-            // Without a row, the error is that of the transaction.
+            // No row has arrived, so the transaction itself has failed, and not just the notification.
             let _ = sender.send(Err(ended.err().unwrap_or_else(|| unexpected_answer().into())));
             (connection, Ok(false))
         });
@@ -113,7 +114,8 @@ impl Transaction {
 }
 
 impl Committed {
-    /// Whether more claims wait, and which one got the lock. The last three columns say so.
+    /// Decodes the last three columns of the row: whether the lock still has waiters, and which claim was handed the
+    /// lock.
     pub(crate) fn queue(&self) -> Result<(bool, Option<HandOver>), Failure> {
         let column = self.row.len().saturating_sub(3);
         let waiting: i64 = self.row.try_get_unchecked(column)?;
@@ -125,7 +127,7 @@ impl Committed {
     }
 }
 
-/// Returns the connection of a transaction to its pool when the whole text has run.
+/// Waits until all statements of a transaction have run, and then returns its connection to the pool.
 pub(crate) async fn put_back_after(notified: Notified) {
     let (connection, ended) = notified.await;
     if ended.is_ok() {
@@ -133,7 +135,7 @@ pub(crate) async fn put_back_after(notified: Notified) {
     }
 }
 
-/// Returns `false` if a `KILL QUERY` found no process that waits.
+/// Interprets the result of a `KILL QUERY`. Returns `false` if it found no waiting listener.
 pub(crate) fn was_notified(killed: Result<(), Failure>) -> Result<bool, Failure> {
     match killed {
         Ok(()) => Ok(true),

@@ -10,12 +10,13 @@ pub(crate) struct Existing {
     pub(crate) comment: String,
 }
 
-/// Returns those of the tables that exist, and on which the user has a right. Their names need no escaping.
+/// Returns the named tables that exist and on which the user has any permission. The names must not need escaping.
 pub(crate) async fn existing_tables<const N: usize>(
     connection: &mut MySqlConnection,
     names: [&str; N],
 ) -> Result<Vec<Existing>, Failure> {
-    // With one name in each query, the server opens no other table, and compares names as it does in statements.
+    // Query each name separately. The server then opens no other table, and treats upper and lower case as it does in
+    // ordinary statements.
     let find = |name| {
         format!(
             "SELECT '{name}', COALESCE(engine, 'a view'), table_comment FROM information_schema.tables \

@@ -13,7 +13,7 @@ use crate::{
     },
 };
 
-/// A table that does not have its [`Layout`].
+/// Describes how a table differs from its [`Layout`], and how to repair it.
 #[derive(Debug)]
 pub(crate) struct Damage {
     problem: String,
@@ -32,7 +32,7 @@ pub(crate) async fn explain(failure: Failure, connection: &mut MySqlConnection, 
     first.map_or(failure, |damage| Error::from(damage).into())
 }
 
-/// Inspects those tables that exist and that the user may see.
+/// Returns the damage in all of polylock's tables that exist and are visible to the user.
 pub(crate) async fn find(connection: &mut MySqlConnection, table: &Table) -> sqlx::Result<Vec<Damage>> {
     let mut found = Vec::new();
     for layout in [LOCKS, QUEUES, SHARES, RECORDS, FENCES] {
@@ -74,9 +74,10 @@ async fn inspect(
 }
 
 impl Damage {
-    /// The primary key is missing, or a key is unsafe. The table may contain duplicates, so the repair copies it.
+    /// Describes a missing primary key or an unsafe unique key. The table may contain duplicates, so the repair copies
+    /// its rows to a new table.
     ///
-    /// The text contains no `DROP`, because a console would run that even after the copy has failed.
+    /// The repair contains no `DROP`, because an SQL console would run that statement even after the copy has failed.
     pub(crate) fn of_key(table: &Table, layout: &Layout) -> Self {
         let (name, Layout { key, columns, newest_first, .. }) = (layout.name(table), layout);
         let repair = format!(

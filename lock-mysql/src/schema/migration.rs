@@ -1,8 +1,7 @@
 //! Converts the tables of earlier releases to the present format.
 //!
-//! Each step is one `ALTER TABLE`, which the server runs whole or not at all, and which also changes the comment of
-//! the table. So the comment says which step is next, even after an interruption. No step changes a holder, a lease
-//! or a token.
+//! Each step is one atomic `ALTER TABLE`, which also changes the table's comment. The comment therefore identifies the
+//! next step, even after an interruption. No step changes a holder, a lease or a token.
 
 use std::time::Duration;
 
@@ -23,15 +22,18 @@ struct Step {
     /// The comment of the table before and after the step.
     from: &'static str,
     to: &'static str,
-    /// The first columns of the table before the step, if its comment does not prove that polylock created it.
+    /// The columns with which the table must begin. They identify a table whose comment does not prove that polylock
+    /// created it.
     columns: &'static str,
-    /// Must fail if it is repeated. Otherwise a slow client could set the comment back.
+    /// The clauses of the `ALTER TABLE`. They must fail if they are repeated, or a slow client could restore an older
+    /// comment.
     change: &'static str,
 }
 
-/// All changes, the oldest first. The last one of each table leads to [`FORMAT`].
+/// All steps, oldest first. The last step for each table sets its comment to [`FORMAT`].
 const STEPS: &[Step] = &[
-    // Format 1 does not say when a lock was last used. With this date, its row is kept until it is used again.
+    // Format 1 does not record when a lock was last used. A date in the far future protects existing rows from the
+    // cleanup until their next use.
     Step {
         suffix: "",
         from: "",
@@ -56,7 +58,7 @@ const STEPS: &[Step] = &[
     },
 ];
 
-/// How often a step is repeated if other sessions are in its way.
+/// How often a failed step is retried, for example because another session has locked the table.
 const RETRIES: u32 = 3;
 
 /// How often the format of the tables is read before it counts as unknown.
@@ -76,7 +78,7 @@ pub(crate) async fn migrate(
     let mut steps = connector.step(pending_steps(connection, table)).await.map_err(error)?;
     let mut retries_left = RETRIES;
     while let Some(step) = steps.first() {
-        // After a timeout, the connection cannot be used any more.
+        // Keep the step's own error apart from a timeout, which is final because it leaves the connection unusable.
         let outcome = connector.step(async { Result::<_>::Ok(run(connection, table, step).await) }).await;
         let outcome = outcome.map_err(error)?;
         let before = steps.len();
@@ -100,12 +102,12 @@ impl Step {
     }
 }
 
-/// Returns the steps that are still to do, or none if one of the tables has an unknown format.
+/// Returns the remaining steps. The list is empty if either table has an unknown format.
 async fn pending_steps(
     connection: &mut PooledConnection,
     table: &Table,
 ) -> Result<Vec<&'static Step>, Failure> {
-    // `information_schema` leaves out a table, or its columns, at the moment when another client replaces it.
+    // Retry, because `information_schema` briefly omits a table or its columns while another client alters the table.
     for _ in 0..FORMAT_READS {
         if let Some(steps) = read_pending_steps(connection, table).await? {
             return Ok(steps);
@@ -115,7 +117,7 @@ async fn pending_steps(
     Ok(Vec::new())
 }
 
-/// Reads the formats once. Returns `None` if one of them is unknown.
+/// Reads the formats of both tables once, and returns the remaining steps, or `None` if a format is unknown.
 async fn read_pending_steps(
     connection: &mut PooledConnection,
     table: &Table,
@@ -137,7 +139,7 @@ async fn read_pending_steps(
     Ok(Some(pending))
 }
 
-/// Runs a step, after it has created the tables that later formats have added.
+/// Creates the tables that later formats have added, and then runs the step.
 ///
 /// While `ALTER TABLE` waits for an open transaction, all renewals wait behind it. The session limits that to a second.
 async fn run(connection: &mut PooledConnection, table: &Table, step: &Step) -> Result<(), Failure> {

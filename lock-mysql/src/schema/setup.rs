@@ -40,10 +40,11 @@ pub(crate) async fn set_up(
     table: &Table,
     keep_unused: KeepUnused,
 ) -> Result<(Guarantees, Statements), Failure> {
-    // The second login follows the first, so that a wrong password is tried only once.
+    // Finish the first login before starting the second, so that a wrong password is tried only once.
     let mut connection = pools.here().checkout().await?;
     let for_renewals = async {
-        // Only an acquire needs this connection, and reports the error.
+        // Ignore an error here. Only a client that acquires locks needs this connection, and its acquire reports the
+        // error.
         let _ = pools.background().ready().await;
         Ok(())
     };
@@ -61,7 +62,7 @@ pub(crate) async fn set_up(
             }
         };
         let statements = Statements::new(table, dialect, keep_unused);
-        // What is not deleted now is deleted another time.
+        // A timeout does no harm, because a later cleanup deletes the remaining rows.
         let _ = timeout(connector.timeout(), delete_unused(connection, &statements)).await;
         Ok::<_, Failure>((guarantees, statements))
     };
@@ -99,7 +100,8 @@ async fn prepare(
     Ok((guarantees, connector.step(dialect(connection)).await?))
 }
 
-/// Creates the tables of locks, queues and fences if they are missing. `more` creates the others that a request needs.
+/// Creates the tables of locks, queues and fences if they are missing. `more` is the SQL for any further tables that a
+/// request needs.
 ///
 /// # Errors
 ///
@@ -111,12 +113,12 @@ pub(crate) async fn create_tables(
     more: String,
 ) -> Result<(), Failure> {
     require_writable(connection, connector).await?;
-    // `IF NOT EXISTS` needs the right to create a table even if it exists.
+    // Check first, because `CREATE TABLE IF NOT EXISTS` needs the `CREATE` privilege even if the table exists.
     let existing = connector.step(existing_tables(connection, [table.locks(), &table.queues()])).await?;
     let text = if existing.len() < 2 { table.create_locks() + &more } else { more };
     // The table of fences comes first, because a retry creates nothing once the other tables exist.
     let created = match create(connection, connector, table.create_fences()).await {
-        // Locks need no permission on that table.
+        // A missing permission is ignored, because locks work without the table of fences.
         Err(failure) if failure.class() != Class::MissingRight => Err(failure),
         _ => create(connection, connector, text).await,
     };
@@ -166,7 +168,7 @@ fn check_table(table: &Table, Existing { name, engine, comment }: &Existing) -> 
         return Err(Error::new(ErrorKind::Unsupported, text));
     }
     if comment != FORMAT {
-        // An old table stays unconverted if the other one is foreign, so either can be the cause.
+        // Name both tables, because a foreign table also keeps the other table from being converted.
         let (locks, queues) = (table.locks(), table.queues());
         let text = format!(
             "`{locks}` or `{queues}` was created by another program or a later version of polylock: its comment is \

@@ -8,13 +8,14 @@ use crate::{
     statements::Statements,
 };
 
-/// The comment of the tables of shared claims, of records and of fences. An application may have tables with their names.
+/// The table comment that distinguishes polylock's tables of shared claims, records and fences from an application's
+/// tables with the same names.
 const COMMENT: &str = "polylock";
 
-/// Deletes some of the rows of locks, shared claims, records and fences that nobody has used for a long time.
-/// Returns their number, or `None` after an error.
+/// Deletes a limited number of locks, shared claims, records and fences that have been unused for a long time. Returns
+/// the number of deleted rows, or `None` after an error.
 ///
-/// The next token of such a lock is larger all the same, because no token is smaller than the server's clock.
+/// The tokens of a deleted lock keep growing, because a new token is at least the server's current time.
 pub(crate) async fn delete_unused(mut connection: PooledConnection, statements: &Statements) -> Option<u64> {
     let deleted = try_delete_unused(&mut connection, statements).await;
     if let Err(error) = &deleted {
@@ -45,7 +46,7 @@ async fn try_delete_unused(
         } else {
             delete_old_fences(connection, statements).await
         };
-        // This user may not use them.
+        // Skip a table that this user may not access.
         rows += deleted
             .or_else(|failure| if failure.class() == Class::MissingRight { Ok(0) } else { Err(failure) })?;
     }

@@ -21,10 +21,10 @@ use crate::{
     statements::Statements,
 };
 
-/// What follows a `SET GLOBAL`, which a restart undoes.
+/// The reminder that follows each suggested `SET GLOBAL`, because a restart undoes that statement.
 const KEEP: &str = "-- Set it in the server's configuration, too.";
 
-/// Each right, and a statement that needs only that one. They are prepared, and never run.
+/// Each privilege, with a statement that needs only that privilege. The statements are prepared but never executed.
 const PRIVILEGES: [(&str, &str); 5] = [
     ("CREATE", "CREATE TABLE ? (name INT)"),
     ("SELECT", "SELECT name FROM ?"),
@@ -33,7 +33,7 @@ const PRIVILEGES: [(&str, &str); 5] = [
     ("DELETE", "DELETE FROM ?"),
 ];
 
-/// Describes the server on a connection of its own.
+/// Inspects the server for `polylock check`, using a separate connection.
 pub(crate) async fn read(
     connector: &Connector,
     statements: &Statements,
@@ -89,13 +89,15 @@ async fn describe(connection: &mut MySqlConnection, statements: &Statements) -> 
     Ok(info)
 }
 
-/// Asks the server itself, because rights may come from roles and patterns.
+/// Returns the privileges that the user lacks on a table. This prepares test statements instead of parsing the grants,
+/// because privileges can also come from roles and wildcards.
 async fn missing_privileges(
     connection: &mut MySqlConnection,
     table: &str,
 ) -> Result<Vec<&'static str>, Failure> {
     let mut missing = Vec::new();
-    // The first request that needs a table creates it. The user sees a table only with some right on it.
+    // `CREATE` is needed only if the table is missing. A table on which the user has no privilege also appears to be
+    // missing.
     let exists = !existing_tables(connection, [table]).await?.is_empty();
     for (privilege, statement) in
         PRIVILEGES.into_iter().filter(|(privilege, _)| !exists || *privilege != "CREATE")

@@ -1,4 +1,4 @@
-//! What `polylock check` says about the present state of a server, as far as the user may see it.
+//! Finds risks in the server's current state, as far as the user has permission to see them.
 
 use lock_core::backend::Finding;
 use lock_sql::{__private::RECENT_ROWS, CHECK_PAUSES, clock_behind_tokens, few_connections};
@@ -11,7 +11,7 @@ use crate::{
     statements::{Statements, locked_rows::locked_rows, table::Table},
 };
 
-/// How many rows are looked at, because a look locks each free row for a moment.
+/// The maximum number of rows to probe. There is a limit because a probe briefly locks each free row.
 const MAX_ROWS: u32 = 1000;
 
 pub(crate) async fn read(
@@ -47,7 +47,7 @@ async fn triggers(connection: &mut MySqlConnection, table: &Table) -> sqlx::Resu
 }
 
 async fn replicas(connection: &mut MySqlConnection) -> sqlx::Result<Option<Finding>> {
-    // Only MariaDB counts them, and only MySQL lists them with this statement.
+    // Only MariaDB has this status variable, and only MySQL has this statement.
     let has_replicas = status(connection, "Slaves_connected").await? > 0
         || !rows(connection, "SHOW REPLICAS".into()).await?.is_empty();
     Ok(has_replicas.then(|| {
@@ -63,7 +63,7 @@ async fn replicas(connection: &mut MySqlConnection) -> sqlx::Result<Option<Findi
 pub(crate) async fn connection_limits(
     connection: &mut MySqlConnection,
 ) -> sqlx::Result<[(&'static str, i64, i64); 2]> {
-    // In a session, the second one is the limit of its account, if that has one.
+    // The session value of `max_user_connections` is the account's own limit, if the account has a limit.
     let query = "SELECT @@max_connections, @@max_user_connections, SUBSTRING_INDEX(USER(), '@', 1)";
     let row = on_primary(query).fetch_one(&mut *connection).await?;
     let (all, user) = (status(connection, "Threads_connected").await?, row.try_get_unchecked::<&str, _>(2)?);
@@ -86,7 +86,8 @@ async fn clock(connection: &mut MySqlConnection, table: &Table) -> sqlx::Result<
     Ok(ahead.transpose()?.flatten().and_then(clock_behind_tokens))
 }
 
-/// Uses the server's statistics, because counting millions of rows would take too long.
+/// Warns if the table of locks is very large. This uses the server's statistics, because counting millions of rows
+/// would take too long.
 async fn many_rows(
     connection: &mut MySqlConnection,
     statements: &Statements,
@@ -134,7 +135,7 @@ async fn rows_that_stay_locked(
     }))
 }
 
-/// Returns a subquery for the rows with the latest dates of use.
+/// Returns a subquery for the most recently used rows.
 fn recent_rows(table: &Table) -> String {
     format!("(SELECT * FROM `{}` ORDER BY used DESC LIMIT {RECENT_ROWS}) AS recent", table.locks())
 }
@@ -150,7 +151,7 @@ async fn rows(connection: &mut MySqlConnection, query: String) -> sqlx::Result<V
     unless_refused(on_primary(query).fetch_all(connection).await)
 }
 
-/// What the user may not see is no finding.
+/// Converts a server error to an empty result, so that a check is skipped if the user lacks the permission for it.
 fn unless_refused<T: Default>(answer: sqlx::Result<T>) -> sqlx::Result<T> {
     answer.or_else(|error| if is_disconnect(&error) { Err(error) } else { Ok(T::default()) })
 }

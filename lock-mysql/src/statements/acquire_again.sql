@@ -1,5 +1,5 @@
--- Like `acquire.sql`, for a claim that has asked before. If it holds the lock already, this extends its lease and
--- returns the same token.
+-- Like `acquire.sql`, but for a claim that has already sent a request. If the claim holds the lock, this extends its
+-- lease and returns the same token.
 --
 -- Assignments run from left to right: the token is chosen while `owner` and `deadline` have their old values.
 UPDATE `polylock` IGNORE INDEX FOR GROUP BY (PRIMARY) SET

@@ -8,9 +8,10 @@ SELECT
     ?, ?, ?, UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)), UTC_DATE(), 1
 FROM DUAL
--- `read_only` does not stop an administrator.
+-- The server lets administrators write despite `read_only`, so check the setting here.
 WHERE CONCAT(@@global.read_only) IN ('0', 'OFF')
-    -- If the check of the tables is due, the lock is left to `acquire_contended.sql`. See `table_check.rs`.
+    -- Insert nothing if the tables are due to be checked, so that the client falls back to `acquire_contended.sql`. See
+    -- `table_check.rs`.
     AND @checked_queue <=> UNIX_TIMESTAMP();
 
 -- The subquery fails if the table has lost its primary key, or has accepted a second row for this lock, even one that is

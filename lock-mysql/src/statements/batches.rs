@@ -6,10 +6,11 @@ use crate::{
     statements::{Dialect, layout::LOCKS, table::Table, table_check},
 };
 
-/// The statements for many exclusive claims that have the same lease. The folder `statements/batches` has their texts.
+/// Builds the statements for a batch of exclusive claims with the same lease, from the files in `statements/batches/`.
 ///
-/// None waits for a locked row, and each commits by itself. So a client that is stopped or cut off cannot keep a row
-/// locked. An owner has only one lock, so a list of names and a list of owners match in one way only.
+/// No statement waits for a locked row. Each statement commits by itself, so a client that freezes or loses its network
+/// cannot keep a row locked. Matching names and owners in two separate lists is safe, because each owner belongs to
+/// only one lock.
 #[derive(Debug)]
 pub(crate) struct BatchStatements {
     dialect: Dialect,
@@ -42,15 +43,16 @@ impl BatchStatements {
         }
     }
 
-    /// Acquires locks with the same label. Then returns the owner, the token and the name of each lock that has a row.
+    /// Returns SQL that acquires locks with the same label, and then selects the owner, token and name of each lock
+    /// that has a row.
     pub(crate) fn acquire(&self, claims: &[Claim]) -> String {
         let (names, label) = (names(claims), hex(&*claims[0].label));
         let change = with_literals(&self.acquire, &[&names, &owners(claims), &label, &lease(claims)]).0;
         self.update(claims, &names, &change) + "; " + &with_literals(&self.tokens, &[&names]).0
     }
 
-    /// The same for locks that have no row. `None` if these claims have to ask alone: MySQL cannot insert a row without
-    /// waiting for other transactions.
+    /// Like [`acquire`](Self::acquire), but for locks that have no row. Returns `None` on MySQL, which cannot insert a
+    /// row without waiting for other transactions, so each claim must send its own request.
     pub(crate) fn acquire_new(&self, claims: &[Claim]) -> Option<String> {
         (self.dialect == Dialect::MariaDb && !claims.is_empty()).then(|| {
             let row =
@@ -61,14 +63,14 @@ impl BatchStatements {
         })
     }
 
-    /// Returns the [holders](Self::holders), and then releases their locks.
+    /// Returns SQL that selects the [holders](Self::holders), and then releases their locks.
     pub(crate) fn release(&self, claims: &[Claim]) -> String {
         let (names, owners) = (names(claims), owners(claims));
         let change = with_literals(&self.release, &[&owners]).0;
         with_literals(&self.holders, &[&names, &owners]).0 + "; " + &self.update(claims, &names, &change)
     }
 
-    /// Returns the owners of those claims that hold their locks.
+    /// Returns SQL that selects the owners of the claims that hold their locks.
     pub(crate) fn holders(&self, claims: &[Claim]) -> String {
         with_literals(&self.holders, &[&names(claims), &owners(claims)]).0
     }
@@ -77,7 +79,7 @@ impl BatchStatements {
         self.update(claims, &names(claims), &with_literals(&self.renew, &[&lease(claims), &owners(claims)]).0)
     }
 
-    /// Completes `SET … WHERE …` to a statement about the rows of these claims.
+    /// Wraps a `SET … WHERE …` clause in an `UPDATE` of the rows of these claims.
     fn update(&self, claims: &[Claim], names: &str, change: &str) -> String {
         match self.dialect {
             Dialect::MariaDb => with_literals(&self.update, &[change, names]).0,

@@ -1,5 +1,5 @@
--- One row for each record: a small value beside a lock. It is a table of its own, so that locking needs no
--- rights on it.
+-- One row for each record, which is a small value stored with a lock. Records have a separate table, so that a user who
+-- only takes locks needs no permission on them.
 CREATE TABLE IF NOT EXISTS `polylock_record` (
   name VARBINARY(255) NOT NULL,
   record_key VARBINARY(255) NOT NULL,                -- which record of the lock, often empty

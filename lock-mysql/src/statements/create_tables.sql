@@ -1,5 +1,5 @@
--- Names and owners are bytes, because a collation would ignore case and trailing spaces. Deadlines are UTC.
--- Their type has no time zone.
+-- Names and owners are binary, because a collation would ignore case and trailing spaces. Deadlines are in UTC, and are
+-- stored as DATETIME, which no time zone setting affects.
 
 -- One row for each lock.
 CREATE TABLE IF NOT EXISTS `polylock` (

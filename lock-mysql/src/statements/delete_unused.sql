@@ -1,6 +1,5 @@
--- Deletes free locks that nobody has tried to acquire for some days, and the expired rows of their queues. The next
--- token of a lock without a row is the server's clock in microseconds, so the clock must have passed its last token by
--- as many days.
+-- Deletes free locks that have been unused for the given number of days, and their expired queue entries. The next
+-- token of a deleted lock comes from the server's clock, so the last token must also be that many days in the past.
 --
 -- With SKIP LOCKED, concurrent cleanups delete different rows, so they keep up with any number of clients. The join order
 -- is fixed, because the outer query must not touch a row that the inner one has skipped.

@@ -1,7 +1,8 @@
--- Marks the holder of a lock as evicted. The mark contains its fencing token, so the next holder has none.
+-- Marks the holder of a lock as evicted. The mark contains the holder's fencing token, so it does not apply to the next
+-- holder.
 --
--- The mark replaces the notification of this holder. If the holder has not read that yet, it finds its lock
--- when it asks again.
+-- The mark overwrites the columns that announce a hand-over. A holder that has not read them yet learns of its lock
+-- when it repeats its acquire.
 UPDATE `polylock` SET
     nonce = 'evicted',
     called = fence,

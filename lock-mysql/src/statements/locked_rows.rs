@@ -4,7 +4,7 @@ use sqlx::{MySqlConnection, Row};
 
 use crate::statements::Statements;
 
-/// Returns those of the names whose rows another transaction has locked, each with the version of its row.
+/// Returns the name and version of each given row that another transaction has locked.
 pub(crate) async fn locked_rows(
     connection: &mut MySqlConnection,
     statements: &Statements,

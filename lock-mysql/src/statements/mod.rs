@@ -33,14 +33,14 @@ use crate::{
 /// The step of `acquire_contended.sql` that creates the row of a lock.
 const CREATE_ROW: &str = "INSERT IGNORE INTO `polylock` (name, used, waiting) VALUES (@name, UTC_DATE(), 1); SET @new = ROW_COUNT(); ";
 
-/// What `acquire_contended.sql` says of a claim that waits, and of one that does not.
+/// The assignment in `acquire_contended.sql` for a claim that waits, and its replacement for a claim that does not.
 const QUEUE: [&str; 2] = ["@queue = 1", "@queue = 0"];
 
-/// All statements, for one server and one table. The folder `statements` has their texts.
+/// Builds all statements for one dialect and one table name, from the files in `statements/`.
 ///
-/// Statements about a lock that nobody waits for are prepared once for each connection. Everything else is
-/// decided by the server in one transaction, sent as one text. That takes one round trip, and a client that
-/// is stopped or cut off cannot keep a row locked.
+/// The statements that acquire and release an uncontended lock are prepared once per connection. Anything more complex
+/// is a whole transaction that is sent in one request. That takes one round trip, and a client that freezes or loses
+/// its network cannot keep a row locked.
 #[derive(Debug)]
 pub(crate) struct Statements {
     pub(crate) dialect: Dialect,
@@ -75,11 +75,11 @@ pub(crate) struct Statements {
     find_evicted: Arc<str>,
 }
 
-/// A text that acquires a lock.
+/// The two variants of `acquire_contended.sql`.
 #[derive(Debug)]
 struct Acquire {
     creates_row: Arc<str>,
-    /// The same without [`CREATE_ROW`].
+    /// The variant without [`CREATE_ROW`].
     expects_row: Arc<str>,
 }
 
@@ -153,12 +153,12 @@ impl Statements {
         }
     }
 
-    /// Returns the text of [`acquire`](Self::acquire). The one for a claim's first request costs the server less.
+    /// Returns the SQL that [`acquire`](Self::acquire) uses. A claim's first request gets a cheaper statement.
     pub(crate) fn acquire_text(&self, claim: &Claim) -> &Arc<str> {
         if claim.fresh { &self.acquire } else { &self.acquire_again }
     }
 
-    /// Acquires a lock that nobody waits for.
+    /// Returns the query that acquires a lock without waiters.
     pub(crate) fn acquire<'a>(&self, claim: &'a Claim) -> Query<'a, MySql, MySqlArguments> {
         let (name, owner) = (claim.name.as_str().as_bytes(), claim.owner.as_bytes().as_slice());
         let (label, lease) = (&*claim.label, lease_in_microseconds(claim.lease));
@@ -199,18 +199,18 @@ impl Statements {
         }
     }
 
-    /// Parameters: name, owner.
+    /// Returns `release.sql`, whose parameters are the name and the owner.
     pub(crate) fn release(&self) -> &Arc<str> {
         &self.release
     }
 
-    /// The text that acquires the lock or, if the claim [waits](Claim::queue), enters the queue.
+    /// Returns the transaction that acquires the lock, or queues the claim if it [wants to wait](Claim::queue).
     pub(crate) fn acquire_contended(&self, claim: &Claim, create_row: bool) -> Arc<str> {
         let acquire = if claim.queue { &self.acquire_contended } else { &self.try_acquire_contended };
         if create_row { acquire.creates_row.clone() } else { acquire.expects_row.clone() }
     }
 
-    /// Returns a row if the claim is in the queue and cannot have the lock yet.
+    /// Returns SQL that selects a row if the claim is in the queue and cannot have the lock yet.
     pub(crate) fn must_wait(&self, claim: &Claim) -> AssertSqlSafe<String> {
         let statement = if is_shared(claim) { &self.must_wait_for_shares } else { &self.must_wait };
         with_literals(statement, &[&hex(claim.name.as_str()), &hex(claim.owner.as_bytes())])
@@ -220,7 +220,8 @@ impl Statements {
         self.release_contended.clone()
     }
 
-    /// Not prepared: its connection may be new, and then that would cost a second round trip.
+    /// Returns `renew.sql` with its parameters filled in. Preparing it would cost a second round trip on a new
+    /// connection.
     pub(crate) fn renew(&self, claim: &Claim) -> AssertSqlSafe<String> {
         let Claim { name, owner, lease, .. } = claim;
         let lease = lease_in_microseconds(*lease).to_string();
@@ -228,21 +229,23 @@ impl Statements {
         with_literals(&text, &[&lease, &hex(name.as_str()), &hex(owner.as_bytes())])
     }
 
-    /// Returns the name and the version of each row, and then again each name whose row is not locked.
+    /// Returns SQL that selects the name and version of each row, followed by the names of the rows that are not
+    /// locked.
     pub(crate) fn locked_rows(&self, names: &[&[u8]]) -> AssertSqlSafe<String> {
         let names = hex_list(names);
         with_literals(&self.locked_rows, &[&names, &names])
     }
 
-    /// Notifies the process that [waits](Self::wait) with this lock.
+    /// Returns SQL that interrupts the [wait](Self::wait) of this listener.
     pub(crate) fn notify(&self, listener: &SessionLock) -> AssertSqlSafe<String> {
         with_literals(&self.notify, &[&listener.quoted()])
     }
 
-    /// Three statements, of which the second returns locks that were handed to this process since `lately`:
-    /// the owner, the token, and how many microseconds are left of the lease. The third one waits for `taken`, a
-    /// lock of another session. The last column is 1 if that session has ended. With `shares`, the second one also
-    /// returns shared claims.
+    /// Returns the three statements of `wait.sql`.
+    ///
+    /// The second statement selects the owner, the token and the remaining lease of each lock that was handed to this
+    /// client within the last `lately`. With `shares`, it includes shared claims. The third statement blocks on
+    /// `taken`, which another session holds. Its last column is 1 if that session has ended.
     pub(crate) fn wait(
         &self,
         listener: &SessionLock,
@@ -261,13 +264,14 @@ impl Statements {
         with_literals(&self.delete_unused, &[&days, &days, &limit.to_string()])
     }
 
-    /// Returns the format, the two parts of the version, the value, and whether the writer holds the lock.
+    /// Returns SQL that selects a record's format, the two parts of its version, its value, and whether its writer
+    /// still holds the lock.
     pub(crate) fn read_record(&self, name: &Name, key: &str) -> AssertSqlSafe<String> {
         with_literals(&self.read_record, &[&hex(name.as_str()), &hex(key)])
     }
 
-    /// Returns whether the claim holds the lock, the format of the record, and a number that is not 0 if the
-    /// record is written, 1 if it is a new row.
+    /// Returns the transaction that writes a record. Its result says whether the claim holds the lock, which format the
+    /// record has, and whether the write was refused (0), inserted a row (1) or updated a row (2).
     pub(crate) fn write_record(&self, claim: &Claim, write: &RecordWrite) -> AssertSqlSafe<String> {
         let expected = |part: fn(RecordVersion) -> u64| {
             write.expected.map_or_else(|| "NULL".into(), |version| part(version).to_string())
@@ -285,13 +289,12 @@ impl Statements {
         with_literals(&self.write_record, &literals.each_ref().map(String::as_str))
     }
 
-    /// Deletes records whose [lifetime](Record::LIFETIME) has ended.
+    /// Returns SQL that deletes the records whose [lifetime](Record::LIFETIME) has ended.
     pub(crate) fn delete_old_records(&self, limit: u32) -> AssertSqlSafe<String> {
         let lifetime = Record::LIFETIME.as_secs().to_string();
         with_literals(&self.delete_old_records, &[&lifetime, &limit.to_string()])
     }
 
-    /// Returns names.
     pub(crate) fn find_old_fences(&self, limit: u32) -> AssertSqlSafe<String> {
         with_literals(&self.find_old_fences, &[&limit.to_string()])
     }
@@ -309,8 +312,8 @@ impl Statements {
         with_literals(&self.raise_token, &[&name, &floor, &name, &floor])
     }
 
-    /// Returns a row for each claim: the owner, the label, how many microseconds are left of its lease, the
-    /// token, for how many microseconds it has held the lock, and whether it is evicted.
+    /// Returns SQL that selects a row for each claim, with its owner, its label, its remaining lease, its token, how
+    /// long it has held the lock, and whether it is evicted. Times are in microseconds.
     pub(crate) fn status(&self, name: &Name) -> AssertSqlSafe<String> {
         let name = hex(name.as_str());
         with_literals(&self.status, &[&name, &name])
@@ -326,7 +329,7 @@ impl Statements {
         with_literals(&self.evict, &[&hex(name.as_str()), &hex(owner.as_bytes())])
     }
 
-    /// Says why a claim was not [renewed](Self::renew).
+    /// Returns SQL that finds out why a [renewal](Self::renew) matched no row.
     pub(crate) fn find_evicted(&self, claim: &Claim) -> AssertSqlSafe<String> {
         with_literals(&self.find_evicted, &[&hex(claim.name.as_str()), &hex(claim.owner.as_bytes())])
     }

@@ -1,4 +1,4 @@
--- Lists the locks that are held or waited for, with names from the first parameter to the second.
+-- Lists the locks that have a holder or waiters, and whose names lie between the two bounds.
 SELECT name FROM `polylock` WHERE name BETWEEN ? AND ? AND deadline > UTC_TIMESTAMP(6)
 UNION
 SELECT name FROM `polylock_queue` WHERE name BETWEEN ? AND ? AND deadline > UTC_TIMESTAMP(6)

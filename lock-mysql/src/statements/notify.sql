@@ -1,2 +1,2 @@
--- Notifies a process that waits. Error 1094 means that it does not wait now.
+-- Wakes a listener. Error 1094 means that the listener is not currently waiting.
 KILL QUERY IS_USED_LOCK(?)

@@ -10,5 +10,5 @@ SELECT
     )
 FROM `polylock_record` IGNORE INDEX FOR GROUP BY (PRIMARY) WHERE name = ? AND record_key = ?
 UNION ALL
--- This row reveals a replica, also if the record has not reached it yet.
+-- A row of NULLs tells the client that the server is a replica, even if the record has not been replicated yet.
 SELECT NULL, NULL, NULL, NULL, NULL FROM DUAL WHERE CONCAT(@@global.read_only) NOT IN ('0', 'OFF')

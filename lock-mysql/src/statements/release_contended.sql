@@ -38,7 +38,7 @@ FROM `polylock_queue` FORCE INDEX (turn)
 WHERE name = @name AND deadline > UTC_TIMESTAMP(6) AND owner <> @me AND @known AND (@mine OR NOT @held)
 ORDER BY ticket LIMIT 1;
 
--- A claim that has expired does not count as removed. `acquire_contended.sql` deletes it.
+-- An expired claim must not count as removed, so it is left for `acquire_contended.sql` to delete.
 DELETE FROM `polylock_queue` WHERE name = @name AND owner IN (@me, @first) AND deadline > UTC_TIMESTAMP(6);
 SET @gone = ROW_COUNT();
 
@@ -57,9 +57,9 @@ WHERE name = @name;
 COMMIT;
 
 SELECT
-    -- Whether this claim was there.
+    -- Whether this claim held the lock or was in the queue.
     @mine OR @gone > (@first IS NOT NULL),
-    -- Whether the claims behind it may fit beside those that share the lock.
+    -- Whether this claim has left the queue of a shared lock, so that the claims behind it may now join the holders.
     @held AND @shared AND @gone AND @waiting > @gone,
     -- Whether more claims wait.
     @waiting > @gone,

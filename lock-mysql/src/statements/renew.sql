@@ -1,7 +1,7 @@
 -- Renews one lock, unless its holder is evicted.
 --
--- UTC_TIMESTAMP is the time at which the statement began. It may have waited for a table lock since, while a later
--- renewal has passed it. So no statement moves the deadline of a claim back.
+-- UTC_TIMESTAMP is the time at which the statement began. A later renewal may overtake a statement that waits for a
+-- table lock, so GREATEST keeps the older statement from moving the deadline back.
 UPDATE `polylock` IGNORE INDEX FOR GROUP BY (PRIMARY) SET
     deadline = GREATEST(deadline, UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND),
     version = version + 1

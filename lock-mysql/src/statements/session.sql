@@ -1,17 +1,17 @@
--- What a session needs, whatever the server's defaults and its `init_connect` are.
+-- Configures a session, overriding the server's defaults and its `init_connect`.
 SET
     NAMES utf8mb4,
     sql_mode = 'STRICT_ALL_TABLES',
-    -- Each statement outside a transaction is committed, also after a COMMIT.
+    -- Commit each statement outside a transaction, and do not start a new transaction after a COMMIT.
     autocommit = 1,
     completion_type = 'NO_CHAIN',
-    -- No statement is cut short, refused for its size, or left unchecked.
+    -- Turn off the limits that truncate results or reject large statements, and always enforce unique keys.
     sql_select_limit = 18446744073709551615,
     sql_big_selects = 1,
     sql_safe_updates = 0,
     group_concat_max_len = 65536,
     unique_checks = 1,
-    -- A row that another transaction has locked is an error after a second, the shortest time that MySQL can wait.
+    -- Fail after waiting one second for a locked row. MySQL supports no shorter wait.
     innodb_lock_wait_timeout = 1,
     -- The same goes for a table that a backup has locked, so that a renewal can report the cause before it times out.
     lock_wait_timeout = 1,
@@ -24,7 +24,7 @@ COMMIT;
 -- This level does not lock the gaps between rows, where claims on different names would block each other.
 SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED;
 
--- The server may refuse the rest. The nodes of a cluster may have no user-level locks, and with `secure_timestamp`,
--- a session cannot stop its clock in the first place.
+-- The remaining statements may fail. The nodes of a cluster may not support user-level locks. `secure_timestamp`
+-- forbids resetting the session's clock, but then `init_connect` cannot have frozen that clock either.
 DO GET_LOCK(?, 0);
 SET timestamp = DEFAULT

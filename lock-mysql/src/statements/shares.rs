@@ -17,7 +17,7 @@ use crate::{
     },
 };
 
-/// The statements that need the table of shared claims. The folder `statements/shares` has their texts.
+/// Builds the statements that use the table of shared claims, from the files in `statements/shares/`.
 #[derive(Debug)]
 pub(crate) struct ShareStatements {
     dialect: Dialect,
@@ -56,7 +56,8 @@ impl ShareStatements {
         }
     }
 
-    /// The transaction that acquires the claim's shares or, if it [waits](Claim::queue), enters the queue.
+    /// Returns the transaction that acquires the claim's shares, or queues the claim if it [wants to
+    /// wait](Claim::queue).
     pub(crate) fn acquire(&self, claim: &Claim) -> Arc<str> {
         format!("SET @shares = {}, @queue = {}; {}", claim.shares.count(), claim.queue, self.acquire).into()
     }
@@ -65,7 +66,7 @@ impl ShareStatements {
         self.release.clone()
     }
 
-    /// Renews claims that have the same lock and the same lease.
+    /// Returns SQL that renews claims with the same lock and the same lease.
     pub(crate) fn renew(&self, claims: &[Claim]) -> AssertSqlSafe<String> {
         let (name, lease) = (hex(claims[0].name.as_str()), lease_in_microseconds(claims[0].lease));
         let owners = hex_list(claims.iter().map(|claim| claim.owner.as_bytes()));
@@ -73,12 +74,13 @@ impl ShareStatements {
         with_literals(&text, &[&name, &lease.to_string(), &owners, &owners])
     }
 
-    /// A part of the listener's query. Both arguments are literals.
+    /// Returns the part of the listener's query that finds admitted shared claims. Both arguments are SQL literals.
     pub(crate) fn admitted(&self, nonce: &str, lately: &str) -> String {
         with_literals(&self.admitted, &[nonce, lately]).0
     }
 
-    /// Returns the columns of [`Statements::status`](crate::statements::Statements::status), and the shares.
+    /// Returns SQL that selects the columns of [`Statements::status`](crate::statements::Statements::status), and the
+    /// shares of each claim.
     pub(crate) fn status(&self, name: &Name) -> AssertSqlSafe<String> {
         let name = hex(name.as_str());
         with_literals(&self.status, &[&name, &name])
@@ -88,7 +90,6 @@ impl ShareStatements {
         with_literals(&self.evict, &[&hex(name.as_str()), &hex(owner.as_bytes())])
     }
 
-    /// Returns names.
     pub(crate) fn find_expired(&self, limit: u32) -> AssertSqlSafe<String> {
         with_literals(&self.find_expired, &[&limit.to_string()])
     }

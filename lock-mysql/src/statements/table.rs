@@ -2,19 +2,18 @@ use lock_core::{Error, Name, Result};
 
 use crate::sql_text::without_comments;
 
-/// The comment of the tables of locks and of queues. The module `migration` converts earlier formats, and a client
-/// refuses all others.
+/// The table comment that identifies the format of the lock and queue tables. The module `migration` converts earlier
+/// formats, and a client refuses any other comment.
 pub(crate) const FORMAT: &str = "polylock, format 2";
 
-/// The name of the table of locks. The other tables have the same name with `_queue`, `_share`, `_record` or `_fence`
-/// behind it.
+/// The name of the table of locks. The other tables add the suffix `_queue`, `_share`, `_record` or `_fence`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Table(String);
 
 impl Table {
     const LONGEST_SUFFIX: &str = "_record";
 
-    /// Checks a name: only letters, digits and underscores, so that it needs no escaping.
+    /// Accepts a name that has only letters, digits and underscores, so that it needs no escaping.
     pub(crate) fn new(name: impl Into<String>) -> Result<Self> {
         let name = name.into();
         // The server allows 64 characters, and the names of the other tables are longer than this one.
@@ -46,21 +45,21 @@ impl Table {
         [&self.0, "_fence"].concat()
     }
 
-    /// The row of a lock, as it can be pasted behind `SELECT * FROM`.
+    /// Returns the location of a lock's row, in a form that a user can paste after `SELECT * FROM`.
     pub(crate) fn row(&self, database: &str, name: &Name) -> String {
         let (database, name) = (database.replace('`', "``"), name.as_str().replace('\'', "''"));
         format!("`{database}`.`{}` WHERE name = '{}'", self.0, name.replace('\\', "\\\\"))
     }
 
-    /// The statements that create all tables. [`Fence`](crate::Fence) uses `polylock_fence`, whatever the others are
-    /// called.
+    /// Returns the statements that create all tables. They always include `polylock_fence`, because
+    /// [`Fence`](crate::Fence) uses that name regardless of the `table` option.
     pub(crate) fn migration(&self) -> String {
         let own =
             self.create_locks() + &self.create_fences() + &self.create_records() + &self.create_shares();
         if *self == Self::default() { own } else { own + &Self::default().create_fences() }
     }
 
-    /// The statements that create the tables of locks and of queues.
+    /// Returns the statements that create the tables of locks and of queues.
     pub(crate) fn create_locks(&self) -> String {
         self.rename_in(&without_comments(include_str!("create_tables.sql"))) + "\n"
     }
@@ -77,7 +76,7 @@ impl Table {
         self.rename_in(&without_comments(include_str!("create_records.sql"))) + "\n"
     }
 
-    /// Replaces the names of the tables in a statement, which begin with `polylock` there.
+    /// Replaces the prefix `polylock` in a statement's table names with this name.
     pub(crate) fn rename_in(&self, statement: &str) -> String {
         statement.replace("`polylock", &format!("`{}", self.0))
     }

@@ -1,11 +1,11 @@
 //! Statements that make a request fail before it inserts a row into a damaged table.
 //!
-//! Naming the primary key in an index hint costs almost nothing, and fails if the key is missing. Statements on a single
-//! row use `IGNORE INDEX FOR GROUP BY` for this, because that hint leaves their plan alone. `FORCE INDEX` would scan a
-//! table that has a surrogate primary key and a separate unique key on the name.
+//! Naming the primary key in an index hint costs almost nothing, and fails if the key is missing. Statements on a
+//! single row use `IGNORE INDEX FOR GROUP BY` for this, because that hint leaves their plan alone. `FORCE INDEX` would
+//! scan a table that has a surrogate primary key and a separate unique key on the name.
 //!
-//! A key on the wrong columns, or an engine without transactions, shows only in `information_schema`. Reading that takes
-//! MySQL longer than the request itself, so each connection does it at most once a second.
+//! A key on the wrong columns, or an engine without transactions, shows only in `information_schema`. Reading that
+//! takes MySQL longer than the request itself, so each connection does it at most once a second.
 
 use crate::{
     sql_text::{on_one_line, with_literals},
@@ -17,13 +17,14 @@ const BLOCK: &str = "BEGIN NOT ATOMIC";
 
 /// Puts the check of these tables in front of a request.
 pub(crate) fn before(request: &str, table: &Table, layouts: &[&Layout]) -> String {
-    // Holds the second in which this session last found these tables intact. `acquire_new.sql` reads it too.
+    // This session variable stores the second in which the tables were last found intact. `acquire_new.sql` reads it
+    // too.
     let checked = layouts.iter().fold("@checked".to_owned(), |name, layout| name + layout.suffix);
     let (keys, catalog) = (primary_keys(table, layouts), catalog(&checked, table, layouts));
     let is_due = format!("NOT ({checked} <=> UNIX_TIMESTAMP())");
     match request.strip_prefix(BLOCK) {
         Some(request) => format!("{BLOCK} SET {keys}; IF {is_due} THEN SET {catalog}; END IF;{request}"),
-        // Outside a compound statement, the only way to skip a statement is to prepare another one.
+        // MySQL has no `IF` statement here, so the request prepares either the check or a statement that does nothing.
         None => format!(
             "SET {keys}, @check = IF({is_due}, \"SET {catalog}\", 'DO 0'); \
              PREPARE table_check FROM @check; EXECUTE table_check; {request}"
@@ -57,7 +58,8 @@ fn primary_keys(table: &Table, layouts: &[&Layout]) -> String {
     layouts.iter().map(|layout| probe(layout.name(table))).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns an assignment of the current time to `variable`. A damaged table adds a second row, which makes it fail.
+/// Returns an assignment of the current time to `variable`. If a table is damaged, the subquery returns a second row,
+/// which makes the assignment fail.
 fn catalog(variable: &str, table: &Table, layouts: &[&Layout]) -> String {
     let text = on_one_line(include_str!("check_catalog.sql"));
     let query =

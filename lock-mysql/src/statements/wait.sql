@@ -1,23 +1,22 @@
--- Waits for a notification, and returns the locks that were handed to this process lately.
+-- Returns the locks that were recently handed to this process, and then waits for the next notification.
 --
--- While this process waits, it has a user-level lock (GET_LOCK). Whoever hands a lock to it finds its
--- connection by that, and ends the waiting with KILL QUERY. The user-level lock is released before the rows are
--- read. So a KILL QUERY either comes before the next reading of the rows, or finds nobody and is repeated.
+-- While the listener waits, it holds a user-level lock (GET_LOCK). A client that hands over a lock finds the listener
+-- through that user-level lock, and interrupts the wait with KILL QUERY. The user-level lock is released before the
+-- rows are read, so a KILL QUERY is either followed by a read, or finds no session and is repeated.
 DO RELEASE_LOCK(?);
 
--- The clock decides which rows are new. So a lock may be returned twice, or not at all after the clock was
--- changed.
+-- Recent rows are selected by time, so a hand-over can be returned twice, or can be missed if the clock was changed.
 SELECT owner, fence, CAST(TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), deadline) AS SIGNED)
 FROM `polylock`
 WHERE nonce = ?
     AND called > CAST(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) AS UNSIGNED) - ?
     AND owner IS NOT NULL
--- Nothing, or `shares/admitted.sql`.
+-- The client inserts `shares/admitted.sql` here if it uses shared locks.
 ?;
 
--- Waits for a lock that another connection of this process has and never releases. SLEEP(60) would need no
--- other connection. But on MariaDB, a KILL QUERY and a SLEEP can block each other for two seconds, and all
--- other SLEEPs, KILLs and new connections with them.
+-- Blocks on a lock that another connection of this process holds and never releases. SLEEP(60) would not need a second
+-- connection. But on MariaDB, a KILL QUERY and a SLEEP can block each other for two seconds, which also stalls all
+-- other SLEEPs, KILLs and logins.
 --
--- A server that has lost its client without noticing keeps the connection for this many seconds.
+-- The timeout limits how long this statement keeps a session alive after its client has silently disappeared.
 SELECT GET_LOCK(?, 0), GET_LOCK(?, 60)

@@ -1,8 +1,8 @@
 -- Writes a record if this claim holds the lock under this token, and the record's version allows it, as
 -- `RecordWrite::decide` says.
 --
--- The transaction locks the lock's row first, as every other one does. So the claim holds the lock until the
--- COMMIT, and nobody else writes a record of this lock.
+-- Like every transaction, this one first locks the lock's row. The holder therefore cannot change before the COMMIT,
+-- and no other client can write a record of this lock.
 SET
     @name = ?,
     @key = ?,               -- which record
@@ -45,5 +45,6 @@ COMMIT;
 SELECT
     @mine,
     @format,
-    -- 0 if the record has changed. An earlier request may have written it already.
+    -- 0 if the write was refused. A record that already has the new version counts as written, because this request is
+    -- then a retry.
     CAST(IF((@present_token, @present_write) = (@token, @write), 2, @written) AS SIGNED)

@@ -1,4 +1,4 @@
-//! Users, passwords, TLS and rights.
+//! Users, passwords, TLS and permissions.
 
 use std::{
     error::Error,
@@ -26,14 +26,14 @@ use crate::{
     support::{Kind, Server, busy, claim, connect, held},
 };
 
-/// The rights that the README recommends.
+/// The permissions that the README recommends.
 const LEAST: &str = "GRANT SELECT, INSERT, UPDATE, DELETE ON app.polylock TO 'locks'@'%'; \
                      GRANT SELECT, INSERT, UPDATE, DELETE ON app.polylock_queue TO 'locks'@'%';";
 
-/// The right that the README recommends for records.
+/// The grant that the README recommends for records.
 const FOR_RECORDS: &str = "GRANT SELECT, INSERT, UPDATE, DELETE ON app.polylock_record TO 'locks'@'%';";
 
-/// A server whose user `locks` has only these rights.
+/// Starts a server whose user `locks` has only these permissions.
 fn restricted(kind: Kind, grants: &str) -> Server {
     let server = Server::start(kind, &[]);
     server.sql(&server.options().migration());
@@ -42,7 +42,7 @@ fn restricted(kind: Kind, grants: &str) -> Server {
     server
 }
 
-/// The README without its line breaks.
+/// Returns the README without its line breaks.
 fn readme() -> String {
     include_str!("../../README.md").split_whitespace().collect::<Vec<_>>().join(" ")
 }
@@ -97,7 +97,7 @@ async fn each_finding_has_the_statement_that_fixes_it(kind: Kind) {
     assert!(server.sql("SELECT VERSION()").starts_with(info.version.unwrap().strip_prefix(product).unwrap()));
     let found: Vec<_> =
         info.findings.iter().map(|it| (it.is_error, it.remedy.lines().next().unwrap())).collect();
-    // A user without any right on a table cannot tell whether it exists.
+    // A user without any permission on a table cannot tell whether it exists.
     let expected = [
         (true, "GRANT INSERT, UPDATE ON `app`.`polylock` TO 'locks'@'127.0.0.1';"),
         (
@@ -114,7 +114,8 @@ async fn each_finding_has_the_statement_that_fixes_it(kind: Kind) {
     follow_advice(&server).await;
 }
 
-/// Runs the remedies of all findings. Then none is left, and locks, records and shared locks work.
+/// Runs the remedies of all findings. Then checks that no finding is left, and that locks, records and shared locks
+/// work.
 async fn follow_advice(server: &Server) {
     let findings = server.backend().await.server_info().await.unwrap().findings;
     assert_ne!(findings, []);
@@ -264,7 +265,7 @@ async fn a_fake_server_on_another_host_gets_no_password_unless_the_options_allow
         assert_eq!(received, b"", "{plugin}");
         assert!(error.contains("only to a verified server") && error.contains("set tls=off"), "{error}");
     }
-    // The reason: the server chooses how a client logs in.
+    // This shows why TLS is the default: a server can ask the client for its password in plain text.
     let (received, _) = what_a_fake_server_receives("mysql_clear_password", options.without_tls()).await;
     assert!(received.windows(6).any(|part| part == b"s3cr3t"), "{received:?}");
 }
@@ -314,7 +315,7 @@ async fn tls_is_verified_against_the_given_roots(kind: Kind) {
     held(&backend, &ours).await;
     let busy = busy(&backend, &waiter).await;
     assert_eq!(backend.release(&ours).await.unwrap(), Release::Removed);
-    // It has the grant if the listener was faster than the answer to the release.
+    // The notification carries a grant only if the listener was faster than the answer to the release.
     busy.notification.expect("a notification").await;
     held(&backend, &waiter).await;
     connect(&at("127.0.0.1", "tls=encrypt")).await.unwrap();

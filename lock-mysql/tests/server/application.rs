@@ -12,7 +12,7 @@ use sqlx::{
 
 use crate::support::{Kind, Server, TIMEOUT, claim, held, until_answered};
 
-/// The right that the README recommends for fenced transactions.
+/// The grant that the README recommends for fenced transactions.
 const FOR_FENCES: &str = "GRANT SELECT, INSERT, UPDATE, DELETE ON app.polylock_fence TO 'locks'@'%';";
 
 fn login(server: &Server, user: &str) -> MySqlConnectOptions {

@@ -8,7 +8,7 @@ use crate::{
     support::{Kind, Server, TIMEOUT},
 };
 
-/// Many requests open their connections at the same time.
+/// Connects with a long timeout, because many requests open their connections at the same time.
 async fn backend(server: &Server) -> MysqlBackend {
     MysqlBackend::connect(server.options().connect_timeout(TIMEOUT)).await.unwrap()
 }
@@ -17,7 +17,7 @@ on_both!(many_locks_take_few_statements);
 async fn many_locks_take_few_statements(kind: Kind) {
     let server = Server::start(kind, &[]);
     let backend = backend(&server).await;
-    // The clean-up that follows many new rows would delete one that looks old before its lock is acquired.
+    // A new row must have a current date, or the cleanup could delete it before its lock is acquired.
     server.sql("ALTER TABLE polylock ADD CHECK (used > '1970-01-01')");
     let writes = || server.status("Com_update") + server.status("Com_update_multi");
     lock_batches::many_locks_take_few_writes(&server.mysql, &backend, writes).await;

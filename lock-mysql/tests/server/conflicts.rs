@@ -39,7 +39,7 @@ impl Failing {
         Self(server)
     }
 
-    /// Runs `work` while statements like `BEFORE UPDATE ON polylock` fail this often.
+    /// Runs `work` while a trigger, such as `BEFORE UPDATE ON polylock`, raises `error` the first `times` times.
     async fn through<T>(&self, statement: &str, error: u32, times: u32, work: impl Future<Output = T>) -> T {
         self.0.sql(&format!("UPDATE failures SET remaining = {times}, error = {error}"));
         self.0.sql(&format!(

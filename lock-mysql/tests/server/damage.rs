@@ -16,7 +16,7 @@ use crate::{
 /// Makes a table accept any number of rows for one lock, as MySQL's generated primary key does.
 const OTHER_KEY: &str = "DROP PRIMARY KEY, ADD id BIGINT AUTO_INCREMENT INVISIBLE PRIMARY KEY";
 
-/// Runs the statements with which an error or a remedy ends.
+/// Runs the repair statements at the end of an error message or a remedy.
 fn repair(server: &Server, advice: &str) {
     let (_, steps) = advice.split_once("run: ").expect(advice);
     assert!(!steps.contains("DROP TABLE"), "{advice}");

@@ -66,7 +66,7 @@ async fn a_statement_limit_of_the_server_does_not_end_a_wait(kind: Kind) {
     let (ours, theirs) = (claim("a"), claim("a"));
     held(&holder, &ours).await;
     let mut notification = subscribed(&waiter, &theirs).await;
-    // The claim may be notified for nothing whenever the server ends the sleep.
+    // The claim may be woken spuriously whenever the server's statement timeout ends the listener's wait.
     let since = Instant::now();
     while since.elapsed() < Duration::from_millis(2500) {
         if timeout(Duration::from_millis(100), &mut notification).await.is_ok() {

@@ -129,7 +129,8 @@ async fn cleanups_are_rare_while_no_row_is_old() {
     for number in 0..800 {
         held(&backend, &lasting(&number.to_string()).fresh(true)).await;
     }
-    // One runs when the client connects, and one after a hundred rows. More can begin before that one has ended.
+    // One cleanup runs when the client connects, and a second after a hundred rows. More can begin before the second
+    // has ended.
     let cleanups = server.status("Com_delete_multi");
     assert!((2..6).contains(&cleanups), "{cleanups} cleanups");
 }

@@ -36,7 +36,8 @@ impl<'a> ExhaustedPool<'a> {
         for claim in [&holder, &claim("a")] {
             held(&*backend, claim).await;
         }
-        // A request for a locked row gives its connection up after a second. One that sleeps in a trigger keeps it.
+        // A request for a locked row frees its connection after a second, whereas a request that sleeps in a trigger
+        // keeps it.
         server.sql(
             "CREATE TRIGGER stall BEFORE INSERT ON polylock FOR EACH ROW \
              SET @slept = IF(NEW.name LIKE 'stuck%', SLEEP(300), 0)",
@@ -131,7 +132,7 @@ async fn a_paused_server_does_not_exhaust_the_pool(kind: Kind) {
         server.resume();
         assert!(matches!(until_answered(|| backend.renew(&ours)).await, Renewal::Kept(_)));
         held(&backend, &claim(&format!("c{round}"))).await;
-        // Two, as many for renewals, and as many for releases in the background.
+        // Ordinary requests, renewals and background releases may each keep two connections.
         until("abandoned connections are closed", || server.connections() <= 6).await;
     }
 }

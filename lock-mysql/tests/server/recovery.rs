@@ -99,7 +99,7 @@ async fn a_lock_stays_held_while_the_password_changes(kind: Kind) {
 on_both!(a_lock_stays_held_when_all_old_connections_fall_silent);
 async fn a_lock_stays_held_when_all_old_connections_fall_silent(kind: Kind) {
     let server = Server::start(kind, &[]);
-    // Each connection has a receiver. A new one does not see what was sent before.
+    // Each connection has its own receiver, so the signal does not affect connections that are opened later.
     let silence = watch::Sender::new(());
     let relayed = silence.clone();
     let relay = Relay::through(format!("127.0.0.1:{}", server.port), move |mut client, mut server| {

@@ -87,7 +87,7 @@ async fn a_locked_row_delays_no_other_renewal(kind: Kind) {
     for claim in &mut claims {
         claim.lease = lease;
     }
-    // The locked row would delay every round. A busy machine delays one.
+    // The locked row would delay every round, whereas a busy machine delays only some rounds.
     let mut longest = [Duration::ZERO; 3];
     for longest in &mut longest {
         for ((renewal, took), claim) in timed(&backend, &claims).await.into_iter().zip(&claims) {
@@ -140,7 +140,7 @@ async fn no_request_of_a_holder_moves_its_deadline_back(kind: Kind) {
     let server = Server::start(kind, &[]);
     let backend = server.backend().await;
     let claims = all_held(&backend).await;
-    // This is what a statement finds that has waited for a table lock while a later renewal passed it.
+    // Simulates a later renewal that has overtaken a statement while that statement waited for a table lock.
     server.sql("UPDATE polylock SET deadline = '2200-01-01'");
     assert!(matches!(backend.renew(&claims[0]).await.unwrap(), Renewal::Kept(_)));
     assert!(renewed(&backend, &claims).await.iter().all(|renewal| matches!(renewal, Ok(Renewal::Kept(_)))));

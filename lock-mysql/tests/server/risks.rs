@@ -30,7 +30,7 @@ async fn risks_of_later_failures_are_reported(kind: Kind) {
     row_lock.release();
 
     server.sql("GRANT REPLICATION SLAVE ON *.* TO 'locks'@'127.0.0.1'");
-    // All test servers are copies of one, whose UUID is in this file.
+    // All test servers are copies of the same data directory, which stores the server's UUID in this file.
     let replica =
         Server::start_on(kind, &["--server-id=2"], |data| drop(fs::remove_file(data.join("auto.cnf"))));
     let source = format!(

@@ -1,4 +1,4 @@
-//! No setting of the server or of a session decides whether a lock is real.
+//! Locks stay exclusive and durable under unusual server and session settings.
 
 use lock_core::{
     ErrorKind,
@@ -26,7 +26,7 @@ async fn every_answer_is_committed_whatever_a_session_inherits(kind: Kind) {
         let backend = server.backend().await;
         let holders =
             format!("SELECT COUNT(*) FROM polylock WHERE name = '{name}' AND deadline > UTC_TIMESTAMP(6)");
-        // The first round creates the row in a transaction. The second has none.
+        // The first round creates the row in a transaction. The second round relies on autocommit.
         for _ in 0..2 {
             let mut ours = claim(name);
             ours.lease = 4 * TIMEOUT;

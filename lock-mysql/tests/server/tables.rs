@@ -15,7 +15,7 @@ use crate::{
 on_both!(many_clients_can_create_the_tables_at_once, flavor = "multi_thread", worker_threads = 2);
 async fn many_clients_can_create_the_tables_at_once(kind: Kind) {
     let server = Server::start(kind, &[]);
-    // The first login of each client takes MySQL long.
+    // MySQL is slow to handle the first login of each client.
     for table in ["locks_1", "locks_2", "locks_3", "locks_4"] {
         let mut clients = JoinSet::new();
         for _ in 0..20 {
@@ -88,7 +88,7 @@ async fn expired_claims_are_removed_from_the_queue(kind: Kind) {
     busy(&second, &living).await;
     busy(&second, &short_lived()).await;
     until("an expired claim", || server.sql(expired).trim() != "0").await;
-    // A waiting claim removes them when it asks again,
+    // A waiter removes expired claims when it repeats its acquire,
     busy(&second, &living).await;
     assert_eq!(server.sql(waiting).trim(), "1\t1");
     // and so does a claim that finds the lock free.

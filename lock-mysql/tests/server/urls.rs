@@ -1,4 +1,4 @@
-//! The URLs and certificates that people have.
+//! Connects with the URLs and certificates that hosting services and other clients use.
 
 use std::fs;
 
@@ -10,7 +10,7 @@ use crate::{
     url_table::{UrlTable, try_url},
 };
 
-/// To polylock, the second address is that of another host.
+/// polylock treats the second address as a remote host.
 const BIND: &str = "--bind-address=127.0.0.1,127.0.0.2";
 
 /// A server and its certificates.

@@ -29,16 +29,16 @@ const KEEP_OPEN: Duration = Duration::from_secs(2);
 /// How long the last statement of `wait.sql` waits.
 const WAIT: Duration = Duration::from_mins(1);
 
-/// The listener also reads changes from this long before it last looked: a transaction may take that long
-/// from reading the clock to its commit.
+/// How far each read of hand-overs overlaps the previous read. A transaction reads the clock before it commits, so its
+/// hand-over can become visible with an earlier timestamp.
 const OVERLAP: Duration = Duration::from_millis(500);
 
 /// The connection that waits for notifications.
 pub(super) struct Listener {
-    /// By which others find it while it waits.
+    /// The lock by which other clients find this connection while it waits.
     lock: SessionLock,
     connection: MySqlConnection,
-    /// The lock for which it waits. Another connection, the *blocker*, holds this lock.
+    /// The lock on which this connection blocks. A second connection, the *blocker*, holds this lock.
     taken: SessionLock,
 }
 
@@ -114,7 +114,7 @@ impl Shared {
             }
             tokio::select! {
                 waited = timeout(longest, self.wait(listener, &mut last_read)) => match waited {
-                    // Somebody has notified us, or the server limits the duration of statements.
+                    // An interruption is expected: it is either a notification or the server's statement timeout.
                     Ok(Err(failure)) if failure.class() != Class::Interruption => return Err(failure),
                     Ok(_) => {}
                     Err(_) => {
@@ -127,8 +127,7 @@ impl Shared {
         }
     }
 
-    /// Notifies the claims that were handed a lock since the last time, and then waits for the next
-    /// notification.
+    /// Wakes the claims that were handed a lock since `last_read`, and then waits for the next notification.
     async fn wait(&self, listener: &mut Listener, last_read: &mut Moment) -> Result<(), Failure> {
         let now = Moment::now();
         let lately = now.saturating_since(*last_read) + OVERLAP;
@@ -147,7 +146,8 @@ impl Shared {
                 }
                 Either::Left(_) => {
                     statements += 1;
-                    // The rows are those of the second statement. The third one waits.
+                    // The second statement returns the hand-overs. Deliver them now, because the third statement
+                    // blocks.
                     if statements == 2 {
                         self.notify_subscribers(&rows, now)?;
                         *last_read = now;
@@ -158,7 +158,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Grants the locks in these rows of `wait.sql` to their claims. `since` is a time before they were read.
+    /// Delivers the grants in these rows of `wait.sql` to their claims. `since` is a time before the rows were read.
     fn notify_subscribers(&self, rows: &[MySqlRow], since: Moment) -> Result<(), Failure> {
         for row in rows {
             let owner: Vec<u8> = row.try_get_unchecked(0)?;
@@ -168,16 +168,16 @@ impl Shared {
             let left: i64 = row.try_get_unchecked(2)?;
             let left = Duration::from_micros(u64::try_from(left).unwrap_or(0));
             if let Some(subscriber) = self.take_subscriber(owner).filter(|subscriber| !subscriber.is_shared) {
-                // The lease counts from when the claim entered the queue or last asked, not from the hand-over.
+                // The lease counts from the claim's last acquire, not from the hand-over.
                 let lease = Lease::new(since - subscriber.lease.saturating_sub(left), subscriber.lease);
-                // The claim may have been given up.
+                // Sending fails if the claim has stopped waiting.
                 let _ = subscriber.notify.send(Grant::new(token, lease));
             }
         }
         Ok(())
     }
 
-    /// Resolves when there were no subscribers for a while, and new ones need a new listener.
+    /// Checks periodically for subscribers. Once there are none, unregisters the listener and resolves.
     async fn unused(&self) {
         loop {
             tokio::time::sleep(KEEP_OPEN).await;

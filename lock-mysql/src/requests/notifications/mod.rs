@@ -1,20 +1,19 @@
 //! How a process learns that a release has handed a lock to one of its claims.
 //!
-//! Every process with waiting claims keeps one connection, the *listener*, in a statement that only waits.
-//! Whoever hands a lock to one of these claims writes the listener's nonce into the row of the lock, and ends
-//! that statement with `KILL QUERY`. The listener's next statement reads the rows with its nonce that have
-//! changed lately. So a claim that holds the lock now need not ask again, and it does not matter how many
-//! other claims wait.
+//! MySQL has no notifications. Instead, each process with waiting claims keeps one connection, the *listener*, blocked
+//! in a statement. The listener is identified by a random *nonce*. A client that hands a lock to one of the waiting
+//! claims writes that nonce into the lock's row, and interrupts the blocked statement with `KILL QUERY`. The listener
+//! then reads the recently changed rows that have its nonce. So the new holder needs no further request, and the cost
+//! does not depend on the number of waiters.
 //!
-//! The listener is found by its [`SessionLock`]. The statement that waits takes this lock first, and the next
-//! statement releases it. While the lock is taken, a `KILL QUERY` either ends the waiting or comes before the
-//! rows are read the next time. While it is not taken, whoever notifies learns that nobody was found, and
-//! repeats it. No other statement can be hit: two processes never have the same nonce, and the server frees
-//! the lock with the connection.
+//! Other clients find the listener through its [`SessionLock`], which it takes just before it blocks and releases just
+//! before it reads the rows. While the listener holds that lock, a `KILL QUERY` is therefore always followed by a read.
+//! At other times, the `KILL QUERY` finds no session, and its sender repeats it. An unrelated statement is never
+//! interrupted, because nonces are unique and the server frees the lock when the connection closes.
 //!
-//! A shared claim has the nonce in a row of its own, because one transaction may admit many.
+//! For shared claims, the nonce is stored in each claim's own row, because one transaction can admit many claims.
 //!
-//! Notifications may be lost. A waiting claim therefore also asks by itself.
+//! Notifications can be lost, so a waiting claim also repeats its acquire periodically.
 
 mod listener;
 mod notify;
@@ -62,13 +61,14 @@ struct Shared {
 struct Subscriber {
     name: Name,
     lease: Duration,
-    /// It gets no grant, because it may have been handed the whole lock. Its next request leaves the rest to others.
+    /// A shared claim is woken without a grant, because it may have been handed the whole lock. Its next acquire frees
+    /// the shares that it does not need.
     is_shared: bool,
-    /// Dropping it makes the claim ask again.
+    /// Dropping this sender makes the claim repeat its acquire.
     notify: oneshot::Sender<Grant>,
 }
 
-/// Waits until a lock is handed to its claim, or the listener's connection ends.
+/// A claim's registration for a hand-over. It also ends when the listener's connection does.
 #[derive(Debug)]
 pub(crate) struct Subscription {
     subscription: lock_sql::Subscription<SessionLock, Subscriber>,
@@ -76,7 +76,7 @@ pub(crate) struct Subscription {
 }
 
 impl Notifications {
-    /// The listener will belong to the runtime of `pool`.
+    /// Creates the state without connecting. The listener will run on the runtime of `pool`.
     pub(crate) fn new(pool: Arc<Pool>, statements: Arc<Statements>, contended: Arc<ContendedNames>) -> Self {
         let shared = Shared {
             pool,
@@ -94,12 +94,13 @@ impl Notifications {
         self.shared.subscriptions.listener()
     }
 
-    /// Notes that a request has used the table of shared claims.
+    /// Records that a request has used the table of shared claims, so the listener can read that table too.
     pub(crate) fn set_shares_exist(&self) {
         self.shared.shares_exist.store(true, SeqCst);
     }
 
-    /// Subscribes a claim that is about to enter the queue. Returns `None` if there is no listener for it.
+    /// Subscribes a claim that is about to enter the queue. Returns `None` if there is no listener, or if the claim is
+    /// shared and the table of shared claims is not yet known to exist.
     pub(crate) fn subscribe(&self, claim: &Claim) -> Option<Subscription> {
         let is_shared = is_shared(claim);
         if is_shared && !self.shared.shares_exist.load(SeqCst) {
@@ -128,14 +129,14 @@ impl Subscription {
         self.subscription.listener()
     }
 
-    /// Resolves to the grant, or to `None` if the claim has to ask again.
+    /// Resolves to the grant, or to `None` if the claim must repeat its acquire.
     pub(crate) async fn notified(mut self) -> Option<Grant> {
         (&mut self.notified).await.ok()
     }
 }
 
 impl Shared {
-    /// Removes the subscriber of a claim that was handed the lock. Dropping it makes the claim ask again.
+    /// Removes and returns the subscriber of a claim that was handed the lock.
     fn take_subscriber(&self, owner: Owner) -> Option<Subscriber> {
         let subscriber = self.subscriptions.take(owner)?;
         self.contended.notified(&subscriber.name, owner);

@@ -14,19 +14,18 @@ use crate::{
     requests::transaction::{HandOver, Notified, was_notified},
 };
 
-/// When to notify again if the listener did not wait. It reads the rows before it waits again, but it may
-/// have done so too early.
+/// The pauses before each retry of a notification that found the listener between two waits. The listener reads the
+/// rows before it blocks again, but that read may have come before the commit.
 const RETRY_PAUSES: [Duration; 7] = {
     let ms = Duration::from_millis;
     [ms(0), ms(1), ms(2), ms(4), ms(8), ms(16), ms(32)]
 };
 
 impl Notifications {
-    /// Makes sure that a claim that was handed the lock is notified, whatever process it belongs to. The
-    /// transaction that has handed it over notifies a listener in its last statement.
+    /// Makes sure that the new holder of a lock is notified, whichever process it belongs to.
     ///
-    /// This goes on in the background. The server has the whole text, and notifies even if this process is
-    /// gone by then.
+    /// The last statement of the request already sends the notification, even if this process exits meanwhile. This
+    /// method checks that statement's result in the background, and repeats the notification if it found no listener.
     pub(crate) fn notify(
         &self,
         HandOver { owner, listener }: HandOver,
@@ -37,7 +36,7 @@ impl Notifications {
         runtime.spawn(async move {
             let is_own = shared.subscriptions.listener().as_ref() == Some(&listener);
             if is_own {
-                // The claim is one of this process. It asks again.
+                // The claim belongs to this client, so wake it directly. It then repeats its acquire.
                 drop(shared.take_subscriber(owner));
             }
             let Ok((connection, notified)) = timeout(shared.pool.connector().timeout(), notified).await
@@ -70,7 +69,7 @@ impl Notifications {
 }
 
 impl Shared {
-    /// Repeats a notification until each listener is found waiting.
+    /// Notifies each listener, and retries a few times for listeners that are not currently waiting.
     async fn notify_again(&self, mut connection: PooledConnection, mut listeners: Vec<SessionLock>) {
         for pause in RETRY_PAUSES {
             tokio::time::sleep(pause).await;
@@ -80,7 +79,7 @@ impl Shared {
                 match killed.map(|killed| was_notified(killed.map(drop).map_err(Failure::from))) {
                     Ok(Ok(false)) => listeners.push(listener),
                     Ok(Ok(true)) => {}
-                    // That process may have logged in as another user.
+                    // The server refuses `KILL QUERY` if the listener has logged in as another user.
                     Ok(Err(error)) if !error.is_disconnect() => {
                         debug!(?error, "could not notify a waiting process")
                     }

@@ -1,13 +1,13 @@
--- Acquires the lock, or extends the lease of its holder. If another claim holds it, this claim enters the
--- queue, or keeps its place there. With `@queue = 0`, it does not wait, and a busy lock is not changed. A free
--- lock goes to the first claim in the queue, whose process is then notified.
+-- Acquires the lock, or extends the lease if this claim already holds it. If another claim holds the lock, this claim
+-- enters the queue or keeps its place there, unless `@queue` is 0. A free lock goes to the first claim in the queue,
+-- whose process is then notified.
 --
 -- Every transaction locks the lock's row before it changes the row or its queue. So nothing else changes them
 -- between the first SELECT and the COMMIT. The cost does not grow with the length of the queue.
 --
 -- MariaDB runs the whole block as one prepared statement, and skips a step that is not needed.
 BEGIN NOT ATOMIC
--- `read_only` does not stop an administrator.
+-- The server lets administrators write despite `read_only`, so check the setting here.
 IF CONCAT(@@global.read_only) NOT IN ('0', 'OFF') THEN
     SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1290, MESSAGE_TEXT = 'read_only is set';
 END IF;
@@ -34,8 +34,8 @@ SET
     @gone = 0,              -- how many expired claims were removed from the queue
     @new = 0;               -- 1 if the row was created
 
--- This step is left out if the row is known to exist. `waiting = 1` keeps `acquire.sql` away from the new row until
--- the transaction below has seen that it is the only one: SELECT … INTO fails if a damaged table has a duplicate.
+-- The client omits this step if it expects the row to exist. `waiting = 1` keeps `acquire.sql` from granting the new
+-- row before the transaction below has checked for duplicates: SELECT … INTO fails if a damaged table has two rows.
 INSERT IGNORE INTO `polylock` (name, used, waiting) VALUES (@name, UTC_DATE(), 1);
 SET @new = ROW_COUNT();
 
@@ -52,7 +52,8 @@ SELECT
 INTO @known, @held, @granted, @left, @ticket, @waiting
 FROM `polylock` WHERE name = @name FOR UPDATE;
 
--- Reads the first claim in the queue, to which a free lock goes. If there is none, @granted keeps its value.
+-- A free lock goes to the first claim in the queue. If the queue is empty, @granted stays true, so this claim gets the
+-- lock.
 IF @known AND NOT @held THEN
     SELECT owner, NULLIF(owner, @me), owner = @me, label, deadline, nonce
     INTO @first, @other, @granted, @their_label, @until, @nonce
@@ -61,7 +62,7 @@ IF @known AND NOT @held THEN
     ORDER BY ticket LIMIT 1;
 END IF;
 
--- A claim that has to wait enters the queue, or keeps its place. ROW_COUNT() is 2 if it was there.
+-- A claim that has to wait enters the queue, or keeps its place. ROW_COUNT() is 2 if the claim was already queued.
 IF @queue AND @known AND NOT @granted THEN
     INSERT INTO `polylock_queue` (name, owner, label, ticket, deadline, nonce)
     VALUES (@name, @me, @label, @ticket, UTC_TIMESTAMP(6) + INTERVAL @lease MICROSECOND, @my_nonce)
@@ -72,8 +73,9 @@ IF @queue AND @known AND NOT @granted THEN
     SET @placed = ROW_COUNT();
 END IF;
 
--- Removes expired claims from the queue: when a waiting claim asks again, and when nobody else waits.
--- @first may have expired since it was read. It gets the lock all the same, and must not be counted twice.
+-- Removes expired claims from the queue when a waiter repeats its acquire, or when a free lock has only expired
+-- waiters. @first is exempt: even if it has expired since it was read, it gets the lock, and must be subtracted from
+-- `waiting` only once.
 IF @placed > 1 OR (@waiting > 0 AND NOT @held AND @first IS NULL) THEN
     DELETE FROM `polylock_queue` WHERE name = @name AND deadline <= UTC_TIMESTAMP(6) AND NOT (owner <=> @first);
     SET @gone = ROW_COUNT();
@@ -123,15 +125,15 @@ SELECT
     LAST_INSERT_ID(),
     -- How many microseconds are left of the other holder's lease.
     CAST(IF(@held, @left, TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), @until)) AS SIGNED),
-    -- 0 if the lock has no row, 2 if the row is new.
+    -- 0 if the lock has no row, 1 if the row existed, and 2 if this request has created it.
     CAST(@known + @new AS SIGNED),
     -- Whether more claims wait.
     @waiting > 1,
-    -- The other claim that got the lock, or NULL. If there is one, the nonce by which its process is notified.
+    -- The other claim that was handed the lock, or NULL, and the nonce of that claim's listener.
     @other,
     @nonce;
 
--- Notifies that process, unless it is this one.
+-- Notifies the new holder's process, unless that process sent this request.
 IF @other IS NOT NULL AND @nonce IS NOT NULL AND NOT @nonce <=> @my_nonce THEN
     KILL QUERY IS_USED_LOCK(CONCAT('polylock_', @nonce));
 END IF;

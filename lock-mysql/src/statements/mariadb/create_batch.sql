@@ -1,4 +1,4 @@
--- Acquires those of many locks that have no row, as `../acquire_new.sql` does. Fails instead of waiting for another
+-- Acquires the locks of a batch that have no row, as `../acquire_new.sql` does. Fails instead of waiting for another
 -- transaction. Parameters: a list of names with their owners, the label and the lease.
 SET STATEMENT innodb_lock_wait_timeout = 0 FOR
 INSERT IGNORE INTO `polylock` (name, owner, label, deadline, fence, used, version)

@@ -1,4 +1,4 @@
--- Returns a row if a table has other unique keys than the expected one, or an engine without transactions.
+-- Returns a row if a table has an unexpected unique key, or an engine without transactions.
 SELECT 0 FROM information_schema.statistics
 WHERE table_schema = DATABASE() AND table_name = '?' AND non_unique = 0
 HAVING GROUP_CONCAT(column_name, COALESCE(sub_part, '') ORDER BY seq_in_index) <> '?'

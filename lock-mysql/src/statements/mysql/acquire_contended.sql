@@ -1,6 +1,6 @@
--- Acquires the lock, or extends the lease of its holder. If another claim holds it, this claim enters the
--- queue, or keeps its place there. With `@queue = 0`, it does not wait, and a busy lock is not changed. A free
--- lock goes to the first claim in the queue, whose process is then notified.
+-- Acquires the lock, or extends the lease if this claim already holds it. If another claim holds the lock, this claim
+-- enters the queue or keeps its place there, unless `@queue` is 0. A free lock goes to the first claim in the queue,
+-- whose process is then notified.
 --
 -- Every transaction locks the lock's row before it changes the row or its queue. So nothing else changes them
 -- between the first SELECT and the COMMIT. The cost does not grow with the length of the queue.
@@ -8,7 +8,8 @@
 -- MySQL has no IF statement outside stored programs. A step that is not needed has a condition that matches
 -- no row.
 SET
-    -- `read_only` does not stop an administrator, but this does. The error closes the connection.
+    -- The server lets administrators write despite `read_only`, but not in a read-only session. The client closes the
+    -- connection after the resulting error, so the setting does not linger.
     SESSION transaction_read_only = @@session.transaction_read_only OR @@global.read_only,
     @name = ?,
     @me = ?,                -- the owner of this claim
@@ -31,8 +32,8 @@ SET
     @gone = 0,              -- how many expired claims were removed from the queue
     @new = 0;               -- 1 if the row was created
 
--- This step is left out if the row is known to exist. `waiting = 1` keeps `acquire.sql` away from the new row until
--- the transaction below has seen that it is the only one: SELECT … INTO fails if a damaged table has a duplicate.
+-- The client omits this step if it expects the row to exist. `waiting = 1` keeps `acquire.sql` from granting the new
+-- row before the transaction below has checked for duplicates: SELECT … INTO fails if a damaged table has two rows.
 INSERT IGNORE INTO `polylock` (name, used, waiting) VALUES (@name, UTC_DATE(), 1);
 SET @new = ROW_COUNT();
 
@@ -49,14 +50,15 @@ SELECT
 INTO @known, @held, @granted, @left, @ticket, @waiting
 FROM `polylock` WHERE name = @name FOR UPDATE;
 
--- Reads the first claim in the queue, to which a free lock goes. If there is none, @granted keeps its value.
+-- A free lock goes to the first claim in the queue. If the queue is empty, @granted stays true, so this claim gets the
+-- lock.
 SELECT owner, NULLIF(owner, @me), owner = @me, label, deadline, nonce
 INTO @first, @other, @granted, @their_label, @until, @nonce
 FROM `polylock_queue` FORCE INDEX (turn)
 WHERE name = @name AND deadline > UTC_TIMESTAMP(6) AND @known AND NOT @held
 ORDER BY ticket LIMIT 1;
 
--- A claim that has to wait enters the queue, or keeps its place. ROW_COUNT() is 2 if it was there.
+-- A claim that has to wait enters the queue, or keeps its place. ROW_COUNT() is 2 if the claim was already queued.
 INSERT INTO `polylock_queue` (name, owner, label, ticket, deadline, nonce)
 SELECT @name, @me, @label, @ticket, UTC_TIMESTAMP(6) + INTERVAL @lease MICROSECOND, @my_nonce
 FROM DUAL WHERE @queue AND @known AND NOT @granted
@@ -66,8 +68,9 @@ ON DUPLICATE KEY UPDATE
     nonce = @my_nonce;
 SET @placed = ROW_COUNT();
 
--- Removes expired claims from the queue: when a waiting claim asks again, and when nobody else waits.
--- @first may have expired since it was read. It gets the lock all the same, and must not be counted twice.
+-- Removes expired claims from the queue when a waiter repeats its acquire, or when a free lock has only expired
+-- waiters. @first is exempt: even if it has expired since it was read, it gets the lock, and must be subtracted from
+-- `waiting` only once.
 DELETE FROM `polylock_queue`
 WHERE name = IF((@placed > 1 OR @waiting > 0 AND NOT @held AND @first IS NULL), @name, NULL)
     AND deadline <= UTC_TIMESTAMP(6) AND NOT (owner <=> @first);
@@ -100,15 +103,16 @@ SELECT
     LAST_INSERT_ID(),
     -- How many microseconds are left of the other holder's lease.
     CAST(IF(@held, @left, TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), @until)) AS SIGNED),
-    -- 0 if the lock has no row, 2 if the row is new.
+    -- 0 if the lock has no row, 1 if the row existed, and 2 if this request has created it.
     CAST(@known + @new AS SIGNED),
     -- Whether more claims wait.
     @waiting > 1,
-    -- The other claim that got the lock, or NULL. If there is one, the nonce by which its process is notified.
+    -- The other claim that was handed the lock, or NULL, and the nonce of that claim's listener.
     @other,
     @nonce;
 
--- Notifies that process, unless it is this one. No connection has the id 0.
+-- Notifies the new holder's process, unless that process sent this request. Otherwise the target is 0, which matches no
+-- connection.
 KILL QUERY IF(@other IS NOT NULL AND @nonce IS NOT NULL AND NOT @nonce <=> @my_nonce,
     IS_USED_LOCK(CONCAT('polylock_', @nonce)),
     0)

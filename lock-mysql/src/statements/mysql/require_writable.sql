@@ -1,2 +1,3 @@
--- `read_only` does not stop an administrator, but this does. The error closes the connection.
+-- The server lets administrators write despite `read_only`, but not in a read-only session. The client closes the
+-- connection after the resulting error, so the setting does not linger.
 SET SESSION transaction_read_only = @@session.transaction_read_only OR @@global.read_only;

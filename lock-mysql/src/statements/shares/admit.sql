@@ -1,12 +1,12 @@
--- Gives the lock to the first claims in its queue, as far as they fit beside its holders, writes the row of the lock,
--- and commits. With `@queue = 0`, this claim leaves the queue unless it has got the lock.
+-- Admits claims from the front of the queue for as long as enough shares are free, updates the lock's row, and commits.
+-- If `@queue` is 0, this claim does not stay in the queue.
 SELECT 4294967296 - COALESCE(SUM(shares), 0) INTO @free
 FROM `polylock_share` WHERE name = @name AND token IS NOT NULL;
 
--- New tokens are larger than this. So they are at least the server's clock, and grow even if the table was lost.
+-- New tokens start above @floor. They are therefore at least the server's time, and grow even if the table was lost.
 SET @floor = GREATEST(@token, CAST(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', @now) AS UNSIGNED));
 
--- An exclusive claim has no row in the table of shares, and asks for all of them.
+-- An exclusive claim has no row in the table of shared claims, and needs all 2^32 shares.
 UPDATE (
     SELECT queued.owner AS next,
         ROW_NUMBER() OVER (ORDER BY ticket) AS place,
@@ -40,7 +40,7 @@ DELETE FROM `polylock_queue` WHERE name = @name AND owner = @first;
 
 SELECT COUNT(*) INTO @waiting FROM `polylock_queue` WHERE name = @name;
 
--- The other processes to notify. The client does that.
+-- Collects the listeners of the other admitted claims, which the client notifies in separate requests.
 SELECT GROUP_CONCAT(DISTINCT nonce) INTO @nonces
 FROM `polylock_share` WHERE name = @name AND token > @floor AND owner NOT IN (@me, @other);
 
@@ -72,5 +72,6 @@ SELECT
     @other,
     @nonce;
 
--- Notifies the process of @other, unless it is this one. No connection has the id 0.
+-- Notifies the process of @other, unless that process sent this request. Otherwise the target is 0, which matches no
+-- connection.
 KILL QUERY IF(@nonce IS NOT NULL AND NOT @nonce <=> @my_nonce, IS_USED_LOCK(CONCAT('polylock_', @nonce)), 0)

@@ -1,4 +1,4 @@
--- Continues the query of `../wait.sql` with the shared claims of this process that have got their lock lately.
+-- Extends the query in `../wait.sql` with this process's shared claims that were recently admitted.
 UNION ALL
 SELECT owner, token, 0 FROM `polylock_share`
 WHERE nonce = ? AND token > CAST(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) AS UNSIGNED) - ?

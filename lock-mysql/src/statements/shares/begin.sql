@@ -1,5 +1,5 @@
--- Begins the transaction of a shared claim: locks the row of the lock, and brings its shared claims up to date.
--- `enter.sql` or `leave.sql` follows, and then `admit.sql`. Both servers get the same text.
+-- Begins the transaction of a shared claim: locks the lock's row, and removes expired claims. `enter.sql` or
+-- `leave.sql` follows, and then `admit.sql`. MySQL and MariaDB run the same SQL.
 --
 -- Without FORCE INDEX, a statement may lock the rows of other locks, too.
 SET
@@ -28,11 +28,12 @@ DELETE `polylock_queue` FROM `polylock_queue` FORCE INDEX (PRIMARY) WHERE name =
 DELETE `polylock_share` FROM `polylock_share` FORCE INDEX (PRIMARY)
 WHERE name = @name AND (deadline <= @now OR token IS NOT NULL AND NOT @holder <=> @sharers);
 
--- An exclusive claim hands the whole lock to the first claim in the queue, even if that asks only for a part.
+-- An exclusive holder hands the whole lock to the first waiter. If that waiter is a shared claim, convert it to a
+-- holder of only its own shares.
 UPDATE `polylock_share` SET token = @token, deadline = @until WHERE name = @name AND owner = @holder;
--- Whether no exclusive claim holds the lock.
+-- @open is true unless an exclusive claim holds the lock.
 SET @open = ROW_COUNT() > 0 OR COALESCE(@holder = @sharers, TRUE);
 
--- Whoever evicts the holder of the row evicts all for whom it stands.
+-- Evicting the stand-in owner in the lock's row evicts all shared holders.
 UPDATE `polylock_share` FORCE INDEX (PRIMARY) SET evicted = TRUE
 WHERE name = IF(@evicted, @name, NULL) AND token IS NOT NULL;

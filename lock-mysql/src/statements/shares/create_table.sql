@@ -1,7 +1,7 @@
--- One row for each claim that asks for a part of a lock: a reader, or the permit of a semaphore.
+-- One row for each shared claim, which is a reader or a semaphore permit.
 --
--- While such claims hold a lock, its row has an owner of 16 zeros, and the latest of their deadlines. So to an
--- exclusive claim they are one ordinary holder. A claim that waits also has a row in the queue.
+-- While shared claims hold a lock, the lock's row has an owner of 16 zero bytes and the latest of their deadlines. An
+-- exclusive claim therefore sees them as one ordinary holder. A waiting claim also has a row in the queue.
 CREATE TABLE IF NOT EXISTS `polylock_share` (
   name VARBINARY(255) NOT NULL,
   owner BINARY(16) NOT NULL,

@@ -1,5 +1,5 @@
--- Extends the lease of a claim that asks for @shares. Every new claim goes through the queue, so that it overtakes
--- nobody.
+-- Stores a claim for @shares shares, or extends its lease if it already exists. Every new claim goes through the queue,
+-- so that it cannot overtake a waiter.
 SET @deadline = @now + INTERVAL @lease MICROSECOND;
 
 INSERT INTO `polylock_share` (name, owner, shares, label, deadline, nonce)

@@ -1,4 +1,4 @@
--- Like `../status.sql`, with each of the claims that share the lock, and with what each claim asks for.
+-- Like `../status.sql`, but lists each shared holder separately, and adds the number of shares of each claim.
 WITH locked AS (
     SELECT *,
         owner = X'00000000000000000000000000000000' AS is_shared,

@@ -139,7 +139,7 @@ impl Client {
         }
     }
 
-    /// Increments the counter. This is only right for a holder, because it reads and writes in two steps.
+    /// Increments the counter with a separate read and write, so that updates are lost unless the lock excludes others.
     async fn count(&self) {
         let mut connection = self.connection.lock().await;
         let counted: i32 =
@@ -169,8 +169,8 @@ impl Exclusive {
     }
 }
 
-/// Lets all clients acquire the lock at once, at least `least` times and until there were enough conflicts.
-/// Returns how many times.
+/// Lets all clients compete for the lock, for at least `least` rounds and until there were enough conflicts. Returns
+/// the number of rounds.
 async fn contend(cluster: &Cluster, clients: &[Client], how: How, least: u32) -> u32 {
     let room = Exclusive::default();
     let mut rounds = 0;

@@ -46,8 +46,8 @@ macro_rules! on_both {
     };
 }
 
-/// A server on a port of its own, killed when dropped. It has a database `app`, and the users `locks` and
-/// `others`, who have all rights in it.
+/// A server on its own port, which is killed when this value is dropped. It has a database `app`, and the users `locks`
+/// and `others`, who have all privileges on that database.
 pub(crate) struct Server {
     pub(crate) mysql: Mysql,
     pub(crate) port: u16,
@@ -136,10 +136,10 @@ impl Server {
         self.sessions(Session::is_listener).len()
     }
 
-    /// The sessions for which `filter` returns `true`.
+    /// Returns the sessions for which `filter` returns `true`.
     ///
-    /// MySQL refuses to read `information_schema.processlist` while a statement contains bytes that are no text,
-    /// as owners do.
+    /// This uses `SHOW PROCESSLIST`, because MySQL refuses to read `information_schema.processlist` while a statement
+    /// contains binary data, such as an owner.
     pub(crate) fn sessions(&self, filter: impl Fn(&Session) -> bool) -> Vec<Session> {
         let listed = self.sql("SHOW FULL PROCESSLIST");
         let sessions = listed.lines().map(|line| {
@@ -225,8 +225,8 @@ pub(crate) fn lasting(name: &str) -> Claim {
     claim
 }
 
-/// The notification of a claim that waits, after it was silent for a while: a new listener may notify for
-/// nothing, and one that has failed is not replaced immediately.
+/// Queues the claim, and returns a notification that has stayed pending for a while. This may take several attempts,
+/// because a new listener can wake a claim spuriously, and a failed listener is not replaced immediately.
 pub(crate) async fn subscribed(backend: &impl Backend, claim: &Claim) -> Notification {
     let since = Instant::now();
     loop {
