@@ -1,4 +1,5 @@
-//! A worker is stopped for longer than its lease, and goes on when another one has the lock. The table stays right.
+//! A worker is paused for longer than its lease, and resumes after another worker has taken the lock. Fencing rejects
+//! its stale write.
 //!
 //! ```text
 //! cargo run -p lock-postgres --example stopped_worker -- postgres://me@127.0.0.1/test

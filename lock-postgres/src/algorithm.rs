@@ -3,8 +3,8 @@
 //! A lock is one row with an owner, a deadline by the server's clock, and a fencing token. The row lock of the database
 //! makes each step atomic, but is never held between two requests.
 //!
-//! Acquire and release each call a stored procedure. While nobody waits, the procedure runs one guarded `UPDATE`, or one
-//! `INSERT` for a new name. A busy connection skips the procedure, and sends that step as a prepared statement.
+//! Acquire and release each call a stored procedure. While nobody waits, the procedure runs one guarded `UPDATE`, or
+//! one `INSERT` for a new name. A busy connection skips the procedure, and sends that step as a prepared statement.
 //!
 //! A claim that has to wait gets a row in the table `queue`, with a *ticket* that gives its position. A release hands
 //! the lock to the unexpired claim with the lowest ticket, and wakes that claim's process with `NOTIFY`. PostgreSQL
@@ -84,7 +84,7 @@ impl Requests {
             }
             connection = self.checkout_for(&claim.name).await?;
         }
-        // Subscribes before it asks, so that it is notified of every hand-over after the answer.
+        // Subscribe before sending the request, so that no hand-over after the answer is missed.
         let subscription = if claim.queue { self.subscribe(claim) } else { None };
         let answer = self.acquire_or_queue(connection, claim, subscription.as_ref(), pending).await?;
         self.prepared
@@ -99,7 +99,7 @@ impl Requests {
         Box::pin(self.prepare_to_wait(claim, since, pending, subscription, answer)).await
     }
 
-    /// Sends a prepared acquire. Returns the fencing token, or `None` if the procedure has to decide.
+    /// Sends a prepared acquire. Returns the fencing token, or `None` if the caller must fall back to the procedure.
     async fn acquire_prepared(
         &self,
         connection: PooledConnection,
@@ -112,8 +112,8 @@ impl Requests {
         Ok(rows.first().map(|row| row.try_get_unchecked(0)).transpose()?.map(i64::cast_unsigned))
     }
 
-    /// Calls the procedure in `schema/acquire.sql`. The procedure first tries the two statements above, and continues as
-    /// follows if neither changes a row:
+    /// Calls the procedure in `schema/acquire.sql`. The procedure first tries the two statements above, and continues
+    /// as follows if neither changes a row:
     ///
     /// ```sql
     /// SELECT * FROM locks WHERE name = :name FOR UPDATE;
@@ -136,7 +136,7 @@ impl Requests {
         Ok(answer)
     }
 
-    /// Returns the notification of a claim that is in the queue.
+    /// Builds the answer for a claim that has entered the queue, including the notification that will wake the claim.
     async fn prepare_to_wait(
         &self,
         claim: &Claim,
@@ -147,8 +147,8 @@ impl Requests {
     ) -> Result<Attempt, Failure> {
         let mut connecting = None;
         if subscription.is_none() {
-            // Only a claim that has to wait needs the listener. If it takes long to connect, the claim waits
-            // without it at first.
+            // Open the listener only now that the claim has to wait. If it connects quickly, repeat the acquire, so
+            // that the claim's queue entry names the listener.
             connecting = self.notifications.as_ref().and_then(Notifications::connect);
             if let Some(connected) = &mut connecting
                 && timeout(claim.lease / 24, connected).await.is_ok()
@@ -163,18 +163,18 @@ impl Requests {
         if let Some(token) = answer.token {
             return Ok(Attempt::Held(grant(token)));
         }
-        // Every waiting claim asks again when the holder's lease ends, not only the first one: that may be
-        // gone.
+        // Every waiter retries when the holder's lease ends, because the process of the first waiter may have died.
         let mut busy = Busy::new(None, answer.free_in.min(claim.lease / 3));
         busy.notification = match (subscription, connecting) {
-            // These claims ask again. A shared claim may have been handed the whole lock, and must leave the rest to
-            // others. And a notification does not say whether the synchronous standby has confirmed the hand-over.
+            // In two cases, the notification only makes the claim repeat its acquire. A shared claim may have been
+            // handed the whole lock, and must free the shares that it does not need. And with a synchronous standby,
+            // the notification does not prove that the standby has confirmed the hand-over.
             (Some(subscription), _) if is_shared(claim) || self.replication.is_synchronous() => {
                 Some(Box::pin(async move { subscription.notified().await.and(None) }))
             }
             (Some(subscription), _) => {
-                // The lease counts from this request. A hand-over with another ticket is older, and its lease has
-                // ended.
+                // The lease counts from this request. A hand-over with another ticket belongs to an earlier queue entry
+                // of this claim, whose lease has ended.
                 let (ticket, lease) = (answer.ticket, lease(claim, since));
                 Some(Box::pin(async move {
                     let HandOver { token, .. } =
@@ -182,7 +182,7 @@ impl Requests {
                     Some(Grant::new(token, lease))
                 }))
             }
-            // The claim asks again, and subscribes, once the listener is connected or has failed.
+            // Wake the claim once the listener has connected or failed, so that it repeats the acquire and subscribes.
             (None, Some(connected)) => Some(Box::pin(async move { connected.await.ok().and(None) })),
             (None, None) => None,
         };
@@ -201,10 +201,12 @@ impl Requests {
         self.retry(Retries::IDEMPOTENT, || self.try_renew(claim, sent)).await
     }
 
-    /// Runs `renew.sql`, which never revives a lease that has ended, and does not extend the lease of an evicted holder.
+    /// Runs `renew.sql`, which never revives a lease that has ended, and does not extend the lease of an evicted
+    /// holder.
     ///
     /// ```sql
-    /// UPDATE locks SET deadline = :now + :lease WHERE name = :name AND owner = :me AND deadline > :now RETURNING evicted
+    /// UPDATE locks SET deadline = :now + :lease
+    /// WHERE name = :name AND owner = :me AND deadline > :now RETURNING evicted
     /// ```
     async fn try_renew(&self, claim: &Claim, sent: &AtomicBool) -> Result<Renewal, Failure> {
         let connection = self.checkout_to_renew(&claim.name).await?;
@@ -219,7 +221,7 @@ impl Requests {
 
 // Release
 impl Requests {
-    /// Releases the lock, or leaves the queue. If a request to acquire may still arrive, the server refuses it then.
+    /// Releases the lock, or removes the claim from the queue.
     pub(crate) async fn release_alone(&self, claim: &Claim, sent: &AtomicBool) -> Result<Release> {
         let (pending, retries) = (self.acquires.contains(claim.owner), Retries::NOT_AFTER_DISCONNECT);
         let released = self.retry(retries.about(claim), || self.try_release(claim, pending, sent)).await?;
@@ -227,8 +229,8 @@ impl Requests {
         Ok(released)
     }
 
-    /// Frees the lock with `prepared/release.sql`, or with the procedure in `schema/release.sql`. The row stays, because
-    /// it has the last token.
+    /// Frees the lock with `prepared/release.sql`, or with the procedure in `schema/release.sql`. The row stays,
+    /// because it has the last token.
     ///
     /// ```sql
     /// UPDATE locks SET owner = NULL, deadline = 'epoch'
@@ -261,7 +263,7 @@ impl Requests {
     }
 }
 
-/// What the procedure `acquire` returns.
+/// The result of the procedures `acquire` and `acquire_shares`.
 struct Answer {
     /// The fencing token if the claim holds the lock.
     token: Option<u64>,

@@ -26,13 +26,12 @@ use crate::{
 
 /// A backend that keeps locks in a PostgreSQL database.
 ///
-/// A lock is a row with its owner, its fencing token, and its deadline by the server's clock. The [crate's
-/// documentation](crate) says what is guaranteed, which rights the user needs, and what operators see.
+/// A lock is a row with its owner, its fencing token, and its deadline by the server's clock. `lock-postgres/README.md`
+/// in the repository describes the guarantees, the required permissions and the schema.
 ///
-/// If the caller of a request is gone, the request goes on in a task of its own for a moment, so that its
-/// connection can be used again. After that, the connection is closed, unless it waits for the late answer to an
-/// acquire or a release. Renewals run on polylock's background
-/// thread, on connections of their own.
+/// A cancelled request keeps running briefly in a separate task, so that its connection can be reused. After that, the
+/// connection is closed, unless it is waiting for the late answer to an acquire or a release. Renewals run on
+/// polylock's background thread, which has its own connections.
 #[derive(Debug)]
 pub struct PostgresBackend(SqlBackend<Requests>);
 
@@ -63,7 +62,8 @@ impl PostgresBackend {
     pub async fn connect(options: PostgresOptions) -> Result<Self> {
         current_runtime()?;
         let connector = Connector::new(&options).await?;
-        // Only the first pool borrows connections. Renewals do not depend on the application's runtime.
+        // Only the application's side borrows connections, because renewals must not depend on the application's
+        // runtime.
         let background = Arc::new(connector.without_borrowing());
         let pools = Pools::open(Arc::new(connector), &background, options.sql.connections)?;
         let (guarantees, statements, prepared) = set_up(&pools, &options).await?;
@@ -75,11 +75,11 @@ impl PostgresBackend {
     ///
     /// # Errors
     ///
-    /// Those of [`connect`](Self::connect).
+    /// Fails for the same reasons as [`connect`](Self::connect).
     ///
     /// # Cancel safety
     ///
-    /// That of [`connect`](Self::connect).
+    /// Dropping the future closes the connection. The schema may have been created.
     ///
     /// ```no_run
     /// # async fn f(pool: sqlx::PgPool) -> lock_core::Result<()> {
@@ -93,8 +93,8 @@ impl PostgresBackend {
 
 lock_core::forward_backend!(impl for PostgresBackend, self => self.0);
 
-// `SqlBackend` decides which claims share a batch. These two traits lead it to `algorithm.rs` for a single claim, and to
-// `requests/batches.rs` for several.
+// `SqlBackend` decides which claims share a batch. Through these two traits, it calls `algorithm.rs` for a single
+// claim, and `requests/batches.rs` for several.
 impl LockRequests for Requests {
     type Pending = PendingAcquire;
 

@@ -6,8 +6,8 @@ use crate::{
     sql_text::{list, on_one_line, on_primary, text, with_literals},
 };
 
-/// The kind and name of each object of polylock, and its first columns or parameters. They tell it from an
-/// application's object of the same name.
+/// The kind, the name, and the first columns or parameters of each object that polylock creates. The columns and
+/// parameters distinguish the object from an application's object with the same name.
 const OBJECTS: [(&str, &str, &str); 11] = [
     ("table", "locks", "name owner label token since deadline evicted queued served used"),
     ("table", "queue", "name owner ticket released label deadline listener"),
@@ -22,7 +22,7 @@ const OBJECTS: [(&str, &str, &str); 11] = [
     ("routine", "fence", "lock_name fencing_token"),
 ];
 
-/// The same for the objects that only shared locks need.
+/// Like [`OBJECTS`], but lists the objects that only shared locks need.
 const SHARES: [(&str, &str, &str); 5] = [
     ("table", "shared_claims", "name owner shares label token since deadline evicted"),
     ("routine", "prune_shares", "lock_name"),
@@ -31,7 +31,7 @@ const SHARES: [(&str, &str, &str); 5] = [
     ("routine", "release_shares", "lock_name me unanswered"),
 ];
 
-/// What exists of a schema.
+/// Describes which of polylock's objects exist in a schema.
 #[derive(Debug, Default)]
 pub(crate) struct Catalog {
     pub(crate) has_schema: bool,
@@ -39,7 +39,7 @@ pub(crate) struct Catalog {
     pub(crate) format: Option<String>,
     /// The objects that polylock has created.
     own: Vec<String>,
-    /// Other objects that have the name of one of polylock's.
+    /// The objects that use one of polylock's names, but that polylock has not created.
     pub(crate) foreign: Vec<String>,
     /// The keys that exist, each with the quoted name of its index.
     indexes: Vec<(Key, String)>,
@@ -80,17 +80,17 @@ impl Catalog {
         self.own.iter().any(|own| own == name)
     }
 
-    /// The quoted name of the index that enforces this key, if there is one.
+    /// Returns the quoted name of the index that enforces this key, if such an index exists.
     pub(crate) fn index(&self, key: Key) -> Option<&str> {
         self.indexes.iter().find(|(found, _)| *found == key).map(|(_, index)| &**index)
     }
 
-    /// Those of these keys whose table exists without them.
+    /// Returns the given keys that are missing although their table exists.
     pub(crate) fn missing_keys(&self, keys: &[Key]) -> impl Iterator<Item = Key> {
         keys.iter().copied().filter(|key| self.owns(key.table) && self.index(*key).is_none())
     }
 
-    /// The tables and routines that are missing or were altered, except those for shared locks.
+    /// Returns the tables and routines that are missing or were altered, ignoring the objects for shared locks.
     pub(crate) fn missing_objects(&self) -> Vec<&'static str> {
         OBJECTS.iter().map(|(_, name, _)| *name).filter(|name| !self.owns(name)).collect()
     }
@@ -100,7 +100,7 @@ impl Catalog {
         self.own.is_empty()
     }
 
-    /// Returns `true` if nothing is missing, except perhaps for shared locks.
+    /// Returns `true` if all tables and routines exist, ignoring the objects for shared locks.
     pub(crate) fn is_complete(&self) -> bool {
         self.missing_objects().is_empty()
     }

@@ -18,8 +18,8 @@ use crate::{
 ///
 /// # Errors
 ///
-/// `Unsupported` if new tables would be published, or if a subscription fills the existing ones. The other errors are
-/// those of [`PostgresBackend::connect`](crate::PostgresBackend::connect).
+/// `Unsupported` if new tables would be published, or if a subscription writes to the existing tables. This function
+/// also fails for the same reasons as [`PostgresBackend::connect`](crate::PostgresBackend::connect).
 ///
 /// # Cancel safety
 ///

@@ -6,11 +6,11 @@ use std::{
 use sqlx::{PgConnection, Postgres, pool::PoolConnection};
 use tokio::sync::OwnedSemaphorePermit;
 
-/// A connection of ours, or one that the application lends.
+/// A connection that polylock has either opened itself or borrowed from the application's pool.
 #[derive(Debug)]
 pub(crate) enum Connection {
-    /// With the number of requests that could have been prepared statements, and the permit of a connection that
-    /// stands in for an exhausted pool.
+    /// The counter tracks how many requests could have used a prepared statement. The permit is present if this is the
+    /// overflow connection that polylock opens while the application's pool is exhausted.
     Own(PgConnection, AtomicU64, Option<OwnedSemaphorePermit>),
     Lent(Lent),
 }
@@ -20,15 +20,15 @@ impl Connection {
         Self::Own(connection, AtomicU64::new(0), None)
     }
 
-    /// Counts a request on a connection of ours, and returns how many came before.
+    /// Counts a request, and returns the previous count. Returns `None` for a borrowed connection.
     pub(crate) fn count_request(&self) -> Option<u64> {
         let Self::Own(_, requests, _) = self else { return None };
         Some(requests.fetch_add(1, Relaxed))
     }
 }
 
-/// A connection from the application's pool. Dropping it closes the connection, unless its request has ended well:
-/// the application must not find it inside a transaction.
+/// A connection that is borrowed from the application's pool. Dropping it without [`put_back`](Self::put_back) closes
+/// the connection, so that the application never receives a connection with an open transaction.
 #[derive(Debug)]
 pub(crate) struct Lent {
     connection: PoolConnection<Postgres>,

@@ -25,7 +25,7 @@ use crate::{
     sql_text::on_primary,
 };
 
-/// How long a request waits for the application's pool before it checks whether that is exhausted.
+/// How long a request waits for the application's pool before it checks whether the pool is exhausted.
 const POOL_PATIENCE: Duration = Duration::from_millis(100);
 
 /// The name under which the logins of the application's pool are recorded.
@@ -33,29 +33,31 @@ const POOL: &str = "the application's pool";
 
 /// Opens connections.
 ///
-/// A pooler passes a session on to other clients. So unless the connections are known to be direct, they get only the
-/// settings that the application has in its own sessions.
+/// A pooler passes each session on to other clients, together with its settings. So unless the connections are known to
+/// be direct, the connector applies only the settings that the application uses in its own sessions.
 #[derive(Clone, Debug)]
 pub(crate) struct Connector {
     pub(crate) login: Arc<Login>,
-    /// The name under which the server lists connections.
+    /// The `application_name` of the connections.
     pub(crate) application: String,
     /// The pool of the application, if requests use its connections.
     lender: Option<PgPool>,
-    /// Allows one connection of ours while that pool is exhausted.
+    /// Allows one extra connection while the application's pool is exhausted.
     overflow: Arc<Semaphore>,
-    /// That of the application's connections.
+    /// The session settings of the application's pool, which polylock's own connections copy.
     session: Option<Session>,
-    /// Where notifications are received, if that is not the server itself.
+    /// The separate address for notifications, from the option `listen`.
     listen: Option<Address>,
-    /// Whether the probe has found no pooler in front of the server. All clones share it.
+    /// Whether the probe has shown that no pooler is in front of the server. All clones share this flag.
     is_direct: Arc<AtomicBool>,
 }
 
 impl Connector {
+    /// Creates a connector, and reads the session settings of the application's pool if the options have a pool.
+    ///
     /// # Errors
     ///
-    /// `Unavailable` if the application's pool has no connection.
+    /// `Unavailable` if the application's pool cannot provide a connection.
     pub(crate) async fn new(options: &PostgresOptions) -> Result<Self> {
         let mut connector = Self {
             login: Arc::new(Login::new(options)?),
@@ -74,7 +76,7 @@ impl Connector {
         Ok(connector)
     }
 
-    /// A connector that never uses the connections of the application's pool.
+    /// Returns a copy of this connector that never borrows connections from the application's pool.
     pub(crate) fn without_borrowing(&self) -> Self {
         Self { lender: None, ..self.clone() }
     }
@@ -88,14 +90,14 @@ impl Connector {
         self.login.server()
     }
 
-    /// Opens a connection of ours to the primary, with the settings of the application's.
+    /// Opens and configures a new connection to the primary, without using the application's pool.
     pub(crate) async fn connect_own(&self) -> Result<(PgConnection, Target)> {
         let (mut connection, target) = self.login.connect_to_primary(&self.application).await?;
         self.configure(&mut connection, "").await?;
         Ok((connection, target))
     }
 
-    /// Gives a connection of ours its keepalive and the settings of the application's, and runs `statements`.
+    /// Applies the keepalive and the application's session settings to a new connection, and then runs `statements`.
     pub(crate) async fn configure(&self, connection: &mut PgConnection, statements: &str) -> Result<()> {
         let mut text = if self.is_direct.load(Relaxed) { keepalive("true") } else { String::new() };
         text.extend(self.session.as_ref().map(Session::statements));
@@ -106,10 +108,10 @@ impl Connector {
         Ok(())
     }
 
-    /// Opens a connection that receives the notifications of a channel. Closing the pool ends it.
+    /// Opens a connection that listens on a channel. To close the connection, close the returned pool.
     pub(crate) async fn listen(&self, channel: &str) -> Result<(PgListener, PgPool)> {
         let listen = |options: PgConnectOptions| async move {
-            // The driver's listener takes its connection from a pool. This pool has no other.
+            // `PgListener` takes its connection from a pool, so create a pool for this one connection.
             let pool = PgPoolOptions::new().max_connections(1).idle_timeout(None).max_lifetime(None);
             let pool = pool
                 .acquire_timeout(self.timeout())
@@ -120,7 +122,8 @@ impl Connector {
         let open = |target| async move { self.login.access.open(&target, listen).await };
         let (mut listener, pool) = self.login.open(server, open).await?;
         listener.eager_reconnect(false);
-        // The driver needs to know the channel only in order to reconnect, which it must not do here.
+        // Send `LISTEN` as plain SQL. The driver would need to know the channel only to reconnect, which it must not do
+        // here.
         let statements = on_primary(&format!("{} LISTEN {channel}", keepalive("true")));
         let listening =
             self.login.access.in_time(server, sqlx::raw_sql(statements).execute(&mut listener)).await?;
@@ -128,7 +131,8 @@ impl Connector {
         Ok((listener, pool))
     }
 
-    /// Waits for one [step](lock_sql::Access::step) that follows the login. Errors name it by its `purpose`.
+    /// Waits for one setup [step](lock_sql::Access::step) after the login. `purpose` describes the step in error
+    /// messages.
     pub(crate) async fn step<T, E: Into<Failure>>(
         &self,
         purpose: &str,
@@ -141,8 +145,8 @@ impl Connector {
             .map_err(|failure| failure.during(&format!("the request for {purpose}"), self.server()))
     }
 
-    /// Opens a connection as soon as the application's pool is exhausted, unless there is one already. The tasks that
-    /// have the pool's connections may all be waiting for locks.
+    /// Opens the single overflow connection once the application's pool is exhausted. This prevents a deadlock when all
+    /// of the pool's connections belong to tasks that are waiting for locks.
     async fn connect_overflow(&self, pool: &PgPool) -> Option<Connection> {
         sleep(POOL_PATIENCE).await;
         while !is_exhausted(pool) {
@@ -176,14 +180,15 @@ impl Connector {
         }
     }
 
-    /// Returns this connection or its replacement, its settings, and whether it is inside a transaction.
+    /// Reads the session settings of a borrowed connection, and whether it has an open transaction. If the connection
+    /// is broken, this borrows and returns another connection.
     async fn examine(&self, mut lent: Lent, pool: &PgPool) -> Result<(Lent, Session, bool)> {
         let (access, server, mut others) = (&self.login.access, self.server(), pool.size());
         loop {
             match access.in_time(server, Session::read(lent.connection())).await? {
                 Ok((session, in_transaction)) => return Ok((lent, session, in_transaction)),
                 Err(error) if others == 0 => return Err(Failure::from(error).into_error(server)),
-                // It is broken, or its transaction has failed. Nothing is lost if it is closed.
+                // The connection is broken or its transaction has already failed, so closing it loses nothing.
                 Err(_) => others -= 1,
             }
             drop(lent);
@@ -211,7 +216,8 @@ impl lock_sql::Connector for Connector {
             if !in_transaction && self.session.as_ref() == Some(&session) {
                 return Ok(Connection::Lent(lent));
             }
-            // A rollback would erase a lock that is acquired there. Only the application may end its transaction.
+            // A rollback by the application would erase a lock that was acquired inside its transaction, and polylock
+            // must not end that transaction itself.
             debug!(in_transaction, "a connection of the application's pool cannot be used for locks");
             lent.put_back();
         }
@@ -224,17 +230,17 @@ impl lock_sql::Connector for Connector {
 
     async fn close(&self, connection: Connection) {
         if let Connection::Own(connection, _, _permit) = connection {
-            // It is closed in any case.
+            // The socket is closed even if the graceful shutdown fails.
             let _ = connection.close().await;
         }
     }
 
-    /// The application needs the rest of its pool.
+    /// Forbids a spare connection while borrowing, because the application needs the rest of its pool.
     fn allows_spare(&self) -> bool {
         self.lender.is_none()
     }
 
-    /// The application's connections return to its own pool.
+    /// Keeps polylock's own connections, and returns borrowed connections to the application's pool.
     fn keep(&self, connection: Connection) -> Option<Connection> {
         match connection {
             Connection::Own(..) => Some(connection),

@@ -17,7 +17,7 @@ use crate::{error_codes, url};
 /// The message that asks for TLS: its length, and its code.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 
-/// What the shared code must know about PostgreSQL.
+/// The [`Dialect`] of PostgreSQL.
 #[derive(Debug)]
 pub(crate) struct Postgres;
 
@@ -40,7 +40,7 @@ impl Dialect for Postgres {
     fn configure(mut options: PgConnectOptions, settings: Settings<'_>) -> PgConnectOptions {
         if let Some(server) = settings.server {
             options = options.host(&server.host).port(server.port);
-            // The driver takes a host for a socket only if it begins with a slash.
+            // The driver recognises a socket only by a leading slash, so an abstract socket must be set explicitly.
             if server.host.starts_with('\0') {
                 options = options.socket(&server.host);
             }
@@ -71,7 +71,7 @@ impl Dialect for Postgres {
         options.username(user)
     }
 
-    /// This also replaces the address that the driver takes from `PGHOSTADDR`.
+    /// Sets the address, which also overrides any address that the driver has read from `PGHOSTADDR`.
     fn with_address(options: PgConnectOptions, address: IpAddr) -> PgConnectOptions {
         options.hostaddr(address)
     }
@@ -97,7 +97,7 @@ impl Dialect for Postgres {
     async fn start_tls(handshake: Handshake<'_>) -> io::Result<Option<TlsStream>> {
         let Handshake { mut server, host, connector, .. } = handshake;
         server.write_all(&SSL_REQUEST).await?;
-        // Only this one byte is read, so nothing that came in plain text can pass for encrypted.
+        // Read exactly one byte, so that injected plain text cannot be mistaken for data that arrived over TLS.
         match server.read_u8().await? {
             b'S' => connector.connect(host, server).await.map(Some),
             b'N' => Ok(None),

@@ -1,4 +1,4 @@
-//! The variables and files from which libpq takes what a URL does not say.
+//! Reads libpq's environment variables and files, which supply the settings that a URL omits.
 
 use std::{
     env, fs, mem,
@@ -13,18 +13,18 @@ use lock_sql::{is_socket, on_blocking_thread};
 use sqlx::postgres::PgConnectOptions;
 use tracing::warn;
 
-/// How many bytes `/etc/passwd` may have.
+/// The maximum size of `/etc/passwd`, in bytes.
 const MAX_USERS: u64 = 16 * 1024 * 1024;
 
-/// How many bytes a file of passwords may have.
+/// The maximum size of a `.pgpass` file, in bytes.
 const MAX_PASSWORDS: u64 = 1024 * 1024;
 
-/// The value of a variable, unless it is empty.
+/// Returns the value of an environment variable, or `None` if it is unset or empty.
 pub(crate) fn variable(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// `PGHOSTADDR` or `PGHOST`, or else the usual socket if it exists, or `localhost`.
+/// Returns the default hosts: `PGHOSTADDR`, `PGHOST`, the standard socket if it exists, or `localhost`, in that order.
 pub(crate) fn hosts() -> Result<String> {
     if variable("PGSERVICE").is_some() {
         return Err(Error::invalid_input("polylock does not read `PGSERVICE`; name the server in the URL"));
@@ -32,12 +32,13 @@ pub(crate) fn hosts() -> Result<String> {
     Ok(variable("PGHOSTADDR").unwrap_or_else(|| PgConnectOptions::new_without_pgpass().get_host().into()))
 }
 
-/// `PGUSER`, or else the user of this process.
+/// Returns `PGUSER`, or else the name of the user who runs this process.
 pub(crate) fn user() -> Option<String> {
     variable("PGUSER").or_else(user_of_process).or_else(|| variable("USER")).or_else(|| variable("USERNAME"))
 }
 
-/// Services often have no variable `USER`, and the driver's default is `anonymous`.
+/// Looks up the name of the effective user. Services often run without the variable `USER`, and the driver's default
+/// would be `anonymous`.
 fn user_of_process() -> Option<String> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let id = status.lines().find_map(|line| line.strip_prefix("Uid:"))?.split_whitespace().nth(1)?;
@@ -47,7 +48,7 @@ fn user_of_process() -> Option<String> {
     line.split(':').next().map(String::from)
 }
 
-/// The protection that `PGSSLMODE` or the older `PGREQUIRESSL` asks for.
+/// Returns the TLS mode that `PGSSLMODE` or the older `PGREQUIRESSL` asks for.
 pub(crate) fn mode(tls: &Tls) -> Result<Option<TlsMode>> {
     let older = || variable("PGREQUIRESSL").filter(|value| value.starts_with('1')).map(|_| "require".into());
     let Some(mode) = variable("PGSSLMODE").or_else(older) else { return Ok(None) };
@@ -64,13 +65,15 @@ pub(crate) fn mode(tls: &Tls) -> Result<Option<TlsMode>> {
     }))
 }
 
-/// The protection of a password on its way to this machine. Whoever names an authority wants the server verified.
+/// Returns the TLS mode for sending a password to a server on this machine. Setting `PGSSLROOTCERT` implies that the
+/// server should be verified.
 pub(crate) fn local_mode(tls: &Tls) -> Result<TlsMode> {
     let default = if variable("PGSSLROOTCERT").is_some() { TlsMode::Verify } else { TlsMode::Prefer };
     Ok(mode(tls)?.unwrap_or(default))
 }
 
-/// Refuses the variables that ask for a protection which the driver lacks, as their options in a URL are.
+/// Fails if a variable asks for a security feature that the driver lacks. The corresponding URL options are rejected
+/// too.
 pub(crate) fn deny_other_protection() -> Result<()> {
     let any = ["PGREQUIREAUTH", "PGREQUIREPEER", "PGSSLCRL", "PGSSLCRLDIR"];
     let demands = [("PGGSSENCMODE", "require"), ("PGSSLMINPROTOCOLVERSION", "TLSv1.3")];
@@ -84,7 +87,7 @@ pub(crate) fn deny_other_protection() -> Result<()> {
     }
 }
 
-/// The certificates to trust if the URL names none.
+/// Returns the CA file to use if the URL names none.
 pub(crate) fn ca() -> Option<PathBuf> {
     match variable("PGSSLROOTCERT") {
         Some(_) => file("PGSSLROOTCERT"),
@@ -92,7 +95,7 @@ pub(crate) fn ca() -> Option<PathBuf> {
     }
 }
 
-/// What libpq makes of the mode `require`: it verifies if it knows whom to trust.
+/// Returns the meaning of `sslmode=require`. As in libpq, that mode verifies the server if a CA is configured.
 pub(crate) fn required_mode(tls: &Tls) -> TlsMode {
     match tls.ca {
         Some(_) => TlsMode::VerifyCa,
@@ -101,19 +104,20 @@ pub(crate) fn required_mode(tls: &Tls) -> TlsMode {
     }
 }
 
-/// Sets the client's certificate if there is none.
+/// Takes the client certificate from `PGSSLCERT` and `PGSSLKEY`, unless `tls` already has a certificate.
 pub(crate) fn add_client(tls: &mut Tls) {
     if let (None, Some(certificate), Some(key)) = (&tls.client, file("PGSSLCERT"), file("PGSSLKEY")) {
         tls.client = Some(ClientCertificate { certificate, key });
     }
 }
 
-/// The file that a variable names. The driver also takes the contents of one, and reads those itself.
+/// Returns the path in a variable. Returns `None` for the value `system`, and for inline PEM data, which the driver
+/// reads itself.
 pub(crate) fn file(name: &str) -> Option<PathBuf> {
     variable(name).filter(|value| value != "system" && !value.contains("-----BEGIN")).map(PathBuf::from)
 }
 
-/// `PGPASSWORD`, or else the password of the first line that matches in `passfile`, `PGPASSFILE` or `~/.pgpass`.
+/// Returns `PGPASSWORD`, or else the password on the first matching line of `passfile`, `PGPASSFILE` or `~/.pgpass`.
 pub(crate) async fn password(
     passfile: Option<&Path>,
     server: &Address,
@@ -129,7 +133,7 @@ pub(crate) async fn password(
     Ok(text.and_then(|text| find(&text, server, database, user)))
 }
 
-/// As libpq does, this ignores a file that it cannot read, or that others can.
+/// Reads a password file. Like libpq, this ignores a file that is unreadable or that other users can access.
 fn read_passwords(file: &Path) -> Option<String> {
     #[cfg_attr(not(unix), allow(unused_variables, reason = "only a Unix has modes"))]
     let metadata = fs::metadata(file).ok().filter(fs::Metadata::is_file)?;
@@ -155,7 +159,7 @@ fn find(passwords: &str, server: &Address, database: &str, user: &str) -> Option
     })
 }
 
-/// Splits at the colons that no backslash escapes.
+/// Splits a line of `.pgpass` at its unescaped colons.
 fn fields(line: &str) -> Vec<String> {
     let (mut fields, mut field, mut characters) = (Vec::new(), String::new(), line.chars());
     while let Some(character) = characters.next() {

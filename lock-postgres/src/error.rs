@@ -9,17 +9,18 @@ use crate::{dialect::Postgres, error_codes};
 
 pub(crate) type Failure = lock_sql::Failure<Postgres>;
 
-/// An answer that none of the statements returns.
+/// Returns the error for an answer that none of polylock's statements should produce.
 pub(crate) fn unexpected_answer() -> Error {
     Error::new(ErrorKind::Unavailable, "PostgreSQL returned an unexpected answer")
 }
 
-/// The server's code for its error (SQLSTATE).
+/// Returns the SQLSTATE code of a server error.
 pub(crate) fn code(error: &sqlx::Error) -> Option<Cow<'_, str>> {
     error.as_database_error()?.code()
 }
 
-/// Returns `true` if the cause is a name, a right or another transaction, so that a new connection would not help.
+/// Returns `true` if the error was caused by an invalid name, a missing permission or another transaction, so that
+/// reconnecting would not help.
 pub(crate) fn is_about_the_request(error: &sqlx::Error) -> bool {
     code(error).is_some_and(|code| {
         let class = error_codes::class(&code, "");
@@ -44,7 +45,7 @@ pub(crate) async fn name_product<T: Send>(
 
 async fn is_cockroach(connection: &mut PgConnection) -> sqlx::Result<bool> {
     let row = match sqlx::raw_sql("SELECT version()").fetch_one(&mut *connection).await {
-        // The transaction that was to create the schema has failed.
+        // An earlier error has aborted the transaction that creates the schema, so roll it back first.
         Err(error) if code(&error).as_deref() == Some("25P02") => {
             sqlx::raw_sql("ROLLBACK; SELECT version()").fetch_one(connection).await?
         }

@@ -1,9 +1,10 @@
-//! What the codes of the server's errors mean.
+//! Classifies the server's error codes.
 
 use lock_core::ErrorKind;
 use lock_sql::Class;
 
-/// Only the text tells why a login is refused. Those about TLS are of PostgreSQL, PgBouncer and Neon.
+/// Classifies an error. A refused login can only be classified by its text, so this matches the TLS messages of
+/// PostgreSQL, PgBouncer and Neon.
 pub(crate) fn class(code: &str, text: &str) -> Class {
     let has = |words: &[&str]| words.iter().any(|words| text.contains(words));
     match code {
@@ -34,14 +35,14 @@ pub(crate) fn standard_code<'a>(code: &'a str, text: &str) -> &'a str {
 
 pub(crate) fn kind(code: &str) -> ErrorKind {
     match code {
-        // The user, the password, the client's address or a right.
+        // The server rejects the user, the password or the client's address, or the user lacks a permission.
         "28000" | "28P01" | "42501" => ErrorKind::Denied,
         // There is no such database, or its encoding lacks a character of the name.
         "3D000" | "22021" | "22P05" => ErrorKind::InvalidInput,
         // A column is missing or has another type, or the table is a view.
         "42703" | "42804" | "42809" | "23502" => ErrorKind::ForeignData,
         "0A000" => ErrorKind::Unsupported,
-        // Read-only, full, stopped, overloaded, locked, or unknown.
+        // The server is read-only, full, stopping or overloaded, a row is locked, or the code is unknown.
         _ => ErrorKind::Unavailable,
     }
 }

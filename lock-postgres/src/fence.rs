@@ -31,17 +31,17 @@ pub trait Fence {
     /// Stores this guard's fencing token in the transaction, or aborts the transaction if a later holder of the
     /// lock has committed a larger token. Once you commit, this call fails for all earlier holders.
     ///
-    /// Call it before the transaction reads what it will change. A later holder waits here until the transaction
-    /// ends. So set `idle_in_transaction_session_timeout` on the server, or a process that is stopped in the middle
-    /// of its transaction stops the others, too.
+    /// Call this before the transaction reads the data that it will change. A later holder waits here until the
+    /// transaction ends. Set `idle_in_transaction_session_timeout` on the server, so that a process that freezes in the
+    /// middle of its transaction cannot block the others forever.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Lost`] if a later holder was faster. [`ErrorKind::InvalidInput`] if the database does not have the
+    /// [`ErrorKind::Lost`] if a later holder has written. [`ErrorKind::InvalidInput`] if the database lacks the
     /// schema. [`ErrorKind::Denied`] if the user may not use it. [`ErrorKind::Unavailable`] if the server did not
     /// answer, the table has no primary key, or the server refused the request for another reason.
     ///
-    /// After each of them, roll the transaction back. `commit` would return `Ok`, but write nothing.
+    /// After any error, roll the transaction back. `commit` would return `Ok`, but write nothing.
     ///
     /// # Cancel safety
     ///

@@ -22,12 +22,12 @@ pub(crate) const REMEDIES: &[(Promise, &str)] = &[
     ),
 ];
 
-/// What every server guarantees, whatever its configuration.
+/// Returns the guarantees that every server gives, whatever its configuration.
 pub(crate) fn minimum() -> Guarantees {
     let mut minimum = Guarantees::nothing("PostgreSQL", Scope::Network);
     minimum.exclusion = Faults::of(&[Fault::HolderCrash, Fault::HolderPause, Fault::Partition]);
-    // A token is larger than the last one in the table, and at least the server's clock: one of the two is
-    // enough.
+    // A new token exceeds the stored token and is at least the server's time, so tokens grow as long as either the
+    // table or the clock is intact.
     minimum.fencing = Faults::of(&[
         Fault::HolderCrash,
         Fault::HolderPause,
@@ -43,16 +43,16 @@ pub(crate) fn minimum() -> Guarantees {
     minimum
 }
 
-/// Finds out what this server guarantees, except whether it can notify.
+/// Reads this server's guarantees. The caller finds out separately whether notifications work.
 pub(crate) async fn read(connection: &mut PgConnection, connector: &Connector) -> Result<Guarantees> {
     let mut guarantees = minimum();
     let (commit, has_standby) =
         connector.step("reading the server's settings", durability(connection)).await?;
-    // Every other value writes a transaction to the log before it is answered.
+    // With any value but `off`, a commit reaches the write-ahead log before it is acknowledged.
     if commit != "off" {
         guarantees.exclusion = guarantees.exclusion.with(Fault::ServerRestart);
     }
-    // A transaction waits until a standby has it, too. `Replication` detects a wait that was cut short.
+    // With these settings, a commit also waits for a standby. `Replication` detects when that wait is cancelled.
     if !matches!(&*commit, "off" | "local") && has_standby && Replication::can_be_checked() {
         guarantees.exclusion = guarantees.exclusion.with(Fault::Failover);
         guarantees.fencing = guarantees.fencing.with(Fault::Failover);

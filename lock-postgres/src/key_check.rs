@@ -10,13 +10,13 @@ use crate::{
     sql_text::{on_primary, text},
 };
 
-/// SQL that makes a request fail while one of the keys that it depends on is missing.
+/// Builds SQL that makes a request fail if a unique key that the request depends on is missing.
 ///
-/// It casts the name of each key's index to `regclass`, which fails if there is no such index. That needs no extra round
-/// trip or permission, and it also protects calls of the procedures of earlier releases, which check nothing. The
-/// server parses a prepared statement again when an index of its table is dropped.
+/// The check casts the name of each key's index to `regclass`, which fails if there is no such index. That needs no
+/// extra round trip or permission. It also protects calls to the procedures of earlier releases, which check nothing.
+/// Prepared statements are covered too, because the server parses them again when an index of their table is dropped.
 ///
-/// The check also fails after an index was renamed. The request then [updates](Self::update) it and tries again.
+/// The check also fails after an index was renamed. The client then [updates](Self::update) the check and retries.
 #[derive(Debug)]
 pub(crate) struct KeyCheck {
     keys: &'static [Key],
@@ -40,18 +40,20 @@ impl KeyCheck {
         *self.condition.lock() = self.keys.iter().map(exists).collect::<Vec<_>>().join(" AND ").into();
     }
 
-    /// A condition that either is true or raises an error.
+    /// Returns an SQL condition that either is true or raises an error.
     pub(crate) fn condition(&self) -> Arc<str> {
         self.condition.lock().clone()
     }
 
-    /// Adds the check to the argument of a call. A procedure that commits must be the only statement of its message.
+    /// Embeds the check in an argument of a `CALL`. A separate statement would not work, because a procedure that
+    /// commits must be the only statement in its message.
     pub(crate) fn in_argument(&self, argument: &str) -> String {
         format!("CASE WHEN {} THEN {argument} END", self.condition())
     }
 
-    /// Appends the check to statements, and routes them to the primary. They have locked their tables by then, so a key
-    /// cannot be dropped in between. If the check fails, the server rolls them back.
+    /// Appends the check to statements, and routes them to the primary. The check comes last because the statements
+    /// have locked their tables by then, so no key can be dropped in between. If the check fails, the server rolls the
+    /// statements back.
     pub(crate) fn after(&self, AssertSqlSafe(statements): AssertSqlSafe<String>) -> AssertSqlSafe<String> {
         on_primary(&format!("{statements}; SELECT 1 WHERE NOT ({})", self.condition()))
     }

@@ -42,7 +42,8 @@ impl Key {
         )
     }
 
-    /// The error of a request that needs this key. It is transient, because a running restore will add the key.
+    /// Returns the error for a request that finds this key missing. The error is transient, because a running restore
+    /// will add the key.
     pub(crate) fn error(self, schema: &Schema) -> Error {
         let Finding { problem, remedy, .. } = self.finding(schema);
         Error::new(ErrorKind::Unavailable, format!("{problem}; {remedy}"))

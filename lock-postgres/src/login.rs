@@ -21,19 +21,19 @@ use crate::{
     sql_text::on_primary,
 };
 
-/// Finds the primary among the servers, and the password for it.
+/// Logs in to the primary, which it finds among the configured servers.
 #[derive(Debug)]
 pub(crate) struct Login {
     pub(crate) access: Access<Postgres>,
     pub(crate) logins: Logins,
     servers: Vec<Address>,
-    /// The index of the server that was the primary last.
+    /// The index of the last known primary in `servers`.
     primary: AtomicUsize,
-    /// `None` if the pool of an application says how to log in.
+    /// `None` if the credentials come from the application's pool.
     defaults: Option<Defaults>,
 }
 
-/// What applies if the options have no password.
+/// Finds a password in libpq's environment if the options contain none.
 #[derive(Debug)]
 struct Defaults {
     database: String,
@@ -43,7 +43,8 @@ struct Defaults {
 }
 
 impl Defaults {
-    /// Returns the password from the environment, or the last one while `.pgpass` is being replaced.
+    /// Returns the password from the environment. Falls back to the last known password, because `.pgpass` can be
+    /// missing briefly while it is being replaced.
     async fn password(&self, server: &Address, user: String) -> Result<Option<String>> {
         let found = environment::password(self.passfile.as_deref(), server, &self.database, &user).await?;
         let found = found
@@ -55,13 +56,16 @@ impl Defaults {
 }
 
 impl Login {
+    /// Prepares the driver's options without connecting.
+    ///
     /// # Errors
     ///
     /// `InvalidInput` if the driver refuses the options.
     pub(crate) fn new(options: &PostgresOptions) -> Result<Self> {
         let mut login = options.sql.login.clone();
         if options.pool.is_none() && login.url().is_none() {
-            // A URL has taken these files already. The driver would read them without a limit.
+            // Options that were built in code still lack the environment's certificate files. Load them through
+            // polylock, because the driver would read them without a size limit.
             login.tls.ca = login.tls.ca.or_else(|| environment::file("PGSSLROOTCERT"));
             environment::add_client(&mut login.tls);
         }
@@ -90,16 +94,16 @@ impl Login {
         })
     }
 
-    /// The server that was the primary last.
+    /// Returns the last known primary.
     pub(crate) fn server(&self) -> &Address {
         &self.servers[self.primary.load(Relaxed)]
     }
 
-    /// Connects to the only server, or else to the first one that is not read-only.
+    /// Connects to the first server that accepts writes. If there is only one server, it may be read-only.
     ///
     /// # Errors
     ///
-    /// Those of [`Access::connect`].
+    /// Fails for the same reasons as [`Access::connect`].
     pub(crate) async fn connect_to_primary(&self, application: &str) -> Result<(PgConnection, Target)> {
         if let [only] = &self.servers[..] {
             return self.connect(only, application).await;
@@ -128,11 +132,11 @@ impl Login {
         })
     }
 
-    /// Opens a connection that the server lists under this name. Sends no statement.
+    /// Opens a connection with this `application_name`, without sending any statement.
     ///
     /// # Errors
     ///
-    /// Those of [`Access::connect`].
+    /// Fails for the same reasons as [`Access::connect`].
     pub(crate) async fn connect(
         &self,
         server: &Address,
@@ -146,7 +150,8 @@ impl Login {
         .await
     }
 
-    /// Calls `open` with the way to log in to this server, unless the server has just refused a login.
+    /// Calls `open` with the password and TLS mode for this server. Fails immediately if the server has just refused a
+    /// login.
     pub(crate) async fn open<T: Send, F>(
         &self,
         server: &Address,
@@ -158,8 +163,10 @@ impl Login {
         self.logins.attempt(&server.to_string(), Box::pin(self.open_with_defaults(server, open))).await
     }
 
-    /// A password of the environment has the protection of any other. But it may be meant for another server, so if
-    /// that protection is refused, the server may still let the user in without a password.
+    /// Completes the password and the TLS mode from libpq's environment, and calls `open`.
+    ///
+    /// A password from the environment requires the same TLS mode as any other password. But it may be meant for
+    /// another server, so if that login is refused, this tries again without the password.
     async fn open_with_defaults<T: Send, F>(
         &self,
         server: &Address,
@@ -173,7 +180,7 @@ impl Login {
         let login = self.access.login();
         let is_chosen = login.tls.mode.is_some() || is_socket(server);
         if is_socket(server) {
-            // The server has no TLS there.
+            // PostgreSQL does not support TLS on Unix sockets.
             target.mode = Some(TlsMode::Off);
         }
         let for_password =
@@ -232,9 +239,9 @@ impl PostgresOptions {
 }
 
 fn own_options(options: &PostgresOptions) -> Result<PgConnectOptions> {
-    // Without a password, the driver would take that of the environment, and send it to any server.
+    // Set an empty password, or the driver would read a password from the environment and send it to any server.
     let mut url = "postgres://?password=".to_owned();
-    // Only the driver's parser takes these as they are.
+    // Only the driver's URL parser accepts the `options` string verbatim.
     if let Some(text) = &options.server_options {
         url = format!("{url}&options={}", utf8_percent_encode(text, NON_ALPHANUMERIC));
     }
@@ -242,7 +249,8 @@ fn own_options(options: &PostgresOptions) -> Result<PgConnectOptions> {
         url.parse().map_err(|e| Error::invalid_input("invalid `options`").with_source(e))?;
     // PgBouncer refuses parameters that it does not know.
     let own = own.username(options.sql.user()).database(&options.sql.database).extra_float_digits(None);
-    // The driver would read a file even if the URL names none, and take `system` for one.
+    // Clear the CA file that the driver takes from `PGSSLROOTCERT`. The driver would read it even when it does not
+    // apply, and would treat the value `system` as a path.
     let is_inline = environment::variable("PGSSLROOTCERT").is_some_and(|value| value.contains("-----BEGIN"));
     Ok(if is_inline { own } else { own.ssl_root_cert_from_pem(Vec::new()) })
 }

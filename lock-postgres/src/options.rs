@@ -27,10 +27,10 @@ use crate::{
 /// `Debug` shows no password.
 #[derive(Clone, Debug)]
 pub struct PostgresOptions {
-    /// At least one. The first that is not read-only is used.
+    /// The servers among which the client looks for the primary. The list is never empty.
     pub(crate) servers: Vec<Address>,
     pub(crate) sql: SqlOptions,
-    /// Whether the database has the name of the user because nothing else names one.
+    /// Whether the database defaults to the user's name, because neither the URL nor the environment names a database.
     pub(crate) is_default_database: bool,
     /// The name under which the server lists connections in `pg_stat_activity`.
     pub(crate) application: String,
@@ -38,7 +38,7 @@ pub struct PostgresOptions {
     pub(crate) server_options: Option<String>,
     /// A file like `.pgpass`.
     pub(crate) passfile: Option<PathBuf>,
-    /// Where notifications are received, if that is not the server itself.
+    /// The separate address for notifications, from the option `listen`.
     pub(crate) listen: Option<Address>,
     pub(crate) schema: Schema,
     /// The pool of the application.
@@ -46,8 +46,8 @@ pub struct PostgresOptions {
 }
 
 impl PostgresOptions {
-    /// The main URL options of this backend, in addition to the common [`Options`](lock_core::Options). See the
-    /// [crate documentation](crate) for the others.
+    /// The main URL options of this backend, in addition to the common [`Options`](lock_core::Options).
+    /// `lock-postgres/README.md` in the repository lists the others.
     pub const URL_KEYS: &'static [&'static str] = &[
         "application_name",
         "ca",
@@ -94,14 +94,16 @@ impl PostgresOptions {
     /// Acquires and releases locks on the connections of your application's pool. polylock borrows at most half of
     /// the pool at a time, and never more than 10 connections.
     ///
-    /// Renewals, and notifications of tasks that wait, have connections of their own with the same options. So a lock
-    /// is renewed even if the application has taken all connections of its pool. In that case, polylock also opens one
-    /// connection for its other requests.
+    /// For renewals and notifications, polylock opens its own connections with the pool's options. Your locks are
+    /// therefore renewed even if the pool is exhausted. In that case, polylock also opens one connection for its other
+    /// requests.
     ///
-    /// Those connections take the role, `synchronous_commit` and `statement_timeout` that the pool's have at the start.
-    /// A connection of the pool that has other values, or is inside a transaction, is not used.
+    /// polylock's own connections copy the role, `synchronous_commit`, `statement_timeout` and `client_min_messages`
+    /// that the pool's connections have at startup. polylock does not use a pooled connection that has other values or
+    /// an open transaction.
     ///
-    /// A connection returns to the pool as it was. If a request was given up, its connection is closed instead.
+    /// A borrowed connection returns to the pool unchanged. If its request is cancelled, the connection is closed
+    /// instead.
     #[must_use]
     pub fn from_pool(pool: PgPool) -> Self {
         let options = pool.connect_options();
@@ -114,8 +116,8 @@ impl PostgresOptions {
 
     /// Parses a URL as libpq does: `postgres://user:password@host:port,host:port/database?key=value&…`.
     ///
-    /// User, password and database are percent-encoded. The [crate's documentation](crate) lists the options, and the
-    /// variables of libpq that fill in what the URL does not say.
+    /// The user, password and database must be percent-encoded. `lock-postgres/README.md` in the repository lists the
+    /// options, and the environment variables that supply what the URL omits.
     ///
     /// # Errors
     ///
@@ -187,8 +189,8 @@ impl PostgresOptions {
         self
     }
 
-    /// Reads the password from a file, without the line end. The file is read for each new connection, so the
-    /// password can be changed while the program runs.
+    /// Reads the password from a file, ignoring a trailing newline. The file is read for each new connection, so you
+    /// can change the password while the program runs.
     #[must_use]
     pub fn password_file(mut self, path: impl AsRef<Path>) -> Self {
         self.sql.login.password = Some(Password::in_file(path));
@@ -204,7 +206,7 @@ impl PostgresOptions {
     }
 
     /// Uses TLS, and verifies the server's certificate and name against the certificates in this file, and no others.
-    /// With [a pool](Self::from_pool) and on Windows, the driver also trusts those of the system.
+    /// With [a pool](Self::from_pool) and on Windows, the driver also trusts the system's root certificates.
     #[must_use]
     pub fn root_certificates(mut self, pem_file: impl AsRef<Path>) -> Self {
         self.sql.set_tls(TlsMode::Verify, Some(pem_file.as_ref()));
@@ -241,7 +243,7 @@ impl PostgresOptions {
     /// # Errors
     ///
     /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the name has more than 63
-    /// characters, or others than letters, digits and underscores.
+    /// characters, or contains anything other than letters, digits and underscores.
     pub fn schema(mut self, schema: impl Into<String>) -> Result<Self> {
         self.schema = Schema::new(schema)?;
         Ok(self)
@@ -272,8 +274,8 @@ impl PostgresOptions {
 
     /// Sets how long the row of an unused lock stays, rounded up to whole days from 1 to 3,650. The default is 30 days.
     ///
-    /// Fencing tokens can get smaller if the server's clock is set back by more than this time. Each client also deletes
-    /// the rows of other clients, so the shortest setting applies to all of them.
+    /// Fencing tokens can get smaller if the server's clock is set back by more than this time. Each client also
+    /// deletes the rows of other clients, so the shortest setting applies to all of them.
     #[must_use]
     pub fn keep_unused(mut self, time: Duration) -> Self {
         self.sql.keep_unused = KeepUnused::new(time);

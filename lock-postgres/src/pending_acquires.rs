@@ -9,27 +9,29 @@ use std::{
 
 use lock_core::backend::{Claim, Moment, Mutex, Owner};
 
-/// How late a request may arrive. The procedure `release` refuses it for as long.
+/// The longest time by which an acquire is assumed to be delayed. The procedure `release` blocks late acquires for the
+/// same time.
 const MAX_DELAY: Duration = Duration::from_mins(5);
 
-/// The owners of which a request to acquire may still reach the server.
+/// Tracks the owners whose acquires may still reach the server.
 ///
-/// A request that was given up goes on in its task. Even after its connection is closed, a slow server or network
-/// may deliver it. Only the release can prevent that such a request takes the lock for nobody, and it has to know.
+/// A cancelled acquire keeps running in its task. Even after its connection is closed, a slow server or network can
+/// still deliver it, and it would then take a lock that nobody uses. The release of such an owner therefore tells the
+/// server to reject late acquires.
 #[derive(Debug, Default)]
 pub(crate) struct PendingAcquires(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// How many acquires of each owner have not ended.
+    /// The number of unfinished acquires of each owner.
     in_flight: HashMap<Owner, u32>,
     /// When an acquire last ended without an answer.
     unanswered: HashMap<Owner, Moment>,
-    /// At this length, `unanswered` is searched for owners whose release never succeeded.
+    /// When `unanswered` reaches this length, its expired entries are removed. They remain if a release never succeeds.
     prune_at: usize,
 }
 
-/// One acquire or a batch of them, which may send several requests.
+/// One acquire or a batch of acquires, which may send several requests. It is in flight until this value is dropped.
 #[derive(Debug)]
 pub(crate) struct PendingAcquire {
     acquires: Arc<PendingAcquires>,
@@ -39,7 +41,7 @@ pub(crate) struct PendingAcquire {
 }
 
 impl PendingAcquires {
-    /// `sent` says whether a request was sent.
+    /// Starts tracking an acquire of these claims. `sent` records whether a request was sent.
     pub(crate) fn begin(self: &Arc<Self>, claims: &[Claim], sent: Arc<AtomicBool>) -> PendingAcquire {
         let owners: Vec<_> = claims.iter().map(|claim| claim.owner).collect();
         let mut state = self.0.lock();
@@ -54,7 +56,7 @@ impl PendingAcquires {
         state.in_flight.contains_key(&owner) || state.unanswered.contains_key(&owner)
     }
 
-    /// Forgets an owner whose claim was released, and that the server refuses from now on.
+    /// Forgets an owner after its release, because the server now rejects its late acquires.
     pub(crate) fn forget(&self, owner: Owner) {
         self.0.lock().unanswered.remove(&owner);
     }
@@ -71,13 +73,13 @@ impl State {
 }
 
 impl PendingAcquire {
-    /// Notes that a request is sent.
+    /// Records that a request is about to be sent.
     pub(crate) fn set_sent(&self) {
         self.sent.store(true, Relaxed);
         self.unanswered.fetch_add(1, Relaxed);
     }
 
-    /// Notes that the server has answered the request.
+    /// Records that the server has answered a request.
     pub(crate) fn set_answered(&self) {
         self.unanswered.fetch_sub(1, Relaxed);
     }

@@ -6,31 +6,32 @@ use crate::{connection::Connection, connector::Connector, error::is_about_the_re
 
 pub(crate) type Pools = lock_sql::Pools<Connector>;
 
-/// Connections for requests, one for each that is in flight.
+/// A pool that provides one connection for each request in flight.
 pub(crate) type Pool = lock_sql::Pool<Connector>;
 
 pub(crate) type PooledConnection = lock_sql::PooledConnection<Connector>;
 
-/// Sends a request about claims with this lease, and returns the connection to its pool, even if the answer comes
-/// after the future was dropped.
+/// Sends a request, and returns the connection to its pool. If the future is dropped, the connection waits in the
+/// background for up to `lease`, so that it can be reused after a late answer.
 pub(crate) async fn send(
     connection: PooledConnection,
     statements: impl Execute<'static, Postgres> + 'static,
     lease: Duration,
 ) -> sqlx::Result<Vec<PgRow>> {
-    // The application needs its connections back.
+    // A borrowed connection does not wait for a late answer, because it would occupy a place in the application's pool.
     let limit = if matches!(connection.inner(), Connection::Lent(_)) { Duration::ZERO } else { lease };
     let request = |connection| fetch(connection, statements);
     connection.send(limit, request, |_| async {}).await
 }
 
-/// Sends statements, and returns the connection to its pool, also if the server has refused them.
+/// Sends statements, and returns the connection to its pool unless an error suggests reconnecting.
 pub(crate) async fn fetch(
     mut connection: PooledConnection,
     statements: impl Execute<'static, Postgres> + 'static,
 ) -> sqlx::Result<Vec<PgRow>> {
     let rows = connection.fetch_all(statements).await;
-    // The server may have no other connection left. After other errors, a new one may find a new primary.
+    // Keep the connection if possible, because the server may be full. After other errors, reconnect to find the
+    // primary.
     if rows.as_ref().err().is_none_or(is_about_the_request) {
         connection.put_back();
     }

@@ -1,7 +1,7 @@
-//! Prepared statements for locks that nobody else wants. They cost the server a third less than the procedures.
+//! Prepared statements for uncontended locks. They cost the server a third less than the stored procedures.
 //!
-//! They need a session of their own, so they are used only if no pooler is in front of the server, and never on the
-//! connections of an application.
+//! Prepared statements and their settings belong to one session. They are therefore used only if no pooler is in front
+//! of the server, and never on connections that are borrowed from the application.
 
 use std::sync::{
     Arc,
@@ -21,7 +21,8 @@ use crate::{
     statements::Statements,
 };
 
-/// Preparing costs a connection up to six round trips. A process that takes a few locks and ends never does it.
+/// The number of requests after which a connection starts to prepare statements. Preparing costs up to six round trips,
+/// which would not pay off for a process that takes only a few locks.
 const AFTER_REQUESTS: u64 = 32;
 
 /// How many uncontended locks are remembered.
@@ -31,12 +32,12 @@ const SESSION: &str = include_str!("statements/prepared/session.sql");
 
 pub(crate) type Query = sqlx::query::Query<'static, Postgres, PgArguments>;
 
-/// The statements, and what decides whether to use them.
+/// Builds the prepared statements, and decides when to use them.
 #[derive(Debug)]
 pub(crate) struct Prepared {
     is_on: AtomicBool,
-    /// The locks that this process got at once when it last asked. For others, a statement would cost a round trip
-    /// before the procedure.
+    /// The locks that this client last acquired without waiting. For a contended lock, the prepared statement would
+    /// match no row, and would only add a round trip before the procedure.
     uncontended: Hints<()>,
     texts: Mutex<Texts>,
 }
@@ -79,11 +80,12 @@ impl Prepared {
         *self.texts.lock() = Texts::new(statements);
     }
 
-    /// Counts a request that could be a prepared statement, and returns whether it is to be one.
+    /// Counts an eligible request, and returns `true` if it should use a prepared statement. Configures the session
+    /// before its first prepared statement.
     ///
     /// # Errors
     ///
-    /// The session could not be set up. The request was not sent.
+    /// Fails if the session cannot be configured. In that case, the request itself has not been sent.
     pub(crate) async fn should_use(&self, connection: &mut PooledConnection) -> Result<bool, Failure> {
         let Some(requests) = connection.inner().count_request().filter(|_| self.is_on.load(Relaxed)) else {
             return Ok(false);
@@ -95,7 +97,8 @@ impl Prepared {
         Ok(requests >= AFTER_REQUESTS)
     }
 
-    /// The same for a request about one claim.
+    /// Like [`should_use`](Self::should_use), but also requires an exclusive claim for a lock that was last
+    /// uncontended.
     pub(crate) async fn should_use_for(
         &self,
         connection: &mut PooledConnection,
@@ -104,7 +107,7 @@ impl Prepared {
         Ok(!is_shared(claim) && self.uncontended.contains(&claim.name) && self.should_use(connection).await?)
     }
 
-    /// Notes whether a claim had its lock to itself.
+    /// Records whether the claim has found its lock uncontended.
     pub(crate) fn set_uncontended(&self, claim: &Claim, is_uncontended: bool) {
         if is_uncontended && !is_shared(claim) && self.is_on.load(Relaxed) {
             self.uncontended.add(&claim.name, ());
@@ -113,11 +116,12 @@ impl Prepared {
         }
     }
 
-    /// Turns a failure into `None` if the procedure may still succeed. Then no statement is prepared any more.
+    /// Converts a failure to `None` if the stored procedure may still succeed, and then turns prepared statements off
+    /// for this client.
     pub(crate) fn unless_refused<T>(&self, answer: Result<T, Failure>) -> Result<Option<T>, Failure> {
         let Err(failure @ Failure::Sql(error, _)) = &answer else { return answer.map(Some) };
-        // Procedures may have more rights than their caller. A statement is unknown, or known already, if a pooler has
-        // taken the place of the server.
+        // A procedure may have more privileges than its caller. And a pooler that was added after startup can switch
+        // sessions, so a prepared statement may be missing (26000) or already exist (42P05).
         if failure.class() == Class::MissingRight || matches!(code(error).as_deref(), Some("26000" | "42P05"))
         {
             self.is_on.store(false, Relaxed);
@@ -126,27 +130,28 @@ impl Prepared {
         answer.map(Some)
     }
 
-    /// Returns the token, or no row if the procedure has to decide.
+    /// Returns a query that takes a free lock and selects its token. If it yields no row, the caller must use the
+    /// procedure.
     pub(crate) fn acquire(&self, claim: &Claim) -> Query {
         with_claim(&self.texts.lock().acquire, claim).bind(&*claim.label).bind(lease(claim))
     }
 
-    /// Does what [`acquire`](Self::acquire) does, for a lock that has no row.
+    /// Like [`acquire`](Self::acquire), but for a lock that has no row.
     pub(crate) fn acquire_new(&self, claim: &Claim) -> Query {
         with_claim(&self.texts.lock().acquire_new, claim).bind(&*claim.label).bind(lease(claim))
     }
 
-    /// Returns a row, or none if the procedure has to decide.
+    /// Returns a query that frees a lock without waiters. If it yields no row, the caller must use the procedure.
     pub(crate) fn release(&self, claim: &Claim) -> Query {
         with_claim(&self.texts.lock().release, claim)
     }
 
-    /// Does what [`Statements::acquire_batch`] does.
+    /// Returns the prepared form of [`Statements::acquire_batch`].
     pub(crate) fn acquire_batch(&self, claims: &[Claim]) -> Query {
         with_claims(&self.texts.lock().acquire_batch, claims).bind(&*claims[0].label).bind(lease(&claims[0]))
     }
 
-    /// Does what [`Statements::release_batch`] does.
+    /// Returns the prepared form of [`Statements::release_batch`].
     pub(crate) fn release_batch(&self, claims: &[Claim]) -> Query {
         with_claims(&self.texts.lock().release_batch, claims)
     }

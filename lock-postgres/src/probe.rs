@@ -11,10 +11,11 @@ use crate::{
     sql_text::{on_primary, text},
 };
 
-/// A connection with a unique name, which shows whether a pooler is in front of the server. The clients of a pooler share
-/// sessions, so notifications are lost.
+/// Detects whether a pooler is in front of the server. The clients of a pooler share sessions, so they lose
+/// notifications.
 ///
-/// A new connection to the server itself is a new session. A pooler looks for a session only when it gets a statement.
+/// The probe logs in with a unique `application_name` and sends nothing. A direct connection immediately appears in
+/// `pg_stat_activity` under that name, whereas a pooler assigns a session only when it receives a statement.
 #[derive(Debug)]
 pub(crate) struct Probe {
     connection: PgConnection,
@@ -22,7 +23,7 @@ pub(crate) struct Probe {
 }
 
 impl Probe {
-    /// The connection belongs to the runtime of this pool.
+    /// Opens the probe's connection on the runtime of the background pool.
     pub(crate) async fn open(background: &Arc<Pool>) -> Result<Self> {
         let (pool, name) = (background.clone(), format!("polylock_{}", Owner::random()?.to_hex()));
         let opened = background.runtime().spawn(async move {
@@ -32,10 +33,11 @@ impl Probe {
         opened.await.map_err(runtime_shut_down)?
     }
 
-    /// Asks on another connection whether this one has a session. If so, the same request sets the keepalive of the
-    /// other connection, unless that belongs to the application.
+    /// Uses `other` to check whether the probe has a session on the server. If so, the same request turns on the
+    /// keepalive of `other`, unless that connection is borrowed from the application.
     pub(crate) async fn is_direct(&self, other: &mut PooledConnection) -> sqlx::Result<bool> {
-        // PgBouncer also gives the name to the session in which it looks up the password.
+        // PgBouncer also gives the probe's name to the session in which it looks up the password, so only a session
+        // that has run no query counts.
         let has_session = format!(
             "EXISTS (SELECT FROM pg_stat_activity WHERE application_name = '{}' AND usename = session_user \
              AND query IN ('', '<insufficient privilege>'))",
@@ -49,7 +51,7 @@ impl Probe {
         rows.first().ok_or(sqlx::Error::RowNotFound)?.try_get_unchecked(0)
     }
 
-    /// Keeps a direct connection for renewals, and closes any other.
+    /// Hands the probe's connection to the pool for renewals if it is direct, and closes it otherwise.
     pub(crate) async fn end(mut self, is_direct: bool, background: &Pool) -> Result<()> {
         let connector = background.connector();
         if is_direct {

@@ -22,7 +22,7 @@ pub(crate) struct Publication<'a> {
 }
 
 impl<'a> Publication<'a> {
-    /// Returns the first such publication. By default, every user may read these catalogs.
+    /// Returns the first publication that covers the schema's tables. By default, every user may read these catalogs.
     pub(crate) async fn find(
         connection: &mut PgConnection,
         schema: &'a Schema,
@@ -41,7 +41,7 @@ impl<'a> Publication<'a> {
         Ok(first_name(connection, &query).await?.map(|name| Self { name, schema }))
     }
 
-    /// Returns the error of a tool that would have had to create the tables.
+    /// Returns the error with which tools such as `polylock check` refuse to create published tables.
     pub(crate) fn refusal(&self) -> Error {
         let remedy = if self.schema.is_scratch() {
             "Use another database on the same server, because a publication covers only its own database"
@@ -92,7 +92,8 @@ pub(crate) async fn subscription(
     unless_denied(first_name(connection, &query).await)
 }
 
-/// An administrator can hide the catalogs. That must not fail the check of a schema that already exists.
+/// Converts a permission error to `None`. An administrator can hide the catalogs, which must not fail the check of an
+/// existing schema.
 pub(crate) fn unless_denied<T>(found: sqlx::Result<Option<T>>) -> sqlx::Result<Option<T>> {
     found.or_else(|error| if code(&error).as_deref() == Some("42501") { Ok(None) } else { Err(error) })
 }
@@ -107,7 +108,7 @@ fn namespace(schema: &Schema) -> String {
     format!("SELECT oid FROM pg_namespace WHERE nspname = {}", text(schema.name()))
 }
 
-/// The schema can also contain tables of the application.
+/// Returns a subquery for the OIDs of polylock's tables. It excludes any application tables in the same schema.
 fn tables(schema: &Schema) -> String {
     let names = list(Key::ALL.iter().map(|key| text(key.table)));
     format!("SELECT oid FROM pg_class WHERE relnamespace = ({}) AND relname IN ({names})", namespace(schema))

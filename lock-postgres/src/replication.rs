@@ -25,11 +25,13 @@ tokio::task_local! {
     static WARNING: RefCell<Option<String>>;
 }
 
-/// Checks that writes have reached the synchronous standby. It does nothing unless a failover is guaranteed.
+/// Checks that writes have reached the synchronous standby. The check runs only if the backend guarantees that locks
+/// survive a failover.
 #[derive(Debug)]
 pub(crate) struct Replication {
-    /// Only the first one is used. While a process has a single dispatcher, `tracing` assumes that it is the current
-    /// one, and permanently disables any event that first occurs outside its scope. The second one prevents that.
+    /// Only the first dispatcher is used. While a process has a single dispatcher, `tracing` assumes that this
+    /// dispatcher is always active, and permanently disables any event that first occurs outside its scope. The second
+    /// dispatcher exists to prevent that.
     dispatchers: Option<[Dispatch; 2]>,
 }
 
@@ -54,7 +56,8 @@ impl Replication {
 
     /// Sends a write, and fails if the standby may not have it.
     ///
-    /// Repeating the request is safe. It writes to the same row again, so its commit also waits for the earlier one.
+    /// Retrying is safe: the retry writes the same row again, so the standby cannot confirm it without also having the
+    /// earlier commit.
     pub(crate) async fn confirmed<T, F>(&self, write: impl FnOnce() -> F + Send) -> Result<T, Failure>
     where
         F: Future<Output = sqlx::Result<T>> + Send,

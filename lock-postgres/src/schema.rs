@@ -1,6 +1,6 @@
 use lock_core::{Error, Name, Result};
 
-/// The comment of the table of locks. A client refuses a table that has another one.
+/// The table comment that identifies the storage format. A client refuses a table of locks with any other comment.
 pub(crate) const FORMAT: &str = "polylock, format 1";
 
 /// The name of a temporary schema consists of this prefix and 16 hexadecimal digits.
@@ -9,6 +9,9 @@ pub(crate) const SCRATCH: &str = "polylock_scratch_";
 const DEFAULT: &str = "polylock";
 
 /// The files that create the tables, functions and procedures, in order.
+///
+/// These files and [`SHARES`] are used verbatim: their comments end up in users' migrations and in the stored
+/// procedures.
 const FILES: [&str; 6] = [
     include_str!("statements/schema/tables.sql"),
     include_str!("statements/schema/helpers.sql"),
@@ -18,8 +21,8 @@ const FILES: [&str; 6] = [
     include_str!("statements/schema/fence.sql"),
 ];
 
-/// The files that add shared locks to a schema, in order. `release` is among them, because that of an earlier release
-/// does not notify the readers behind a writer that gives up.
+/// The files that add shared locks to a schema, in order. They also replace the procedure `release`, because its older
+/// versions do not notify the readers behind a writer that leaves the queue.
 const SHARES: [&str; 6] = [
     include_str!("statements/schema/release.sql"),
     include_str!("statements/shares/table.sql"),
@@ -29,12 +32,12 @@ const SHARES: [&str; 6] = [
     include_str!("statements/shares/release_shares.sql"),
 ];
 
-/// The name of the schema that has everything.
+/// The name of the schema that contains polylock's tables and routines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Schema(String);
 
 impl Schema {
-    /// Checks a name: only letters, digits and underscores, so that it needs no escaping inside quotes.
+    /// Accepts a name that has only letters, digits and underscores, so that it needs no escaping inside quotes.
     pub(crate) fn new(name: impl Into<String>) -> Result<Self> {
         let name = name.into();
         let valid =
@@ -45,7 +48,7 @@ impl Schema {
         Err(Error::invalid_input("invalid `schema`: expected 1 to 63 letters, digits and underscores"))
     }
 
-    /// The name, which needs no escaping inside quotes.
+    /// Returns the name without quotes.
     pub(crate) fn name(&self) -> &str {
         &self.0
     }
@@ -57,33 +60,33 @@ impl Schema {
             .is_some_and(|id| id.len() == 16 && id.bytes().all(|b| b.is_ascii_hexdigit()))
     }
 
-    /// The name as it appears in statements.
+    /// Returns the name as an SQL identifier.
     pub(crate) fn quoted(&self) -> String {
         if self.0 == DEFAULT { self.0.clone() } else { format!("\"{}\"", self.0) }
     }
 
-    /// The row of a lock, as it can be pasted behind `SELECT * FROM`.
+    /// Returns the location of a lock's row, in a form that a user can paste after `SELECT * FROM`.
     pub(crate) fn row(&self, name: &Name) -> String {
         format!("{}.locks WHERE name = '{}'", self.quoted(), name.as_str().replace('\'', "''"))
     }
 
-    /// The statements that create the schema and everything in it.
+    /// Returns the statements that create the schema and everything in it.
     pub(crate) fn migration(&self) -> String {
         format!("CREATE SCHEMA IF NOT EXISTS {};\n\n{}", self.quoted(), self.contents())
     }
 
-    /// The statements that create everything in the schema.
+    /// Returns the statements that create the tables and routines in an existing schema.
     pub(crate) fn contents(&self) -> String {
         let comment = format!("COMMENT ON TABLE polylock.locks IS '{FORMAT}';\n");
         [self.rename_in(&FILES.join("\n")), self.shares(), self.rename_in(&comment)].join("\n")
     }
 
-    /// The statements that add shared locks. They lock no table that exists, so they delay no other client.
+    /// Returns the statements that add shared locks. They lock no existing table, so they delay no other client.
     pub(crate) fn shares(&self) -> String {
         self.rename_in(&SHARES.join("\n"))
     }
 
-    /// Replaces the name of the schema in statements, which is `polylock` there.
+    /// Replaces the schema `polylock` in the statements with this schema.
     pub(crate) fn rename_in(&self, statements: &str) -> String {
         statements.replace("polylock.", &format!("{}.", self.quoted()))
     }

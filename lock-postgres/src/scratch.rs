@@ -56,7 +56,7 @@ impl Namespace for ScratchSchema {
 }
 
 impl ScratchSchema {
-    /// Runs statements on a new connection. Connecting the backend would create the schema.
+    /// Runs statements on a plain connection, because connecting a whole backend would create the schema.
     async fn run(&self, statements: &str) -> Result<Vec<PgRow>> {
         let connector = Connector::new(&self.0).await?;
         let (mut connection, _) =

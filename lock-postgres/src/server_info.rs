@@ -19,7 +19,7 @@ use crate::{
     statements::Statements,
 };
 
-/// Describes the server on a connection of its own.
+/// Inspects the server for `polylock check`, using a separate connection.
 pub(crate) async fn read(
     connector: &Connector,
     statements: &Statements,
@@ -72,7 +72,7 @@ async fn findings(
         ));
     }
     let open = open_transactions(connection, schema).await?;
-    // One of them may have locked the whole table.
+    // An open transaction may have locked the whole table, which would block these queries.
     if open.is_empty() {
         findings.extend(tokens_ahead(connection, schema).await?.and_then(clock_behind_tokens));
         findings.extend(many_rows(connection, statements).await?);
@@ -94,7 +94,8 @@ fn schema_damage(catalog: &Catalog, schema: &Schema) -> Vec<Finding> {
     findings
 }
 
-/// By how many microseconds the last token is ahead of the clock. `None` if the user may not read it.
+/// Returns how many microseconds the largest recent token is ahead of the server's clock, or `None` if the table is
+/// empty or the user may not read it.
 async fn tokens_ahead(connection: &mut PgConnection, schema: &Schema) -> sqlx::Result<Option<i64>> {
     let query = format!(
         "SELECT max(token) - (extract(epoch FROM clock_timestamp()) * 1000000)::bigint \
@@ -107,7 +108,8 @@ async fn tokens_ahead(connection: &mut PgConnection, schema: &Schema) -> sqlx::R
     }
 }
 
-/// Uses the server's statistics, because counting millions of rows would take too long.
+/// Warns if the table of locks is very large. This uses the server's statistics, because counting millions of rows
+/// would take too long.
 async fn many_rows(connection: &mut PgConnection, statements: &Statements) -> sqlx::Result<Option<Finding>> {
     let query = format!(
         "SELECT reltuples::bigint, pg_total_relation_size(oid) FROM pg_class WHERE oid = {}::regclass",
@@ -120,7 +122,7 @@ async fn many_rows(connection: &mut PgConnection, statements: &Statements) -> sq
     Ok(statements.keep_unused.finding(row.try_get_unchecked(0)?, row.try_get_unchecked(1)?))
 }
 
-/// Names the transactions that go on writing to the schema for longer than a request does.
+/// Reports the transactions that keep polylock's rows locked for longer than a request would.
 async fn open_transactions(connection: &mut PgConnection, schema: &Schema) -> sqlx::Result<Vec<Finding>> {
     let mut open = writers(connection, schema).await?;
     for pause in CHECK_PAUSES {
@@ -131,7 +133,8 @@ async fn open_transactions(connection: &mut PgConnection, schema: &Schema) -> sq
     }
     let finding = |(_, process): (String, Option<i32>)| {
         let (who, remedy) = match process {
-            // An active session may be a restore, or a commit that waits for the standby.
+            // The remedy ends only an idle session. An active session may be a restore, or a commit that waits for the
+            // standby.
             Some(id) => (
                 format!("the transaction of process {id}"),
                 format!(

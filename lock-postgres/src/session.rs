@@ -10,7 +10,7 @@ const SETTINGS: [(&str, &str); 4] = [
     ("client_min_messages", "current_setting('client_min_messages')"),
 ];
 
-/// What an application has set in the sessions of its pool, for example in `after_connect`.
+/// The values of [`SETTINGS`] in the application's pool, which the application may have set in `after_connect`.
 ///
 /// All connections of a backend have the same values, so that a lock that can be acquired can also be renewed, and
 /// the guarantees hold for each request.
@@ -20,8 +20,8 @@ pub(crate) struct Session(Vec<String>);
 impl Session {
     /// Returns the settings of a connection, and whether it is inside a transaction.
     ///
-    /// The driver cannot tell: it misses a transaction whose `begin` was cancelled. The two times are equal only in
-    /// the first statement of a transaction.
+    /// The driver's own tracking misses a transaction whose `begin` was cancelled, so this asks the server. `now()`
+    /// equals `statement_timestamp()` only in the first statement of a transaction.
     pub(crate) async fn read(connection: &mut PgConnection) -> sqlx::Result<(Self, bool)> {
         let values = SETTINGS.map(|(_, value)| value).join(", ");
         let query = format!("{NO_LOAD_BALANCE} SELECT {values}, now() <> statement_timestamp()");
@@ -30,8 +30,8 @@ impl Session {
         Ok((Self(values.collect::<sqlx::Result<_>>()?), row.try_get_unchecked(SETTINGS.len())?))
     }
 
-    /// The statements that give a connection these settings. They set only what differs, because a pooler passes
-    /// the session on to other clients.
+    /// Returns the statements that apply these settings to a connection. They change only the values that differ,
+    /// because a pooler passes the session on to other clients.
     pub(crate) fn statements(&self) -> String {
         let set = |((name, present), value): (&(&str, &str), &String)| {
             let value = text(value);

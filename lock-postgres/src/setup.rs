@@ -22,7 +22,7 @@ use crate::{
     unused_rows::delete_unused,
 };
 
-/// The advisory lock that a client has while it creates the schema, so that no other does the same.
+/// The key of the advisory lock that keeps two clients from creating the schema at the same time.
 const CREATION: i64 = i64::from_be_bytes(*b"polylock");
 
 /// The first version whose procedures can have `OUT` parameters.
@@ -41,7 +41,7 @@ pub(crate) async fn set_up(
     let (pool, background) = (pools.here(), pools.background());
     let connector = pool.connector();
     let mut connection = pool.checkout().await?;
-    // The second login follows the first, so that a wrong password is tried only once.
+    // Finish the first login before starting the second, so that a wrong password is tried only once.
     let probe =
         async { Ok(if options.listen.is_some() { None } else { Some(Probe::open(background).await) }) };
     let examined = async {
@@ -58,14 +58,15 @@ pub(crate) async fn set_up(
         guarantees.wakeup = Wakeup::Push;
     }
     let deleted = async {
-        // What is not deleted now is deleted another time.
+        // A timeout does no harm, because a later cleanup deletes the remaining rows.
         let _ = timeout(options.sql.login.connect_timeout, delete_unused(connection, &statements)).await;
     };
     let for_renewals = async {
         if let Some(probe) = probe {
             probe.end(is_direct, background).await?;
         }
-        // Only an acquire needs this connection, and reports the error.
+        // Ignore an error here. Only a client that acquires locks needs this connection, and its acquire reports the
+        // error.
         let _ = background.ready().await;
         Ok::<_, Error>(())
     };
@@ -93,21 +94,23 @@ async fn examine(
     ))
 }
 
-/// Creates the schema and everything in it, as far as it does not exist. The schema of an earlier release is changed
-/// only if the `keys` that a request needs include that of shares. After an error, the connection may be inside a
-/// transaction. Returns what existed already.
+/// Creates whatever is missing of the schema, and returns the catalog as it was before.
+///
+/// A complete schema of an earlier release is changed only if `keys` includes [`Key::SHARES`]. After an error, the
+/// connection may have an open transaction.
 ///
 /// # Errors
 ///
-/// `Denied` if this user may not create them. `ForeignData` if the schema is that of an application. `Unavailable`
-/// if a table lacks its key, or `pg_restore` is running. A restore fails on any object that a client has created for it.
+/// `Denied` if this user may not create the objects. `ForeignData` if an application's object has one of their names.
+/// `Unavailable` if a table lacks its key or `pg_restore` is running, because a restore fails on any object that a
+/// client has already created.
 pub(crate) async fn create(
     connection: &mut PgConnection,
     connector: &Connector,
     schema: &Schema,
     keys: &[Key],
 ) -> Result<Catalog> {
-    // No subscriber can have been prepared for a schema with a random name.
+    // A scratch schema has a random name, so no subscriber can have created its tables in advance.
     let if_published = if schema.is_scratch() { IfPublished::Refuse } else { IfPublished::Warn };
     create_with(connection, connector, schema, keys, if_published).await
 }
@@ -147,7 +150,7 @@ pub(crate) async fn create_with(
         );
         return Err(Error::new(ErrorKind::Unavailable, text));
     }
-    // After an error, the transaction answers no more questions.
+    // Build the advice now, because an error would abort the transaction and prevent further queries.
     let remedy = connector.step(purpose, remedy(connection, schema, &catalog)).await?;
     let commit = if if_published == IfPublished::Warn { "COMMIT" } else { "" };
     let creating = sqlx::raw_sql(on_primary(&format!("{statements}{commit}"))).execute(&mut *connection);
@@ -184,7 +187,8 @@ pub(crate) async fn refuse_publication(
     found.map_or(Ok(()), |publication| Err(publication.refusal()))
 }
 
-/// PgBouncer uses one code for all its errors, so only the text shows that it allows no transactions.
+/// Explains the error of a pooler in statement mode, which allows no transactions. This matches the error's text,
+/// because PgBouncer uses one code for all its errors.
 fn explain_statement_mode(error: Error, schema: &Schema) -> Error {
     if !error.to_string().contains("statement pooling") {
         return error;
@@ -205,7 +209,7 @@ fn explain_statement_mode(error: Error, schema: &Schema) -> Error {
 fn missing(connector: &Connector, schema: &Schema, catalog: &Catalog, keys: &[Key]) -> Result<String> {
     check(connector, schema, catalog, keys)?;
     if catalog.is_complete() && (!keys.contains(&Key::SHARES) || catalog.has_shares()) {
-        // Another client was faster, and may use the tables by now.
+        // Another client has created the schema meanwhile, and may already be using the tables.
         return Ok(String::new());
     }
     if let Some(name) = catalog.foreign.first() {
@@ -216,7 +220,7 @@ fn missing(connector: &Connector, schema: &Schema, catalog: &Catalog, keys: &[Ke
     if catalog.is_complete() {
         return Ok(schema.shares());
     }
-    // Somebody may have created an empty schema for a user who may not do that.
+    // An administrator may have created an empty schema for a user who lacks the permission for `CREATE SCHEMA`.
     Ok(if catalog.has_schema { schema.contents() } else { schema.migration() })
 }
 
@@ -225,7 +229,8 @@ async fn is_being_restored(connection: &mut PgConnection) -> sqlx::Result<bool> 
     Ok(sqlx::raw_sql(on_primary(query)).fetch_optional(connection).await?.is_some())
 }
 
-/// Prisma's URLs say `schema=public`, and mean the tables of the application.
+/// Returns the error for an application's object that has one of polylock's names. A common cause is a URL from Prisma,
+/// whose `schema=public` refers to the application's tables.
 fn foreign(connector: &Connector, schema: &Schema, name: &str) -> Error {
     let other = if *schema == Schema::default() { "polylock_2" } else { "polylock" };
     let url = connector.login.access.login().url();
@@ -236,12 +241,12 @@ fn foreign(connector: &Connector, schema: &Schema, name: &str) -> Error {
     Error::new(ErrorKind::ForeignData, text)
 }
 
-/// What to do if this user may not create what is missing.
+/// Returns the advice for a user who lacks the permission to create the missing objects.
 async fn remedy(connection: &mut PgConnection, schema: &Schema, catalog: &Catalog) -> sqlx::Result<String> {
     let migrate = "run the SQL from `polylock schema` (in a program: `PostgresOptions::migration`), and then grant the \
                    permissions that `polylock check` prints";
     if !catalog.is_empty() {
-        // No right lets a user replace the procedures of another one.
+        // No `GRANT` would help, because only the owner of a procedure can replace it.
         return Ok(format!("to add what the schema lacks, let its owner {migrate}"));
     }
     let names =
@@ -268,7 +273,8 @@ pub(crate) fn check_version(number: Option<u32>) -> Result<()> {
 
 /// Checks that the schema has a known format, and that its tables have these keys.
 fn check(connector: &Connector, schema: &Schema, catalog: &Catalog, keys: &[Key]) -> Result<()> {
-    // A restore creates the table before the comment that names its format. Another format may have other keys.
+    // An empty comment may mean that a restore has not set the comment yet. The keys of an unknown format are not
+    // checked, because they may legitimately differ.
     if matches!(catalog.format.as_deref(), Some("" | FORMAT)) {
         check_keys(schema, catalog, keys)?;
     }

@@ -1,7 +1,7 @@
-//! Turns the files of the folder `statements` into what is sent.
+//! Turns the files in `statements/` into the SQL that is sent to the server.
 //!
-//! Only the module `prepared` binds parameters. A pooler such as `PgBouncer` may send each statement on another connection, and
-//! prepared statements, unnamed ones too, do not survive that.
+//! Parameters are inserted as literals everywhere except in the module `prepared`. A pooler such as `PgBouncer` may
+//! send each message to a different session, which breaks even unnamed prepared statements.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub(crate) fn with_literals(text: &str, literals: &[&str]) -> AssertSqlSafe<Stri
     AssertSqlSafe(filled)
 }
 
-/// Writes bytes as a literal that no quote, backslash or setting can change.
+/// Formats bytes as a hexadecimal SQL expression, which needs no escaping and means the same under all settings.
 pub(crate) fn bytes(bytes: &[u8]) -> String {
     let mut literal = String::with_capacity(2 * bytes.len() + 15);
     literal += "decode('";
@@ -49,9 +49,9 @@ pub(crate) fn bytes(bytes: &[u8]) -> String {
     literal + "','hex')"
 }
 
-/// Writes a text as such a literal.
+/// Formats a string as an SQL expression that is safe for any content.
 pub(crate) fn text(text: &str) -> String {
-    // Most names are so plain that they can stand as they are, which costs the server less.
+    // Most names need no escaping, and an ordinary literal costs the server less.
     let is_plain = |byte: u8| (byte.is_ascii_graphic() || byte == b' ') && !matches!(byte, b'\'' | b'\\');
     if text.bytes().all(is_plain) {
         return format!("'{text}'");
@@ -59,28 +59,28 @@ pub(crate) fn text(text: &str) -> String {
     format!("convert_from({},'UTF8')", bytes(text.as_bytes()))
 }
 
-/// Writes a length as an interval. PostgreSQL 14 refuses more than 2,147,483,647 of any unit.
+/// Formats a duration as an interval in hours, minutes and seconds. A plain number of microseconds would not work,
+/// because PostgreSQL 14 refuses more than 2,147,483,647 of any unit.
 pub(crate) fn interval(length: Duration) -> String {
     let (micros, seconds) = (length.subsec_micros(), length.as_secs());
     format!("interval '{}:{:02}:{:02}.{micros:06}'", seconds / 3600, seconds / 60 % 60, seconds % 60)
 }
 
-/// Writes an owner as a UUID.
+/// Formats an owner as a UUID literal.
 pub(crate) fn uuid(owner: Owner) -> String {
     format!("'{}'", owner.to_hex())
 }
 
-/// Reads an owner as the server writes it.
+/// Parses an owner from the server's text form of a UUID.
 pub(crate) fn from_uuid(uuid: &str) -> Option<Owner> {
     Owner::from_hex(&uuid.replace('-', ""))
 }
 
-/// Joins literals to a list.
 pub(crate) fn list(literals: impl Iterator<Item = String>) -> String {
     literals.collect::<Vec<_>>().join(", ")
 }
 
-/// Reads what the server's `encode(…, 'hex')` has written. Returns `None` for anything else.
+/// Decodes the output of the server's `encode(…, 'hex')`. Returns `None` for invalid input.
 pub(crate) fn from_hex(digits: &str) -> Option<Vec<u8>> {
     let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
     digits.len().is_multiple_of(2).then(|| digits.as_bytes().chunks(2).map(byte).collect())?

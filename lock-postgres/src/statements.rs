@@ -16,12 +16,12 @@ use crate::{
     sql_text::{self, bytes, list, on_one_line, on_primary, text, uuid, with_literals},
 };
 
-/// What comes before a batch in a session that is not set up.
+/// The settings that precede a batch which is not a prepared statement.
 const BATCH_SETTINGS: &str =
     "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '20ms'; ";
 
-/// Comes before a read. While a table is locked, abandoned reads would otherwise pile up on the server, because a
-/// blocked session does not notice that its client has gone.
+/// The setting that precedes each read. While a table is locked, abandoned reads would otherwise pile up on the server,
+/// because a blocked session does not notice that its client has gone.
 ///
 /// The client repeats the read until its caller gives up. Each wait is shorter than the half second that an abandoned
 /// request has to finish, so that a client on a full server keeps its only connection.
@@ -30,15 +30,15 @@ const READ_SETTINGS: &str = "SET LOCAL lock_timeout = '100ms'; ";
 /// Makes a read fail on a standby, whose data may be stale. A standby cannot assign a transaction ID.
 const FAIL_ON_STANDBY: &str = "; SELECT pg_current_xact_id()::text WHERE pg_is_in_recovery()";
 
-/// All statements, for one schema. The folder `statements` has their texts.
+/// Builds all statements for one schema, from the files in `statements/`.
 ///
-/// Whatever depends on the queue of a lock is a procedure of the server. So each request takes one round trip,
-/// and a client that is stopped or cut off cannot keep a row locked.
+/// Every change to a lock's queue happens inside a stored procedure. Each request therefore takes one round trip, and a
+/// client that freezes or loses its network cannot keep a row locked.
 #[derive(Debug)]
 pub(crate) struct Statements {
     schema: Schema,
     pub(crate) keep_unused: KeepUnused,
-    /// For statements that use only the row of a lock, and not its queue.
+    /// The check for statements that use only the row of a lock, and not its queue.
     check_row: KeyCheck,
     check_locks: KeyCheck,
     check_shares: KeyCheck,
@@ -75,8 +75,9 @@ impl Statements {
             (Key::FENCES, include_str!("statements/delete_old_fences.sql"), &[&limit]),
             (Key::SHARES, include_str!("statements/shares/delete_expired.sql"), &[&limit]),
         ];
-        // An earlier release may have created its tables beside an application's of the same name. In a table without
-        // its key, deleting an old row would also delete its newer duplicates.
+        // Clean only the tables that polylock owns, because an earlier release may have set itself up in a schema where
+        // an application's table has one of these names. Also skip a table without its key, where deleting an old row
+        // would delete its newer duplicates too.
         let deletions = deletions
             .into_iter()
             .filter(|(key, ..)| catalog.owns(key.table) && catalog.index(*key).is_some());
@@ -121,7 +122,7 @@ impl Statements {
         &self.schema
     }
 
-    /// Makes the statements check for the keys under the names that they have in this catalog.
+    /// Updates the key checks with the index names in this catalog.
     pub(crate) fn update_keys(&self, catalog: &Catalog) {
         for check in [&self.check_row, &self.check_locks, &self.check_shares, &self.check_records] {
             check.update(&self.schema, catalog);
@@ -133,8 +134,8 @@ impl Statements {
         with_literals(&self.schema.rename_in(&on_one_line(file)), &[&self.check_row.condition()]).0.into()
     }
 
-    /// Returns the fencing token if the claim holds the lock, whether the lock is new, the place in the queue,
-    /// and how many microseconds are left of another holder's lease.
+    /// Returns the call that acquires a lock. Its result has the fencing token if the claim holds the lock, whether the
+    /// lock is new, the claim's ticket, and how many microseconds are left of another holder's lease.
     pub(crate) fn acquire(&self, claim: &Claim, listener: Option<&str>) -> AssertSqlSafe<String> {
         let arguments = [
             self.checked_name(claim),
@@ -154,59 +155,60 @@ impl Statements {
         self.call("acquire", &arguments, 4)
     }
 
-    /// Returns a row if the claim is in the queue and cannot have the lock yet.
+    /// Returns SQL that selects a row if the claim is in the queue and cannot have the lock yet.
     pub(crate) fn must_wait(&self, claim: &Claim) -> AssertSqlSafe<String> {
         let statement = if is_shared(claim) { &self.must_wait_for_shares } else { &self.must_wait };
         on_primary(&with_literals(statement, &[&text(claim.name.as_str()), &uuid(claim.owner)]).0)
     }
 
-    /// Returns whether the claim was there. `unanswered` says that an earlier request of the claim may still
-    /// arrive.
+    /// Returns the call that releases a claim. Its result says whether the claim held the lock or was in the queue.
+    /// `unanswered` means that an earlier acquire of the claim may still arrive.
     pub(crate) fn release(&self, claim: &Claim, unanswered: bool) -> AssertSqlSafe<String> {
         let arguments = [self.checked_name(claim), uuid(claim.owner), unanswered.to_string()];
         self.call(if is_shared(claim) { "release_shares" } else { "release" }, &arguments, 1)
     }
 
-    /// Acquires locks with the same lease and label. Returns the owner and the token of each claim that got its lock,
-    /// and whether the lock is new.
+    /// Returns SQL that acquires locks with the same lease and label. It selects the owner and token of each new
+    /// holder, and whether the lock is new.
     pub(crate) fn acquire_batch(&self, claims: &[Claim]) -> AssertSqlSafe<String> {
         let ([names, owners], first) = (arrays(claims), &claims[0]);
         let statement = self.acquire_many(&names, &owners, &text(&first.label), &interval(first.lease));
         AssertSqlSafe(BATCH_SETTINGS.to_owned() + &statement)
     }
 
-    /// The statement of [`acquire_batch`](Self::acquire_batch), with these expressions.
+    /// Fills in `acquire_batch.sql` with SQL expressions, which can be literals or parameters.
     pub(crate) fn acquire_many(&self, names: &str, owners: &str, label: &str, lease: &str) -> String {
         with_literals(&self.acquire_batch, &[owners, names, label, lease, names, label, lease, names, owners])
             .0
     }
 
-    /// Returns the names of the locks that are released.
+    /// Returns SQL that releases locks, and selects the names of the released locks.
     pub(crate) fn release_batch(&self, claims: &[Claim]) -> AssertSqlSafe<String> {
         let [names, owners] = arrays(claims);
         AssertSqlSafe(BATCH_SETTINGS.to_owned() + &self.release_many(&names, &owners))
     }
 
-    /// The statement of [`release_batch`](Self::release_batch), with these expressions.
+    /// Fills in `release_batch.sql` with SQL expressions, which can be literals or parameters.
     pub(crate) fn release_many(&self, names: &str, owners: &str) -> String {
         with_literals(&self.release_batch, &[names, owners, &self.check_row.condition()]).0
     }
 
-    /// Returns whether the holder is evicted, or no row if the claim does not hold the lock.
+    /// Returns SQL that renews a claim and selects whether it is evicted. It yields no row if the claim has lost the
+    /// lock.
     pub(crate) fn renew(&self, claim: &Claim) -> AssertSqlSafe<String> {
         let Claim { name, lease, .. } = claim;
         self.check_row
             .after(with_literals(&self.renew, &[&interval(*lease), &text(name.as_str()), &uuid(claim.owner)]))
     }
 
-    /// Renews claims that have the same lease. Returns the owners of those that are renewed.
+    /// Returns SQL that renews claims with the same lease, and selects the owners of the renewed claims.
     pub(crate) fn renew_batch(&self, claims: &[Claim]) -> AssertSqlSafe<String> {
         let lease = interval(claims.first().map_or(Duration::ZERO, |claim| claim.lease));
         self.check_row.after(with_literals(&self.renew_batch, &[&names(claims), &owners(claims), &lease]))
     }
 
-    /// Renews claims that share one lock, and have the same lease. Returns the owner of each that holds the lock, and
-    /// whether it is evicted.
+    /// Returns SQL that renews shared claims with the same lock and lease. For each claim that still holds the lock, it
+    /// selects the owner and whether the claim is evicted.
     pub(crate) fn renew_shares(&self, claims: &[Claim]) -> AssertSqlSafe<String> {
         self.check_shares.after(with_literals(
             &self.renew_shares,
@@ -214,26 +216,27 @@ impl Statements {
         ))
     }
 
-    /// Returns the version of the lock's row if another transaction has locked it, and otherwise no row.
+    /// Returns SQL that selects the version of the lock's row, but only if another transaction has locked the row.
     pub(crate) fn locked_version(&self, name: &Name) -> AssertSqlSafe<String> {
         let name = text(name.as_str());
         with_literals(&self.locked_version, &[&name, &name])
     }
 
-    /// Returns the format, the two parts of the version, the value, and whether the writer holds the lock.
+    /// Returns SQL that selects a record's format, the two parts of its version, its value, and whether its writer
+    /// still holds the lock.
     pub(crate) fn read_record(&self, name: &Name, key: &str, must_be_fresh: bool) -> AssertSqlSafe<String> {
         let statement = if must_be_fresh { &self.read_fresh_record } else { &self.read_record };
         self.check_records.after(with_literals(statement, &[&text(name.as_str()), &text(key)]))
     }
 
-    /// Returns the outcome, and the format that the record had.
+    /// Returns the call that writes a record. Its result has the outcome and the record's previous format.
     pub(crate) fn write_record(&self, claim: &Claim, write: &RecordWrite) -> AssertSqlSafe<String> {
         let mut arguments = record_arguments(claim, write);
         arguments[0] = self.check_records.in_argument(&arguments[0]);
         self.call("write_record", &arguments, 2)
     }
 
-    /// Returns a row if the record had a larger token than its holder, and was replaced.
+    /// Returns SQL that replaces a record whose token is larger than the holder's. It yields a row if it succeeds.
     pub(crate) fn replace_restored_record(
         &self,
         claim: &Claim,
@@ -253,15 +256,15 @@ impl Statements {
             .after(with_literals(&self.raise_token, &[&text(name.as_str()), &floor.value().to_string()]))
     }
 
-    /// Returns a row for each claim: the owner, the label, how many microseconds are left of its lease, the
-    /// token, for how many microseconds it has held the lock, whether it is evicted, and whether this user can read
-    /// the [status of shares](Self::status_of_shares).
+    /// Returns SQL that selects a row for each claim, with its owner, its label, its remaining lease, its token, how
+    /// long it has held the lock, and whether it is evicted. Times are in microseconds. A seventh column says whether
+    /// this user can read the [status of shares](Self::status_of_shares).
     pub(crate) fn status(&self, name: &Name) -> AssertSqlSafe<String> {
         let name = text(name.as_str());
         self.check_locks.after(with_literals(&self.status, &[&name, &name]))
     }
 
-    /// Returns the first six columns of [`status`](Self::status), and the shares of each claim.
+    /// Returns SQL that selects the first six columns of [`status`](Self::status), and the shares of each claim.
     pub(crate) fn status_of_shares(&self, name: &Name) -> AssertSqlSafe<String> {
         let name = text(name.as_str());
         on_primary(&with_literals(&self.status_of_shares, &[&name, &name]).0)
@@ -280,19 +283,19 @@ impl Statements {
         with_literals(&self.evict_shares, &[&text(name.as_str()), &uuid(owner)])
     }
 
-    /// Each deletes old rows of one table: locks that nobody uses, records whose [lifetime](Record::LIFETIME) has
-    /// ended, the tokens of locks whose holders have not written for a long time, and expired shared claims.
+    /// Returns one cleanup statement for each table. They delete unused locks, records whose
+    /// [lifetime](Record::LIFETIME) has ended, old tokens of fenced transactions, and expired shared claims.
     pub(crate) fn delete_unused(&self) -> &[Arc<str>] {
         &self.delete_unused
     }
 
-    /// The name of the claim's lock, as an argument that checks the keys which the claim depends on.
+    /// Returns the lock's name as an argument for a `CALL`, wrapped in the [`KeyCheck`] for this kind of claim.
     fn checked_name(&self, claim: &Claim) -> String {
         let check = if is_shared(claim) { &self.check_shares } else { &self.check_locks };
         check.in_argument(&text(claim.name.as_str()))
     }
 
-    /// Calls a procedure. Its results are parameters, too.
+    /// Builds a `CALL`, with a `NULL` placeholder for each of the procedure's `OUT` parameters.
     fn call(&self, procedure: &str, arguments: &[String], results: usize) -> AssertSqlSafe<String> {
         let (schema, arguments) = (self.schema.quoted(), arguments.join(", "));
         AssertSqlSafe(format!("CALL {schema}.{procedure}({arguments}{})", ", NULL".repeat(results)))
@@ -327,7 +330,7 @@ fn arrays(claims: &[Claim]) -> [String; 2] {
     [format!("ARRAY[{}]", names(claims)), format!("ARRAY[{}]::uuid[]", owners(claims))]
 }
 
-/// The length of a lease, rounded up as the claim's [lease](lock_sql::lease) is.
+/// Formats the length of a lease as an interval, with the same rounding as [`lock_sql::lease`].
 fn interval(length: Duration) -> String {
     sql_text::interval(Duration::from_micros(lease_in_microseconds(length)))
 }

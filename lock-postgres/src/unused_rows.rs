@@ -4,10 +4,10 @@ use tracing::warn;
 
 use crate::{error::Failure, pool::PooledConnection, statements::Statements};
 
-/// Deletes some of the rows of locks, shared claims, records and fences that nobody has used for a long time.
-/// Returns their number, or `None` after an error.
+/// Deletes a limited number of locks, shared claims, records and fences that have been unused for a long time. Returns
+/// the number of deleted rows, or `None` after an error.
 ///
-/// The next token of such a lock is larger all the same, because no token is smaller than the server's clock.
+/// The tokens of a deleted lock keep growing, because a new token is at least the server's current time.
 pub(crate) async fn delete_unused(mut connection: PooledConnection, statements: &Statements) -> Option<u64> {
     let mut rows = 0;
     let mut delete = async |text: String| {
@@ -16,7 +16,7 @@ pub(crate) async fn delete_unused(mut connection: PooledConnection, statements: 
     };
     let is_denied = |failure: &Failure| failure.class() == Class::MissingRight;
     let mut deleted = delete(statements.delete_unused().join("; ")).await;
-    // This user may not use shared locks, records or fences.
+    // The user may lack permission on some tables, such as the records. In that case, clean each table separately.
     if deleted.as_ref().is_err_and(is_denied) {
         for text in statements.delete_unused() {
             deleted = delete(text.to_string())

@@ -47,7 +47,8 @@ const LIBPQ: TlsSpelling = TlsSpelling {
 const SYNTAX: Syntax = Syntax {
     spellings: &[LIBPQ],
     switches: &[
-        // The driver has no channel binding. A verified certificate keeps out a server in the middle, too.
+        // The driver does not support channel binding, but verifying the certificate also prevents a man-in-the-middle
+        // attack.
         ("channel_binding", &[("require", Mode(TlsMode::Verify)), ("prefer", Nothing), ("disable", Nothing)]),
         ("channelBinding", &[("require", Mode(TlsMode::Verify)), ("prefer", Nothing), ("disable", Nothing)]),
         ("sslrootcert", &[("system", Mode(TlsMode::Verify))]),
@@ -78,7 +79,8 @@ const SYNTAX: Syntax = Syntax {
     refused: "hostaddr require_auth requirepeer service sslcrl sslcrldir sslfactory sslidentity sslpassword",
 };
 
-/// If the environment names an authority, `sslmode=require` verifies the server. Advice then says `tls=encrypt`.
+/// Returns the URL syntax. If the environment names a CA, `sslmode=require` verifies the server, so error messages must
+/// suggest polylock's own spelling, `tls=encrypt`, for unverified TLS.
 pub(crate) fn syntax() -> Syntax {
     let has_authority = environment::ca().is_some() || environment::variable("PGSSLROOTCERT").is_some();
     if has_authority { Syntax { spellings: &[TlsSpelling::OWN, LIBPQ], ..SYNTAX } } else { SYNTAX }
@@ -121,7 +123,7 @@ pub(crate) fn take_servers(url: &mut Url, servers: &str) -> Result<Vec<Address>>
     Ok(list)
 }
 
-/// Parses a server before the path. Its host may be empty, and its port is 0 if it has none.
+/// Parses one server in the URL's authority. The host may be empty, and a missing port is returned as 0.
 fn server(text: &str) -> Option<Address> {
     let (host, port) = text.split_once(':').unwrap_or((text, "0"));
     let host = percent_decode_str(host).decode_utf8().ok()?;

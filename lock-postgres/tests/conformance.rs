@@ -27,7 +27,8 @@ fn fixture<S: Server + 'static>(name: &'static str, start: fn() -> io::Result<S>
     })
 }
 
-/// The row of a lock stays, with the last token and perhaps an owner whose lease has ended.
+/// Returns the claims that have not expired. The row of a free lock stays, with the last token and perhaps an expired
+/// owner.
 fn leftovers(server: &dyn Server) -> io::Result<Vec<String>> {
     let held = "SELECT 'held', name FROM polylock.locks WHERE deadline > clock_timestamp()";
     let queued =

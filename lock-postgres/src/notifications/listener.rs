@@ -16,7 +16,7 @@ use crate::{connector::Connector, pool::Pool};
 /// How long the connection stays open without subscribers.
 const KEEP_OPEN: Duration = Duration::from_secs(2);
 
-/// How many times [`KEEP_OPEN`] passes before the connection is tested. A firewall may have forgotten it.
+/// How often the connection is tested, as a multiple of [`KEEP_OPEN`]. A firewall may have dropped it silently.
 const TEST_EVERY: u32 = 15;
 
 /// The connection that receives notifications.
@@ -29,7 +29,7 @@ pub(super) struct Listener {
 
 impl Listener {
     async fn connect(connector: &Connector) -> Result<Self> {
-        // Nobody else knows the channel, so nobody else can notify it.
+        // The name is random, so only clients that can read the queue are able to notify this channel.
         let channel: Arc<str> = format!("polylock_{}", lock_core::backend::Owner::random()?.to_hex()).into();
         let (connection, pool) = connector.listen(&channel).await?;
         Ok(Self { channel, connection, pool })

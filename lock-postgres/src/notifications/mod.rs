@@ -1,11 +1,11 @@
 //! How a process learns that a release has handed a lock to one of its claims.
 //!
-//! Every process with waiting claims has one connection, the *listener*, which listens on a channel of its own,
-//! whatever the number of claims. A claim that waits leaves the name of the channel in the queue. Whoever hands
-//! the lock to it notifies this channel of the owner, the ticket and the fencing token. So the claim need not ask
-//! again, unless it is shared or the server has a synchronous standby.
+//! Each process with waiting claims has one connection, the *listener*, which listens on a private channel. A waiting
+//! claim stores the name of that channel in its queue entry. A client that hands the lock to the claim sends the owner,
+//! the ticket and the fencing token to the channel. The new holder therefore needs no further request, unless its claim
+//! is shared or the server has a synchronous standby.
 //!
-//! Notifications may be lost. A waiting claim therefore also asks by itself.
+//! Notifications can be lost, so a waiting claim also repeats its acquire periodically.
 
 mod listener;
 
@@ -27,18 +27,18 @@ pub(crate) struct Notifications {
 #[derive(Debug)]
 struct Shared {
     pool: Arc<Pool>,
-    /// The listener is found by its channel.
+    /// The waiting claims, and the name of the listener's channel.
     subscriptions: Arc<lock_sql::Subscriptions<Arc<str>, oneshot::Sender<HandOver>>>,
 }
 
-/// Waits until a lock is handed to its claim, or the listener's connection ends.
+/// A claim's registration for a hand-over. It also ends when the listener's connection does.
 #[derive(Debug)]
 pub(crate) struct Subscription {
     subscription: lock_sql::Subscription<Arc<str>, oneshot::Sender<HandOver>>,
     notified: oneshot::Receiver<HandOver>,
 }
 
-/// A lock that a claim has got from the queue.
+/// The notification that a waiting claim has been handed its lock.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct HandOver {
     /// The place that the claim had in the queue.
@@ -47,7 +47,7 @@ pub(crate) struct HandOver {
 }
 
 impl Notifications {
-    /// The listener will belong to the runtime of `pool`.
+    /// Creates the state without connecting. The listener will run on the runtime of `pool`.
     pub(crate) fn new(pool: Arc<Pool>) -> Self {
         let shared = Shared { pool, subscriptions: Arc::default() };
         Self { shared: Arc::new(shared), handle: ListenerHandle::default() }
@@ -71,19 +71,19 @@ impl Notifications {
 }
 
 impl Subscription {
-    /// The channel on which the process is notified.
+    /// Returns the channel on which this client is notified.
     pub(crate) fn channel(&self) -> &str {
         self.subscription.listener()
     }
 
-    /// Resolves when the claim was handed the lock, or to `None` if it has to ask again.
+    /// Resolves to the hand-over, or to `None` if the claim must repeat its acquire.
     pub(crate) async fn notified(mut self) -> Option<HandOver> {
         (&mut self.notified).await.ok()
     }
 }
 
 impl HandOver {
-    /// Reads the text of a notification, as the procedures `acquire` and `release` write it.
+    /// Parses the payload of a notification from the procedures `acquire` and `release`.
     fn parse(payload: &str) -> Option<(Owner, Self)> {
         let mut words = payload.split(' ');
         let owner = from_uuid(words.next()?)?;
@@ -97,7 +97,7 @@ impl Shared {
     fn notify(&self, payload: &str) {
         let Some((owner, hand_over)) = HandOver::parse(payload) else { return };
         if let Some(subscriber) = self.subscriptions.take(owner) {
-            // The claim may have been given up.
+            // Sending fails if the claim has stopped waiting.
             let _ = subscriber.send(hand_over);
         }
     }

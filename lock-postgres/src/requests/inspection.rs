@@ -27,7 +27,7 @@ impl OperatorRequests for Requests {
 
     async fn names(&self, prefix: &str) -> Result<Vec<Name>, Failure> {
         let rows = fetch(self.pool().checkout().await?, self.statements.names(prefix)).await?;
-        // Only somebody else can have stored a name that is not valid.
+        // Skip invalid names, which only another program can have stored.
         let name = |row: &PgRow| Ok(Name::new(row.try_get_unchecked::<String, _>(0)?).ok());
         rows.iter().filter_map(|row| name(row).transpose()).collect()
     }

@@ -39,8 +39,8 @@ use crate::{
 
 /// Sends requests, and repeats them where that is safe.
 ///
-/// Dropping the future of a request closes its connection. That of an acquire or a release first waits for a late
-/// answer.
+/// Dropping the future of a request closes its connection, except that an acquire or a release first waits in the
+/// background for a late answer.
 #[derive(Debug)]
 pub(crate) struct Requests {
     pools: Pools,
@@ -48,11 +48,12 @@ pub(crate) struct Requests {
     pub(crate) prepared: Prepared,
     pub(crate) replication: Replication,
     pub(crate) acquires: Arc<PendingAcquires>,
-    /// `None` if they would be lost.
+    /// `None` if a pooler would lose the notifications.
     pub(crate) notifications: Option<Notifications>,
     pub(crate) new_names: NewNames,
     unused_rows: Arc<UnusedRows>,
-    /// Whether this client has asked for a lock. Until then it can start no job, so its reads may be stale.
+    /// Whether this client has ever tried to acquire a lock. Until then it cannot start a job, so it may read stale
+    /// records from a standby.
     pub(crate) takes_locks: AtomicBool,
 }
 
@@ -78,17 +79,17 @@ impl Requests {
         }
     }
 
-    /// The connections for a request that starts on this thread.
+    /// Returns the pool for a request that starts on the current thread.
     pub(crate) fn pool(&self) -> &Arc<Pool> {
         self.pools.here()
     }
 
-    /// The connections that belong to the background thread.
+    /// Returns the pool that belongs to the background thread.
     pub(crate) fn background(&self) -> &Arc<Pool> {
         self.pools.background()
     }
 
-    /// Sends a request to acquire, and notes whether it was answered.
+    /// Sends an acquire, and records in `pending` whether the server has answered it.
     pub(crate) async fn send_acquire(
         &self,
         connection: PooledConnection,
@@ -104,7 +105,7 @@ impl Requests {
         rows
     }
 
-    /// Returns the rows, and when the statement was sent.
+    /// Sends a renewal, and returns its rows and the time from which the new lease counts.
     pub(crate) async fn send_renewal(
         &self,
         connection: PooledConnection,
@@ -124,7 +125,7 @@ impl Requests {
         }
     }
 
-    /// Counts a new row, and deletes old ones in the background if it is time.
+    /// Counts a new row, and deletes old rows in the background if a cleanup is due.
     fn row_added(&self) {
         let (statements, unused_rows) = (self.statements.clone(), self.unused_rows.clone());
         let delete = async move |connection| {
@@ -184,7 +185,7 @@ impl RowRequests for Requests {
     }
 }
 
-/// Reads the first column of a row.
+/// Decodes the owner in the first column of a row.
 fn owner_in(row: &PgRow) -> Result<Owner, Failure> {
     Ok(from_uuid(row.try_get_unchecked(0)?).ok_or_else(unexpected_answer)?)
 }

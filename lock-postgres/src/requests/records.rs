@@ -15,7 +15,7 @@ use crate::{
     sql_text::from_hex,
 };
 
-/// The format of a record that this version writes and knows.
+/// The only record format that this release reads and writes.
 const FORMAT: i16 = 1;
 
 impl RecordRequests for Requests {
@@ -67,7 +67,7 @@ impl RecordRequests for Requests {
 }
 
 impl Requests {
-    /// Sends statements that lock the row of this lock, and whose effect must survive a failover.
+    /// Sends statements that lock the lock's row, and checks that any synchronous standby has confirmed their commit.
     async fn write(&self, name: &Name, text: AssertSqlSafe<String>) -> Result<Vec<PgRow>, Failure> {
         let connection = self.checkout_for(name).await?;
         self.replication.confirmed(|| fetch(connection, text)).await

@@ -1,7 +1,7 @@
--- Acquires those locks that are free and that nobody waits for, as the first two steps of the procedure `acquire` do.
--- Returns the owner and the token of each, and whether its row is new.
+-- Acquires the locks that are free and have no waiters, as the first two steps of the procedure `acquire` do. Returns
+-- the owner and token of each new holder, and whether the lock's row is new.
 --
--- This is no procedure, so that it works with the schema of every release.
+-- This is a plain statement rather than a procedure, so that it works with the schema of every release.
 WITH taken AS (
     UPDATE polylock.locks SET
         owner = (?)[array_position(?, name)],
@@ -24,9 +24,9 @@ WITH taken AS (
     -- ON CONFLICT alone would wait for a locked row. With NOT EXISTS, the server might read the whole table.
     WHERE owner NOT IN (SELECT owner FROM taken)
         AND (SELECT true FROM polylock.locks WHERE name = claim.name) IS NULL
-        -- Locked rows are skipped. But a row that another transaction is inserting has to be waited for.
+        -- An INSERT cannot skip a row that another transaction is still inserting, so limit the wait for such a row.
         AND set_config('lock_timeout', '20ms', true) IS NOT NULL
-    -- All batches insert in one order, so that they do not wait for each other.
+    -- All batches insert in the same order, so that they cannot deadlock.
     ORDER BY name COLLATE "C"
     ON CONFLICT (name) DO NOTHING
     RETURNING owner, token

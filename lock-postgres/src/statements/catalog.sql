@@ -1,7 +1,7 @@
--- Lists a schema itself, its relations and their unique keys with their columns, and its routines with their parameters.
+-- Lists the schema, its tables and unique keys with their columns, and its routines with their parameters.
 --
--- This reads the catalog's tables. Functions like `to_regclass` may answer from a cache that another client's changes
--- have not reached.
+-- This reads the catalog tables directly, because functions such as `to_regclass` use a cache that may not yet reflect
+-- another client's changes.
 WITH ours AS (SELECT oid FROM pg_namespace WHERE nspname = ?),
     relations AS (SELECT pg_class.oid, relname FROM pg_class JOIN ours ON relnamespace = ours.oid WHERE relname IN (?))
 SELECT 'schema', '', '', '' FROM ours

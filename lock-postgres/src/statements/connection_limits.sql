@@ -1,4 +1,4 @@
--- Returns each limit of connections: its name, its value, and how many are in use.
+-- Returns the name and value of each connection limit, and how many connections count against it.
 SELECT 'max_connections',
     current_setting('max_connections')::bigint - current_setting('superuser_reserved_connections')::bigint
         - coalesce(current_setting('reserved_connections', true)::bigint, 0),

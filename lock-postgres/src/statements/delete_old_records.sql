@@ -1,7 +1,7 @@
 -- Deletes records that nobody has written for a long time.
 --
--- No index can be searched for `clock_timestamp()`, which changes from row to row. The order keeps the planner from
--- scanning the table in the hope of early matches.
+-- This uses `statement_timestamp()`, because the volatile `clock_timestamp()` would prevent an index scan. ORDER BY
+-- keeps the planner from choosing a sequential scan in the hope of early matches.
 DELETE FROM polylock.records WHERE (name, key) IN (
     SELECT name, key FROM polylock.records
     WHERE written < statement_timestamp() - ?

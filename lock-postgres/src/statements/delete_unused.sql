@@ -1,5 +1,5 @@
--- Deletes free locks that nobody has acquired for some days, and the expired rows of their queues. The next token of a
--- lock without a row is the clock in microseconds, so the clock must have passed its last token by as many days.
+-- Deletes free locks that have been unused for the given number of days, and their expired queue entries. The next
+-- token of a deleted lock comes from the server's clock, so the last token must also be that many days in the past.
 WITH unused AS (
     SELECT name FROM polylock.locks
     WHERE used < current_date - ? AND deadline <= statement_timestamp()

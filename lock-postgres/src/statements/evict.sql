@@ -1,3 +1,3 @@
--- Marks the holder of a lock as evicted. The next holder has no mark.
+-- Marks the holder of a lock as evicted. The next grant clears the mark.
 UPDATE polylock.locks SET evicted = true
 WHERE name = ? AND owner = ? AND deadline > clock_timestamp()

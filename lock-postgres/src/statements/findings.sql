@@ -1,4 +1,5 @@
--- Lists missing permissions and flaws of the database: whether requests fail because of it, the problem, and its remedy.
+-- Lists missing permissions and other problems of the database. Each row says whether the problem makes requests fail,
+-- describes the problem, and gives its remedy.
 WITH ours AS (SELECT oid, nspname FROM pg_namespace WHERE nspname = ?)
 SELECT true, format('the user may not use the schema %I', nspname),
     format('GRANT USAGE ON SCHEMA %I TO %I;', nspname, current_user)
@@ -25,7 +26,7 @@ WHERE (is_for_shares
         OR proname IN ('acquire', 'release', 'write_record', 'hand_over', 'next_token', 'microseconds_until'))
     AND NOT has_function_privilege(pg_proc.oid, 'EXECUTE')
 UNION ALL
--- The first shared claim adds what an earlier release has not created. For that, its user must own `release`.
+-- The first shared claim adds the objects that an older schema lacks, which works only if its user owns `release`.
 SELECT false,
     format('the schema %I lacks what readers and semaphores need, and the user may not add it', nspname),
     concat_ws(chr(10),
@@ -45,7 +46,7 @@ SELECT false, 'the encoding of the database lacks characters that a name may hav
     concat_ws(chr(10),
         format('CREATE DATABASE %I OWNER %I ENCODING UTF8 LOCALE ''C'' TEMPLATE template0;',
             current_database() || '_locks', current_user),
-        -- Two hyphens would begin a comment of this file.
+        -- The two hyphens are split, because the client would strip them from this file as a comment.
         '-' || '- Then stop all clients, and name this database in their URL.')
 WHERE current_setting('server_encoding') NOT IN ('UTF8', 'SQL_ASCII')
 UNION ALL

@@ -1,7 +1,8 @@
 -- Makes the server end this session about 25 seconds after the client has become unreachable, instead of two hours.
--- Keepalive probes cover an idle session, and `tcp_user_timeout` one with an unacknowledged reply or notification.
+-- Keepalive probes cover an idle session. `tcp_user_timeout` covers a reply or notification that is never acknowledged.
 --
--- This also unlocks the rows of a prepared statement whose commit, which is a separate message, was lost.
+-- A prepared statement commits only when a separate message arrives. If that message is lost, ending the session also
+-- unlocks the statement's rows.
 SELECT set_config(name, value::text, false)
 FROM (VALUES
     ('tcp_keepalives_idle', 10),
@@ -10,6 +11,7 @@ FROM (VALUES
     ('tcp_user_timeout', 25000)
 ) AS wanted (name, value)
 WHERE current_setting(name)::int NOT BETWEEN 1 AND value
-    -- This returns the name with which the session logged in. The sessions of PgBouncer, which other clients will get,
-    -- have none. `pg_settings` would tell the same, but some users may not read it.
+    -- Skip the sessions of PgBouncer, which other clients will reuse. Resetting `application_name` returns the name
+    -- that the session logged in with, and PgBouncer logs in without a name. `pg_settings` has the same information,
+    -- but some users may not read it.
     AND set_config('application_name', NULL, true) <> ''

@@ -3,6 +3,7 @@ SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
 SET LOCAL lock_timeout = '1s';
 -- Locking a free row for a moment is a write, which need not reach the disk.
 SET LOCAL synchronous_commit = off;
--- xmax names the transaction that has locked the row. Waiters lock it in turn, without changing it.
+-- xmax, the ID of the locking transaction, serves as the version. It changes even when waiters lock the row in turn
+-- without updating it.
 SELECT xmax::text::bigint FROM polylock.locks
 WHERE name = ? AND NOT EXISTS (SELECT FROM polylock.locks WHERE name = ? FOR UPDATE SKIP LOCKED)

@@ -2,6 +2,6 @@
 SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
 SET LOCAL lock_timeout = '1s';
 INSERT INTO polylock.locks AS lock (name, token) VALUES (?, ?)
--- A holder whose lease has ended must not come back with this token if the clock is set back.
+-- Clear the expired holder, which would otherwise regain the lock with this token if the clock were set back.
 ON CONFLICT (name) DO UPDATE SET token = excluded.token, owner = NULL, label = '', deadline = 'epoch', used = current_date
 WHERE lock.token < excluded.token AND lock.deadline <= clock_timestamp()

@@ -1,5 +1,6 @@
--- Releases those locks that nobody waits for, as the first step of the procedure `release` does, and returns their names.
--- Rows that another transaction has locked are skipped. An owner has only one lock, so the two lists match in one way only.
+-- Releases the locks that have no waiters, as the first step of the procedure `release` does, and returns their names.
+-- Rows that another transaction has locked are skipped. Matching names and owners in two separate lists is safe,
+-- because each owner belongs to only one lock.
 UPDATE polylock.locks SET owner = NULL, label = '', deadline = 'epoch'
 WHERE name = ANY (ARRAY(
     SELECT name FROM polylock.locks

@@ -1,5 +1,5 @@
--- Renews locks that have the same lease, except those whose holders are evicted, and those whose rows are locked by
--- another transaction. An owner has only one lock, so the two lists match in one way only.
+-- Renews locks that have the same lease. Skips evicted holders, and rows that another transaction has locked. Matching
+-- names and owners in two separate lists is safe, because each owner belongs to only one lock.
 WITH renewable AS (
     SELECT name FROM polylock.locks
     WHERE name IN (?) AND owner IN (?) AND deadline > clock_timestamp() AND NOT evicted

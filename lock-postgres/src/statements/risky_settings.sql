@@ -1,6 +1,6 @@
 -- Lists risky settings, with the same columns as `findings.sql`. Each problem also says what its remedy costs.
 WITH receivers AS (
-    -- A log archiver replays nothing. Users outside pg_read_all_stats see only its name.
+    -- A log archiver can be recognised because it replays nothing. Users outside pg_read_all_stats see only its name.
     SELECT application_name,
         application_name IN ('pg_receivewal', 'pg_basebackup', 'barman_receive_wal', 'barman_streaming_backup')
             OR state IS NOT NULL AND replay_lsn IS NULL
@@ -26,7 +26,7 @@ FROM receivers
 WHERE is_no_standby AND application_name <> '' AND ARRAY['*', lower(application_name)]
     && regexp_split_to_array(lower(current_setting('synchronous_standby_names')), '[ ,()"]+')
 UNION ALL
--- A setting must be changed where it comes from, or in a place that overrides that.
+-- The remedy depends on the source of the setting, because a change at a level with lower precedence has no effect.
 SELECT is_error, problem || '. ' || price, CASE
     WHEN source = 'session' THEN format('let the application set %s = %s in the connections of its pool', name, wanted)
     WHEN source = 'client' THEN format('set `-c %s=%s` in the `options` of the URL, or in PGOPTIONS', name, wanted)

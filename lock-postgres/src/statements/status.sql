@@ -1,6 +1,7 @@
 -- Lists the claims of a lock, the holder first, and then the queue in order.
 --
--- The server logs each error. So this also says whether the user can read the table of shared claims.
+-- The query also reports whether the user can read the table of shared claims. Simply trying to read it would fill the
+-- server's log with errors.
 SELECT
     owner,
     label,

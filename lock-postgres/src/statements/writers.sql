@@ -1,4 +1,4 @@
--- Returns the transactions that may have locked rows of the schema, and wait for no other: the id, and the process.
+-- Returns the ID and the process of each transaction that may have locked polylock's rows, and is not itself blocked.
 SELECT DISTINCT virtualtransaction, pid FROM pg_locks
 JOIN pg_class ON pg_class.oid = relation JOIN pg_namespace ON pg_namespace.oid = relnamespace
 WHERE database = (SELECT oid FROM pg_database WHERE datname = current_database())

@@ -42,7 +42,7 @@ async fn locks_leave_nothing_in_the_connections_of_an_application() {
     // These are all connections of the pool.
     for mut connection in [pool.acquire().await.unwrap(), pool.acquire().await.unwrap()] {
         assert_eq!(sqlx::query_scalar::<_, i64>(state).fetch_one(&mut *connection).await.unwrap(), 0);
-        // The lock does not need them to stay held.
+        // Renewals work although the pool is exhausted.
         assert!(matches!(backend.renew(&theirs).await.unwrap(), Renewal::Kept(_)));
     }
 }
@@ -143,7 +143,7 @@ async fn a_transaction_of_an_earlier_holder_cannot_commit() {
     assert_eq!(server.sql("SELECT amount FROM balance").unwrap(), "3\n");
 }
 
-/// Ignores the error of the fence at first, and tries to write all the same.
+/// Writes in a fenced transaction, and attempts the write even if the fence has failed.
 async fn write(pool: &PgPool, guard: &Guard, amount: i32) -> lock_core::Result<()> {
     let mut transaction = pool.begin().await.unwrap();
     let fenced = guard.fence(&mut transaction).await;
@@ -167,7 +167,8 @@ async fn behind_a_pooler_waiting_claims_poll() {
     held_eventually(&backend, &theirs).await;
 }
 
-/// It asks the server for the password during the login, so a session has the client's name before any statement.
+/// Such a pooler queries the server for the password during the login, so a session has the client's name before the
+/// client has sent any statement.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pooler_that_looks_up_users_is_not_taken_for_the_server() {
     let pooler = PgBouncer::start().unwrap();

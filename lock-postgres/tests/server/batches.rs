@@ -11,7 +11,7 @@ use crate::{
     locked_rows, options, url,
 };
 
-/// Many requests open their connections at the same time.
+/// Connects with a long timeout, because many requests open their connections at the same time.
 async fn backend(server: &Postgres, user: &str) -> PostgresBackend {
     PostgresBackend::connect(options(server, user, "polylock").connect_timeout(TIMEOUT)).await.unwrap()
 }
@@ -42,7 +42,7 @@ async fn a_lock_with_trouble_harms_no_other_in_its_batch() {
     };
     lock_batches::a_lock_with_trouble_harms_no_other(backends, expire, lock_row).await;
 
-    // The procedures may have rights that their caller lacks.
+    // The procedures may have privileges that their caller lacks.
     let grants = "CREATE ROLE guest LOGIN PASSWORD 'secret';
         GRANT USAGE ON SCHEMA polylock TO guest;
         ALTER PROCEDURE polylock.acquire SECURITY DEFINER;

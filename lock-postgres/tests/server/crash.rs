@@ -12,7 +12,7 @@ use lock_postgres::PostgresBackend;
 
 use crate::{backend, claim, prepared::warm_up};
 
-/// Stops the process that writes in the background what no commit has waited for.
+/// Stops the WAL writer, which would otherwise flush asynchronous commits in the background.
 fn stop_writer(server: &Postgres) {
     let writer = server.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'").unwrap();
     assert!(Command::new("kill").args(["-STOP", writer.trim()]).status().unwrap().success());

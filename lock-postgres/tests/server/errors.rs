@@ -1,4 +1,4 @@
-//! Errors tell a server that is not running from a server, pooler or proxy that ends the connection.
+//! Errors distinguish a server that is not running from a server, pooler or proxy that closes the connection.
 
 use lock_conformance::{
     relay::Relay,

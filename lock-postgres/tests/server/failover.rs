@@ -16,7 +16,7 @@ use crate::{backend, claim};
 
 pub(crate) const FAILOVER: Promise = Promise::Exclusion(Fault::Failover);
 
-/// A server with a standby that has everything.
+/// Starts a primary and a standby that has caught up with it.
 pub(crate) async fn pair() -> [Postgres; 2] {
     let primary = Postgres::start(&[]).unwrap();
     let standby = primary.standby().unwrap();
@@ -50,7 +50,7 @@ async fn a_synchronous_standby_has_every_lock() {
     let (ours, late) = (claim("a"), claim("b"));
     let token = held(&old, &ours).await.token;
 
-    // What the standby does not have, nobody holds.
+    // No lock is granted until the standby has confirmed it.
     standby.act(ServerAction::Stop).unwrap();
     let mut granted = Box::pin(old.acquire(&late));
     let waits = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";

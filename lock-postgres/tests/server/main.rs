@@ -1,4 +1,4 @@
-//! What the backend does on the server: the schema, the rights that it needs, and what requests cost.
+//! Tests against real servers. This file covers the schema, the required permissions, and the cost of requests.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -69,7 +69,7 @@ fn options(server: &Postgres, user: &str, schema: &str) -> PostgresOptions {
     options.password("secret").without_tls().schema(schema).unwrap()
 }
 
-/// For the driver alone.
+/// Returns a URL for connecting with sqlx directly.
 fn url(server: &Postgres) -> String {
     format!("postgres://locks:secret@{}/locks?sslmode=disable", server.address())
 }

@@ -21,7 +21,7 @@ use crate::{
     shared_locks::reader,
 };
 
-/// Pgpool-II in front of a primary and its standby. It sends every read that it may to the standby, and caches it.
+/// Pgpool-II in front of a primary and its standby. It sends every eligible read to the standby, and caches the result.
 pub(crate) struct Pgpool {
     process: Child,
     address: String,

@@ -29,7 +29,7 @@ pub(crate) async fn warm_up(backend: &PostgresBackend, name: &str) {
     }
 }
 
-/// Whether the last statement of some connection had parameters, and this text.
+/// Returns `true` if the last statement of any connection had parameters and contained this text.
 fn has_prepared(server: &Postgres, text: &str) -> bool {
     let query = format!(
         "SELECT count(*) FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND query LIKE '%{text}%' AND query LIKE '%$1%'"
@@ -86,7 +86,7 @@ async fn batches_are_prepared_too() {
     let options = options(server, "locks", "polylock").connections(2).unwrap().connect_timeout(TIMEOUT);
     let backend = PostgresBackend::connect(options).await.unwrap();
     warm_up(&backend, "a").await;
-    // A batch that fails would only make its claims go alone, so the transactions are counted.
+    // Count the transactions, because the claims of a failed batch would still succeed with separate requests.
     let number = || server.sql("SELECT txid_current()").unwrap().trim().parse::<usize>().unwrap();
     let mut was_prepared = false;
     for round in 0..100 {

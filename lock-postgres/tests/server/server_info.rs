@@ -20,7 +20,7 @@ fn guest(server: &Postgres) -> PostgresOptions {
     options(server, "guest", "polylock").connect_timeout(TIMEOUT)
 }
 
-/// The findings, except that of `fsync`, which is off on all test servers.
+/// Returns the findings, except the warning about `fsync`, which is off on all test servers.
 pub(crate) async fn findings(backend: &(impl Backend + ?Sized)) -> Vec<Finding> {
     let mut findings = backend.server_info().await.unwrap().findings;
     findings.retain(|finding| !finding.problem.starts_with("fsync"));
@@ -64,7 +64,7 @@ async fn the_advice_after_an_upgrade_gives_shared_locks() {
         ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON ROUTINES FROM PUBLIC";
     let migration = guest(server).migration();
     server.sql(&format!("{GUEST} SET ROLE locks; {migration} {WITHOUT_SHARES}; {grants}")).unwrap();
-    // Its first shared claim would add what is missing.
+    // The schema's owner gets no finding, because its first shared claim would add the missing objects.
     assert_eq!(findings(&crate::backend(server, "polylock").await).await, []);
 
     let backend = PostgresBackend::connect(guest(server)).await.unwrap();

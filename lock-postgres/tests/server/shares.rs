@@ -1,4 +1,4 @@
-//! Shared locks: their notifications, their rows, and how a schema without them gets them.
+//! Shared locks: their notifications, their rows, and how they are added to an older schema.
 
 use lock_conformance::{
     servers::Postgres,
@@ -13,7 +13,7 @@ use crate::{
     shared_locks::{self, reader, writer},
 };
 
-/// Leaves what 0.1.1 has created.
+/// Reduces the schema to the objects that 0.1.1 created.
 pub(crate) const WITHOUT_SHARES: &str = "DROP TABLE polylock.shared_claims;
     DROP ROUTINE polylock.prune_shares, polylock.admit, polylock.acquire_shares, polylock.release_shares";
 

@@ -1,4 +1,4 @@
-//! The URLs, variables and certificates that people have.
+//! Connects with the URLs, variables and certificates that hosting services and other clients use.
 
 use std::{fs, os::unix::fs::PermissionsExt};
 

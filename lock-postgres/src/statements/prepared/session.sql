@@ -1,8 +1,9 @@
--- What the procedures set for each transaction.
+-- Configures a session for prepared statements. The procedures apply the first two settings in each transaction.
 SET lock_timeout = '1s';
 SET default_transaction_isolation = 'read committed';
--- With a plan for each list of names, a batch would gain nothing. The one plan must also suit a table that grows.
+-- Planning each batch separately would cancel the gain of preparing it. The generic plan must use the index, because
+-- the table may grow after the plan was made.
 SET plan_cache_mode = force_generic_plan;
 SET enable_seqscan = off;
--- A statement that has to read a whole table would now seem costly enough to compile.
+-- `enable_seqscan = off` inflates the estimated cost of an unavoidable table scan, which would trigger JIT compilation.
 SET jit = off

@@ -1,7 +1,8 @@
 -- Renews claims that share one lock, except those that are evicted. Returns the owner of each claim that holds the
 -- lock, and whether it is evicted.
 --
--- Others change the row of a shared lock all the time, and a stricter level would make this statement fail then.
+-- Other holders constantly update the row of a shared lock, which would fail this statement at a stricter isolation
+-- level.
 SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
 SET LOCAL lock_timeout = '1s';
 WITH lock AS (

@@ -1,4 +1,4 @@
--- Like `../status.sql`, with each of the claims that share the lock, and with what each claim asks for.
+-- Like `../status.sql`, but lists each shared holder separately, and adds the number of shares of each claim.
 WITH lock AS (
     SELECT *, owner = '00000000-0000-0000-0000-000000000000' AS is_shared
     FROM polylock.locks WHERE name = ? AND deadline > clock_timestamp()
