@@ -133,16 +133,3 @@ fn a_job_that_was_reset_after_a_wrong_clock_is_due_after_its_last_real_run() {
     let text = ask(&redis.url(), &["jobs", "--prometheus"]).1;
     assert!(text.contains("polylock_job_next_timestamp_seconds{name=\"n\"} 7200\n"), "{text}");
 }
-
-#[test]
-fn a_forgotten_job_that_returns_has_missed_nothing() {
-    let place = Place::new();
-    // On a busy machine, a slot of one second can be over before the job starts.
-    let run = || until("the job runs", || ask(&place.url(), &["run", "n", "--once-per=1s", "true"]).0 == 0);
-    run();
-    assert_eq!(ask(&place.url(), &["forget", "n"]).0, 0);
-    let returns = Timestamp::now() + 3.seconds();
-    until("a time has passed", || Timestamp::now() >= returns);
-    run();
-    assert_eq!((metric(&place, "paused"), metric(&place, MISSED)), (Some(0), None));
-}

@@ -148,7 +148,7 @@ impl Lock {
 
 /// Returns the span in which every scheduled time should have a run. `last_pause` may have ended already.
 fn past_times(journal: &Journal, last_pause: Option<&Pause>) -> Option<Range<SystemTime>> {
-    let scheduled = journal.introduced.as_ref().map(|(since, _)| *since).max(journal.since)?.system_time();
+    let scheduled = journal.introduced.as_ref().map(|(since, _)| *since).or(journal.since)?.system_time();
     let resumed = last_pause.map_or(Some(scheduled), |pause| pause.until)?;
     Some(scheduled.max(resumed)..journal.next_slot?.system_time())
 }

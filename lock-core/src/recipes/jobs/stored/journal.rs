@@ -184,12 +184,12 @@ impl Journal {
         (self.next_slot, self.is_done) = (slot.end, true);
     }
 
-    /// Records that the job is retired, so that the times until it returns do not count as missed. A replica that
-    /// brings back a repeating job finds no schedule, and therefore catches nothing up.
+    /// Records that the job is retired. A replica that brings back a repeating job finds no schedule, and therefore
+    /// catches nothing up.
     pub(crate) fn retire(&mut self) {
-        (self.since, self.listed) = (None, None);
+        self.listed = None;
         if self.repeats {
-            (self.introduced, self.rule) = (None, None);
+            (self.since, self.introduced, self.rule) = (None, None, None);
             (self.next_slot, self.is_done) = (None, true);
         }
     }
