@@ -86,9 +86,12 @@ impl Connector {
                     Ok(reached) => {
                         has_candidate = true;
                         self.logins.accepted(&address);
-                        if let Some(ours) =
-                            search.reached(&member, reached.cluster, reached.knows_most, reached.connection)
-                        {
+                        if let Some(ours) = search.reached(
+                            &member,
+                            reached.cluster,
+                            reached.is_recognized,
+                            reached.connection,
+                        ) {
                             break 'search Ok(ours);
                         }
                     }

@@ -15,7 +15,7 @@ pub(crate) fn check() -> Result {
     run("rustdoc", cargo("doc --workspace --all-features --no-deps").env("RUSTDOCFLAGS", "-D warnings"))?;
     let reference = workspace::output()?.with_file_name("doc");
     let mut dead = Vec::new();
-    // The command has no library, and so no pages.
+    // The command has no API reference.
     for name in package::published()?.iter().filter(|name| *name != "polylock-cli") {
         dead.extend(dead_links(&reference.join(name.replace('-', "_")))?);
     }

@@ -1,6 +1,7 @@
 //! The first requests on a socket: the login, and a read that shows which cluster answers.
 
 use std::{
+    net::IpAddr,
     sync::atomic::Ordering::Relaxed,
     time::{Duration, Instant},
 };
@@ -42,7 +43,7 @@ pub(super) struct Reached {
     pub(super) connection: Connection,
     pub(super) cluster: u64,
     /// Whether the cluster lists most of the URL's members. Not checked if the cluster has the expected ID.
-    pub(super) knows_most: bool,
+    pub(super) is_recognized: bool,
 }
 
 impl Handshake<'_> {
@@ -67,17 +68,17 @@ impl Handshake<'_> {
         let connection = Connection::new(number, self.member, &self.client, logged_in, began.elapsed());
         let expected = self.connector.members.identity();
         // These requests are sent together, so they take one round trip.
-        let (cluster, mut knows_most, ()) = tokio::join!(
+        let (cluster, mut is_recognized, ()) = tokio::join!(
             self.step("the first read", limit, self.connector.probe(&connection)),
-            async { expected.is_none() && self.knows_most().await },
+            async { expected.is_none() && self.is_recognized().await },
             self.check_version()
         );
         let cluster = cluster?;
         if expected.is_some_and(|expected| expected != cluster) {
-            knows_most = self.knows_most().await;
+            is_recognized = self.is_recognized().await;
         }
         self.pending.remove(&self.client);
-        Ok(Reached { connection, cluster, knows_most })
+        Ok(Reached { connection, cluster, is_recognized })
     }
 
     fn name(&self) -> &Address {
@@ -129,8 +130,8 @@ impl Handshake<'_> {
         Err(problem.await.ok().flatten().map_or(failure, |problem| error::tls(problem, name, login)))
     }
 
-    /// Returns `true` if the cluster's own member list contains most of the members in the URL.
-    async fn knows_most(&self) -> bool {
+    /// Returns `true` if the cluster's own member list contains this member and most of the members in the URL.
+    async fn is_recognized(&self) -> bool {
         let (members, mut cluster) = (&self.connector.members, self.client.driver.cluster_client());
         if members.listed().len() == 1 {
             return false;
@@ -140,7 +141,9 @@ impl Handshake<'_> {
         };
         let urls = list.members().iter().flat_map(|member| member.client_urls());
         let known: Vec<_> = urls.filter_map(|url| Address::parse(Schemes::default().strip(url), 0)).collect();
-        members.most(|index, member| index == self.member || known.contains(member))
+        // Any cluster may advertise `localhost:2379`, which is etcd's default.
+        let identifies = |member: &Address| is_loopback(self.name()) || !is_loopback(member);
+        known.contains(self.name()) && members.most(|_, member| identifies(member) && known.contains(member))
     }
 
     /// Warns once if a member has a version that can expire a lease too early.
@@ -170,4 +173,8 @@ impl Handshake<'_> {
             Err(_) => debug!(%address, "could not read the version of etcd in time"),
         }
     }
+}
+
+fn is_loopback(member: &Address) -> bool {
+    member.host == "localhost" || member.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }

@@ -170,11 +170,19 @@ async fn a_member_of_another_cluster_grants_nothing_until_most_members_have_move
 #[tokio::test]
 async fn a_rebuilt_cluster_that_lists_the_missing_member_is_accepted() {
     let missing = format!("127.0.0.1:{}", free_port());
-    let (old, rebuilt) =
-        (Server::start(&[]), Server::start(&[&format!("--advertise-client-urls=http://{missing}")]));
+    let old = Server::start(&[]);
     let member = Switch::to(&old.address()).await;
+    let advertised = format!("--advertise-client-urls=http://{missing}");
+    let foreign = Server::start(&[&advertised]);
+    let rebuilt = Server::start(&[&format!("{advertised},http://{}", member.address)]);
     let (running, lost) = (client_of(&[&member.address, &missing]).await, claim("a"));
     held(&running, &lost).await;
+
+    // One matching address can be a coincidence.
+    member.move_to(&foreign.address()).await;
+    let refused =
+        async { while !running.renew(&lost).await.unwrap_err().to_string().contains("cannot tell") {} };
+    soon("the refusal of the foreign cluster", refused).await;
 
     member.move_to(&rebuilt.address()).await;
     assert_eq!(until_answered(|| running.renew(&lost)).await, Renewal::Lost);

@@ -6,7 +6,7 @@
 //!
 //! - Most members in the URL report the new identity.
 //! - The backend *recognizes* the cluster by its configuration, for example because the configuration names most
-//!   members in the URL. An unrelated cluster that has inherited one address has no such configuration.
+//!   members in the URL. An unrelated cluster that has inherited one address is unlikely to name the others.
 
 use std::net::SocketAddr;
 
