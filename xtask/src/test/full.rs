@@ -36,7 +36,7 @@ pub(crate) enum Part {
     Packages,
     /// installing from git, from the packages and from a .deb
     Install,
-    /// the oldest Rust
+    /// the oldest Rust and sqlx
     Oldest,
     /// the newest dependencies
     Newest,
@@ -102,7 +102,7 @@ impl Part {
             Self::Features => features::check(),
             Self::Packages => package::package(),
             Self::Install => install::check(),
-            Self::Oldest => versions::oldest_compiler(),
+            Self::Oldest => versions::oldest_sqlx().and_then(|()| versions::oldest_compiler()),
             Self::Newest => versions::newest_dependencies(backends),
             Self::Platforms => platforms::check(count),
             Self::Pythons => python::test_versions(count),
