@@ -20,8 +20,9 @@ use crate::{
     watched_queues::{Subscription, WatchedQueues},
 };
 
-/// How often to look for unused queues. A short queue stays watched for at least one interval after its last
-/// waiter, so that a lock that passes from waiter to waiter keeps its watch.
+/// How often to end the watches on unused queues. A sweep ends a watch only if the queue also had no subscribers at the
+/// previous sweep, so the watch survives a brief gap between two waiters. The watch on a long queue can end sooner, in
+/// [`WatchedQueues::remove_if_left`].
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long to wait before asking again after the server has refused a watch. Waiters poll in the meantime.

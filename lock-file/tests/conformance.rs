@@ -1,4 +1,5 @@
-//! The conformance suite, on a directory. It may be in memory, which guarantees less than a disk.
+//! Runs the conformance suite on a temporary directory. The directory may be in `/dev/shm`, where fencing tokens are
+//! not guaranteed to survive a reboot.
 
 use std::process::ExitCode;
 

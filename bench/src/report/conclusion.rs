@@ -107,8 +107,8 @@ fn safest(candidates: &[Candidate]) -> Option<Vec<&str>> {
     Some(all.into_iter().map(|(name, _)| name).collect())
 }
 
-/// Returns `true` if a fault counts against a server. Only caches evict data, so other servers need no guarantee about
-/// eviction.
+/// Returns `true` if the server does not guarantee exclusion through this fault. Eviction counts only for Redis and
+/// memcached, because other servers do not evict data.
 fn falls_short(guarantees: &Guarantees, fault: Fault) -> bool {
     let is_cache = ["Redis", "memcached"].iter().any(|cache| guarantees.backend.contains(cache));
     !guarantees.exclusion.contains(fault) && (fault != Fault::Eviction || is_cache)

@@ -12,17 +12,18 @@ use crate::failure::{Failure, Result};
 const JOBS: usize = 1000;
 const TIMEOUT: Duration = Duration::from_mins(4);
 
-/// Runs 1,000 short jobs that are due in the same minute, and returns the peak resident memory of the replica in megabytes.
+/// Runs 1,000 short jobs, all due in the same minute, in one `polylock cron` process. Returns the peak resident memory
+/// of that process in megabytes, without the commands and their supervisors.
 ///
 /// The commands and the processes that supervise them are not included.
 ///
 /// # Errors
 ///
-/// The replica cannot be started, ends, or does not run all jobs in time.
+/// Returns an error if the process cannot start, exits early, or does not run all jobs in time.
 ///
 /// # Cancel safety
 ///
-/// The replica is killed.
+/// Dropping the future kills the process.
 pub async fn replica_memory(polylock: &Path, url: &str) -> Result<f64> {
     let folder = tempfile::tempdir()?;
     let (crontab, ran) = (folder.path().join("crontab"), folder.path().join("ran"));

@@ -92,7 +92,7 @@ impl Fault {
         matches!(self, Self::ClientStop | Self::ClientKill)
     }
 
-    /// Returns `true` if an affected client cannot send any request while the fault lasts.
+    /// Returns `true` if the fault closes an affected client's connections, and refuses new ones while it lasts.
     pub(super) fn refuses_connections(self) -> bool {
         matches!(self, Self::Down | Self::ServerKill)
     }

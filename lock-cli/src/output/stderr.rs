@@ -22,7 +22,8 @@ static WRITER: OnceLock<Option<SyncSender<Message>>> = OnceLock::new();
 fn start() -> Option<SyncSender<Message>> {
     let (queue, messages) = sync_channel(QUEUE);
     let write = move || {
-        // Writing from the background would stop the whole process at a terminal with `stty tostop`.
+        // With `stty tostop`, SIGTTOU stops a background job that writes to its terminal. Block the signal in this
+        // thread, so that writing a message cannot stop polylock.
         let mut background = SigSet::empty();
         background.add(Signal::SIGTTOU);
         let _ = background.thread_block();

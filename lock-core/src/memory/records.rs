@@ -50,7 +50,7 @@ impl Records {
 
     /// Wakes the watchers of a lock's records. Call this after a write, and when a holder releases or loses the lock.
     pub(super) fn notify_observers(&mut self, name: &Name) {
-        // Saves hashing the name in each release.
+        // This check avoids hashing the name on every release when there are no observers.
         if !self.observers.is_empty() {
             self.observers.remove(name);
         }

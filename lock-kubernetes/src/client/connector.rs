@@ -157,7 +157,8 @@ impl Connector {
         Ok(connection)
     }
 
-    /// Names the server and the proxy for an error. The proxy's URI does not contain its password.
+    /// Describes the server and any proxy, for use in error messages. The proxy's URI is safe to show, because
+    /// `Intercept` stores the password separately.
     fn route(&self) -> String {
         let proxy = self.proxy.as_ref().map(|proxy| format!(" through the proxy {}", proxy.uri()));
         format!("Kubernetes at {}{}", self.server, proxy.unwrap_or_default())

@@ -112,7 +112,7 @@ impl Install {
         );
         fs::write(folder.join("Cargo.toml"), manifest)?;
         fs::write(folder.join("src/main.rs"), PROGRAM)?;
-        // The same versions of the dependencies, which are downloaded already.
+        // With the workspace's `Cargo.lock`, the build uses the dependency versions that are already downloaded.
         fs::copy(workspace::root().join("Cargo.lock"), folder.join("Cargo.lock"))?;
         run("a program with the library from git", self.cargo("build").current_dir(folder))?;
         self.expect_hello(&mut Command::new(self.target.join("debug/first")))

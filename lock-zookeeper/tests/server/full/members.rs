@@ -39,7 +39,8 @@ async fn renewed(locks: &Locks, guard: &Guard) {
 
 /// Acquires the lock `a` with a client that knows all servers, and is connected to this one.
 async fn hold_on(ensemble: &Ensemble, member: usize) -> (Locks, Guard) {
-    // A client begins with a random server, so the others stay silent until it holds the lock.
+    // The client picks a server at random. To make it use `member`, hold back the answers of the other servers until it
+    // has the lock.
     let (mut servers, mut relays) = (ensemble.servers(), Vec::new());
     for other in [(member + 1) % 3, (member + 2) % 3] {
         let relay = Relay::to(servers[other].clone()).await;
