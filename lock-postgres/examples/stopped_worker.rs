@@ -36,7 +36,8 @@ async fn main() -> Result {
         .execute(&pool)
         .await?;
 
-    // The first worker is a process of its own. It says when it has the lock, and then waits for a line.
+    // The first worker runs in a separate process. It prints a line once it holds the lock, and then waits for a line
+    // on its standard input.
     let mut first = tokio::process::Command::new(env::current_exe()?);
     let mut first = first.args([&url, "worker"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     let mut lines = BufReader::new(first.stdout.take().ok_or("no output")?).lines();

@@ -38,8 +38,8 @@ use crate::{
 
 // Acquire
 impl Requests {
-    /// Acquires the lock, or enters the queue. `since` is a time before the call. The lease counts from then,
-    /// even if this takes two requests.
+    /// Acquires the lock, or enters the queue. The lease counts from `since`, which the caller reads before this call,
+    /// even if the acquire takes two requests.
     pub(crate) async fn acquire_alone(
         &self,
         claim: &Claim,
@@ -95,7 +95,7 @@ impl Requests {
         if !claim.queue {
             return Ok(Attempt::Busy(Busy::new(None, answer.free_in)));
         }
-        // Boxed, so that the future of an uncontended acquire stays small.
+        // Box this call, so that the future of an uncontended acquire stays small.
         Box::pin(self.prepare_to_wait(claim, since, pending, subscription, answer)).await
     }
 
@@ -112,8 +112,8 @@ impl Requests {
         Ok(rows.first().map(|row| row.try_get_unchecked(0)).transpose()?.map(i64::cast_unsigned))
     }
 
-    /// Calls the procedure in `schema/acquire.sql`. The procedure first tries the two statements above, and continues
-    /// as follows if neither changes a row:
+    /// Calls the procedure in `schema/acquire.sql`. The procedure first tries the `UPDATE` and the `INSERT` shown at
+    /// `try_acquire`, and continues as follows if neither changes a row:
     ///
     /// ```sql
     /// SELECT * FROM locks WHERE name = :name FOR UPDATE;
@@ -276,7 +276,7 @@ struct Answer {
 impl Answer {
     fn read(row: &PgRow) -> Result<Self, Failure> {
         let token: Option<i64> = row.try_get_unchecked(0)?;
-        // Negative if the lease has ended.
+        // The remaining time is negative if the lease has ended.
         let free_in: Option<i64> = row.try_get_unchecked(3)?;
         Ok(Self {
             token: token.map(i64::cast_unsigned),

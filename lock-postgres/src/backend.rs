@@ -42,10 +42,11 @@ impl PostgresBackend {
     ///
     /// # Errors
     ///
-    /// `InvalidInput` for invalid options. `Denied` for a wrong user, password or
-    /// certificate, or if the user may not create the schema. `ForeignData` if the schema was not
-    /// created by polylock. `Unsupported` if the server is too old. `Unavailable` if the server cannot be reached,
-    /// or the tables lack their primary keys, as during a restore. `NoRuntime` outside a Tokio runtime.
+    /// Returns `InvalidInput` if the options are invalid. Returns `Denied` if the user, password or certificate is
+    /// wrong, or if the user may not create the schema. Returns `ForeignData` if the schema was not created by
+    /// polylock. Returns `Unsupported` if the server is too old. Returns `Unavailable` if the server cannot be reached,
+    /// or the tables lack their primary keys, as during a restore. Returns `NoRuntime` if called outside a Tokio
+    /// runtime.
     ///
     /// # Cancel safety
     ///
@@ -62,8 +63,8 @@ impl PostgresBackend {
     pub async fn connect(options: PostgresOptions) -> Result<Self> {
         current_runtime()?;
         let connector = Connector::new(&options).await?;
-        // Only the application's side borrows connections, because renewals must not depend on the application's
-        // runtime.
+        // The background pool never borrows from the application's pool, because renewals must not depend on the
+        // application's runtime.
         let background = Arc::new(connector.without_borrowing());
         let pools = Pools::open(Arc::new(connector), &background, options.sql.connections)?;
         let (guarantees, statements, prepared) = set_up(&pools, &options).await?;

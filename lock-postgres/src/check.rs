@@ -18,8 +18,8 @@ use crate::{
 ///
 /// # Errors
 ///
-/// `Unsupported` if new tables would be published, or if a subscription writes to the existing tables. This function
-/// also fails for the same reasons as [`PostgresBackend::connect`](crate::PostgresBackend::connect).
+/// Returns `Unsupported` if new tables would be published, or if a subscription writes to the existing tables. This
+/// function also fails for the same reasons as [`PostgresBackend::connect`](crate::PostgresBackend::connect).
 ///
 /// # Cancel safety
 ///
@@ -45,7 +45,8 @@ async fn prepare(connection: &mut PgConnection, connector: &Connector, schema: &
             .await
             .map(drop);
     }
-    // The first request that needs a missing table would create it.
+    // If a table is missing, check the publications now, because the first request that needs the table would create
+    // it.
     if !Key::FOR_LOCKS.iter().chain(Key::FOR_RECORDS).all(|key| catalog.owns(key.table)) {
         refuse_publication(connection, connector, schema).await?;
     }

@@ -28,7 +28,7 @@ use crate::{
 /// How long a request waits for the application's pool before it checks whether the pool is exhausted.
 const POOL_PATIENCE: Duration = Duration::from_millis(100);
 
-/// The name under which the logins of the application's pool are recorded.
+/// The key that `Logins` uses for the application's pool, in place of a server's address.
 const POOL: &str = "the application's pool";
 
 /// Opens connections.
@@ -40,7 +40,7 @@ pub(crate) struct Connector {
     pub(crate) login: Arc<Login>,
     /// The `application_name` of the connections.
     pub(crate) application: String,
-    /// The pool of the application, if requests use its connections.
+    /// The application's pool, if requests use its connections.
     lender: Option<PgPool>,
     /// Allows one extra connection while the application's pool is exhausted.
     overflow: Arc<Semaphore>,
@@ -48,7 +48,7 @@ pub(crate) struct Connector {
     session: Option<Session>,
     /// The separate address for notifications, from the option `listen`.
     listen: Option<Address>,
-    /// Whether the probe has shown that no pooler is in front of the server. All clones share this flag.
+    /// Whether `Probe` has shown that no pooler is in front of the server. All clones share this flag.
     is_direct: Arc<AtomicBool>,
 }
 
@@ -57,7 +57,7 @@ impl Connector {
     ///
     /// # Errors
     ///
-    /// `Unavailable` if the application's pool cannot provide a connection.
+    /// Returns `Unavailable` if the application's pool cannot provide a connection.
     pub(crate) async fn new(options: &PostgresOptions) -> Result<Self> {
         let mut connector = Self {
             login: Arc::new(Login::new(options)?),
@@ -216,8 +216,9 @@ impl lock_sql::Connector for Connector {
             if !in_transaction && self.session.as_ref() == Some(&session) {
                 return Ok(Connection::Lent(lent));
             }
-            // A rollback by the application would erase a lock that was acquired inside its transaction, and polylock
-            // must not end that transaction itself.
+            // Give the connection back unused, because it has different settings or an open transaction. A rollback by
+            // the application would erase a lock that was acquired inside its transaction, and polylock must not end
+            // that transaction itself.
             debug!(in_transaction, "a connection of the application's pool cannot be used for locks");
             lent.put_back();
         }
@@ -230,7 +231,7 @@ impl lock_sql::Connector for Connector {
 
     async fn close(&self, connection: Connection) {
         if let Connection::Own(connection, _, _permit) = connection {
-            // The socket is closed even if the graceful shutdown fails.
+            // Ignore an error, because the socket is closed even if the graceful shutdown fails.
             let _ = connection.close().await;
         }
     }

@@ -17,7 +17,7 @@ pub(crate) fn class(code: &str, text: &str) -> Class {
         "40001" | "40P01" => Class::Conflict,
         "57014" => Class::Interruption,
         "55P03" => Class::LockedRow,
-        // The last code means that a table lacks the key that `ON CONFLICT` names.
+        // 42P10 means that a table lacks the key that `ON CONFLICT` names.
         "3F000" | "42P01" | "42883" | "42P10" => Class::MissingObject,
         "42501" => Class::MissingRight,
         _ if code.starts_with("08") => Class::Disconnect,

@@ -33,13 +33,14 @@ pub trait Fence {
     ///
     /// Call this before the transaction reads the data that it will change. A later holder waits here until the
     /// transaction ends. Set `idle_in_transaction_session_timeout` on the server, so that a process that freezes in the
-    /// middle of its transaction cannot block the others forever.
+    /// middle of its transaction cannot block later holders forever.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Lost`] if a later holder has written. [`ErrorKind::InvalidInput`] if the database lacks the
-    /// schema. [`ErrorKind::Denied`] if the user may not use it. [`ErrorKind::Unavailable`] if the server did not
-    /// answer, the table has no primary key, or the server refused the request for another reason.
+    /// Returns [`ErrorKind::Lost`] if a later holder has written. Returns [`ErrorKind::InvalidInput`] if the database
+    /// lacks the schema. Returns [`ErrorKind::Denied`] if the user lacks the required permissions. Returns
+    /// [`ErrorKind::Unavailable`] if the server did not answer, the table has no primary key, or the server refused the
+    /// request for another reason.
     ///
     /// After any error, roll the transaction back. `commit` would return `Ok`, but write nothing.
     ///

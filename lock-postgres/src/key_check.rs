@@ -33,7 +33,7 @@ impl KeyCheck {
     /// Takes the names of the indexes from this catalog.
     pub(crate) fn update(&self, schema: &Schema, catalog: &Catalog) {
         let exists = |key: &Key| {
-            // A key that is created later gets PostgreSQL's default name.
+            // If the key is missing, expect the default name that PostgreSQL will give to its index.
             let index = catalog.index(*key).map_or_else(|| format!("{}_pkey", key.table), str::to_owned);
             format!("{}::regclass IS NOT NULL", text(&format!("{}.{index}", schema.quoted())))
         };

@@ -71,7 +71,7 @@ pub mod __private {
     pub use crate::check::prepare_check;
 }
 
-/// Connects to `postgres://` and `postgresql://` URLs, and to those with the schemes of Django, Rails and SQLAlchemy.
+/// Connects to `postgres://` and `postgresql://` URLs, and to URLs with the schemes of Django, Rails and SQLAlchemy.
 pub const DRIVER: Driver = Driver {
     name: "postgres",
     schemes: url::SCHEMES,

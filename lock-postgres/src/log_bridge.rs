@@ -7,7 +7,7 @@ use std::fmt::{self, Write};
 
 use tracing::{Event, Level, Metadata, Subscriber, dispatcher, field::Field, span, subscriber::Interest};
 
-/// Takes over the forwarding if the program has a logger and has never used a subscriber.
+/// Installs a subscriber that forwards events to `log`, if the program has a logger and has never used a subscriber.
 pub(crate) fn install_if_needed() {
     if !dispatcher::has_been_set() && log::max_level() != log::LevelFilter::Off {
         // This fails only if another thread has just installed a subscriber, which then receives the events.
@@ -18,7 +18,7 @@ pub(crate) fn install_if_needed() {
 struct LogBridge;
 
 impl Subscriber for LogBridge {
-    /// The logger's filter can change, so `tracing` must not cache its answer.
+    /// Keeps `tracing` from caching whether an event is enabled, because the logger's filter can change.
     fn register_callsite(&self, _: &'static Metadata<'static>) -> Interest {
         Interest::sometimes()
     }

@@ -29,7 +29,7 @@ pub(crate) struct Login {
     servers: Vec<Address>,
     /// The index of the last known primary in `servers`.
     primary: AtomicUsize,
-    /// `None` if the credentials come from the application's pool.
+    /// The fallback for a missing password, or `None` if the credentials come from the application's pool.
     defaults: Option<Defaults>,
 }
 
@@ -60,7 +60,7 @@ impl Login {
     ///
     /// # Errors
     ///
-    /// `InvalidInput` if the driver refuses the options.
+    /// Returns `InvalidInput` if the driver refuses the options.
     pub(crate) fn new(options: &PostgresOptions) -> Result<Self> {
         let mut login = options.sql.login.clone();
         if options.pool.is_none() && login.url().is_none() {
@@ -241,13 +241,13 @@ impl PostgresOptions {
 fn own_options(options: &PostgresOptions) -> Result<PgConnectOptions> {
     // Set an empty password, or the driver would read a password from the environment and send it to any server.
     let mut url = "postgres://?password=".to_owned();
-    // Only the driver's URL parser accepts the `options` string verbatim.
+    // Pass `options` in a URL, because only the driver's URL parser accepts that string verbatim.
     if let Some(text) = &options.server_options {
         url = format!("{url}&options={}", utf8_percent_encode(text, NON_ALPHANUMERIC));
     }
     let own: PgConnectOptions =
         url.parse().map_err(|e| Error::invalid_input("invalid `options`").with_source(e))?;
-    // PgBouncer refuses parameters that it does not know.
+    // Do not send `extra_float_digits`, because PgBouncer refuses startup parameters that it does not know.
     let own = own.username(options.sql.user()).database(&options.sql.database).extra_float_digits(None);
     // Clear the CA file that the driver takes from `PGSSLROOTCERT`. The driver would read it even when it does not
     // apply, and would treat the value `system` as a path.

@@ -36,12 +36,12 @@ pub struct PostgresOptions {
     pub(crate) application: String,
     /// Arguments for the server's session, such as `-c role=locks`.
     pub(crate) server_options: Option<String>,
-    /// A file like `.pgpass`.
+    /// The path of a password file in the format of `.pgpass`.
     pub(crate) passfile: Option<PathBuf>,
     /// The separate address for notifications, from the option `listen`.
     pub(crate) listen: Option<Address>,
     pub(crate) schema: Schema,
-    /// The pool of the application.
+    /// The application's pool.
     pub(crate) pool: Option<PgPool>,
 }
 
@@ -121,8 +121,8 @@ impl PostgresOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is invalid. The text
-    /// does not repeat the password.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is invalid. The message never
+    /// contains the password.
     pub fn from_url(mut url: Url) -> Result<Self> {
         environment::deny_other_protection()?;
         let authority = lock_sql::authority(&url)?;
@@ -242,8 +242,8 @@ impl PostgresOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the name has more than 63
-    /// characters, or contains anything other than letters, digits and underscores.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the name has more than 63 characters,
+    /// or contains anything other than letters, digits and underscores.
     pub fn schema(mut self, schema: impl Into<String>) -> Result<Self> {
         self.schema = Schema::new(schema)?;
         Ok(self)
@@ -266,7 +266,8 @@ impl PostgresOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) for less than 2 or more than 10,000.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if `connections` is less than 2 or more
+    /// than 10,000.
     pub fn connections(mut self, connections: u32) -> Result<Self> {
         self.sql.set_connections(connections)?;
         Ok(self)

@@ -9,8 +9,8 @@ use std::{
 
 use lock_core::backend::{Claim, Moment, Mutex, Owner};
 
-/// The longest time by which an acquire is assumed to be delayed. The procedure `release` blocks late acquires for the
-/// same time.
+/// The longest time by which an acquire is assumed to be delayed. The procedure `release` rejects late acquires for
+/// this long.
 const MAX_DELAY: Duration = Duration::from_mins(5);
 
 /// Tracks the owners whose acquires may still reach the server.
@@ -25,9 +25,10 @@ pub(crate) struct PendingAcquires(Mutex<State>);
 struct State {
     /// The number of unfinished acquires of each owner.
     in_flight: HashMap<Owner, u32>,
-    /// When an acquire last ended without an answer.
+    /// For each owner, the last time that an acquire ended without an answer.
     unanswered: HashMap<Owner, Moment>,
-    /// When `unanswered` reaches this length, its expired entries are removed. They remain if a release never succeeds.
+    /// When `unanswered` reaches this length, its expired entries are removed. Otherwise, an owner whose release never
+    /// succeeds would stay forever.
     prune_at: usize,
 }
 

@@ -30,8 +30,8 @@ pub(crate) async fn fetch(
     statements: impl Execute<'static, Postgres> + 'static,
 ) -> sqlx::Result<Vec<PgRow>> {
     let rows = connection.fetch_all(statements).await;
-    // Keep the connection if possible, because the server may be full. After other errors, reconnect to find the
-    // primary.
+    // Keep the connection unless the error suggests a broken connection or a failover. The server may be too full to
+    // accept a replacement.
     if rows.as_ref().err().is_none_or(is_about_the_request) {
         connection.put_back();
     }

@@ -54,7 +54,7 @@ struct Texts {
 
 impl Texts {
     fn new(statements: &Statements) -> Self {
-        // The subquery converts the owners once, and not for each row.
+        // Cast the owners in a subquery, so that the server converts them once instead of once per row.
         let (names, owners) = ("$1", "(SELECT $2::uuid[])::uuid[]");
         Self {
             acquire: statements.prepared(include_str!("statements/prepared/acquire.sql")),

@@ -66,7 +66,8 @@ impl Replication {
         let write = Box::pin(write()).with_subscriber(dispatcher.clone());
         let checked = async move {
             let answer = write.await?;
-            // The server may translate the text, so every warning counts.
+            // Treat every warning as a cancelled wait. Matching the text would not work, because the server may
+            // translate it.
             let Some(warning) = WARNING.with(RefCell::take) else { return Ok(answer) };
             let text = format!(
                 "the synchronous standby may not have this write, because PostgreSQL warned: {warning}"

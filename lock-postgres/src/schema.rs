@@ -11,7 +11,8 @@ const DEFAULT: &str = "polylock";
 /// The files that create the tables, functions and procedures, in order.
 ///
 /// These files and [`SHARES`] are used verbatim: their comments end up in users' migrations and in the stored
-/// procedures.
+/// procedures. No client compares or hashes the text, but `findings.sql` recognises the procedures of 0.1.3 and earlier
+/// by the phrase `ON CONFLICT DO NOTHING`, so no comment in these files may contain that phrase.
 const FILES: [&str; 6] = [
     include_str!("statements/schema/tables.sql"),
     include_str!("statements/schema/helpers.sql"),

@@ -72,7 +72,7 @@ async fn findings(
         ));
     }
     let open = open_transactions(connection, schema).await?;
-    // An open transaction may have locked the whole table, which would block these queries.
+    // Skip these queries if a transaction is open, because it may have locked the whole table and would block them.
     if open.is_empty() {
         findings.extend(tokens_ahead(connection, schema).await?.and_then(clock_behind_tokens));
         findings.extend(many_rows(connection, statements).await?);

@@ -25,15 +25,16 @@ use crate::{
 /// The key of the advisory lock that keeps two clients from creating the schema at the same time.
 const CREATION: i64 = i64::from_be_bytes(*b"polylock");
 
-/// The first version whose procedures can have `OUT` parameters.
+/// The oldest supported PostgreSQL version. Earlier versions do not allow `OUT` parameters in procedures.
 const OLDEST_VERSION: u32 = 14;
 
 /// Creates the schema if it does not exist, finds out what the server guarantees, and opens a connection for renewals.
 ///
 /// # Errors
 ///
-/// `Denied`, with the statements to run, if this user may not create the schema. `ForeignData` if polylock has
-/// not created it. `Unsupported` if the server is too old. `Unavailable` while the schema is being restored.
+/// Returns `Denied`, with the statements to run, if this user may not create the schema. Returns `ForeignData` if
+/// another program has created the schema. Returns `Unsupported` if the server is too old. Returns `Unavailable` while
+/// the schema is being restored.
 pub(crate) async fn set_up(
     pools: &Pools,
     options: &PostgresOptions,
@@ -101,16 +102,17 @@ async fn examine(
 ///
 /// # Errors
 ///
-/// `Denied` if this user may not create the objects. `ForeignData` if an application's object has one of their names.
-/// `Unavailable` if a table lacks its key or `pg_restore` is running, because a restore fails on any object that a
-/// client has already created.
+/// Returns `Denied` if this user may not create the objects. Returns `ForeignData` if an application's object has one
+/// of their names. Returns `Unavailable` if a table lacks its key or `pg_restore` is running, because a restore fails
+/// on any object that a client has already created.
 pub(crate) async fn create(
     connection: &mut PgConnection,
     connector: &Connector,
     schema: &Schema,
     keys: &[Key],
 ) -> Result<Catalog> {
-    // A scratch schema has a random name, so no subscriber can have created its tables in advance.
+    // Refuse to create a scratch schema that would be published. Its name is random, so no subscriber can have created
+    // its tables in advance.
     let if_published = if schema.is_scratch() { IfPublished::Refuse } else { IfPublished::Warn };
     create_with(connection, connector, schema, keys, if_published).await
 }
@@ -133,7 +135,8 @@ pub(crate) async fn create_with(
     if if_published == IfPublished::Refuse {
         refuse_publication(connection, connector, schema).await?;
     }
-    // The end of the transaction also ends the advisory lock.
+    // Take an advisory lock, so that only one client creates the schema. The lock is released when the transaction
+    // ends.
     let begin = format!(
         "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL client_min_messages = warning; SET LOCAL lock_timeout TO DEFAULT; \
          SELECT pg_advisory_xact_lock({CREATION})"
@@ -159,7 +162,7 @@ pub(crate) async fn create_with(
         _ => error,
     })?;
     if if_published == IfPublished::Refuse {
-        // An event trigger may have added the new tables to a publication.
+        // Check again before the commit, because an event trigger may have added the new tables to a publication.
         refuse_publication(connection, connector, schema).await?;
         connector.step(purpose, sqlx::raw_sql("COMMIT").execute(connection)).await?;
     } else if !statements.is_empty()
@@ -215,12 +218,14 @@ fn missing(connector: &Connector, schema: &Schema, catalog: &Catalog, keys: &[Ke
     if let Some(name) = catalog.foreign.first() {
         return Err(foreign(connector, schema, name));
     }
-    // Any table without its key means that a restore may be about to create the rest.
+    // Create nothing while any table lacks its key, because a running restore may be about to create the missing
+    // objects.
     check_keys(schema, catalog, Key::ALL)?;
     if catalog.is_complete() {
         return Ok(schema.shares());
     }
-    // An administrator may have created an empty schema for a user who lacks the permission for `CREATE SCHEMA`.
+    // Omit `CREATE SCHEMA` if the schema exists. An administrator may have created it for a user who lacks the
+    // permission for that statement.
     Ok(if catalog.has_schema { schema.contents() } else { schema.migration() })
 }
 

@@ -19,8 +19,8 @@ pub(crate) fn on_one_line(file: &str) -> String {
 
 /// Keeps a proxy from sending statements to a standby, and from answering them out of its cache.
 ///
-/// Pgpool-II sends a message with several statements to the primary, and caches it only if it begins with a query. The
-/// setting itself does not matter, and ends with the transaction.
+/// Pgpool-II sends a message with several statements to the primary, and caches it only if it begins with a query. So
+/// this function prepends a harmless `SET LOCAL`, whose effect ends with the transaction.
 pub(crate) fn on_primary(statements: &str) -> AssertSqlSafe<String> {
     AssertSqlSafe(format!("{NO_LOAD_BALANCE} SET LOCAL jit = off; {statements}"))
 }
@@ -51,7 +51,7 @@ pub(crate) fn bytes(bytes: &[u8]) -> String {
 
 /// Formats a string as an SQL expression that is safe for any content.
 pub(crate) fn text(text: &str) -> String {
-    // Most names need no escaping, and an ordinary literal costs the server less.
+    // Use an ordinary literal if the text needs no escaping, because that costs the server less than decoding hex.
     let is_plain = |byte: u8| (byte.is_ascii_graphic() || byte == b' ') && !matches!(byte, b'\'' | b'\\');
     if text.bytes().all(is_plain) {
         return format!("'{text}'");

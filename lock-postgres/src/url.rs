@@ -47,8 +47,8 @@ const LIBPQ: TlsSpelling = TlsSpelling {
 const SYNTAX: Syntax = Syntax {
     spellings: &[LIBPQ],
     switches: &[
-        // The driver does not support channel binding, but verifying the certificate also prevents a man-in-the-middle
-        // attack.
+        // The driver does not support channel binding. Verify the certificate instead, which also prevents a
+        // man-in-the-middle attack.
         ("channel_binding", &[("require", Mode(TlsMode::Verify)), ("prefer", Nothing), ("disable", Nothing)]),
         ("channelBinding", &[("require", Mode(TlsMode::Verify)), ("prefer", Nothing), ("disable", Nothing)]),
         ("sslrootcert", &[("system", Mode(TlsMode::Verify))]),
@@ -67,7 +67,7 @@ const SYNTAX: Syntax = Syntax {
         ("gssencmode", &[("disable", Nothing), ("prefer", Nothing)]),
         ("sslcertmode", &[("allow", Nothing)]),
         ("ssl_min_protocol_version", &[("TLSv1", Nothing), ("TLSv1.1", Nothing), ("TLSv1.2", Nothing)]),
-        // Locks need the primary.
+        // Accept only the values that allow the primary, because polylock always needs the primary.
         ("target_session_attrs", &[("any", Nothing), ("read-write", Nothing), ("primary", Nothing)]),
         ("targetServerType", &[("any", Nothing), ("primary", Nothing), ("master", Nothing)]),
     ],
@@ -90,7 +90,7 @@ pub(crate) fn syntax() -> Syntax {
 pub(crate) fn take_servers(url: &mut Url, servers: &str) -> Result<Vec<Address>> {
     let mut take = |key| url.take_option(key).filter(|value| !value.is_empty());
     let (mut hosts, mut ports) = (take("host"), take("port"));
-    // pg8000 names the socket, and not its folder.
+    // The Python driver pg8000 gives the full path of the socket, so split the path into its folder and port.
     if let Some(socket) = take("unix_sock") {
         let (folder, port) = socket.rsplit_once("/.s.PGSQL.").unwrap_or((&socket, "5432"));
         (hosts, ports) = (Some(folder.into()), Some(port.into()));
@@ -102,7 +102,8 @@ pub(crate) fn take_servers(url: &mut Url, servers: &str) -> Result<Vec<Address>>
         if named.is_empty() && hosts.is_none() {
             hosts = Some(environment::hosts()?);
         }
-        // A URL that names a host means the same server in every environment.
+        // Use `PGPORT` only if the URL names no host, so that a URL with a host means the same server in every
+        // environment.
         let default = || environment::variable("PGPORT").filter(|_| named.is_empty());
         ports = ports.or_else(|| if *port == 0 { default() } else { Some(port.to_string()) });
     }

@@ -9,7 +9,7 @@ use lock_conformance::{
 use lock_core::guarantees::{Fault, Wakeup};
 use lock_postgres::DRIVER;
 
-/// The groups that depend on connections most.
+/// The groups of cases that also run through PgBouncer, because they depend most on how connections behave.
 const THROUGH_A_POOLER: &[&str] = &["exclusion", "laws", "reconnect", "shares", "waiting"];
 
 fn main() -> ExitCode {

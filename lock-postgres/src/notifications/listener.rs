@@ -23,7 +23,7 @@ const TEST_EVERY: u32 = 15;
 pub(super) struct Listener {
     channel: Arc<str>,
     connection: PgListener,
-    /// The pool of this one connection.
+    /// The single-connection pool that `PgListener` requires.
     pool: PgPool,
 }
 

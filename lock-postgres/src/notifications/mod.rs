@@ -31,7 +31,8 @@ struct Shared {
     subscriptions: Arc<lock_sql::Subscriptions<Arc<str>, oneshot::Sender<HandOver>>>,
 }
 
-/// A claim's registration for a hand-over. It also ends when the listener's connection does.
+/// A claim's registration for a hand-over. The registration ends when it is dropped, or when the listener's connection
+/// closes.
 #[derive(Debug)]
 pub(crate) struct Subscription {
     subscription: lock_sql::Subscription<Arc<str>, oneshot::Sender<HandOver>>,
@@ -97,7 +98,7 @@ impl Shared {
     fn notify(&self, payload: &str) {
         let Some((owner, hand_over)) = HandOver::parse(payload) else { return };
         if let Some(subscriber) = self.subscriptions.take(owner) {
-            // Sending fails if the claim has stopped waiting.
+            // Ignore an error, which only means that the claim has stopped waiting.
             let _ = subscriber.send(hand_over);
         }
     }

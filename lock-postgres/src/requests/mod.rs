@@ -37,7 +37,7 @@ use crate::{
     unused_rows::delete_unused,
 };
 
-/// Sends requests, and repeats them where that is safe.
+/// Sends requests, and retries them when a retry is safe.
 ///
 /// Dropping the future of a request closes its connection, except that an acquire or a release first waits in the
 /// background for a late answer.
@@ -48,7 +48,7 @@ pub(crate) struct Requests {
     pub(crate) prepared: Prepared,
     pub(crate) replication: Replication,
     pub(crate) acquires: Arc<PendingAcquires>,
-    /// `None` if a pooler would lose the notifications.
+    /// Wakes waiting claims. This is `None` behind a pooler that would lose the notifications.
     pub(crate) notifications: Option<Notifications>,
     pub(crate) new_names: NewNames,
     unused_rows: Arc<UnusedRows>,
@@ -167,7 +167,7 @@ impl Retry for Requests {
         let schema = self.statements.schema();
         let catalog = setup::create(&mut connection, pool.connector(), schema, keys).await?;
         connection.put_back();
-        // The request may have failed only because the index of a key has a new name.
+        // Update the key checks, because the request may have failed only because an index was renamed.
         self.statements.update_keys(&catalog);
         self.prepared.update_keys(&self.statements);
         Ok(())

@@ -21,7 +21,8 @@ WITH taken AS (
     INSERT INTO polylock.locks (name, owner, label, token, since, deadline)
     SELECT name, owner, ?, polylock.next_token(0), clock_timestamp(), clock_timestamp() + ?
     FROM unnest(?, ?) AS claim (name, owner)
-    -- ON CONFLICT alone would wait for a locked row. With NOT EXISTS, the server might read the whole table.
+    -- Filter out existing rows, because ON CONFLICT alone would wait for a locked row. Use a scalar subquery, because
+    -- NOT EXISTS might make the server read the whole table.
     WHERE owner NOT IN (SELECT owner FROM taken)
         AND (SELECT true FROM polylock.locks WHERE name = claim.name) IS NULL
         -- An INSERT cannot skip a row that another transaction is still inserting, so limit the wait for such a row.

@@ -4,7 +4,8 @@ WITH unused AS (
     SELECT name FROM polylock.locks
     WHERE used < current_date - ? AND deadline <= statement_timestamp()
         AND token < polylock.next_token(0) - ? * 86400000000
-        -- With NOT EXISTS, the server might read all old rows before it applies the limit.
+        -- Count the waiters instead of using NOT EXISTS, with which the server might read all old rows before it
+        -- applies the limit.
         AND (SELECT count(*) = 0 FROM polylock.queue WHERE name = locks.name AND deadline > statement_timestamp())
     ORDER BY used LIMIT ? FOR UPDATE SKIP LOCKED
 ), waited AS (

@@ -1,7 +1,7 @@
 -- Returns the version of a lock's row if another transaction has locked it. Never waits for the row.
 SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
 SET LOCAL lock_timeout = '1s';
--- Locking a free row for a moment is a write, which need not reach the disk.
+-- Do not wait for the disk. Briefly locking a free row counts as a write, but need not be durable.
 SET LOCAL synchronous_commit = off;
 -- xmax, the ID of the locking transaction, serves as the version. It changes even when waiters lock the row in turn
 -- without updating it.

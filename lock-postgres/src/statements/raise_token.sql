@@ -1,4 +1,5 @@
--- Raises the last fencing token of a free lock. `delete_unused.sql` keeps the row until the clock has passed it.
+-- Raises the last fencing token of a free lock. `delete_unused.sql` keeps the row until the clock has passed that
+-- token.
 SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
 SET LOCAL lock_timeout = '1s';
 INSERT INTO polylock.locks AS lock (name, token) VALUES (?, ?)

@@ -6,5 +6,5 @@ WHERE name = ANY (ARRAY(
     SELECT name FROM polylock.locks
     WHERE name = ANY (?) AND owner = ANY (?) AND deadline > clock_timestamp() AND NOT queued
     FOR UPDATE SKIP LOCKED
-)) AND ? -- the primary key exists
+)) AND ? -- fails if the primary key is missing (see `KeyCheck`)
 RETURNING name, set_config('synchronous_commit', 'off', true)

@@ -16,7 +16,8 @@ UPDATE polylock.records SET token = new_token, write_number = new_write, value =
 FROM held
 WHERE name = lock_name AND key = record_key AND format = 1 AND (
     token > new_token AND (expected_token IS NULL OR (token, write_number) = (expected_token, expected_write))
-    -- A delayed copy of this request may have arrived first.
+    -- Also succeed if the record already has the new version, because a delayed copy of this request may have arrived
+    -- first.
     OR (token, write_number) = (new_token, new_write)
 )
 RETURNING true

@@ -40,7 +40,7 @@ FROM standbys, LATERAL (VALUES
     (NOT pg_is_in_recovery() AND current_setting('transaction_read_only') = 'on', true,
         'default_transaction_read_only', 'off', 'transactions are read-only',
         'Before you allow writes, make sure that nobody has stopped them on purpose, as for a migration'),
-    -- With `on`, commits would hang if the named standby is not running.
+    -- Suggest `local` if a standby is named, because with `on`, commits would hang while that standby is down.
     (current_setting('synchronous_commit') = 'off', false,
         'synchronous_commit', CASE WHEN are_named THEN 'local' ELSE 'on' END,
         'synchronous_commit is off, so two clients can hold a lock after the server has crashed',

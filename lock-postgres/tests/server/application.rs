@@ -1,4 +1,5 @@
-//! What locks share with an application: its connections, its transactions, and the pooler in front of them.
+//! Tests the resources that locks share with an application: its connections, its transactions, and the pooler in front
+//! of them.
 
 use futures_util::future::{join_all, try_join_all};
 use lock_conformance::{
@@ -39,7 +40,7 @@ async fn locks_leave_nothing_in_the_connections_of_an_application() {
         + (SELECT count(*) FROM pg_prepared_statements WHERE statement NOT LIKE '%pg_prepared_statements%')
         + (SELECT count(*) FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'advisory')
         + (SELECT count(*) FROM pg_settings WHERE source = 'session')";
-    // These are all connections of the pool.
+    // Take both of the pool's connections, and check that polylock has left no state in either session.
     for mut connection in [pool.acquire().await.unwrap(), pool.acquire().await.unwrap()] {
         assert_eq!(sqlx::query_scalar::<_, i64>(state).fetch_one(&mut *connection).await.unwrap(), 0);
         // Renewals work although the pool is exhausted.
@@ -133,7 +134,7 @@ async fn a_transaction_of_an_earlier_holder_cannot_commit() {
     sqlx::raw_sql("CREATE TABLE balance AS SELECT 0 AS amount").execute(&pool).await.unwrap();
     let first = lock().await.acquire().await.unwrap();
     write(&pool, &first, 1).await.unwrap();
-    // The first holder was stopped for longer than its lease.
+    // Expire the lease, as if the first holder had been paused for too long.
     server.sql("UPDATE polylock.locks SET deadline = 'epoch' WHERE name = 'balance'").unwrap();
     let second = lock().await.acquire().await.unwrap();
     write(&pool, &first, 2).await.expect("nobody else has written");
@@ -161,14 +162,14 @@ async fn behind_a_pooler_waiting_claims_poll() {
     assert_eq!(backend.guarantees().wakeup, Wakeup::Poll);
     let (ours, theirs) = (claim("a"), claim("a"));
     held(&backend, &ours).await;
-    // Another client of the pooler would be notified instead.
+    // The claim must not subscribe, because the pooler would deliver its notification to another client.
     assert!(busy(&backend, &theirs).await.notification.is_none());
     assert_eq!(backend.release(&ours).await.unwrap(), Release::Removed);
     held_eventually(&backend, &theirs).await;
 }
 
-/// Such a pooler queries the server for the password during the login, so a session has the client's name before the
-/// client has sent any statement.
+/// A pooler that looks up users queries the server for the password during the login, so a session has the client's
+/// name before the client has sent any statement.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pooler_that_looks_up_users_is_not_taken_for_the_server() {
     let pooler = PgBouncer::start().unwrap();

@@ -1,4 +1,4 @@
-//! Acquires and releases of many locks at the same time, which share statements.
+//! Tests that concurrent acquires and releases of many locks share statements.
 
 use futures_util::future::join_all;
 use lock_conformance::{servers::Postgres, support::TIMEOUT};
@@ -42,7 +42,7 @@ async fn a_lock_with_trouble_harms_no_other_in_its_batch() {
     };
     lock_batches::a_lock_with_trouble_harms_no_other(backends, expire, lock_row).await;
 
-    // The procedures may have privileges that their caller lacks.
+    // Locks must also work for a user who may call the procedures, but lacks the table privileges that a batch needs.
     let grants = "CREATE ROLE guest LOGIN PASSWORD 'secret';
         GRANT USAGE ON SCHEMA polylock TO guest;
         ALTER PROCEDURE polylock.acquire SECURITY DEFINER;

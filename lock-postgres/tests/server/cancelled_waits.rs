@@ -1,4 +1,4 @@
-//! Commits whose wait for the synchronous standby is cancelled, as by an operator or a query killer.
+//! Tests commits whose wait for the synchronous standby is cancelled, as by an operator or a query killer.
 
 use std::{fmt::Debug, sync::Mutex, time::Duration};
 
@@ -31,7 +31,8 @@ use crate::{
 async fn cancelling<T>(primary: &Postgres, standby: &Postgres, requests: impl Future<Output = T>) -> T {
     let mut killer = PgConnection::connect(&url(primary)).await.unwrap();
     let cancel = async {
-        // A second signal for the same transaction could hit the connection's next statement.
+        // Cancel each transaction only once. A second signal for the same transaction could hit the connection's next
+        // statement.
         let mut cancelled: Vec<String> = Vec::new();
         loop {
             let query = "SELECT backend_xid::text, pg_cancel_backend(pid) FROM pg_stat_activity
@@ -69,7 +70,7 @@ async fn no_write_counts_before_the_standby_has_it() {
     let write = RecordWrite::new("", *b"done", RecordVersion::new(token, 1));
     let (new, batch) = ([claim("prepared").fresh(true), claim("single"), reader("shared")], claims("batch"));
     let requests = async {
-        // The second round finds what the first one has committed on the primary.
+        // Try twice, because the retry finds the rows that the first attempt has committed on the primary alone.
         for _ in 0..2 {
             for claim in &new {
                 assert_unconfirmed(backend.acquire(claim).await);

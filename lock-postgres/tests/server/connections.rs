@@ -1,4 +1,4 @@
-//! Connections: when they are opened, kept and closed.
+//! Tests when connections are opened, kept and closed.
 
 use lock_conformance::{
     servers::Postgres,

@@ -1,4 +1,4 @@
-//! What a crash of the server may lose: a release that leaves the lock free, and nothing else.
+//! Tests that a server crash can lose only one kind of write: a release that leaves the lock free.
 
 use std::{process::Command, time::Duration};
 

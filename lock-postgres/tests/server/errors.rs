@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::connect;
 
-/// A proxy that hangs up on the first message that contains `words`.
+/// Starts a proxy that hangs up on the first message that contains `words`.
 async fn hanging_up(server: &Postgres, words: &'static str) -> Relay {
     Relay::through(server.address().to_string(), move |mut client, mut server| async move {
         let mut bytes = vec![0; 65536];

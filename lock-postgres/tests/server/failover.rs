@@ -1,4 +1,4 @@
-//! What is left of a lock when a standby takes over.
+//! Tests whether a lock survives when a standby takes over.
 
 use lock_conformance::{
     Server, ServerAction,
@@ -31,7 +31,7 @@ pub(crate) async fn make_synchronous(primary: &Postgres) {
     primary.sql("SELECT pg_reload_conf()").unwrap();
     let synchronous = "SELECT sync_state FROM pg_stat_replication";
     until("the standby is synchronous", || primary.sql(synchronous).unwrap() == "sync\n").await;
-    // Commits wait for the standby only after the checkpointer has read the setting, too.
+    // Run a checkpoint, because commits wait for the standby only after the checkpointer has also read the setting.
     primary.sql("CHECKPOINT").unwrap();
 }
 
@@ -82,7 +82,7 @@ async fn an_asynchronous_standby_may_lack_the_last_locks() {
     held(&old, &claim("a")).await;
     primary.act(ServerAction::Kill).unwrap();
     standby.act(ServerAction::Start).unwrap();
-    // A second holder, although the lease of the first one has not ended.
+    // The promoted standby grants the lock again, although the first holder's lease has not ended.
     held(&promoted(&primary, &standby).await, &claim("a")).await;
 }
 

@@ -1,4 +1,4 @@
-//! What a client costs a server that it shares with an application.
+//! Tests how many resources a client uses on a server that it shares with an application.
 
 use lock_conformance::{
     servers::{PgBouncer, Postgres},

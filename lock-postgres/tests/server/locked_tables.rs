@@ -1,4 +1,4 @@
-//! Reads of a table that another session has locked, as `VACUUM FULL` does.
+//! Tests reads of a table that another session has locked, as `VACUUM FULL` does.
 
 use std::time::Duration;
 

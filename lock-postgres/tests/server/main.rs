@@ -83,7 +83,7 @@ async fn connect(hosts: &str, options: &str) -> lock_core::Result<Box<dyn Backen
     (lock_postgres::DRIVER.connect)(Url::parse(&url)?).await
 }
 
-/// A claim that waits, with a lease that does not end during the test.
+/// Returns a claim that queues for its lock, with a lease that does not end during the test.
 fn claim(name: &str) -> Claim {
     Claim::new(Name::new(name).unwrap(), Owner::random().unwrap(), 4 * TIMEOUT).queued(true).labelled("test")
 }
@@ -219,7 +219,7 @@ async fn rows_that_nobody_uses_are_deleted() {
         let write = RecordWrite::new("", b"".as_slice(), version);
         assert_eq!(old.write_record(claim, &write).await.unwrap(), Written::Written);
     }
-    // A claim that waited has expired, too.
+    // Leave an expired entry in the queue of the lock `free`.
     busy(&old, &claim("free")).await;
     server.sql("UPDATE unused.queue SET deadline = 'epoch'").unwrap();
     for claim in [&free, &recent] {
@@ -241,7 +241,7 @@ async fn rows_that_nobody_uses_are_deleted() {
     assert!(matches!(new.renew(&kept).await.unwrap(), Renewal::Kept(_)));
     assert!(held(&new, &claim("free")).await.token > token, "the token is larger all the same");
 
-    // It also does so after every hundred rows that it adds.
+    // A client also deletes old rows after every hundred rows that it adds.
     server.sql("UPDATE unused.locks SET used = current_date - 31 WHERE name = 'recent'").unwrap();
     for number in 0..100 {
         held(&new, &claim(&number.to_string())).await;
@@ -333,7 +333,7 @@ async fn a_try_that_finds_another_holder_does_not_stay_in_the_queue() {
     held(&backend, &first).await;
     assert_eq!(backend.release(&first).await.unwrap(), Release::Removed);
     server.sql("UPDATE tries.locks SET queued = true").unwrap();
-    // Another request has found the lock free, too, and was a little faster.
+    // Simulate another request that has also found the lock free, and has locked its row first.
     let mut other = PgConnection::connect(&url(server)).await.unwrap();
     sqlx::raw_sql("BEGIN; SELECT FROM tries.locks FOR UPDATE").execute(&mut other).await.unwrap();
     let (backend, trying) = (backend.clone(), claim("a").queued(false));
@@ -360,7 +360,7 @@ async fn claims_are_notified_although_tickets_begin_again() {
         assert_eq!(backend.release(&holder).await.unwrap(), Release::Removed);
         timeout(TIMEOUT, notification).await.unwrap().expect("the lock");
         holder = next;
-        // As after an upgrade by logical replication.
+        // Restart the tickets at 1, as an upgrade by logical replication does.
         server.sql("ALTER TABLE tickets.queue ALTER COLUMN ticket RESTART").unwrap();
     }
 }

@@ -1,4 +1,4 @@
-//! Locks whose names are used only once: what they cost, and when their rows are deleted.
+//! Tests what locks with single-use names cost, and when their rows are deleted.
 
 use lock_conformance::servers::Postgres;
 use lock_core::backend::Backend;

@@ -1,4 +1,4 @@
-//! polylock changes only what it has created, and reads no more of it than it needs.
+//! Tests that polylock changes only the objects that it has created, and reads no more rows than it needs.
 
 use lock_conformance::{
     servers::Postgres,
@@ -64,7 +64,7 @@ async fn connecting_does_not_read_all_records() {
         .sql(&format!("SET ROLE locks; {} {records}", options(server, "locks", "polylock").migration()))
         .unwrap();
     backend(server, "polylock").await.close().await;
-    // A session reports what it has read when it ends, at the latest.
+    // Wait for the sessions to end, because a session may not report its statistics before then.
     let sessions = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'locks'";
     until("no connection", || server.sql(sessions).unwrap() == "0\n").await;
     let read = "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = 'records'";

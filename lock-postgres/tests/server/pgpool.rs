@@ -1,4 +1,4 @@
-//! Requests behind Pgpool-II, which sends reads to a standby or answers them from its cache.
+//! Tests requests behind Pgpool-II, which sends reads to a standby or answers them from its cache.
 
 use std::{
     env, fs,
@@ -86,7 +86,7 @@ impl Pgpool {
 
 impl Drop for Pgpool {
     fn drop(&mut self) {
-        // SIGKILL would leave its children and its shared memory behind.
+        // Use SIGINT, because SIGKILL would leave Pgpool-II's children and its shared memory behind.
         let _ = Command::new("sh").args(["-c", &format!("kill -INT {}", self.process.id())]).status();
         let _ = self.process.wait();
     }
@@ -114,7 +114,7 @@ async fn locks_work_although_the_standby_lacks_the_schema() {
     let pgpool = Pgpool::start();
     pgpool.freeze_standby().await;
     let backend = pgpool.connect().await;
-    // These are enough requests for a connection to prepare its statements.
+    // Send enough requests for a connection to prepare its statements.
     for ours in (0..20).map(|_| claim("a").fresh(true)).chain([reader("a")]) {
         held(&backend, &ours).await;
         assert!(matches!(backend.renew(&ours).await.unwrap(), Renewal::Kept(_)));

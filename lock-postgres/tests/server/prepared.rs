@@ -1,4 +1,4 @@
-//! Prepared statements, which take the place of the procedures for locks that nobody else wants.
+//! Tests the prepared statements that replace the procedures for uncontended locks.
 
 use lock_conformance::{
     servers::Postgres,
@@ -90,12 +90,13 @@ async fn batches_are_prepared_too() {
     let number = || server.sql("SELECT txid_current()").unwrap().trim().parse::<usize>().unwrap();
     let mut was_prepared = false;
     for round in 0..100 {
-        // Each name is new once, and then known.
+        // Use each name in two rounds, so that its row is first inserted and then updated.
         let (ours, before) = (claims(&format!("it's ${}", round / 2)), number());
         at_once(server, acquire_all(&backend, &ours)).await;
         at_once(server, release_all(&backend, &ours)).await;
         assert!(number() - before < ours.len(), "round {round}");
-        // A connection prepares only after many requests, and on a busy machine a spare one can replace it.
+        // Check in every round. A connection prepares statements only after many requests, and on a busy machine, a
+        // spare connection can replace it.
         was_prepared |= has_prepared(server, "SKIP LOCKED");
         if was_prepared && round >= 19 {
             break;

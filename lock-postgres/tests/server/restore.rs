@@ -1,4 +1,4 @@
-//! Requests during and after the restore of a dump, which adds the primary keys last.
+//! Tests requests during and after the restore of a dump, which adds the primary keys last.
 
 use std::{fmt::Debug, process::Command};
 

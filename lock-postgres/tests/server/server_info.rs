@@ -1,4 +1,4 @@
-//! What `polylock check` learns about a server.
+//! Tests what `polylock check` learns about a server.
 
 use lock_conformance::{
     Server as _, ServerAction,
@@ -46,7 +46,8 @@ async fn each_finding_has_the_statement_that_fixes_it() {
     let backend = PostgresBackend::connect(guest(server)).await.unwrap();
     let version = lock_conformance::Server::version(server).unwrap();
     assert_eq!(backend.server_info().await.unwrap().version, Some(format!("PostgreSQL {version}")));
-    // The schema, two tables and `acquire`; the table of shares, `admit` and `synchronous_commit`.
+    // Expect errors for the schema, two tables and `acquire`, and warnings for the table of shared claims, `admit` and
+    // `synchronous_commit`.
     let found = findings(&backend).await;
     let errors = found.iter().filter(|finding| finding.is_error).count();
     assert_eq!((errors, found.len()), (4, 7), "{found:#?}");
@@ -110,7 +111,7 @@ async fn a_setting_is_fixed_where_it_was_set() {
     until("the server has read its settings", autovacuum("on\n")).await;
     assert_eq!(findings(&backend).await, []);
 
-    // No statement overrides the options of a client or of the server.
+    // SQL cannot override a client's `options` or the server's command line, so these remedies must not be statements.
     let address = server.address().to_string();
     let backend = connect(&address, "options=-c%20synchronous_commit%3Doff").await.unwrap();
     let mut remedies: Vec<_> =

@@ -1,4 +1,4 @@
-//! Shared locks: their notifications, their rows, and how they are added to an older schema.
+//! Tests shared locks: their notifications, their rows, and how they are added to an older schema.
 
 use lock_conformance::{
     servers::Postgres,

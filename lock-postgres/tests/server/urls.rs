@@ -16,7 +16,7 @@ fn certificates() -> Certificates {
     certificates
 }
 
-/// A server that requires TLS. The user `trusted` needs no password, and `client` a certificate.
+/// Starts a server that requires TLS. The user `trusted` needs no password, and the user `client` needs a certificate.
 fn with_tls(certificates: &Certificates, name: &str) -> Postgres {
     let access = "hostssl all trusted 127.0.0.1/32 trust\nhostssl all client 127.0.0.1/32 cert\n\
                   hostssl all all 127.0.0.1/32 md5";
@@ -32,7 +32,7 @@ fn check(server: &Postgres, certificates: &Certificates, ca: &str, rows: &[(&str
     let words = [
         ("{login}", "locks:secret@{at}/locks".into()),
         ("{local}", "locks:secret@localhost:{port}/locks".into()),
-        // To polylock, this is another host.
+        // polylock treats 127.0.0.2 as a remote host.
         ("{at}", "127.0.0.2:{port}".into()),
         ("{port}", port.to_string()),
         ("{encoded}", folder.replace('/', "%2F")),
@@ -94,7 +94,7 @@ async fn security_options_are_obeyed_or_rejected() {
         ("PUBLIC postgres://{login}?sslmode=verify-ca", "error: set the option `ca`"),
         ("TMPDIR=. postgres://{login}?sslmode=verify-ca&sslrootcert={files}/ca.pem", "VerifyCa"),
         ("PGCHANNELBINDING=require PUBLIC postgres://{login}?sslmode=require", "Verify"),
-        // Anybody can get a certificate from a public authority.
+        // A CA file must replace the public authorities, because anybody can get a certificate from them.
         (
             "PUBLIC postgres://{login}?sslmode=verify-ca&sslrootcert={files}/self-signed.pem",
             "error: not signed",

@@ -8,5 +8,5 @@ UPDATE polylock.locks SET
     evicted = false,
     used = current_date
 WHERE name = $1 AND deadline <= clock_timestamp() AND NOT queued
-    AND ? -- the primary key exists
+    AND ? -- fails if the primary key is missing (see `KeyCheck`)
 RETURNING token

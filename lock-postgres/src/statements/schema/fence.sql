@@ -1,5 +1,5 @@
--- Makes a transaction fail if a later holder of the lock has written. The row stays locked until the transaction ends,
--- so a later holder waits for it.
+-- Makes a transaction fail if a later holder of the lock has written. The row in `fences` stays locked until the
+-- transaction ends, so a later holder that calls this function has to wait.
 CREATE OR REPLACE FUNCTION polylock.fence(lock_name text, fencing_token bigint) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     INSERT INTO polylock.fences AS last (name, token) VALUES (lock_name, fencing_token)

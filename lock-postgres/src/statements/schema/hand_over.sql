@@ -1,6 +1,6 @@
 -- Gives a free lock to the first claim in its queue, and returns that claim, or NULLs if nobody waits.
 --
--- The caller has locked the row of the lock. Every transaction does that before it changes the row or the queue.
+-- The caller must have locked the row in `locks`, as every transaction does before it changes a lock or its queue.
 CREATE OR REPLACE FUNCTION polylock.hand_over(
     lock polylock.locks,
     OUT owner uuid,
@@ -13,8 +13,8 @@ CREATE OR REPLACE FUNCTION polylock.hand_over(
 DECLARE
     first polylock.queue;
 BEGIN
-    -- Claims with smaller tickets have left the queue. The index may still contain them, so the search begins
-    -- behind them.
+    -- Find the first unexpired waiter. Start after the ticket `served`, because earlier claims have left the queue, but
+    -- their dead index entries would slow down the search until the next vacuum.
     SELECT * INTO first FROM polylock.queue
     WHERE name = lock.name AND NOT released AND ticket > lock.served AND deadline > clock_timestamp()
     ORDER BY ticket LIMIT 1;
@@ -30,7 +30,7 @@ BEGIN
         RETURN;
     END IF;
 
-    -- Those in front of it have expired.
+    -- Remove the new holder from the queue, together with the expired claims ahead of it.
     DELETE FROM polylock.queue
     WHERE name = lock.name AND NOT released AND ticket > lock.served AND ticket <= first.ticket;
 

@@ -6,7 +6,7 @@ CREATE OR REPLACE PROCEDURE polylock.write_record(
     me uuid,                    -- the owner of the claim
     record_key text,
     new_value bytea,
-    new_token bigint,           -- the new version has two parts
+    new_token bigint,           -- the new version is (new_token, new_write)
     new_write bigint,
     expected_token bigint,      -- the version that the record must have, or NULL
     expected_write bigint,
@@ -16,14 +16,15 @@ CREATE OR REPLACE PROCEDURE polylock.write_record(
 DECLARE
     present polylock.records;
 BEGIN
-    -- Each statement has to see what others have committed before it.
+    -- Switch to READ COMMITTED, so that each statement sees the latest commits of other clients. Only a new transaction
+    -- can change the isolation level.
     IF current_setting('transaction_isolation') <> 'read committed' THEN
         COMMIT;
         SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
     END IF;
     PERFORM set_config('lock_timeout', '1s', true);
 
-    -- The claim holds the lock until this transaction ends.
+    -- Check that the claim holds the lock. FOR UPDATE keeps the holder from changing until this transaction ends.
     PERFORM FROM polylock.locks
     WHERE name = lock_name AND owner = me AND token = new_token AND deadline > clock_timestamp()
     FOR UPDATE;
@@ -37,7 +38,7 @@ BEGIN
     present.token = coalesce(present.token, 0);
     present.write_number = coalesce(present.write_number, 0);
     IF (present.token, present.write_number) = (new_token, new_write) THEN
-        -- An earlier request has written it.
+        -- The record already has the new version, so this request is a retry of a successful write.
         outcome = 'written';
     ELSIF present_format <> 1
         OR (present.token, present.write_number) > (new_token, new_write)

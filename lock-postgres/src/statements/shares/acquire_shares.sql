@@ -1,4 +1,4 @@
--- Like `acquire`, for a claim that asks for a part of a lock.
+-- Like `acquire`, but for a shared claim (a reader or a semaphore permit), which asks for `my_shares` shares.
 CREATE OR REPLACE PROCEDURE polylock.acquire_shares(
     lock_name text,
     me uuid,
@@ -17,7 +17,8 @@ DECLARE
     my_deadline timestamptz;
     admitted record;
 BEGIN
-    -- Each statement has to see what others have committed before it.
+    -- Switch to READ COMMITTED, so that each statement sees the latest commits of other clients. Only a new transaction
+    -- can change the isolation level.
     IF current_setting('transaction_isolation') <> 'read committed' THEN
         COMMIT;
         SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
@@ -37,7 +38,7 @@ BEGIN
     ON CONFLICT (name, owner) DO UPDATE SET deadline = my_deadline
     RETURNING token INTO my_token;
 
-    -- Every new claim goes through the queue, so that it overtakes nobody.
+    -- Every new claim goes through the queue, so that it cannot overtake a waiter.
     IF my_token IS NULL THEN
         INSERT INTO polylock.queue AS mine (name, owner, label, deadline, listener)
         VALUES (lock_name, me, my_label, my_deadline, my_listener)
@@ -47,7 +48,8 @@ BEGIN
         IF NOT FOUND THEN
             RAISE object_not_in_prerequisite_state USING MESSAGE = 'this claim was released';
         END IF;
-        -- Tickets begin again at 1 after a logical replication, which does not copy sequences.
+        -- Logical replication does not copy sequences, so tickets can restart at 1 on the new server. Keep `served`
+        -- below this ticket, or `admit` would skip the claim.
         lock.served = least(lock.served, my_ticket - 1);
     END IF;
 
@@ -69,7 +71,8 @@ BEGIN
     END IF;
 
     IF admitted.channels IS NOT NULL THEN
-        -- Transactions with a NOTIFY commit one after the other, so this one has nothing else to write.
+        -- Commit the writes first, and notify in a second transaction. PostgreSQL serialises the commits of
+        -- transactions that notify, so waiting for the disk in such a commit would delay other locks.
         COMMIT;
         PERFORM pg_notify(channel, message) FROM unnest(admitted.channels, admitted.messages) AS _(channel, message);
     END IF;

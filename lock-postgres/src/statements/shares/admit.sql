@@ -1,7 +1,7 @@
--- Gives the lock to the first claims in its queue, as far as they fit beside its holders, and writes the row of the
--- lock. Returns the notifications for those of them that are not `me`.
+-- Admits claims from the front of the queue for as long as enough of the 2^32 shares are free, and updates the row in
+-- `locks`. Returns a notification for each admitted claim except `me`.
 --
--- `lock` is what `prune_shares` has returned in this transaction.
+-- `lock` must be the row that `prune_shares` has returned in this transaction.
 CREATE OR REPLACE FUNCTION polylock.admit(
     lock polylock.locks,
     me uuid,
@@ -9,13 +9,14 @@ CREATE OR REPLACE FUNCTION polylock.admit(
     OUT messages text[]
 ) LANGUAGE plpgsql AS $$
 DECLARE
+    -- The stand-in owner that the row in `locks` has while shared claims hold the lock.
     sharers CONSTANT uuid = '00000000-0000-0000-0000-000000000000';
     free bigint;
     holders record;
     next record;
 BEGIN
     IF lock.owner <> sharers THEN
-        -- An exclusive claim holds the lock.
+        -- An exclusive claim holds the lock, so no waiter can be admitted.
         RETURN;
     END IF;
 
@@ -27,7 +28,8 @@ BEGIN
         ORDER BY ticket LIMIT 1;
         EXIT WHEN NOT FOUND;
 
-        -- An exclusive claim has no such row.
+        -- Admit the waiter if enough shares are free. An exclusive waiter has no row in `shared_claims`, so it ends the
+        -- loop, and no shared claim overtakes it.
         UPDATE polylock.shared_claims SET token = polylock.next_token(lock.token), since = clock_timestamp()
         WHERE name = lock.name AND owner = next.owner AND shares <= free;
         EXIT WHEN NOT FOUND;
@@ -45,9 +47,11 @@ BEGIN
     SELECT min(since) AS since, max(deadline) AS deadline INTO holders
     FROM polylock.shared_claims WHERE name = lock.name AND token IS NOT NULL;
     IF holders.deadline IS NULL THEN
+        -- No shared claim holds the lock, so hand it to the exclusive claim at the front of the queue, if there is one.
         SELECT * INTO next FROM polylock.hand_over(lock);
         IF next.owner = me THEN
-            -- The exclusive claim in front of this one has expired just now.
+            -- The exclusive waiter ahead of `me` has just expired, so `hand_over` gave `me` the whole lock. Start
+            -- again, so that `me` keeps only its own shares.
             SELECT * INTO channels, messages FROM polylock.admit(polylock.prune_shares(lock.name), me);
         ELSIF next.listener IS NOT NULL THEN
             channels = ARRAY[next.listener];

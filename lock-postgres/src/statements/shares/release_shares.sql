@@ -1,4 +1,4 @@
--- Like `release`, for a claim that asks for a part of a lock.
+-- Like `release`, but for a shared claim. Then admits the waiters for which enough shares are free.
 CREATE OR REPLACE PROCEDURE polylock.release_shares(
     lock_name text,
     me uuid,
@@ -9,7 +9,8 @@ DECLARE
     lock polylock.locks;
     admitted record;
 BEGIN
-    -- Each statement has to see what others have committed before it.
+    -- Switch to READ COMMITTED, so that each statement sees the latest commits of other clients. Only a new transaction
+    -- can change the isolation level.
     IF current_setting('transaction_isolation') <> 'read committed' THEN
         COMMIT;
         SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
@@ -31,7 +32,7 @@ BEGIN
     DELETE FROM polylock.queue WHERE name = lock_name AND owner = me AND NOT released;
 
     IF unanswered THEN
-        -- The row makes a request to acquire fail that arrives later.
+        -- Leave a queue row that is marked as `released`, so that a late acquire of this claim fails.
         INSERT INTO polylock.queue (name, owner, released, deadline)
         VALUES (lock_name, me, true, clock_timestamp() + interval '5 minutes')
         ON CONFLICT (name, owner) DO UPDATE SET deadline = excluded.deadline;
@@ -39,7 +40,8 @@ BEGIN
 
     SELECT * INTO admitted FROM polylock.admit(lock, me);
     IF admitted.channels IS NOT NULL THEN
-        -- Transactions with a NOTIFY commit one after the other, so this one has nothing else to write.
+        -- Commit the writes first, and notify in a second transaction. PostgreSQL serialises the commits of
+        -- transactions that notify, so waiting for the disk in such a commit would delay other locks.
         COMMIT;
         PERFORM pg_notify(channel, message) FROM unnest(admitted.channels, admitted.messages) AS _(channel, message);
     END IF;

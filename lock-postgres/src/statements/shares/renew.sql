@@ -1,8 +1,8 @@
 -- Renews claims that share one lock, except those that are evicted. Returns the owner of each claim that holds the
 -- lock, and whether it is evicted.
 --
--- Other holders constantly update the row of a shared lock, which would fail this statement at a stricter isolation
--- level.
+-- Use READ COMMITTED, because other holders constantly update the row of a shared lock. At a stricter isolation level,
+-- those updates would make this statement fail.
 SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
 SET LOCAL lock_timeout = '1s';
 WITH lock AS (
