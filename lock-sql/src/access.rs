@@ -89,7 +89,7 @@ impl<D: Dialect> Access<D> {
     ///
     /// # Errors
     ///
-    /// `InvalidInput` if the password cannot be read from its file.
+    /// Returns `InvalidInput` if the password cannot be read from its file.
     pub async fn target(&self, server: &Address) -> Result<Target> {
         let password = self.in_time(server, self.account.reload()).await??;
         let default = match password {
@@ -105,14 +105,15 @@ impl<D: Dialect> Access<D> {
     ///
     /// # Errors
     ///
-    /// `Denied` for a wrong user, password or certificate, `InvalidInput` for a file that cannot be used or a database
-    /// that does not exist, `Unavailable` otherwise.
+    /// Returns `Denied` if the user, password or certificate is wrong, `InvalidInput` if a file cannot be used or the
+    /// database does not exist, and `Unavailable` for any other failure.
     pub async fn connect(
         &self,
         target: &Target,
         adjust: impl Fn(D::Options) -> D::Options + Send + Sync,
     ) -> Result<<D::Options as ConnectOptions>::Connection> {
-        // A listener calls `open` directly, so it stays with the address that the requests use.
+        // Let the preferred address expire here and not in `open`. The connection for notifications calls `open`
+        // directly, and must use the same address as the requests.
         self.addresses.expire(&target.server);
         self.open(target, |options| connect::<D>(adjust(options))).await
     }
@@ -177,7 +178,7 @@ impl<D: Dialect> Access<D> {
     ///
     /// # Errors
     ///
-    /// `Unavailable` after `connect_timeout`.
+    /// Returns `Unavailable` if the step takes longer than `connect_timeout`.
     pub async fn in_time<T>(&self, server: &Address, step: impl Future<Output = T> + Send) -> Result<T> {
         let limit = self.login.connect_timeout;
         timeout(limit, step).await.map_err(|_| {
@@ -191,7 +192,7 @@ impl<D: Dialect> Access<D> {
     ///
     /// # Errors
     ///
-    /// Returns the step's error, or `Unavailable` after three times `connect_timeout`.
+    /// Returns the step's error, or `Unavailable` if the step takes longer than three times `connect_timeout`.
     pub async fn step<T, E: Into<Failure<D>>>(
         &self,
         server: &Address,
@@ -287,7 +288,8 @@ impl<D: Dialect> Access<D> {
         F: Future<Output = Result<T, Failure<D>>> + Send,
     {
         let server = &target.server;
-        // The options of a pool may contain a socket, an address or a name for TLS, which only the driver can read.
+        // Leave the lookup to the driver for a Unix socket or an application's pool. The pool's options may contain a
+        // socket, an address or a name for TLS, which only the driver can read.
         let is_of_pool = !self.is_own() && D::has_host(&self.base(), &server.host);
         if is_socket(server) || is_of_pool && !is_relayed {
             return self.attempt_at(target, None, false, open).await;

@@ -114,7 +114,7 @@ impl<R: LockRequests + Renew> SqlBackend<R> {
             if let Some(answer) = attempt.await? {
                 return Ok(answer);
             }
-            // The caller's own executor may have no timers.
+            // Sleep on the background runtime, because the caller's executor may have no timers.
             let pause = async { tokio::time::sleep(LOCKED_TABLE_PAUSE).await };
             self.requests.pools().background().runtime().spawn(pause).await.map_err(runtime_shut_down)?;
         }

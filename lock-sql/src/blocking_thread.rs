@@ -11,7 +11,7 @@ use crate::runtime_shut_down;
 ///
 /// # Errors
 ///
-/// Fails if the runtime has shut down.
+/// Returns an error if the runtime has shut down.
 ///
 /// # Cancel safety
 ///

@@ -123,9 +123,9 @@ impl<D: Dialect> Failure<D> {
                 Error::new(kind, format!("{name} returned error {code}: {words}{hint}"))
             }
             Self::Sql(sqlx::Error::Io(cause), _) => connection_error::<D>(cause, step, server),
-            // Retrying does not help: client and server are configured differently.
+            // Report a permanent error, because a retry cannot fix TLS settings that differ between client and server.
             Self::Sql(sqlx::Error::Tls(cause), _) => {
-                // Keep only the first line, because the others quote a file that may contain a private key.
+                // Keep only the first line, because the remaining lines quote a file that may contain a private key.
                 let cause = cause.to_string();
                 let cause = cause.lines().next().unwrap_or_default();
                 Error::new(ErrorKind::Denied, format!("TLS with {name} failed: {cause}"))
@@ -157,7 +157,7 @@ fn connection_error<D: Dialect>(mut cause: io::Error, step: &str, server: &Addre
         BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset, NotFound, UnexpectedEof,
     };
     let name = server_name::<D>(server);
-    // A server removes its Unix socket when it stops.
+    // Treat a missing Unix socket as a refused connection, because a server removes its socket when it stops.
     if cause.kind() == NotFound && is_socket(server) {
         cause = io::Error::new(ConnectionRefused, cause);
     }

@@ -4,10 +4,10 @@ use lock_core::backend::Finding;
 
 const DAY: Duration = Duration::from_hours(24);
 
-/// The longest setting, which is about ten years.
+/// The largest value of `keep_unused`, which is about ten years.
 const MAX_DAYS: u32 = 3650;
 
-/// `polylock check` suggests a shorter setting if the table has at least this many rows.
+/// `polylock check` suggests a shorter `keep_unused` if the table has at least this many rows.
 const MANY_ROWS: i64 = 1_000_000;
 
 /// How long the row of an unused lock is kept. The unit is days, because a row stores only the date of its last use.
@@ -28,7 +28,7 @@ impl KeepUnused {
         self.0
     }
 
-    /// Returns a warning if the table of locks is large, and a shorter setting is possible.
+    /// Returns a warning if the table of locks is large, and a shorter `keep_unused` is possible.
     #[must_use]
     pub fn finding(self, rows: i64, bytes: i64) -> Option<Finding> {
         let (millions, megabytes, days) = (rows as f64 / 1e6, bytes / 1_000_000, self.0);

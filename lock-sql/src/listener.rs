@@ -48,7 +48,7 @@ pub struct ListenerHandle(Arc<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// Locked while a listener is being opened or closed.
+    /// This mutex is held while a listener is being opened or closed.
     connecting: Mutex<()>,
     tasks: ListenerTasks,
 }

@@ -7,7 +7,7 @@ use lock_core::{
 
 use crate::is_shared;
 
-/// How many names are remembered.
+/// The maximum number of lock names to remember.
 const MAX_NAMES: usize = 1000;
 
 /// Guesses whether a lock has no row yet, so that its acquire can start with an `INSERT` instead of an `UPDATE`.

@@ -52,7 +52,7 @@ impl SqlOptions {
     ///
     /// # Errors
     ///
-    /// `InvalidInput` for less than 2 or more than 10,000.
+    /// Returns `InvalidInput` if `connections` is less than 2 or more than 10,000.
     pub fn set_connections(&mut self, connections: u32) -> Result<()> {
         if !(2..=10_000).contains(&connections) {
             return Err(Error::invalid_input("invalid `connections`: expected a number from 2 to 10000"));

@@ -40,7 +40,7 @@ impl Polling {
         claim: &Claim,
     ) -> Result<Option<Busy>> {
         let Some((owner, due)) = self.claims.remove(&claim.name) else { return Ok(None) };
-        // Boxed, so that the future of an uncontended acquire stays small.
+        // Box this call, so that the future of an uncontended acquire stays small.
         if owner != claim.owner || due <= Moment::now() || !Box::pin(must_wait(requests, claim)).await? {
             return Ok(None);
         }

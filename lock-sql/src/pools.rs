@@ -67,7 +67,7 @@ impl<C: Connector> Pools<C> {
     /// Fails for the same reasons as [`Pool::ready`].
     pub async fn ready(&self) -> Result<()> {
         self.here().ready().await?;
-        // Each pool may have to replace a dead connection, so each gets a timeout of its own.
+        // Restart the caller's timeout, because each of the two pools may have to replace a dead connection.
         lock_core::backend::round_trip_done();
         self.background().ready().await
     }
@@ -82,7 +82,8 @@ impl<C: Connector> Pools<C> {
         request: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<T> {
         let request = |sent: Arc<AtomicBool>| {
-            // On the connection for renewals, a cancelled request gets time to finish, so that the connection survives.
+            // While the application's pool is suspended, this request uses the connection for renewals. Mark the
+            // request as sent, so that after a cancellation it gets time to finish, and the connection survives.
             sent.store(self.application().is_suspended(), Relaxed);
             request
         };

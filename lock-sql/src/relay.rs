@@ -18,7 +18,7 @@ use crate::{Dialect, Handshake, Target, failure::NO_TLS, relay_socket::RelaySock
 /// order, and closes each side when the other side closes.
 #[derive(Debug)]
 pub(crate) struct Relay {
-    /// Where the driver connects.
+    /// The address of the relay's socket, to which the driver connects.
     pub(crate) address: Address,
     task: JoinHandle<sqlx::Result<()>>,
 }
@@ -62,7 +62,8 @@ impl Relay {
     /// Waits until the relay has ended, and returns its error. The driver itself sees only a closed connection.
     pub(crate) async fn error(self) -> Option<sqlx::Error> {
         let error = self.task.await.ok()?.err()?;
-        // A server that refuses a login sends the reason, and may then close the connection without a TLS shutdown.
+        // Ignore an unexpected EOF, which would hide the driver's more useful error. A server that refuses a login
+        // sends the reason, and may then close the connection without a TLS shutdown.
         let is_end = matches!(&error, sqlx::Error::Io(cause) if cause.kind() == io::ErrorKind::UnexpectedEof);
         (!is_end).then_some(error)
     }

@@ -41,7 +41,8 @@ impl RelaySocket {
             let (address, socket) = D::socket_in(&format!("\0{name}"));
             listen(&socket).map(|listener| (Self { listener, folder: None }, address))
         } else {
-            // A slow disk must not delay the thread that renews all locks.
+            // Create the socket on a blocking thread, so that a slow disk cannot delay the thread that renews all
+            // locks.
             on_blocking_thread(async move { Self::in_folder(&env::temp_dir(), &name, D::socket_in) }).await?
         };
         bound.map_err(|e| {
@@ -76,7 +77,7 @@ impl RelaySocket {
             let (address, socket) = socket_in(&folder.0.to_string_lossy());
             Ok((Self { listener: listen(&socket)?, folder: Some(folder) }, address))
         };
-        // The driver would interpret a relative path as a host name.
+        // Skip a relative path, which the driver would interpret as a host name.
         temporary
             .is_absolute()
             .then(|| bind(temporary))

@@ -56,7 +56,8 @@ pub trait Renew: fmt::Debug + Send + Sync + 'static {
 #[derive(Debug)]
 pub struct RenewalBatches<R: Renew> {
     requests: Arc<R>,
-    /// An error if the background thread could not be started. Every renewal then returns that error.
+    /// The batch queue, or an error if the background thread could not be started. Every renewal then returns that
+    /// error.
     batches: Result<Batches<Renewals<R>>>,
 }
 
@@ -114,7 +115,8 @@ impl<R: Renew> Batch for Renewals<R> {
     type Request = Claim;
     type Answer = Renewal;
 
-    /// No caller waits for a renewal, so large batches matter more than a quick answer.
+    /// Keeps only one batch in flight. Renewals run in the background, so large batches matter more than a quick
+    /// answer.
     const UNDER_WAY: usize = 1;
 
     /// Returns `true` if the renewal can join this batch. Shared claims are batched only with claims for the same lock,

@@ -83,7 +83,8 @@ async fn abandoned<C: Connector>(
     let since = Moment::now();
     caller_gone.await;
     let time_to_finish = (lease / 4).clamp(Duration::from_millis(50), Duration::from_millis(500));
-    // A caller that gives up very quickly was cancelled rather than timed out, which is no sign of dead connections.
+    // After a timeout, close the idle connections, which may be dead too. A caller that gives up very quickly was
+    // cancelled rather than timed out, so keep the connections in that case.
     if Moment::now().saturating_since(since) >= time_to_finish / 8 {
         pool.close_idle_unless_answered(since);
     }

@@ -71,7 +71,7 @@ where
     if !connection.is_spare && !rows.are_known() {
         return Ok(connection);
     }
-    // Boxed, so that the future of a plain request stays small.
+    // Box the probing loop, so that the future of a request without a probe stays small.
     Box::pin(async move {
         loop {
             let version = match requests.locked_version(&mut connection, name).await.map_err(Failure::from) {

@@ -20,7 +20,7 @@ pub struct Subscriptions<L, S> {
 
 #[derive(Debug)]
 struct State<L, S> {
-    /// `None` while there is no listener.
+    /// The name of the current listener, or `None` while there is no listener.
     listener: Option<L>,
     subscribers: HashMap<Owner, (u64, S)>,
     next_id: u64,
@@ -90,7 +90,8 @@ impl<L: Clone + PartialEq, S> Subscriptions<L, S> {
         if state.listener.as_ref() == Some(listener) {
             state.listener = None;
             state.subscribers.clear();
-            // A connection that failed at once would probably fail again.
+            // Delay the next listener if this listener failed right after connecting, because the failure would
+            // probably repeat.
             state.failed_at = (now.saturating_since(connected_at) < RECONNECT_PAUSE).then_some(now);
         }
     }
@@ -119,7 +120,8 @@ impl<L, S> Subscription<L, S> {
 
 impl<L, S> Drop for Subscription<L, S> {
     fn drop(&mut self) {
-        // The claim may have repeated its acquire meanwhile, and its newer subscription must stay.
+        // Remove the entry only if its ID matches. The claim may have repeated its acquire meanwhile, and its newer
+        // subscription must stay.
         if let Entry::Occupied(subscriber) = self.subscriptions.state.lock().subscribers.entry(self.owner)
             && subscriber.get().0 == self.id
         {

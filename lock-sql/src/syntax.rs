@@ -33,13 +33,14 @@ pub enum Effect {
     Nothing,
 }
 
-/// Prisma's option, which is the same for all databases.
+/// Prisma's option for verifying certificates, which is the same for all databases.
 const SSL_ACCEPT: (&str, &[(&str, Effect)]) = (
     "sslaccept",
     &[("strict", Effect::Mode(TlsMode::Verify)), ("accept_invalid_certs", Effect::Mode(TlsMode::Encrypt))],
 );
 
-/// The settings of the pools and caches of Django, Prisma, Rails and sqlx.
+/// The URL options that polylock ignores for every database. They configure the pools and caches of Django, Prisma,
+/// Rails and sqlx.
 const IGNORED: &str = "atomic_requests checkout_timeout conn_health_checks conn_max_age connection_limit \
                        max_connection_lifetime max_idle_connection_lifetime pool pool_timeout prepared_statements \
                        reconnect socket_timeout statement-cache-capacity statement_cache_size timeout";
@@ -50,7 +51,7 @@ impl Syntax {
     ///
     /// # Errors
     ///
-    /// `InvalidInput` if an option is not valid, contradicts another one, or cannot be obeyed.
+    /// Returns `InvalidInput` if an option is not valid, contradicts another one, or cannot be obeyed.
     pub fn read(
         &self,
         url: &mut Url,

@@ -152,7 +152,8 @@ impl<C: Connector> Pool<C> {
         self.runtime.spawn(async move {
             let connected = pool.connector.connect().await;
             if connected.is_err() {
-                // The next call of `ready` must find out whether the server can still be reached.
+                // Forget the last success, so that the next call of `ready` checks whether the server can still be
+                // reached.
                 pool.state.lock().last_success = None;
             }
             if let Err(Ok(unused)) = caller.send(connected) {
@@ -164,7 +165,8 @@ impl<C: Connector> Pool<C> {
             connected = &mut connected => return connected.map_err(runtime_shut_down)?,
             returned = self.next_returned() => returned,
         };
-        // The new connection may be in the channel already. Dropping the channel would close it.
+        // If the new connection is already in the channel, move it to the pool. Dropping the channel would close that
+        // connection.
         connected.close();
         if let Ok(Ok(unused)) = connected.try_recv() {
             self.put_back(unused);
@@ -180,7 +182,8 @@ impl<C: Connector> Pool<C> {
                 returned = self.next_returned() => return Some(returned),
                 () = self.in_use.wait() => {}
             }
-            // The last connection may have returned just now, and a renewal may already have taken it.
+            // Check again, because the last connection in use may have just returned, and a renewal may already have
+            // taken it.
             let idle = self.take_idle();
             if idle.is_some() || self.in_use.is_empty() {
                 return idle.map(|idle| idle.connection);

@@ -26,7 +26,7 @@ struct State {
     paused_until: Instant,
 }
 
-/// Adds the length of a wait to the total when it is dropped.
+/// A guard that measures one request's wait, and adds that time to `State::queued` when it is dropped.
 struct Wait<'a> {
     growth: &'a Growth,
     began: Instant,

@@ -47,7 +47,7 @@ impl<C: Connector> PooledConnection<C> {
     }
 }
 
-/// Calls the function with the value when it is dropped.
+/// A guard that passes its value to its function when the guard is dropped.
 struct OnDrop<T, F: FnOnce(T)>(Option<(T, F)>);
 
 impl<T, F: FnOnce(T)> Drop for OnDrop<T, F> {

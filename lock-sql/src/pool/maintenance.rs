@@ -83,7 +83,8 @@ impl<C: Connector> Pool<C> {
         while let Some(connection) = self.take_oldest(MAX_IDLE, keep) {
             self.close_in_background(connection);
         }
-        // An idle client stays silent if it can, so that a database that pauses when it is unused can do so.
+        // Send a keepalive only if a lock may depend on the connection, or the server ends idle sessions. Needless
+        // keepalives would keep a serverless database from pausing.
         if (self.is_reserved() || self.connector.has_idle_timeout())
             && let Some(connection) = self.take_oldest(KEEPALIVE_INTERVAL, 0)
         {

@@ -58,11 +58,11 @@ pub struct Pool<C: Connector> {
     runtime_shut_down: CancellationToken,
     _dropped: DropGuard,
     state: Mutex<State<C::Connection>>,
-    /// Notified when a connection returns.
+    /// Wakes waiting requests when a connection returns to the pool.
     returned: Notify,
-    /// Has a token for each connection that is expected to return soon.
+    /// Counts the connections that are in use and are expected to return soon.
     in_use: TaskTracker,
-    /// Locked by the first of the requests that wait for a connection. Renewals do not queue.
+    /// The queue of requests that wait for a connection. The first request holds this mutex. Renewals do not queue.
     ///
     /// The mutex guards no data, so it must not keep this public type from being unwind safe.
     queue: AssertUnwindSafe<tokio::sync::Mutex<()>>,

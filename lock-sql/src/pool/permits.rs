@@ -19,7 +19,7 @@ pub(super) struct Permits {
     spare: Arc<Semaphore>,
 }
 
-/// Allows one request.
+/// The permission to have one request in flight.
 #[derive(Debug)]
 pub(super) struct Permit {
     pub(super) permit: OwnedSemaphorePermit,
@@ -62,7 +62,7 @@ impl Permits {
 }
 
 pub(super) async fn take_permit(permits: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit> {
-    // Nobody closes the semaphore.
+    // This error cannot occur, because the semaphore is never closed.
     permits.clone().acquire_owned().await.map_err(|e| Error::invalid_input("no connections").with_source(e))
 }
 

@@ -1,4 +1,4 @@
-//! When a pool grows. The rules depend on milliseconds, so these tests use paused time instead of a server.
+//! Tests when a pool grows. The rules depend on milliseconds, so these tests use paused time instead of a server.
 
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 

@@ -1,4 +1,4 @@
-//! Checks that a client leaves the server's resources to the application. They are the same on all SQL servers.
+//! Checks that a client leaves the server's resources to the application. Both SQL backends run these checks.
 
 use std::{
     collections::HashSet,
@@ -78,7 +78,7 @@ pub(crate) async fn the_connections_of_a_burst_are_closed(
     let orders: Vec<_> = (0..200).map(|number| locks.lock(format!("orders/{number}")).unwrap()).collect();
     while connections() < 4 {
         assert!(began.elapsed() < TIMEOUT, "the pool does not grow under load");
-        // Unlike acquires, writes of records are not batched.
+        // Write records to put load on the pool, because those writes, unlike acquires, are not batched.
         join_all(
             orders
                 .iter()
@@ -93,7 +93,7 @@ pub(crate) async fn the_connections_of_a_burst_are_closed(
 pub(crate) async fn a_forgotten_idle_connection_fails_no_request(backend: impl Backend, firewall: &Firewall) {
     let lock = locks(backend).lock("a").unwrap();
     firewall.forget_connections();
-    // The pool trusts a connection for five seconds after its last answer.
+    // Wait until the pool tests the connection before using it, which it does five seconds after the last answer.
     sleep(Duration::from_secs(6)).await;
     assert!(lock.try_acquire().await.unwrap().is_some());
 }
@@ -112,7 +112,7 @@ pub(crate) async fn a_candidate_needs_one_connection_beside_its_listener<B: Back
     let lock = locks.lock("leader").unwrap();
     let campaign = tokio::spawn(async move { lock.acquire().await });
     until("the candidate waits", || locks.statistics().acquire.answers > 0).await;
-    // No connection is closed before this time, and polling the server would start a process for each query.
+    // Sleep before polling, because the client closes no connection for ten seconds, and each poll starts a process.
     sleep(Duration::from_secs(10)).await;
     until("the candidate has closed a connection", is_minimal).await;
 
@@ -172,7 +172,7 @@ pub(crate) async fn a_holder_gets_two_connections_and_replaces_dead_ones(
     held(&backend, &claim("a", Shares::ALL)).await;
     until("the holder has two", || connections() == 2).await;
     end_sessions();
-    // Nobody renews this lock, so only the periodic test can notice.
+    // Wait for the pool's keepalive. Nobody renews this lock, so no other request can notice the dead connections.
     sleep(Duration::from_secs(30)).await;
     until("the holder has two again", || connections() == 2).await;
 }

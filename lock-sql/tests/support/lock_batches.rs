@@ -64,7 +64,7 @@ pub(crate) async fn a_lock_with_trouble_harms_no_other<T>(
     expire: impl Fn(&str),
     lock_row: impl AsyncFnOnce(&str) -> T,
 ) {
-    // Among the acquires are a held lock, a free one with a queue, and one that is asked for twice.
+    // The batch of acquires includes a held lock, a free lock with a waiter, and a lock that two claims ask for.
     let (mut ours, theirs, waiting) = (claims("n"), claims("n"), claims("n"));
     held(other, &theirs[50]).await;
     held(other, &theirs[51]).await;
@@ -76,7 +76,7 @@ pub(crate) async fn a_lock_with_trouble_harms_no_other<T>(
     let refused: Vec<_> = (0..LOCKS).filter(is_busy).collect();
     assert!(matches!(refused[..], [50, 51, 52 | 53]), "{refused:?}");
 
-    // Among the releases are those three, a lock with a queue, and one whose lease has ended.
+    // The batch of releases includes the three refused claims, a lock with a waiter, and a lock whose lease has ended.
     busy(other, &waiting[60].clone().queued(true)).await;
     expire("n61");
     for (number, released) in

@@ -1,4 +1,4 @@
-//! Checks of rows that another transaction keeps locked. They are the same on all SQL servers.
+//! Checks of rows that another transaction keeps locked. Both SQL backends run these checks.
 
 use std::time::Duration;
 

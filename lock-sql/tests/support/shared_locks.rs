@@ -1,4 +1,4 @@
-//! What both backends must do with shared locks, beyond the conformance suite.
+//! Checks the behaviour of shared locks that both SQL backends need, and that the conformance suite does not cover.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use tokio::time::timeout;
 /// The owner of the row of a shared lock.
 const STAND_IN: Owner = Owner::from_bytes([0; 16]);
 
-/// A claim that waits, with a lease that does not end during the test.
+/// Returns a claim that queues for its lock, with a lease that does not end during the test.
 pub(crate) fn writer(name: &str) -> Claim {
     Claim::new(Name::new(name).unwrap(), Owner::random().unwrap(), 4 * TIMEOUT).queued(true).labelled("test")
 }
@@ -86,7 +86,7 @@ pub(crate) async fn each_claim_in_a_batch_gets_its_own_answer(backend: &impl Bac
     backend.release(&claims[0]).await.unwrap();
     assert!(backend.evict(&claims[1].name, claims[1].owner).await.unwrap());
     let renew = async |index: usize| backend.renew(&claims[index]).await.unwrap();
-    // The first renewal may be sent outside the batch.
+    // Start with an extra renewal, because the first renewal may be sent outside the batch.
     let renewals = tokio::join!(renew(2), renew(0), renew(1), renew(2), renew(3), renew(4));
     use Renewal::{Evicted, Kept, Lost};
     assert!(matches!(renewals, (Kept(_), Lost, Evicted, Kept(_), Kept(_), Kept(_))), "{renewals:?}");

@@ -1,4 +1,4 @@
-//! Checks of locks whose names are used only once. They are the same on all SQL servers.
+//! Checks of locks whose names are used only once. Both SQL backends run these checks.
 
 use std::time::{Duration, SystemTime};
 
@@ -121,7 +121,7 @@ pub(crate) async fn the_number_of_rows_levels_off<B: Backend>(
         age();
         join_all(backends.iter().enumerate().map(work)).await;
     }
-    // A client that has found no old rows adds a thousand before it looks again.
+    // A client that has found no old rows adds a thousand new rows before it looks again.
     let limit = backends.len() * (BATCHES * LOCKS + 1200);
     until("the cleanup has kept up", || rows() <= limit).await;
 }

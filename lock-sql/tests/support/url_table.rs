@@ -77,7 +77,7 @@ impl UrlTable<'_> {
     }
 }
 
-/// Returns `true` if this process was started to try a URL, and has done so. Call it first.
+/// Returns `true` if this process was started to try a URL, and has done so. Call this at the start of the test.
 pub(crate) async fn try_url(driver: &Driver) -> bool {
     let Ok(url) = env::var(URL) else { return false };
     let url = Url::parse(&url).unwrap();
