@@ -47,8 +47,8 @@ const TABLE_LOCK_RETRIES: u32 = 3;
 
 // Acquire
 impl Requests {
-    /// Acquires the lock, or enters the queue. `since` is a time before the call. The lease counts from then,
-    /// even if this takes two requests.
+    /// Acquires the lock, or enters the queue. The lease counts from `since`, which the caller reads before this call,
+    /// even if the acquire takes two requests.
     pub(crate) async fn acquire_alone(
         &self,
         claim: &Claim,
@@ -60,7 +60,8 @@ impl Requests {
         if !is_shared(claim) && !self.contended.contains(&claim.name) {
             self.releases.wait_for(&claim.name, self.background().runtime()).await;
         }
-        // The engine retries a waiting claim until the caller's deadline.
+        // A claim that queues needs no retries for a locked table, because the engine retries it until the caller's
+        // deadline.
         let count = if claim.queue { 0 } else { TABLE_LOCK_RETRIES };
         let retries = Retries::IDEMPOTENT.about(claim).after_lock_timeout(count);
         self.retry(retries, || self.try_acquire(claim, since, pending)).await
@@ -78,7 +79,7 @@ impl Requests {
         since: Moment,
         pending: &Arc<PendingAcquire>,
     ) -> Result<Attempt, Failure> {
-        // Boxed, so that the future of an uncontended acquire stays small.
+        // Box this call, so that the future of an uncontended acquire stays small.
         if self.new_names.is_likely(claim)
             && let Some(token) = Box::pin(self.acquire_new(claim, pending)).await?
         {
@@ -105,7 +106,7 @@ impl Requests {
         // If the connection broke after `acquire.sql` granted the lock, the retry changes no row. The transaction then
         // finds that the claim already holds the lock.
         //
-        // Boxed, so that the future of an uncontended acquire stays small.
+        // Box this call, so that the future of an uncontended acquire stays small.
         Box::pin(self.acquire_contended(connection, claim, since, pending)).await
     }
 
@@ -253,8 +254,8 @@ impl Requests {
             }
             Ok(_) => {}
             Err(failure) => {
-                // Keep the connection, because the server may be full. After other errors, reconnect to find the
-                // primary.
+                // After contention, keep the connection, because the server may be too full for a replacement. After
+                // any other error, reconnect to find the primary.
                 if failure.is_contention() {
                     connection.put_back();
                 }
@@ -279,7 +280,8 @@ impl Requests {
 impl Requests {
     /// Releases the lock, or removes the claim from the queue.
     pub(crate) async fn release_alone(&self, claim: &Claim, sent: &AtomicBool) -> Result<Release> {
-        // An acquire that is still in flight could otherwise take the lock after this release.
+        // Wait for this claim's acquires to end, or they could take the lock after this release. If no acquire was ever
+        // sent, there is nothing to release.
         if !self.acquires.wait_for_end(claim.owner).await {
             return Ok(Release::Absent);
         }
@@ -336,7 +338,8 @@ impl Requests {
             let late = |answer: Result<(PooledConnection, MySqlQueryResult), Failure>| async move {
                 let Ok((connection, released)) = answer else { return };
                 if released.rows_affected() == 0 {
-                    // The retry may also time out after one request, so it must start with the transaction.
+                    // Mark the lock as contended, so that the retry starts with the transaction. The retry may also
+                    // time out after one request.
                     contended.set(&name, true);
                 }
                 connection.put_back();
@@ -349,7 +352,7 @@ impl Requests {
                 return Ok(Release::Removed);
             }
         }
-        // Boxed, so that the future of an uncontended release stays small.
+        // Box this call, so that the future of an uncontended release stays small.
         Box::pin(self.release_contended(connection, claim)).await
     }
 
@@ -389,7 +392,7 @@ impl Requests {
 ///
 /// # Errors
 ///
-/// `ForeignData` if the server returned no token, as happens if the table has triggers.
+/// Returns `ForeignData` if the server returned no token, as happens if the table has triggers.
 fn held(claim: &Claim, token: u64, since: Moment) -> Result<Attempt, Failure> {
     if token == 0 {
         let text = "MySQL returned no fencing token; remove the triggers of the table";

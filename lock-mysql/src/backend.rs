@@ -44,10 +44,10 @@ impl MysqlBackend {
     ///
     /// # Errors
     ///
-    /// `InvalidInput` for invalid options. `Denied` for a wrong user, password or certificate, or if the user may not
-    /// create or convert the tables. `Unsupported` if the tables have an engine without transactions. `ForeignData` if
-    /// the tables were not created by polylock, or are damaged. `Unavailable` if the server cannot be reached.
-    /// `NoRuntime` outside a Tokio runtime.
+    /// Returns `InvalidInput` if the options are invalid. Returns `Denied` if the user, password or certificate is
+    /// wrong, or if the user may not create or convert the tables. Returns `Unsupported` if the tables have an engine
+    /// without transactions. Returns `ForeignData` if the tables were not created by polylock, or are damaged. Returns
+    /// `Unavailable` if the server cannot be reached. Returns `NoRuntime` if called outside a Tokio runtime.
     ///
     /// # Cancel safety
     ///

@@ -35,9 +35,10 @@ pub trait Fence {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Lost`] if a later holder has written. [`ErrorKind::InvalidInput`] if the database lacks the
-    /// table. [`ErrorKind::Denied`] if the user may not use it. [`ErrorKind::Unavailable`] if the server did not
-    /// answer, or refused the request for another reason. [`ErrorKind::ForeignData`] if the table is damaged.
+    /// Returns [`ErrorKind::Lost`] if a later holder has written. Returns [`ErrorKind::InvalidInput`] if the database
+    /// lacks the table. Returns [`ErrorKind::Denied`] if the user lacks the required permissions. Returns
+    /// [`ErrorKind::Unavailable`] if the server did not answer, or refused the request for another reason. Returns
+    /// [`ErrorKind::ForeignData`] if the table is damaged.
     ///
     /// After any error, drop the transaction to roll it back. The server would still allow you to commit it.
     ///

@@ -45,7 +45,7 @@ pub use fence::Fence;
 pub use options::MysqlOptions;
 pub use scratch::scratch;
 
-/// Connects to `mysql://` and `mariadb://` URLs, and to those with the schemes of Django, Rails and SQLAlchemy.
+/// Connects to `mysql://` and `mariadb://` URLs, and to URLs with the schemes of Django, Rails and SQLAlchemy.
 pub const DRIVER: Driver = Driver {
     name: "mysql",
     schemes: url::SCHEMES,

@@ -27,7 +27,7 @@ pub struct MysqlOptions {
     pub(crate) server: Address,
     pub(crate) sql: SqlOptions,
     pub(crate) table: Table,
-    /// The pool of the application, whose options are used to log in.
+    /// The application's pool, whose options are used to log in.
     pub(crate) pool: Option<MySqlPool>,
 }
 
@@ -89,8 +89,8 @@ impl MysqlOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is invalid. The text
-    /// does not repeat the password.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is invalid. The message never
+    /// contains the password.
     pub fn from_url(mut url: Url) -> Result<Self> {
         let authority = lock_sql::authority(&url)?;
         let (server, implied) = (take_server(&mut url, &authority.servers)?, implied_mode(&url));
@@ -173,8 +173,8 @@ impl MysqlOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the name has more than 57
-    /// characters, or contains anything other than letters, digits and underscores.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the name has more than 57 characters,
+    /// or contains anything other than letters, digits and underscores.
     pub fn table(mut self, table: impl Into<String>) -> Result<Self> {
         self.table = Table::new(table)?;
         Ok(self)
@@ -186,7 +186,8 @@ impl MysqlOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) for less than 2 or more than 10,000.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if `connections` is less than 2 or more
+    /// than 10,000.
     pub fn connections(mut self, connections: u32) -> Result<Self> {
         self.sql.set_connections(connections)?;
         Ok(self)

@@ -54,8 +54,8 @@ impl Namespace for Tables {
         let statement = AssertSqlSafe(format!("DROP TABLE IF EXISTS `{}`", names.join("`, `")));
         let mut connection = connector.connect().await.map_err(|error| self.login.redact(error))?;
         let dropping = async {
-            // Even if it finds no table, an administrator's DROP adds a transaction to a replica's binary log. The
-            // replica then differs from its primary, which can stop its replication.
+            // Refuse to run on a replica. Even if it finds no table, an administrator's DROP adds a transaction to a
+            // replica's binary log. The replica then differs from its primary, which can stop its replication.
             if is_read_only(&mut connection).await? {
                 return Err(read_only(connector.server()).into());
             }

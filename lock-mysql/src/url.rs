@@ -35,7 +35,7 @@ const MYSQL: TlsSpelling = TlsSpelling {
         ("REQUIRED", TlsMode::Encrypt),
         ("VERIFY_CA", TlsMode::VerifyCa),
         ("VERIFY_IDENTITY", TlsMode::Verify),
-        // The words of MariaDB's JDBC driver and of libpq.
+        // MariaDB's JDBC driver and libpq use the following names for the modes.
         ("disable", TlsMode::Off),
         ("require", TlsMode::Encrypt),
         ("trust", TlsMode::Encrypt),

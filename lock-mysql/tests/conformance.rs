@@ -30,7 +30,7 @@ fn main() -> ExitCode {
         Mysql::oracle(Mysql::find_oracle().ok_or_else(missing)?, &[])
     });
     Suite::new(fixture("mariadb", || Mysql::mariadb(&[])))
-        // A holder must outlive a restart, which takes MySQL seconds.
+        // Use a longer ttl, because a lease must outlast a restart, which takes MySQL seconds.
         .in_full(oracle.with_ttl(Duration::from_millis(1500)).with_groups(ON_MYSQL))
         .run()
 }

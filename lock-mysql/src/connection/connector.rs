@@ -67,14 +67,15 @@ impl lock_sql::Connector for Connector {
     ///
     /// # Errors
     ///
-    /// `Denied` for a wrong user, password or certificate, `InvalidInput` if there is no such database,
-    /// `Unavailable` otherwise.
+    /// Returns `Denied` if the user, password or certificate is wrong, `InvalidInput` if there is no such database, and
+    /// `Unavailable` for any other failure.
     async fn connect(&self) -> Result<Connection> {
         self.logins.attempt(&self.server.to_string(), self.log_in()).await
     }
 
     async fn test(&self, connection: &mut Connection) -> bool {
-        // A proxy may answer a ping itself, and the session behind it would then reach its `wait_timeout`.
+        // Send a statement instead of a ping. A proxy may answer a ping itself, and the session behind it would then
+        // reach its `wait_timeout`.
         connection.execute("DO 0").await.is_ok()
     }
 
@@ -83,7 +84,7 @@ impl lock_sql::Connector for Connector {
     }
 
     async fn close(&self, connection: Connection) {
-        // The socket is closed even if the graceful shutdown fails.
+        // Ignore an error, because the socket is closed even if the graceful shutdown fails.
         let _ = connection.mysql.close().await;
     }
 }

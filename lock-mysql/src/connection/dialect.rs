@@ -56,7 +56,8 @@ impl Dialect for Mysql {
             options = options.ssl_client_cert_from_pem(certificate).ssl_client_key_from_pem(key);
         }
         let Some(mode) = settings.mode else {
-            // Setting the mode discards the certificates that the driver has cached for the application's pool.
+            // Set the unchanged mode again, because that discards the certificates that the driver has cached for the
+            // application's pool.
             let mode = options.get_ssl_mode();
             return options.ssl_mode(mode);
         };

@@ -13,7 +13,7 @@ pub(crate) fn class(number: u16) -> Class {
         1053 | 1077 | 1079 | 1080 | 1152 | 1153 | 1158..=1161 | 1184 | 1927 | 3169 | 4031 => {
             Class::Disconnect
         }
-        // A deadlock (on Galera, a failed certification), or a row that changed since it was read.
+        // 1213 is a deadlock, or a failed certification on Galera. 1020 means that a row has changed since it was read.
         1213 | 1020 => Class::Conflict,
         1317 | 1969 | 3024 => Class::Interruption,
         1205 => Class::LockedRow,
@@ -21,7 +21,7 @@ pub(crate) fn class(number: u16) -> Class {
         1142 | 1143 => Class::MissingRight,
         1094 => Class::UnknownSession,
         3159 => Class::NeedsTls,
-        // MariaDB 10.11 has no other error for `require_secure_transport`.
+        // MariaDB 10.11 reports a plain "access denied" when `require_secure_transport` rejects a login without TLS.
         1045 => Class::MayNeedTls,
         _ => Class::Other,
     }

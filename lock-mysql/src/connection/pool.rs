@@ -34,7 +34,7 @@ pub(crate) async fn prepare(
     let late = |prepared: Result<PooledConnection, Failure>| async {
         drop(prepared.map(PooledConnection::put_back))
     };
-    // Boxed, so that the future of an uncontended acquire stays small.
+    // Box this call, so that the future of an uncontended acquire stays small.
     Box::pin(connection.send(Duration::MAX, request, late)).await
 }
 
@@ -62,7 +62,7 @@ pub(crate) async fn or_put_back<T: Send>(
     };
     if failure.is_contention() || failure.class() == Class::MissingObject {
         round_trip_done();
-        // An error ends only its statement, so the transaction may still have locked rows.
+        // Roll back first, because an error ends only its statement, and the transaction may still hold row locks.
         if connection.execute("ROLLBACK").await.is_ok() {
             connection.put_back();
         }

@@ -3,7 +3,7 @@ use lock_core::{
     backend::{Claim, Hints, Owner},
 };
 
-/// How many names are remembered.
+/// The maximum number of lock names to remember.
 const MAX_NAMES: usize = 1000;
 
 /// Remembers which locks had waiters at this client's last request, and which of this client's claims has since been

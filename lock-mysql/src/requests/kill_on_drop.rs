@@ -98,7 +98,7 @@ impl Drop for KillOnDrop {
         let (acquire, background) = (self.acquire.clone(), self.background.clone());
         let answered = self.answered();
         self.background.runtime().spawn(self.answered().run_until_cancelled_owned(async move {
-            // The engine abandons the release after one lease, so nothing waits for the kill after that.
+            // Keep trying for one lease. After that, the engine abandons the release, so nothing waits for the kill.
             let deadline = Moment::now() + acquire.lease();
             let mut pause = Duration::from_millis(10);
             while Moment::now() < deadline {

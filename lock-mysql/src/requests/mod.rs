@@ -45,7 +45,7 @@ use crate::{
     statements::{Statements, locked_rows::locked_rows},
 };
 
-/// Sends requests, and repeats them where that is safe.
+/// Sends requests, and retries them when a retry is safe.
 ///
 /// Dropping the future of a request closes its connection, except that an acquire or a release first waits in the
 /// background for a late answer.

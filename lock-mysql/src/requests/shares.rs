@@ -97,8 +97,8 @@ impl Requests {
             Ok((owner_in(row)?, renewal))
         };
         let renewals: Result<_, Failure> = rows.and_then(|rows| rows.iter().map(renewal).collect());
-        // Keep the connection if possible, because the server may be full. After other errors, reconnect to find the
-        // primary.
+        // Keep the connection unless the error suggests a broken connection or a failover. The server may be too full
+        // to accept a replacement.
         if renewals.as_ref().err().is_none_or(Failure::is_contention) {
             connection.put_back();
         }

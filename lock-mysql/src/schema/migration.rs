@@ -17,7 +17,7 @@ use crate::{
 
 /// A change of one table.
 struct Step {
-    /// The end of the table's name.
+    /// The suffix of the table's name, such as `_queue`. It is empty for the table of locks.
     suffix: &'static str,
     /// The comment of the table before and after the step.
     from: &'static str,
@@ -68,7 +68,7 @@ const FORMAT_READS: u32 = 10;
 ///
 /// # Errors
 ///
-/// `Denied`, with the statements to run, if this user may not change the tables.
+/// Returns `Denied`, with the statements to run, if this user may not change the tables.
 pub(crate) async fn migrate(
     connection: &mut PooledConnection,
     connector: &Connector,
@@ -84,7 +84,7 @@ pub(crate) async fn migrate(
         let before = steps.len();
         steps = connector.step(pending_steps(connection, table)).await.map_err(error)?;
         match outcome {
-            // This client or another one has done the step.
+            // Fewer steps remain, so this client or another client has completed the step.
             _ if steps.len() < before => {}
             Err(failure) if retries_left == 0 || failure.class() == Class::MissingRight => {
                 return Err(with_remedy(&error(failure), table, &steps));
@@ -141,7 +141,8 @@ async fn read_pending_steps(
 
 /// Creates the tables that later formats have added, and then runs the step.
 ///
-/// While `ALTER TABLE` waits for an open transaction, all renewals wait behind it. The session limits that to a second.
+/// While `ALTER TABLE` waits for an open transaction, all renewals wait behind it. The session's `lock_wait_timeout`
+/// limits the wait to a second.
 async fn run(connection: &mut PooledConnection, table: &Table, step: &Step) -> Result<(), Failure> {
     let text = format!("{} {}", table.create_fences(), step.statement(table));
     sqlx::raw_sql(AssertSqlSafe(text)).execute(&mut **connection).await?;

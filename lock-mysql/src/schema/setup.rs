@@ -33,8 +33,9 @@ const RETRIES: u32 = 5;
 ///
 /// # Errors
 ///
-/// `Denied`, with the statements to run, if this user may not create or convert the tables. `Unsupported` if
-/// their engine has no transactions. `ForeignData` if polylock has not created them, or their keys are damaged.
+/// Returns `Denied`, with the statements to run, if this user may not create or convert the tables. Returns
+/// `Unsupported` if their engine has no transactions. Returns `ForeignData` if polylock has not created them, or their
+/// keys are damaged.
 pub(crate) async fn set_up(
     pools: &Pools,
     table: &Table,
@@ -105,7 +106,7 @@ async fn prepare(
 ///
 /// # Errors
 ///
-/// `Denied` if this user may not create them.
+/// Returns `Denied` if this user may not create the tables.
 pub(crate) async fn create_tables(
     connection: &mut PooledConnection,
     connector: &Connector,
@@ -149,7 +150,7 @@ async fn create(
     connector.step(sqlx::raw_sql(AssertSqlSafe(text)).execute(&mut **connection)).await.map(drop)
 }
 
-/// Keeps an administrator from changing the tables of a replica.
+/// Fails if the server is read-only. The server itself would let an administrator change the tables of a replica.
 async fn require_writable(connection: &mut PooledConnection, connector: &Connector) -> Result<(), Failure> {
     if connector.step(is_read_only(connection)).await? {
         return Err(read_only(connector.server()).into());
@@ -184,7 +185,8 @@ async fn check_keys(connection: &mut PooledConnection, table: &Table) -> Result<
     match check.execute(&mut **connection).await.map_err(Failure::from) {
         Err(failure) if damage::may_cause(&failure) => Err(damage::explain(failure, connection, table).await),
         Err(failure) if failure.is_disconnect() => Err(failure),
-        // A user who lacks a permission must still be able to connect, so that `polylock check` can name it.
+        // A user who lacks a permission must still be able to connect, so that `polylock check` can report the missing
+        // permission.
         _ => Ok(()),
     }
 }

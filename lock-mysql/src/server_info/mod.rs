@@ -1,4 +1,4 @@
-//! What `polylock check` reports about a server.
+//! Collects the information that `polylock check` reports about a server.
 
 pub(crate) mod risks;
 
@@ -73,7 +73,7 @@ async fn describe(connection: &mut MySqlConnection, statements: &Statements) -> 
         (&table.records(), records),
         (&shares, "readers and semaphores"),
     ] {
-        // Most users need no shared locks.
+        // A missing privilege on the table of shared claims is only a warning, because most users need no shared locks.
         let finding = if table == shares { Finding::risk } else { Finding::error };
         let privileges = missing_privileges(connection, table).await?.join(", ");
         if !privileges.is_empty() {

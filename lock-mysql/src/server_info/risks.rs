@@ -47,7 +47,7 @@ async fn triggers(connection: &mut MySqlConnection, table: &Table) -> sqlx::Resu
 }
 
 async fn replicas(connection: &mut MySqlConnection) -> sqlx::Result<Option<Finding>> {
-    // Only MariaDB has this status variable, and only MySQL has this statement.
+    // Ask in both ways, because only MariaDB has `Slaves_connected`, and only MySQL has `SHOW REPLICAS`.
     let has_replicas = status(connection, "Slaves_connected").await? > 0
         || !rows(connection, "SHOW REPLICAS".into()).await?.is_empty();
     Ok(has_replicas.then(|| {

@@ -14,7 +14,7 @@ DELETE `polylock`, `polylock_queue` FROM (
         )
     ORDER BY used LIMIT ? FOR UPDATE SKIP LOCKED
 ) AS `polylock_old`
--- A damaged table may have another row for the same name.
+-- Match the token too, because a damaged table may have another row for the same name.
 STRAIGHT_JOIN `polylock` ON `polylock`.name = `polylock_old`.name AND `polylock`.fence = `polylock_old`.fence
 LEFT JOIN `polylock_queue` FORCE INDEX (turn)
     ON `polylock_queue`.name = `polylock_old`.name AND `polylock_queue`.deadline <= UTC_TIMESTAMP(6)

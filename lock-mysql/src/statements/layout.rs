@@ -3,7 +3,7 @@ use crate::statements::table::Table;
 /// What the statements expect of one table.
 #[derive(Debug)]
 pub(crate) struct Layout {
-    /// The end of the table's name.
+    /// The suffix of the table's name, such as `_queue`. It is empty for the table of locks.
     pub(crate) suffix: &'static str,
     /// The columns of the primary key.
     pub(crate) key: &'static str,

@@ -178,7 +178,7 @@ impl Statements {
     ) -> sqlx::Result<Option<u64>> {
         let (name, owner) = (claim.name.as_str().as_bytes(), claim.owner.as_bytes().as_slice());
         let (label, lease) = (&*claim.label, lease_in_microseconds(claim.lease));
-        // The row arrives before the commit, so the whole answer must be read.
+        // Read the whole answer, because the row with the token arrives before the commit has succeeded.
         let rows = match self.dialect {
             Dialect::MariaDb => {
                 let query = sqlx::query(AssertSqlSafe(self.acquire_new.clone()));

@@ -11,7 +11,7 @@ SET
     @my_nonce = ?,          -- the nonce of this client's listener, or NULL
     @known = 0,             -- whether the lock has a row
     @held = 0,              -- whether somebody holds the lock
-    @mine = 0,              -- whether this claim holds it
+    @mine = 0,              -- whether this claim holds the lock
     @shared = 0,            -- whether shared claims hold the lock
     @waiting = 0,           -- how many claims are in the queue
     @first = NULL,          -- the claim that gets the lock if it is free: the first in the queue

@@ -13,15 +13,16 @@ SET
     unique_checks = 1,
     -- Fail after waiting one second for a locked row. MySQL supports no shorter wait.
     innodb_lock_wait_timeout = 1,
-    -- The same goes for a table that a backup has locked, so that a renewal can report the cause before it times out.
+    -- Also wait only one second for a table that a backup has locked, so that a renewal can report the cause before it
+    -- times out.
     lock_wait_timeout = 1,
     -- The client tests an idle connection every 30 seconds, so a session that is silent for this long has lost its client.
     wait_timeout = 90;
 
--- `init_connect` may have begun a transaction.
+-- End any transaction that the server's `init_connect` has begun.
 COMMIT;
 
--- This level does not lock the gaps between rows, where claims on different names would block each other.
+-- READ COMMITTED does not lock the gaps between rows, where claims on different names would block each other.
 SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED;
 
 -- The remaining statements may fail. The nodes of a cluster may not support user-level locks. `secure_timestamp`

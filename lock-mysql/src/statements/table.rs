@@ -16,7 +16,7 @@ impl Table {
     /// Accepts a name that has only letters, digits and underscores, so that it needs no escaping.
     pub(crate) fn new(name: impl Into<String>) -> Result<Self> {
         let name = name.into();
-        // The server allows 64 characters, and the names of the other tables are longer than this one.
+        // The server allows 64 characters in a table name, so leave room for the longest suffix.
         let valid = (1..=64 - Self::LONGEST_SUFFIX.len()).contains(&name.len())
             && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
         if valid {

@@ -7,7 +7,7 @@ SET
     @name = ?,
     @key = ?,               -- which record
     @me = ?,                -- the owner of this claim
-    @token = ?,             -- the new version has two parts
+    @token = ?,             -- the new version is (@token, @write)
     @write = ?,
     @value = ?,
     @expected_token = ?,    -- the version that the record must have, or NULL

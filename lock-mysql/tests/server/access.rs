@@ -1,4 +1,4 @@
-//! Users, passwords, TLS and permissions.
+//! Tests users, passwords, TLS and permissions.
 
 use std::{
     error::Error,
@@ -153,7 +153,7 @@ async fn a_user_who_may_not_create_the_tables_gets_the_statements(kind: Kind) {
     assert_eq!((error.kind(), error.is_transient()), (ErrorKind::Denied, false), "{error}");
     assert!(error.to_string().contains("`polylock schema`"), "{error}");
     assert!(error.to_string().contains("grant SELECT, INSERT, UPDATE and DELETE"), "{error}");
-    // These statements are enough.
+    // Following the error's advice is enough to make locks work.
     server.sql(&server.options().migration());
     server.sql(&LEAST.replace('%', "127.0.0.1"));
     held(&server.backend().await, &claim("a")).await;
@@ -213,7 +213,7 @@ async fn a_foreign_table_is_refused_and_not_changed(kind: Kind) {
     for (tables, expected) in [
         ("CREATE TABLE polylock (id INT) ENGINE=InnoDB", ErrorKind::ForeignData),
         ("CREATE TABLE polylock (id INT) ENGINE=MyISAM", ErrorKind::Unsupported),
-        // Tables of another version.
+        // These tables have the format of a later release.
         (&migration.replace("format 2", "format 3"), ErrorKind::ForeignData),
     ] {
         server.sql(tables);
@@ -232,7 +232,7 @@ async fn what_a_fake_server_receives(plugin: &str, options: MysqlOptions) -> (Ve
     let port = listener.local_addr().unwrap().port();
     let greeting = [
         b"\x0a8.0.40\0\x07\0\0\0abcdefgh\0".as_slice(),
-        // Protocol 4.1, 20 bytes of salt, and the name of a plugin; no TLS.
+        // The greeting offers protocol 4.1, 20 bytes of salt and a login plugin, but no TLS.
         b"\x01\xa2\x2d\x02\0\x08\0\x15\0\0\0\0\0\0\0\0\0\0ijklmnopqrst\0",
         plugin.as_bytes(),
         b"\0",

@@ -1,4 +1,4 @@
-//! What locks share with an application: the options of its pool, and its transactions.
+//! Tests the resources that locks share with an application: the options of its pool, and its transactions.
 
 use lock_core::{
     ErrorKind, Guard, Locks, Options, Result,

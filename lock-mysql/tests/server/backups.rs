@@ -1,4 +1,4 @@
-//! Backups and restores of the database that contains the locks.
+//! Tests backups and restores of the database that contains the locks.
 
 use std::{
     process::Command,
@@ -18,7 +18,7 @@ async fn the_error_for_a_backups_table_lock_lists_the_remedies(kind: Kind) {
     let server = Server::start(kind, &[]);
     server.sql("GRANT RELOAD ON *.* TO 'others'@'127.0.0.1'");
     let mut backup = server.application().await;
-    // These are the statements of the dump tools by default, and with `--lock-all-tables`.
+    // The dump tools send the first statement by default, and the second with `--lock-all-tables`.
     for lock in ["LOCK TABLES polylock READ /*!32311 LOCAL */", "FLUSH TABLES WITH READ LOCK"] {
         let (backend, ours) = (server.backend().await, lasting(&lock[..4]));
         held(&backend, &ours).await;
@@ -37,7 +37,8 @@ async fn the_error_for_a_backups_table_lock_lists_the_remedies(kind: Kind) {
 on_both!(a_single_try_outlasts_a_short_table_lock_and_names_a_long_one);
 async fn a_single_try_outlasts_a_short_table_lock_and_names_a_long_one(kind: Kind) {
     let server = Server::start(kind, &[]);
-    // This is shorter than the four waits together, so each wait must restart the timeout.
+    // The acquire waits for the table four times, for a second each. This timeout is shorter than the total, so each
+    // wait must restart it.
     let request_timeout = Duration::from_millis(3900);
     let options = Options::default().with_ttl(4 * TIMEOUT).with_request_timeout(request_timeout);
     let locks = Locks::with_options(server.backend().await, options).unwrap();
@@ -95,7 +96,7 @@ async fn a_request_at_any_step_of_a_restore_leaves_locks_exclusive() {
         if let Err(error) = restore(&steps[step..]).map_err(|error| error.to_string()) {
             assert!(error.contains("already exists") || error.contains("Duplicate entry"), "{error}");
         }
-        // One lease passes.
+        // Expire all leases, as if the operator had waited for them to end.
         server.sql("UPDATE polylock SET deadline = '1970-01-01'");
         let ours = lasting("a");
         let next = held(&backend, &ours).await.token;

@@ -1,4 +1,4 @@
-//! Acquires and releases of many locks at the same time, which share statements.
+//! Tests that concurrent acquires and releases of many locks share statements.
 
 use lock_mysql::MysqlBackend;
 

@@ -1,4 +1,4 @@
-//! Passwords, certificates and login settings that change while a client runs.
+//! Tests passwords, certificates and login settings that change while a client runs.
 
 use std::fs;
 

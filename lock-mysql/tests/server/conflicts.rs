@@ -1,4 +1,4 @@
-//! Transactions that the server rolls back because of others, and rows that others have locked.
+//! Tests conflicts with other transactions, which cause rollbacks or keep rows locked.
 
 use std::time::Duration;
 
@@ -13,16 +13,16 @@ use crate::support::{
     Kind, Server, TIMEOUT, busy, claim, held, held_eventually, subscribed, until, until_answered,
 };
 
-/// How many statements still have to fail. The engine has no transactions, so a rollback does not reset the
-/// count.
+/// Creates a table that counts how many more statements must fail. MyISAM has no transactions, so a rollback does not
+/// reset the count.
 const FAILURES: &str = "\
     CREATE TABLE failures (remaining INT, error INT) ENGINE=MyISAM;
     INSERT INTO failures VALUES (0, 0)";
 
-/// Deadlock (on Galera, also a failed certification).
+/// The error code for a deadlock, or for a failed certification on Galera.
 const DEADLOCK: u32 = 1213;
 
-/// The row has changed since it was read.
+/// The error code for a row that has changed since it was read.
 const CHANGED: u32 = 1020;
 
 /// A server on which statements can be made to fail.

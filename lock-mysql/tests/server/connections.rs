@@ -1,4 +1,4 @@
-//! Connections: when they are opened, kept and closed.
+//! Tests when connections are opened, kept and closed.
 
 use lock_conformance::relay::Relay;
 use lock_core::backend::{Backend, Renewal};
@@ -12,7 +12,7 @@ use crate::{
 on_both!(a_holder_renews_although_no_connection_is_left);
 async fn a_holder_renews_although_no_connection_is_left(kind: Kind) {
     let server = Server::start(kind, &[]);
-    // The server counts only the connections of users who have a limit.
+    // Set the limit before connecting, because the server counts only the connections of users who have a limit.
     server.sql("ALTER USER 'locks'@'127.0.0.1' WITH MAX_USER_CONNECTIONS 2");
     let (backend, mut ours) = (server.backend().await, claim("a"));
     ours.lease = 4 * TIMEOUT;
@@ -54,7 +54,7 @@ async fn a_release_follows_a_late_answer_on_its_connection(kind: Kind) {
     let relay = LateRelay::to(format!("127.0.0.1:{}", server.port)).await;
     let backend =
         MysqlBackend::connect(server.options().port(relay.port()).connect_timeout(TIMEOUT)).await.unwrap();
-    // Creates the row, and prepares the statement.
+    // Use the lock once beforehand, so that its row exists and the statement is prepared.
     let (first, mut ours) = (claim("a"), claim("a"));
     ours.lease = 4 * TIMEOUT;
     held(&backend, &first).await;

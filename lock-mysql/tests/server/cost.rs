@@ -1,4 +1,4 @@
-//! How many requests and rows the locks cost the server, as it counts them itself.
+//! Tests how many requests and row reads a lock costs, using the server's own counters.
 
 use lock_core::backend::Backend;
 use tokio::time::timeout;
@@ -39,10 +39,10 @@ async fn an_uncontended_acquire_and_its_release_are_two_requests(kind: Kind) {
         held(&backend, &claim).await;
         backend.release(&claim).await.unwrap();
     };
-    // The first time creates the row and prepares the statements.
+    // Warm up, so that the row exists and the statements are prepared before counting begins.
     acquire_and_release().await;
     acquire_and_release().await;
-    // The server may count the logout of a client that reads the counter too late, so this takes the median.
+    // Take the median, because a count can include the late logout of the client that reads the counter.
     let mut counts = [0; 5];
     for count in &mut counts {
         *count = Requests::of(&server).during(acquire_and_release()).await;
@@ -51,7 +51,7 @@ async fn an_uncontended_acquire_and_its_release_are_two_requests(kind: Kind) {
     assert_eq!(counts[2], 2, "{counts:?}");
 }
 
-/// How many rows the server reads during `work`.
+/// Returns how many rows the server reads during `work`.
 async fn rows_read(server: &Server, work: impl Future<Output = ()>) -> u32 {
     let read = || -> u32 {
         let kinds = ["key", "next", "prev", "first", "last", "rnd", "rnd_next"];
@@ -66,7 +66,8 @@ const MANY: usize = 300;
 
 on_both!(a_request_reads_no_more_rows_when_many_claims_wait);
 async fn a_request_reads_no_more_rows_when_many_claims_wait(kind: Kind) {
-    // Each acquire may also check the keys, for which MySQL reads about a hundred rows of its catalog.
+    // Use enough claims to dwarf the fixed cost. Each acquire may also check the keys, for which MySQL reads about a
+    // hundred rows of its catalog.
     const MANY: usize = 1500;
     let server = Server::start(kind, &[]);
     let (holder, waiter) = (server.backend().await, server.backend().await);

@@ -1,4 +1,4 @@
-//! Tables that have lost a key or their engine, as happens during a restore.
+//! Tests tables that have lost a key or their engine, as happens during a restore.
 
 use futures_util::future::join_all;
 use lock_core::{
@@ -100,7 +100,8 @@ async fn each_damage_fails_a_request_and_has_a_repair_that_works(kind: Kind) {
             "polylock_share" => backend.acquire(&lasting("b").sharing(Shares::ONE)).await.map(drop),
             _ => backend.acquire(&lasting(&number.to_string())).await.map(drop),
         };
-        // A connection reads the catalog once in each second of the server's clock.
+        // Sleep until the next second of the server's clock, because a connection checks the catalog only once per
+        // second.
         server.sql(&format!("ALTER TABLE {table} {damage}; DO SLEEP(1.01 - MICROSECOND(NOW(6)) / 1e6)"));
         let error = request().await.expect_err(damage);
         assert_names(&error, table);
@@ -181,7 +182,7 @@ async fn the_repair_in_the_readme_keeps_the_largest_token(kind: Kind) {
          INSERT INTO polylock (name, fence) VALUES ('a', 1), ('a', {LARGEST}), ('a', 2)"
     ));
     assert_names(&backend.acquire(&lasting("a")).await.unwrap_err(), "polylock");
-    // The operator waits for one lease.
+    // Expire all leases, as if the operator had waited for them to end.
     server.sql("UPDATE polylock SET deadline = '1970-01-01'");
     let (_, section) = include_str!("../../README.md").split_once("## Repairing a damaged table").unwrap();
     let steps = section.split("```").nth(1).unwrap().strip_prefix("sql").unwrap();

@@ -1,4 +1,4 @@
-//! Servers with unusual settings, that restart, or that refuse requests.
+//! Tests servers that have unusual settings, restart, or refuse requests.
 
 use std::{
     future::pending,
@@ -88,7 +88,7 @@ async fn a_row_that_another_transaction_has_locked_is_an_error_in_time(kind: Kin
     let since = Instant::now();
     let error = backend.renew(&ours).await.unwrap_err();
     assert_eq!((error.kind(), error.is_transient()), (ErrorKind::Unavailable, true), "{error}");
-    // MySQL checks this limit only once a second.
+    // Allow extra time, because MySQL checks for expired lock waits only once a second.
     assert!(since.elapsed() < Duration::from_secs(6), "{:?}", since.elapsed());
     assert!(error.to_string().contains("another transaction"), "{error}");
     held(&backend, &claim("b")).await;
@@ -156,7 +156,7 @@ async fn dropped_requests_leave_no_transaction_and_no_lock(kind: Kind) {
         held(&other, &next).await;
         other.release(&next).await.unwrap();
     }
-    // A dropped release may still be running. InnoDB refreshes this table only if nobody has read it for 100 ms.
+    // A dropped release may still be running. InnoDB refreshes `innodb_trx` only if nobody has read it for 100 ms.
     let since = Instant::now();
     while server.sql("SELECT COUNT(*) FROM information_schema.innodb_trx").trim() != "0" {
         assert!(since.elapsed() < TIMEOUT, "a transaction is left");
@@ -214,7 +214,8 @@ async fn many_processes_are_notified_at_once(kind: Kind) {
                 let notification = busy(waiter, &theirs).await.notification.expect("a notification");
                 holder.release(&ours).await.unwrap();
                 if !matches!(timeout(TIMEOUT / 10, notification).await, Ok(Some(_))) {
-                    // The listener was connected only now, or it was so slow that it missed this notification.
+                    // No grant has arrived, because the listener has only just connected or has missed the
+                    // notification. Repeat the acquire instead.
                     held(waiter, &theirs).await;
                 }
                 waiter.release(&theirs).await.unwrap();
@@ -222,7 +223,8 @@ async fn many_processes_are_notified_at_once(kind: Kind) {
             .await;
         }
     };
-    // On MariaDB, a KILL QUERY and a SLEEP can block each other for two seconds, and all others with them.
+    // On MariaDB, a KILL QUERY and a SLEEP can block each other for two seconds, which also stalls all other SLEEPs and
+    // KILLs.
     timeout(TIMEOUT, hand_overs).await.expect("no notification blocks the others");
 }
 
@@ -234,11 +236,11 @@ async fn every_waiting_claim_asks_again_when_the_holders_lease_ends(kind: Kind) 
         claim.lease = Duration::from_secs(seconds);
         claim
     };
-    // The test is over before the second waiting claim asks again because of its own lease.
+    // Give the second waiter a long lease, so that it never has to extend its place in the queue during the test.
     let (ours, first, second) = (leased(5), leased(6), leased(90));
     let waiter = server.backend().await;
     let since = Instant::now();
-    // These two clients are gone after this.
+    // The backends of the holder and the first waiter are dropped immediately, as if their processes had died.
     let token = held(&server.backend().await, &ours).await.token;
     busy(&server.backend().await, &first).await;
     let mut busy = busy(&waiter, &second).await;

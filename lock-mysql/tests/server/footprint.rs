@@ -1,4 +1,4 @@
-//! What a client costs a server that it shares with an application.
+//! Tests how many resources a client uses on a server that it shares with an application.
 
 use lock_core::backend::Backend;
 use lock_mysql::MysqlBackend;
@@ -12,7 +12,8 @@ async fn connect(server: &Server, port: u16) -> MysqlBackend {
     MysqlBackend::connect(server.options().port(port).connect_timeout(TIMEOUT)).await.unwrap()
 }
 
-/// The server counts only those connections that were opened while their user had a limit.
+/// Limits the connections of the user `locks`. The server counts only those connections that were opened while their
+/// user had a limit.
 fn limit_connections(server: &Server, limit: u32) {
     server.sql(&format!("ALTER USER 'locks'@'127.0.0.1' WITH MAX_USER_CONNECTIONS {limit}"));
 }
@@ -120,7 +121,7 @@ mod full {
         let notification = subscribed(&forgotten, &lasting("a")).await;
         until("both listeners", || server.listeners() == 2).await;
         firewall.forget_connections();
-        // The client would replace its connections. The firewall hides from the server that they are closed.
+        // Drop the client, or it would replace its connections. The firewall keeps the server from seeing them close.
         drop((forgotten, notification));
         // The listener's statement runs for a minute before its `wait_timeout` begins.
         tokio::time::sleep(Duration::from_secs(150)).await;

@@ -1,4 +1,4 @@
-//! Locks whose names are used only once: what they cost, and when their rows are deleted.
+//! Tests what locks with single-use names cost, and when their rows are deleted.
 
 use std::time::Instant;
 

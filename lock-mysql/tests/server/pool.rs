@@ -1,4 +1,4 @@
-//! Connections: how many there are, and that no request is stuck behind others.
+//! Tests how many connections a client opens, and that blocked requests do not delay other requests.
 
 use std::{sync::Arc, time::Duration};
 
@@ -139,7 +139,7 @@ async fn a_paused_server_does_not_exhaust_the_pool(kind: Kind) {
 
 on_both!(connections_that_the_server_closed_while_they_were_idle_are_replaced);
 async fn connections_that_the_server_closed_while_they_were_idle_are_replaced(kind: Kind) {
-    // The server would close them after a second, but each session sets a longer limit.
+    // The server would close idle connections after a second, but each session sets a longer limit.
     let server = Server::start(kind, &["--wait-timeout=1"]);
     let backend = server.backend().await;
     let ours = claim("a");
@@ -174,6 +174,6 @@ async fn waiting_takes_two_more_connections_while_it_lasts(kind: Kind) {
     }
     until("the listener", || server.listeners() == 1).await;
     drop(notifications);
-    // The waiting client may have opened one more for its requests.
+    // The waiting client may have opened one more connection for its requests.
     until("the others are closed", || server.connections() <= before + 1 && server.listeners() == 0).await;
 }

@@ -1,4 +1,4 @@
-//! Proxies that send reads to a replica, or that close connections.
+//! Tests proxies that send reads to a replica, or that close connections.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ async fn proxy(server: &Server, forwards: impl Fn(&[u8]) -> bool + Clone + Send 
 }
 
 on_both!(no_request_matches_the_rule_of_proxysql_for_reads);
-/// The usual rules send `^SELECT.*FOR UPDATE$` to the primary, and any other `^SELECT` to a replica.
+/// ProxySQL's usual rules send `^SELECT.*FOR UPDATE$` to the primary, and any other `^SELECT` to a replica.
 async fn no_request_matches_the_rule_of_proxysql_for_reads(kind: Kind) {
     const QUERY: u8 = 0x03;
     const PREPARE: u8 = 0x16;

@@ -1,4 +1,4 @@
-//! The table of records.
+//! Tests the table of records.
 
 use lock_core::{
     ErrorKind,
@@ -47,10 +47,10 @@ async fn old_records_are_deleted(kind: Kind) {
     age("old", "100 DAY");
     age("kept", "2399 HOUR");
     let keys = "SELECT GROUP_CONCAT(record_key) FROM polylock_record";
-    // A client deletes them when it connects,
+    // A client deletes old records when it connects.
     server.backend().await;
     until("the old record is deleted", || server.sql(keys).trim() == "kept").await;
-    // and after every hundred rows that it adds.
+    // A client also deletes old records after every hundred rows that it adds.
     age("kept", "100 DAY");
     for number in 0..100 {
         written(&backend, &ours, &number.to_string()).await;

@@ -1,4 +1,4 @@
-//! Requests that arrive late, and connections that have to be replaced.
+//! Tests requests that arrive late, and connections that have to be replaced.
 
 use std::{fs, io, time::Duration};
 
@@ -58,7 +58,7 @@ async fn an_acquire_that_arrives_after_its_release_takes_no_lock(kind: Kind) {
     .await;
     let port = relay.address.rsplit(':').next().unwrap().parse().unwrap();
     let backend = MysqlBackend::connect(server.options().port(port)).await.unwrap();
-    // Creates the row, and prepares the statement.
+    // Use the lock once beforehand, so that its row exists and the statement is prepared.
     let first = claim("a");
     held(&backend, &first).await;
     assert_eq!(backend.release(&first).await.unwrap(), Release::Removed);
@@ -121,7 +121,7 @@ async fn a_lock_stays_held_when_all_old_connections_fall_silent(kind: Kind) {
     let port = relay.address.rsplit(':').next().unwrap().parse().unwrap();
     let backend = MysqlBackend::connect(server.options().port(port)).await.unwrap();
 
-    // Ten renewals at the same time need ten connections. Different leases share no statement.
+    // Give each claim a different lease, so that the ten renewals cannot share a batch, and need ten connections.
     let mut claims: Vec<_> = (0..10).map(|i| claim(&format!("n{i}"))).collect();
     for (claim, i) in claims.iter_mut().zip(0..) {
         claim.lease += Duration::from_millis(i);

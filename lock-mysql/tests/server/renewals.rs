@@ -1,4 +1,4 @@
-//! Renewals of many locks at the same time, which share statements.
+//! Tests that concurrent renewals of many locks share statements.
 
 use std::time::{Duration, Instant};
 
@@ -38,14 +38,15 @@ async fn many_locks_are_renewed_by_few_statements(kind: Kind) {
     let server = Server::start(kind, &[]);
     let backend = server.backend().await;
     let claims = all_held(&backend).await;
-    // A batch must not read the rows of other locks.
+    // Lock the row of an unrelated lock, to check that a batch does not touch that row.
     let mut other = claim("other");
     other.lease = claims[0].lease;
     held(&backend, &other).await;
     let _row_lock = server.lock_row("other").await;
     let deadline = "SELECT MIN(deadline) FROM polylock WHERE name <> 'other'";
     let (before, first) = (server.status("Com_update"), server.sql(deadline));
-    // On the thread that sends them, all renewals begin while the first one waits for that row.
+    // Start the renewals on the background thread, which sends them. They then all queue up while the first renewal
+    // waits for the locked row.
     let (thread, all) = (BackgroundThread::shared().unwrap(), [vec![other], claims.clone()].concat());
     let renewals = thread.runtime().spawn(async move { renewed(&backend, &all).await }).await.unwrap();
     for renewal in &renewals[1..] {
@@ -87,7 +88,7 @@ async fn a_locked_row_delays_no_other_renewal(kind: Kind) {
     for claim in &mut claims {
         claim.lease = lease;
     }
-    // The locked row would delay every round, whereas a busy machine delays only some rounds.
+    // Measure several rounds. The locked row would delay every round, whereas a busy machine delays only some rounds.
     let mut longest = [Duration::ZERO; 3];
     for longest in &mut longest {
         for ((renewal, took), claim) in timed(&backend, &claims).await.into_iter().zip(&claims) {

@@ -1,4 +1,4 @@
-//! What `polylock check` says about the state of a server.
+//! Tests what `polylock check` says about the state of a server.
 
 use std::fs;
 
@@ -30,7 +30,7 @@ async fn risks_of_later_failures_are_reported(kind: Kind) {
     row_lock.release();
 
     server.sql("GRANT REPLICATION SLAVE ON *.* TO 'locks'@'127.0.0.1'");
-    // All test servers are copies of the same data directory, which stores the server's UUID in this file.
+    // Delete `auto.cnf`, so that the replica gets its own UUID. All test servers are copies of one data directory.
     let replica =
         Server::start_on(kind, &["--server-id=2"], |data| drop(fs::remove_file(data.join("auto.cnf"))));
     let source = format!(

@@ -62,7 +62,7 @@ async fn an_administrator_gets_no_lock_on_a_read_only_server(kind: Kind) {
         backend.acquire(&claim("free").fresh(false)).await.unwrap_err(),
         backend.acquire(&claim("new")).await.unwrap_err(),
         backend.renew(&ours).await.unwrap_err(),
-        // This would hand the lock over.
+        // The release must fail too, because it would hand the lock to the waiter.
         backend.release(&ours).await.unwrap_err(),
     ] {
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
@@ -74,7 +74,8 @@ async fn an_administrator_gets_no_lock_on_a_read_only_server(kind: Kind) {
     held(&backend, &claim("new")).await;
 }
 
-/// The server reports success for a commit that no replica has confirmed, so this must not count as a guarantee.
+/// The server reports success for a commit that no replica has confirmed, so semi-synchronous replication must not
+/// count as a guarantee.
 #[tokio::test]
 async fn semi_synchronous_replication_does_not_make_locks_survive_a_failover() {
     let server = Server::start(Kind::MariaDb, &["--log-bin=log", "--server-id=1"]);

@@ -1,4 +1,4 @@
-//! Shared locks: their notifications, their rows, and the permissions that they need.
+//! Tests shared locks: their notifications, their rows, and the permissions that they need.
 
 use lock_core::backend::Backend;
 use lock_mysql::MysqlBackend;

@@ -1,4 +1,4 @@
-//! The tables: who creates them, and which rows are deleted.
+//! Tests how the tables are created, and which rows are deleted.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::{
 on_both!(many_clients_can_create_the_tables_at_once, flavor = "multi_thread", worker_threads = 2);
 async fn many_clients_can_create_the_tables_at_once(kind: Kind) {
     let server = Server::start(kind, &[]);
-    // MySQL is slow to handle the first login of each client.
+    // The clients get a long connect timeout, because MySQL is slow to handle the first login of each client.
     for table in ["locks_1", "locks_2", "locks_3", "locks_4"] {
         let mut clients = JoinSet::new();
         for _ in 0..20 {
@@ -53,7 +53,7 @@ async fn rows_of_unused_locks_are_deleted(kind: Kind) {
     for claim in [&recent, &kept] {
         held(&backend, claim).await;
     }
-    // A claim that waited has expired, too.
+    // Leave an expired entry in the queue of the lock `free`.
     busy(&backend, &claim("free")).await;
     server.sql("UPDATE polylock_queue SET deadline = '2000-01-01'");
     for claim in [&free, &recent] {
@@ -88,10 +88,10 @@ async fn expired_claims_are_removed_from_the_queue(kind: Kind) {
     busy(&second, &living).await;
     busy(&second, &short_lived()).await;
     until("an expired claim", || server.sql(expired).trim() != "0").await;
-    // A waiter removes expired claims when it repeats its acquire,
+    // A waiter removes expired claims when it repeats its acquire.
     busy(&second, &living).await;
     assert_eq!(server.sql(waiting).trim(), "1\t1");
-    // and so does a claim that finds the lock free.
+    // A claim that finds the lock free also removes expired claims.
     assert_eq!(second.release(&living).await.unwrap(), Release::Removed);
     busy(&second, &short_lived()).await;
     until("another expired claim", || server.sql(expired).trim() != "0").await;
@@ -101,7 +101,7 @@ async fn expired_claims_are_removed_from_the_queue(kind: Kind) {
 }
 
 on_both!(a_claim_that_expires_while_it_gets_the_lock_is_counted_once);
-/// If the count is too low, a release does not hand the lock to the last claim in the queue.
+/// If the column `waiting` is too low, a release does not hand the lock to the last claim in the queue.
 async fn a_claim_that_expires_while_it_gets_the_lock_is_counted_once(kind: Kind) {
     let server = Server::start(kind, &[]);
     let backend = server.backend().await;
@@ -114,7 +114,7 @@ async fn a_claim_that_expires_while_it_gets_the_lock_is_counted_once(kind: Kind)
     for waiting in [&expiring, &second, &third] {
         busy(&backend, waiting).await;
     }
-    // The trigger delays the next transaction after it has chosen the first claim, until that has expired.
+    // The trigger delays the next transaction after it has chosen the first claim, until that claim has expired.
     server.sql(
         "UPDATE polylock SET deadline = '1970-01-01';
          UPDATE polylock_queue SET deadline = UTC_TIMESTAMP(6) + INTERVAL 2 SECOND ORDER BY ticket LIMIT 1;

@@ -17,7 +17,7 @@ const BIND: &str = "--bind-address=127.0.0.1,127.0.0.2";
 struct Hosted(Server, Certificates);
 
 impl Hosted {
-    /// A server that requires TLS, and has the certificate of this name.
+    /// Starts a server that requires TLS, and has the certificate of this name.
     fn with_tls(kind: Kind, name: &str) -> Self {
         let certificates = Certificates::with_authority_p256().unwrap();
         certificates.add_unusual().unwrap();
@@ -86,7 +86,7 @@ async fn security_options_are_obeyed_or_rejected(kind: Kind) {
         // At the first login, MySQL asks for the password itself.
         ("mysql://{login}?ssl-ca={files}/ca.pem", "VerifyCa"),
         ("mysql://locks:wrong@127.0.0.1:{port}/app?ssl-ca={files}/ca.pem", "error: 1045"),
-        // Anybody can get a certificate from a public authority.
+        // A CA file must replace the public authorities, because anybody can get a certificate from them.
         ("PUBLIC mysql://{login}?ssl-mode=VERIFY_CA&ssl-ca={files}/self-signed.pem", "error: not signed"),
         (
             "PUBLIC mysql://{login}?ssl-mode=VERIFY_IDENTITY&ssl-ca={files}/self-signed.pem",

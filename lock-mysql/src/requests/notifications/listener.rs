@@ -83,7 +83,8 @@ impl Listen for Shared {
             ended = self.listen(listener) => {
                 if let Err(error) = ended {
                     debug!(?error, "the connection for notifications has failed");
-                    // The table of shared claims may have been dropped. Exclusive claims can be notified without it.
+                    // Stop reading the table of shared claims, which may have been dropped. Exclusive claims can be
+                    // notified without that table.
                     self.shares_exist.store(false, SeqCst);
                 }
             }
@@ -164,13 +165,13 @@ impl Shared {
             let owner: Vec<u8> = row.try_get_unchecked(0)?;
             let owner = Owner::from_bytes(owner.try_into().map_err(|_| unexpected_answer())?);
             let token = FencingToken::new(row.try_get_unchecked(1)?);
-            // Negative if the lease has ended.
+            // The remaining time is negative if the lease has ended.
             let left: i64 = row.try_get_unchecked(2)?;
             let left = Duration::from_micros(u64::try_from(left).unwrap_or(0));
             if let Some(subscriber) = self.take_subscriber(owner).filter(|subscriber| !subscriber.is_shared) {
                 // The lease counts from the claim's last acquire, not from the hand-over.
                 let lease = Lease::new(since - subscriber.lease.saturating_sub(left), subscriber.lease);
-                // Sending fails if the claim has stopped waiting.
+                // Ignore an error, which only means that the claim has stopped waiting.
                 let _ = subscriber.notify.send(Grant::new(token, lease));
             }
         }

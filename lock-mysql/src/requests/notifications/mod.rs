@@ -61,14 +61,15 @@ struct Shared {
 struct Subscriber {
     name: Name,
     lease: Duration,
-    /// A shared claim is woken without a grant, because it may have been handed the whole lock. Its next acquire frees
-    /// the shares that it does not need.
+    /// Whether the claim is shared. A shared claim is woken without a grant, because it may have been handed the whole
+    /// lock. Its next acquire frees the shares that it does not need.
     is_shared: bool,
     /// Dropping this sender makes the claim repeat its acquire.
     notify: oneshot::Sender<Grant>,
 }
 
-/// A claim's registration for a hand-over. It also ends when the listener's connection does.
+/// A claim's registration for a hand-over. The registration ends when it is dropped, or when the listener's connection
+/// closes.
 #[derive(Debug)]
 pub(crate) struct Subscription {
     subscription: lock_sql::Subscription<SessionLock, Subscriber>,

@@ -21,7 +21,7 @@ SET
     @queue = 1,             -- whether this claim waits
     @known = 0,             -- whether the lock has a row
     @held = 0,              -- whether somebody holds the lock
-    @granted = 0,           -- whether this claim holds it, or gets it now
+    @granted = 0,           -- whether this claim holds the lock, or gets it now
     @left = 0,              -- how many microseconds are left of the holder's lease
     @ticket = 0,            -- the place in the queue of a claim that enters it now
     @waiting = 0,           -- how many claims are in the queue
@@ -121,7 +121,7 @@ COMMIT;
 SELECT
     -- Whether this claim holds the lock now.
     @granted,
-    -- Its fencing token.
+    -- This claim's fencing token.
     LAST_INSERT_ID(),
     -- How many microseconds are left of the other holder's lease.
     CAST(IF(@held, @left, TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), @until)) AS SIGNED),

@@ -7,6 +7,6 @@ UPDATE (
     SELECT name AS free FROM `polylock` FORCE INDEX (PRIMARY) WHERE name IN (?) LIMIT ? FOR UPDATE SKIP LOCKED
 ) AS unlocked
 STRAIGHT_JOIN `polylock` FORCE INDEX (PRIMARY)
--- `SET … WHERE …`, from the folder `batches`.
+-- The client inserts a `SET … WHERE …` clause from the folder `batches` here.
 ?
     AND name = free

@@ -32,7 +32,8 @@ FROM `polylock_share` WHERE name = @name AND token IS NOT NULL;
 SELECT owner, nonce INTO @other, @nonce
 FROM `polylock_share` WHERE name = @name AND token > @floor AND owner <> @me ORDER BY token LIMIT 1;
 
--- If the lock has no holder now, the first claim in the queue is exclusive.
+-- If the lock has no holder now, any claim at the front of the queue is exclusive. Select that claim as the next
+-- holder.
 SELECT owner, owner, label, deadline, nonce INTO @first, @other, @their_label, @until, @nonce
 FROM `polylock_queue` FORCE INDEX (turn)
 WHERE name = IF(@open AND @latest IS NULL, @name, NULL) ORDER BY ticket LIMIT 1;
@@ -60,7 +61,7 @@ COMMIT;
 SELECT
     -- Whether `leave.sql` has found this claim.
     CAST(@removed AS SIGNED),
-    -- Its fencing token, or NULL if it does not hold the lock.
+    -- This claim's fencing token, or NULL if it does not hold the lock.
     CAST(@my_token AS UNSIGNED),
     -- How many microseconds are left of the lease that ends first.
     CAST(TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), COALESCE(@earliest, @until)) AS SIGNED),
@@ -72,6 +73,6 @@ SELECT
     @other,
     @nonce;
 
--- Notifies the process of @other, unless that process sent this request. Otherwise the target is 0, which matches no
--- connection.
+-- Notifies the process of @other, unless that process sent this request. If there is nobody to notify, the target is 0,
+-- which matches no connection.
 KILL QUERY IF(@nonce IS NOT NULL AND NOT @nonce <=> @my_nonce, IS_USED_LOCK(CONCAT('polylock_', @nonce)), 0)

@@ -1,7 +1,7 @@
 -- Begins the transaction of a shared claim: locks the lock's row, and removes expired claims. `enter.sql` or
 -- `leave.sql` follows, and then `admit.sql`. MySQL and MariaDB run the same SQL.
 --
--- Without FORCE INDEX, a statement may lock the rows of other locks, too.
+-- The statements use FORCE INDEX, because a table scan would also lock the rows of other locks.
 SET
     @name = ?,
     @me = ?,                -- the owner of this claim

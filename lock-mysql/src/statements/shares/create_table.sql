@@ -5,11 +5,11 @@
 CREATE TABLE IF NOT EXISTS `polylock_share` (
   name VARBINARY(255) NOT NULL,
   owner BINARY(16) NOT NULL,
-  shares BIGINT UNSIGNED NOT NULL,                   -- how many of the lock's 2^32 shares it asks for
+  shares BIGINT UNSIGNED NOT NULL,                   -- how many of the lock's 2^32 shares the claim asks for
   label VARCHAR(64) CHARACTER SET ascii COLLATE ascii_bin NOT NULL,
-  token BIGINT UNSIGNED NULL,                        -- its fencing token, or NULL while it waits
+  token BIGINT UNSIGNED NULL,                        -- the fencing token, or NULL while the claim waits
   deadline DATETIME(6) NOT NULL,                     -- UTC
-  evicted BOOLEAN NOT NULL DEFAULT FALSE,            -- whether it has to give up the lock
+  evicted BOOLEAN NOT NULL DEFAULT FALSE,            -- whether the holder was asked to give up the lock
   nonce CHAR(16) CHARACTER SET ascii COLLATE ascii_bin NULL, -- the listener of the claim's process
   PRIMARY KEY (name, owner),
   KEY calls (nonce, token)

@@ -1,4 +1,4 @@
-//! Clients of two nodes of a Galera cluster that want the same lock.
+//! Tests clients that compete for one lock through different nodes of a Galera cluster.
 
 use std::{
     fs, mem,
@@ -35,9 +35,9 @@ struct Cluster {
 impl Cluster {
     async fn start() -> Self {
         assert!(Path::new(LIBRARY).is_file(), "{LIBRARY} must be there (Debian: apt-get install galera-4)");
-        // Addresses that other tests do not use.
+        // Choose loopback addresses that other tests do not use.
         let addresses = [2, 3].map(|last| free(Ipv4Addr::new(127, 0, 0, last)));
-        // Neither node serves before the other one has started.
+        // Start the nodes concurrently, because neither serves requests until both are running.
         let nodes = thread::scope(|scope| {
             let starting = [0, 1].map(|node| scope.spawn(move || start_node(node, addresses)));
             starting.map(|node| node.join().expect("a node that serves"))
@@ -49,14 +49,14 @@ impl Cluster {
         Self { nodes }
     }
 
-    /// Two clients of each node. They create the tables.
+    /// Connects two clients to each node. The clients create the tables.
     async fn clients(&self, ttl: Duration) -> Vec<Client> {
         let [first, second] = &self.nodes;
         first.sql("CREATE TABLE counter (id INT PRIMARY KEY, value INT); INSERT INTO counter VALUES (1, 0)");
         join_all([first, second, first, second].map(|node| Client::new(node, ttl))).await
     }
 
-    /// How many transactions were rolled back because of one on the other node.
+    /// Returns how many transactions were rolled back because they conflicted with a transaction on the other node.
     fn conflicts(&self) -> u32 {
         let rolled_back =
             |node: &Server| node.status("wsrep_local_cert_failures") + node.status("wsrep_local_bf_aborts");
@@ -79,7 +79,7 @@ fn start_node(node: usize, addresses: [SocketAddr; 2]) -> Server {
     let [first, second] = addresses;
     let options = [
         format!("--wsrep-provider={LIBRARY}"),
-        // Another cluster may have had the same address.
+        // Give the cluster a unique name, because another test's cluster may have used one of these addresses.
         format!("--wsrep-cluster-name=polylock-{}-{}", first.port(), second.port()),
         format!("--wsrep-cluster-address=gcomm://{first},{second}"),
         format!("--wsrep-node-address={}", addresses[node].ip()),
@@ -149,7 +149,7 @@ impl Client {
     }
 }
 
-/// Checks that only one client is inside at a time, and that tokens grow.
+/// Checks that only one client holds the lock at a time, and that tokens grow.
 #[derive(Default)]
 struct Exclusive {
     inside: AtomicU32,
@@ -191,7 +191,7 @@ async fn clients_of_two_nodes_take_turns(how: How, ttl: Duration, least: u32) {
     let rounds = contend(&cluster, &clients, how, least).await;
     cluster.have_counted(rounds * u32::try_from(clients.len()).unwrap()).await;
     for client in clients {
-        // The guards would hide transient errors, because polylock retries.
+        // Check the statistics, because polylock retries after transient errors, so callers never see them.
         let counts = client.locks.statistics();
         assert_eq!((counts.acquire.errors, counts.release.errors, counts.lost), (0, 0, 0), "{counts:?}");
     }
@@ -206,7 +206,7 @@ async fn try_acquire_works_on_two_nodes() {
 #[tokio::test]
 #[ignore = "slow: run `cargo xtask test --full`"]
 async fn acquire_works_on_two_nodes() {
-    // A release notifies nobody on the other node. A waiting claim asks three times in each ttl.
+    // Use a short ttl. A release notifies nobody on the other node, so waiters depend on their three retries per ttl.
     clients_of_two_nodes_take_turns(How::Waits, Duration::from_secs(2), 4).await;
 }
 

@@ -1,4 +1,4 @@
-//! MariaDB and MySQL servers that a test starts, and what it can do to them.
+//! Starts and controls MariaDB and MySQL servers for the tests.
 
 use std::{
     path::Path,
@@ -126,12 +126,12 @@ impl Server {
         command
     }
 
-    /// How many connections `locks` and `others` have.
+    /// Returns how many connections the users `locks` and `others` have.
     pub(crate) fn connections(&self) -> usize {
         self.sessions(|session| ["locks", "others"].contains(&&*session.user)).len()
     }
 
-    /// How many connections wait for notifications.
+    /// Returns how many connections wait for notifications.
     pub(crate) fn listeners(&self) -> usize {
         self.sessions(Session::is_listener).len()
     }
@@ -187,7 +187,7 @@ pub(crate) struct Session {
     pub(crate) id: String,
     pub(crate) user: String,
     pub(crate) command: String,
-    /// How long it has been in its state.
+    /// How long the session has been in its current state.
     pub(crate) seconds: u32,
     pub(crate) state: String,
     pub(crate) statement: String,
@@ -201,7 +201,7 @@ impl Session {
 }
 
 impl RowLock<'_> {
-    /// Ends the other transaction.
+    /// Ends the transaction that has locked the row.
     pub(crate) fn release(mut self) {
         self.server.sql(&format!("KILL {}", self.session.id));
         self.client.wait().unwrap();
@@ -212,13 +212,13 @@ pub(crate) async fn connect(url: &str) -> lock_core::Result<Box<dyn Backend>> {
     (lock_mysql::DRIVER.connect)(Url::parse(url)?).await
 }
 
-/// A new claim that waits, with a lease of 10 s.
+/// Returns a new claim that queues for its lock, with a lease of 10 s.
 pub(crate) fn claim(on: &str) -> Claim {
     let owner = Owner::random().unwrap();
     Claim::new(Name::new(on).unwrap(), owner, Duration::from_secs(10)).queued(true).labelled("test")
 }
 
-/// A claim whose lease does not end during the test.
+/// Returns a claim whose lease does not end during the test.
 pub(crate) fn lasting(name: &str) -> Claim {
     let mut claim = claim(name);
     claim.lease = 4 * TIMEOUT;
