@@ -41,11 +41,11 @@ pub async fn history_and_past_times(job: &Lock) -> Result<(History, Option<Range
 /// Returns `true` if the run shows as done only because it was [detached](crate::recipes::Job::detach).
 #[must_use]
 pub fn lacks_result(run: &Run) -> bool {
-    // The completions of early releases have no duration either, but they also have no token.
+    // Check the token too, because completions from early releases of polylock have neither a duration nor a token.
     run.outcome == Outcome::Done && run.took.is_none() && run.token != 0
 }
 
-/// Returns the last scheduled time before this time.
+/// Returns the last scheduled time before `time`.
 #[cfg(feature = "schedule")]
 #[must_use]
 pub fn time_before(schedule: &crate::recipes::Schedule, time: SystemTime) -> Option<SystemTime> {

@@ -1,4 +1,4 @@
-//! The names of earlier releases, kept so that programs that use them still compile.
+//! The item names that earlier releases used. They remain so that existing programs still compile.
 //!
 //! `#[deprecated]` has no effect on `pub use`, so a name is a type alias or a constant where that works. Traits have no
 //! aliases, and variants cannot be imported through one (`use Fault::*`), so traits and enums are re-exported.

@@ -6,7 +6,7 @@ use tokio::runtime::Handle;
 
 use crate::{Name, engine::Engine};
 
-/// The engines behind a [`Locks`](crate::Locks). This dereferences to the one that serves the current runtime.
+/// The engines behind a [`Locks`](crate::Locks). This type dereferences to the engine that serves the current runtime.
 ///
 /// There is only one engine, unless a test opened a memory store on paused time. Following that time requires an engine
 /// whose tasks all run on the test's runtime, and therefore end with the test. But other tests may share the `Locks`

@@ -131,7 +131,8 @@ impl Error {
 
     /// Returns `true` if the wait timed out because someone else held the lock.
     ///
-    /// A web service answers this with 409, and other [transient](Self::is_transient) errors with 503.
+    /// A web service would typically map this error to HTTP status 409, and other [transient](Self::is_transient)
+    /// errors to 503.
     #[must_use]
     pub fn is_busy(&self) -> bool {
         self.0.is_busy

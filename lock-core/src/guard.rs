@@ -157,7 +157,8 @@ impl Guard {
     #[must_use]
     pub fn remaining(&self) -> Duration {
         let remaining = self.lock.remaining();
-        // A pinned lease has no deadline, so it counts as freshly renewed.
+        // A pinned lease, which `memory:` grants in tests with paused time, never expires. Report it as freshly
+        // renewed.
         if self.lock.lease().is_pinned { remaining.min(self.ttl()) } else { remaining }
     }
 
@@ -282,8 +283,8 @@ impl Guard {
     ///
     /// # Errors
     ///
-    /// Returns the [`Loss`] if the future was dropped. If it completes at the moment of the loss, its output
-    /// is returned.
+    /// Returns the [`Loss`] if the lock is lost before `work` finishes. If `work` completes at the moment of the loss,
+    /// its output is returned.
     ///
     /// A `Loss` converts into an [`Error`], but `?` makes only one conversion. If your error type wraps `Error`, convert
     /// the loss first, or implement `From<Loss>` for your type as well:
@@ -302,13 +303,14 @@ impl Guard {
     ///
     /// Dropping the returned future drops `work`. The lock stays held.
     pub fn run<F: Future>(&self, work: F) -> impl Future<Output = Result<F::Output, Loss>> {
-        // An `async fn` would reserve room for `work` twice, and each wrapper around it would double that again.
+        // Box `work` outside the async block. An `async fn` would reserve room for `work` twice, and each wrapper
+        // around it would double that size again.
         let mut work = Box::pin(work);
         async move {
             let mut ended = pin!(self.ended());
             poll_fn(|context| match ended.as_mut().poll(context) {
                 Poll::Ready(Ended::Lost(loss)) => Poll::Ready(Err(loss)),
-                // The guard is borrowed here, so nobody can release it.
+                // `Released` cannot occur, because nobody can release the guard while it is borrowed.
                 Poll::Ready(Ended::Released) | Poll::Pending => work.as_mut().poll(context).map(Ok),
             })
             .await
@@ -426,8 +428,8 @@ impl Guard {
         self.lock.release().await
     }
 
-    /// Waits for the release, so that the next machine does not find the lock busy. If the release fails, it continues
-    /// in the background.
+    /// Releases the lock, and logs any failure instead of returning it. This method waits for the server's answer, so
+    /// that the next machine does not find the lock busy. A failed release is retried in the background.
     pub(crate) async fn release_quietly(self) {
         let name = self.name().clone();
         match self.release().await {
@@ -448,7 +450,8 @@ impl fmt::Debug for Guard {
     }
 }
 
-/// Frees a lost lock at the end of its pinned lease even if the guard still exists, as a server would.
+/// Frees a lost lock at the end of its lease even if the guard still exists, as a server would. The memory store needs
+/// this in tests with paused time, where leases do not expire by themselves.
 async fn expire_after_loss(lock: Arc<LockState>) {
     if lock.wait_for_lease_end().await != Ended::Released {
         lock.requests.clock.sleep_until(lock.lease().end()).await;

@@ -9,7 +9,7 @@ use crate::{
     state::{ClaimStatus, LockStatus, Record},
 };
 
-/// The longest ttl of a [`helper`](Lock::helper).
+/// The maximum ttl of the auxiliary locks that [`helper`](Lock::helper) creates.
 const HELPER_TTL: Duration = Duration::from_secs(30);
 
 /// A lock, identified by its name. It is cheap to create and to clone.
@@ -70,7 +70,7 @@ impl Lock {
     /// block other clients for long.
     pub(crate) fn helper(&self, name: Name) -> Result<Self> {
         let options = &self.settings.options;
-        // The default label would cost a system call.
+        // Reuse this lock's label, because computing the default label again would cost a system call.
         let (ttl, label) = (options.ttl.min(HELPER_TTL), Some(self.settings.label.clone()));
         let options = Options { ttl, label, max_hold: None, ..options.clone() };
         Ok(Self { name, engine: self.engine.clone(), settings: Arc::new(Settings::new(options)?) })

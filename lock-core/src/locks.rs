@@ -88,7 +88,8 @@ impl Locks {
             let _inside = background.enter();
             SystemClock::new()?
         };
-        // If there is a paused engine, the regular engine serves other tests and must outlive this test's runtime.
+        // If this test has paused time, create the regular engine on the background runtime. That engine serves other
+        // tests, so it must outlive this test's runtime.
         let _inside = paused.is_some().then(|| background.enter());
         let regular = Engine::new(backend, &settings, Arc::new(clock), &background, Some(thread))?;
         Ok(Self { engine: Arc::new(Engines::new(regular, paused)), settings: Arc::new(settings) })
@@ -138,7 +139,7 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// Returns [`ErrorKind::InvalidInput`] if the time is zero.
+    /// Returns [`ErrorKind::InvalidInput`] if `max_hold` is zero.
     pub fn with_max_hold(&self, max_hold: Duration) -> Result<Self> {
         let settings = self.settings.with_options(self.settings.options.clone().with_max_hold(max_hold))?;
         Ok(Self { engine: self.engine.clone(), settings: Arc::new(settings) })
@@ -293,7 +294,7 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// Returns the error of the attempt, or [`ErrorKind::Closed`] if the locks were closed.
+    /// Returns an error if the connection attempt fails, and [`ErrorKind::Closed`] if the locks were closed.
     ///
     /// # Cancel safety
     ///

@@ -174,7 +174,7 @@ impl Options {
     }
 }
 
-/// The old name of a URL option, and its present name.
+/// The URL options that were renamed, as pairs of the old and the current name.
 pub(crate) const OLD_URL_KEYS: [(&str, &str); 2] =
     [("verb_limit", "request_timeout"), ("waiters", "max_waiters")];
 

@@ -13,10 +13,10 @@ use tokio::time::{Instant, sleep};
 use super::{Driver, Owner, Url, current_runtime, watch_list};
 use crate::{Error, ErrorKind, Options, Result};
 
-/// How long a server may take without making progress.
+/// How long an operation on a scratch namespace may go without progress before it times out.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The pause between two passes of a removal.
+/// The pause before `Scratch::remove` repeats or retries the removal.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// How often a removal is retried after a transient error, such as a table that a closing connection still uses.
@@ -44,7 +44,8 @@ pub trait Namespace: Send + Sync + 'static {
     /// Describes exactly what [`remove`](Self::remove) removes, such as "the schema polylock_scratch_1f…".
     fn location(&self) -> String;
 
-    /// Removes the namespace if it exists. Returns a sentence about anything that this kind of server cannot remove.
+    /// Removes the namespace if it exists. If this kind of server cannot remove everything, returns a message that
+    /// tells the user what is left.
     ///
     /// If this takes many requests, call [`locks_examined`](super::locks_examined) after each to restart the timeout.
     ///
@@ -91,7 +92,8 @@ impl Scratch {
         for (key, value) in core_options {
             url.set_option(key, value);
         }
-        // If a backend ignored the change, clients would use the application's namespace, and `remove` would delete it.
+        // Check that `narrow` has really selected a new namespace. Otherwise, clients would use the application's
+        // namespace, and `remove` would delete it.
         if !namespace.location().contains(&id) || !url.with_secrets().contains(&id) {
             return Err(url.invalid("a scratch namespace cannot be added to this URL"));
         }
@@ -134,14 +136,14 @@ impl Scratch {
     ///
     /// # Cancel safety
     ///
-    /// This changes nothing on the server.
+    /// Dropping the future has no effect on the server.
     pub async fn free_connections(&self) -> Result<Option<u32>> {
         while_progressing(self.namespace.free_connections()).await
     }
 
     /// Removes the namespace with everything in it. Close its clients first, because they could create it again.
     ///
-    /// Returns a sentence for the user if this kind of server cannot remove something.
+    /// If this kind of server cannot remove everything, returns a message that tells the user what is left.
     ///
     /// # Errors
     ///
@@ -150,9 +152,10 @@ impl Scratch {
     ///
     /// # Cancel safety
     ///
-    /// A part of the namespace may be left. You can call this again.
+    /// If you drop the future, part of the namespace may remain. Call this method again to remove the rest.
     pub async fn remove(&self) -> Result<Option<String>> {
-        // A second pass catches the requests that were still in flight when their clients stopped.
+        // Remove the namespace twice, because a request that was in flight when its client stopped can still create
+        // data after the first pass.
         let (mut is_second_pass, mut retries) = (false, 0);
         loop {
             match while_progressing(self.namespace.remove()).await {

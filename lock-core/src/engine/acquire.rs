@@ -20,7 +20,7 @@ use crate::{
 const WAIT_FOR_GUARD: Duration = Duration::from_millis(1);
 
 impl Engine {
-    /// Waits for the lock until `deadline`. Returns `None` if it was still busy then.
+    /// Waits for the lock until `deadline`. Returns `None` if the lock is still busy at the deadline.
     pub(crate) async fn acquire(
         self: &Arc<Self>,
         name: &Name,
@@ -35,7 +35,8 @@ impl Engine {
                 return Ok(None);
             };
             let lock = self.request(head, settings, true, deadline).await?;
-            // The lease may end before this future is polled again, for example while the machine is suspended.
+            // Check that the lock is still held. Its lease may have ended since the grant, for example because the
+            // machine was suspended.
             let Some(ended) = lock.as_ref().and_then(|lock| lock.ended()) else { return Ok(lock) };
             let is_over = deadline.is_some_and(|deadline| self.requests.clock.now() >= deadline);
             if is_over || !matches!(ended, Ended::Lost(Loss::Expired | Loss::Revoked | Loss::Evicted)) {
@@ -159,7 +160,8 @@ impl Engine {
                     tokio::select! {
                         biased;
                         answer = ticket.busy(wanted) => return answer.map(|()| None),
-                        // The preceding task wanted only part of the lock, or was cancelled before it got an answer.
+                        // This task is now first in the queue and must ask the server itself. The preceding task wanted
+                        // only part of the lock, or was cancelled before it got an answer.
                         () = &mut first_place => break,
                         () = ticket.next_answer() => {}
                         _ = close_called(&mut closing) => return Err(closed()),
@@ -181,8 +183,9 @@ impl Engine {
                 () = requests.sleep(WAIT_FOR_GUARD) => {}
             }
             if !guard.found_free && guard.ended.is_cancelled() {
-                // Another process probably waits, so let `Guard::release` send its request before this one. Redis,
-                // for example, runs all requests that arrive together before it notifies anybody.
+                // Another process is probably waiting, so let the previous guard send its release before this task
+                // sends its acquire. Otherwise the hand-over would be delayed: Redis, for example, runs all requests
+                // that arrive together before it notifies any waiter.
                 yield_once().await;
             }
         }

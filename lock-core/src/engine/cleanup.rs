@@ -62,10 +62,11 @@ pub(crate) struct Cleanup {
 pub(crate) struct ReleaseOnDrop {
     pub(crate) claim: Claim,
     pub(crate) delivery: Delivery,
-    /// Locked while a renewal is in flight, so that the release cannot overlap it. `None` until the lock is granted.
+    /// A mutex that each renewal holds, so that the release cannot overlap a renewal. This is `None` until the lock is
+    /// granted.
     renewing: Option<Arc<tokio::sync::Mutex<()>>>,
     cleanup: Arc<Cleanup>,
-    /// Keeps `Locks::close` waiting for this claim.
+    /// A token that makes `Locks::close` wait for this claim.
     token: TaskTrackerToken,
     _live: LiveClaim,
 }
@@ -77,7 +78,7 @@ struct ToRelease {
     in_doubt: bool,
     renewing: Option<Arc<tokio::sync::Mutex<()>>>,
     pending: BackgroundRelease,
-    /// Counts the claim towards the limit on cancelled claims. `None` if the claim has held the lock.
+    /// A guard that counts the claim towards the limit on cancelled claims, or `None` if the claim has held the lock.
     given_up: Option<GivenUp>,
     _token: TaskTrackerToken,
 }
@@ -132,7 +133,7 @@ impl ReleaseOnDrop {
         let answer = tokio::select! {
             biased;
             answer = release_between_renewals(requests, &self.claim, self.renewing.as_deref(), until, ReleaseIn::Caller) => answer,
-            // If the background runtime has shut down, the timeout may never fire.
+            // Stop waiting if the background runtime shuts down, because the request's timeout may then never fire.
             () = self.cleanup.queue.closed() => Err(no_runtime()),
         };
         if answer.is_ok() {
@@ -147,7 +148,8 @@ impl Drop for ReleaseOnDrop {
         if !self.delivery.is_sent {
             return;
         }
-        // If the background runtime has shut down, the server removes the claim when its lease ends.
+        // Sending fails only if the background runtime has shut down. The server then removes the claim when its lease
+        // ends.
         let _ = self.cleanup.queue.send(ToRelease {
             claim: self.claim.clone(),
             in_doubt: self.delivery.is_in_doubt,
@@ -190,7 +192,8 @@ impl Releaser {
         let lease_over = clock.now() + claim.lease;
         let was_held = renewing.is_some();
         let is_over = async {
-            // A release that hangs, as on a locked row, must not hold back the claims of other locks for a whole lease.
+            // After two request timeouts, stop counting this claim towards the limit on cancelled claims. A release
+            // that hangs, as on a locked row, must not hold back the claims of other locks for a whole lease.
             if given_up.is_some() {
                 clock.sleep_until(lease_over.min(clock.now() + 2 * self.requests.timeout)).await;
             }
@@ -234,8 +237,8 @@ impl Releaser {
             async move { release_between_renewals(&requests, &claim, renewing.as_deref(), until, place).await }
         };
         if in_doubt {
-            // The unanswered acquire used a connection of the application's runtime. Only a release on the same
-            // connection is certain to arrive after the acquire.
+            // Send the release from the application's runtime, whose connection carried the unanswered acquire. Only a
+            // release on the same connection is certain to arrive after the acquire.
             let release = self.application.spawn(request(ReleaseIn::Application));
             tokio::select! {
                 biased;
@@ -251,8 +254,8 @@ impl Releaser {
     }
 }
 
-/// Waits until no renewal of the claim is in flight, and releases it. The wait is short, because a renewal is
-/// dropped when its guard ends.
+/// Waits until no renewal is in flight, and then releases the claim. The wait is short, because a renewal is dropped
+/// when its guard ends.
 async fn release_between_renewals(
     requests: &Requests,
     claim: &Claim,

@@ -52,14 +52,14 @@ pub(crate) struct LockState {
     pub(crate) settings: Arc<Settings>,
     pub(crate) requests: Arc<Requests>,
     changing: Mutex<Changing>,
-    /// Cancelled when the holder must stop, for any reason.
+    /// A token that is cancelled when the holder must stop, for any reason.
     end: CancellationToken,
-    /// Notified when renewals stop. After [`close`](Self::close), this happens later than the cancellation of `end`.
+    /// A signal that fires when renewals stop. After [`close`](Self::close), it fires later than `end` is cancelled.
     lease_end: Notify,
     guard_dropped: Notify,
-    /// The number of record writes started so far. Locked during each write, so that writes arrive in order.
+    /// The number of record writes started so far. Each write holds this mutex, so that writes arrive in order.
     pub(crate) writes: tokio::sync::Mutex<u32>,
-    /// Locked while a renewal is in flight.
+    /// A mutex that each renewal holds while it is in flight.
     pub(crate) renewing: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -76,7 +76,7 @@ struct Changing {
     offered: Option<Moment>,
     /// The claim, until the guard or the renewal task takes it in order to release it.
     claim: Option<ReleaseOnDrop>,
-    /// Measures how long the lock is held, if there is an observer.
+    /// A stopwatch that measures how long the lock is held, if the application has set an observer.
     stopwatch: Option<Box<Stopwatch>>,
 }
 
@@ -132,7 +132,8 @@ impl HeldLock {
         let ended = match self.leave() {
             (Ended::Released, Some(claim)) => match claim.release(&self.requests).await? {
                 Release::Removed => Ended::Released,
-                // The lease expired during a slow release. The lock was still held when the release began.
+                // The lease expired during a slow release. Report no loss, because the lock was still held when the
+                // release began.
                 Release::Absent if self.requests.clock.now() >= self.lease().end() => Ended::Released,
                 Release::Absent => Ended::Lost(Loss::Revoked),
             },
@@ -144,7 +145,8 @@ impl HeldLock {
         Ok(ended)
     }
 
-    /// Ends the lock, and returns how it has ended. The claim is `None` if another task is already releasing it.
+    /// Ends the lock, and returns how it ended together with the claim to release. The claim is `None` if another task
+    /// is already releasing it.
     fn leave(&self) -> (Ended, Option<ReleaseOnDrop>) {
         let (ended, claim) = self.change(|changing| {
             let ended = changing.ended_for_holder().unwrap_or(Ended::Released);
@@ -351,7 +353,7 @@ impl LockState {
         if let Some(ended) = ended {
             self.announce(ended);
         } else if matches!(before, Some(Ended::Lost(_))) {
-            // The thread that found the loss may not have announced it yet.
+            // Cancel the token here too, because the thread that detected the loss may not have cancelled it yet.
             self.end.cancel();
         }
         answer

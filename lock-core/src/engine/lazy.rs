@@ -62,7 +62,7 @@ impl Backend for LazyBackend {
 
     async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
         let backend = self.backend().await?;
-        // The engine cannot check this before there is a connection.
+        // Check for support of shared locks here, because the engine skips that check until the backend has connected.
         if claim.shares != Shares::ALL {
             backend.guarantees().check_shares()?;
         }

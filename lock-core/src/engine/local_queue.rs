@@ -23,9 +23,9 @@ pub(crate) struct LocalQueues {
 
 #[derive(Debug, Default)]
 struct Queues {
-    /// Each queue, and how many tickets it has.
+    /// The queue for each lock name, and the number of tasks in that queue.
     by_name: HashMap<Name, (Arc<LocalQueue>, usize)>,
-    /// How many tickets there are in all queues.
+    /// The number of tasks in all queues. Each task has one `Ticket`.
     tickets: usize,
 }
 
@@ -41,21 +41,22 @@ struct LocalQueue {
 /// The information that the head of a queue shares with the tasks behind it.
 #[derive(Debug, Default)]
 struct LastHead {
-    /// The server's last answer: `None` before the first. `Ok(shares)` means that a claim for `shares` or more would
-    /// find the lock busy.
+    /// The server's latest answer, or `None` if it has not answered yet. `Ok(shares)` means that a claim for `shares`
+    /// or more would find the lock busy.
     answer: Option<Result<Shares>>,
-    /// The guard of a head that got the whole lock while others waited. The next head takes it.
+    /// The previous head's guard, if that task acquired the lock exclusively while other tasks were waiting. The next
+    /// head takes this value, and waits briefly for the guard to end.
     guard: Option<PreviousGuard>,
     /// Whether the current head has found the lock busy and keeps waiting. No task overtakes it, however small its claim.
     is_waiting: bool,
 }
 
-/// The guard that the previous head of a queue got.
+/// Information about the guard of the task that was previously first in the queue.
 #[derive(Debug)]
 pub(crate) struct PreviousGuard {
-    /// Cancelled when the guard has ended.
+    /// A token that is cancelled when the guard has ended.
     pub(crate) ended: CancellationToken,
-    /// Whether the lock was free when that head asked. If it was not, other processes probably want it, too.
+    /// Whether that task got the lock at its first request. If not, other processes probably want the lock too.
     pub(crate) found_free: bool,
 }
 
@@ -71,7 +72,7 @@ pub(crate) struct Ticket {
 #[derive(Debug)]
 pub(crate) struct Head {
     ticket: Ticket,
-    /// When the previous guard ended, if this head waited for that.
+    /// The time at which the previous task's guard ended, if this task was waiting for that guard.
     pub(crate) notified_at: Option<Moment>,
 }
 
@@ -80,12 +81,13 @@ impl LocalQueues {
         Self { queues: Mutex::default(), max_per_name }
     }
 
-    /// Joins the queue of a name, at its end.
+    /// Joins the end of the queue for the lock `name`.
     pub(crate) fn enter(self: &Arc<Self>, name: &Name) -> Result<Ticket> {
         let Queues { by_name, tickets: total } = &mut *self.queues.lock();
         let entry = by_name.entry(name.clone());
         let here = if let Entry::Occupied(queue) = &entry { queue.get().1 } else { 0 };
-        // Check before creating the queue, because no ticket would ever remove an empty queue from the map.
+        // Check the limits before creating the queue. Only dropping a ticket removes a queue from the map, so a queue
+        // that never had a ticket would leak.
         if here >= self.max_per_name || *total >= self.max_per_name.saturating_mul(10) {
             let text = format!(
                 "{here} tasks of this process wait for {name:?} already, and {total} for all names; \
@@ -148,7 +150,7 @@ impl Ticket {
         }
     }
 
-    /// Resolves at the next answer that a head of this queue gets.
+    /// Resolves when the task at the head of this queue next gets an answer from the server.
     pub(crate) async fn next_answer(&self) {
         self.queue.answered.notified().await;
     }
@@ -159,21 +161,21 @@ impl Head {
         &self.ticket.name
     }
 
-    /// Tells the tasks behind what the server answered. `Ok(shares)` means that a claim for `shares` or more would find
-    /// the lock busy.
+    /// Shares the server's answer with the other tasks in the queue. `Ok(shares)` means that a claim for `shares` or
+    /// more would find the lock busy.
     pub(crate) fn answered(&self, answer: Result<Shares>) {
         self.ticket.queue.last_head.lock().answer = Some(answer);
         self.ticket.queue.answered.notify_waiters();
     }
 
-    /// Tells the tasks behind that this head waits for the lock, so the lock is busy for all of them.
+    /// Tells the other tasks in the queue that this task is waiting for the lock, so the lock is busy for all of them.
     pub(crate) fn keeps_waiting(&self) {
         self.ticket.queue.last_head.lock().is_waiting = true;
         self.ticket.queue.answered.notify_waiters();
     }
 
-    /// Tells the tasks behind that this head holds the lock until `guard_ended` is cancelled, and whether the
-    /// lock was free when it asked.
+    /// Tells the other tasks in the queue that this task holds the lock until `guard_ended` is cancelled. `found_free`
+    /// says whether this task got the lock at its first request.
     pub(crate) fn acquired(&self, guard_ended: &CancellationToken, found_free: bool) {
         // The map and each ticket hold one reference, so a third reference means that another task is waiting.
         let others_wait = Arc::strong_count(&self.ticket.queue) > 2;
@@ -190,7 +192,7 @@ impl Head {
         self.answered(Ok(Shares::ALL));
     }
 
-    /// Takes the guard of the previous head, so that only one head waits for it.
+    /// Removes and returns the previous task's guard information, so that only one task waits for that guard to end.
     pub(crate) fn take_previous_guard(&self) -> Option<PreviousGuard> {
         self.ticket.queue.last_head.lock().guard.take()
     }

@@ -51,7 +51,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Engine {
     pub(crate) requests: Arc<Requests>,
-    /// The backend of `requests`, if it connects at its first request.
+    /// A handle to the backend inside `requests`, or `None` if that backend does not connect lazily.
     pub(crate) lazy: Option<LazyBackend>,
     queues: Arc<LocalQueues>,
     cleanup: Arc<Cleanup>,
@@ -101,7 +101,7 @@ impl Engine {
     }
 
     pub(crate) async fn server_info(&self) -> Result<ServerInfo> {
-        // The backend may need several requests.
+        // Allow five request timeouts, because the backend may need several requests.
         let timeout = self.requests.sleep(self.requests.timeout * 5);
         tokio::select! {
             info = self.requests.backend().server_info() => info,
@@ -123,8 +123,8 @@ impl Engine {
         self.requests.counters.snapshot(self.queues.waiting(), held_back, self.cleanup.pending.count())
     }
 
-    /// Fails all acquires, ends all held locks, and releases each when its guard is dropped, or after
-    /// `timeout`. Then closes the backend. Returns the names whose release was not confirmed.
+    /// Fails all acquires and tells all holders to stop. Releases each lock when its guard is dropped or `timeout` has
+    /// passed, and then closes the backend. Returns the names of the locks whose release was not confirmed.
     pub(crate) async fn close(&self, timeout: Duration) -> Vec<Name> {
         let clock = &self.requests.clock;
         let deadline = clock.now() + timeout;

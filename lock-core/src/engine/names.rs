@@ -14,7 +14,8 @@ impl Engine {
         self.in_pages(self.requests.backend().names(prefix), progress).await
     }
 
-    /// Lists the record keys of these locks, if the backend has to scan the server for them.
+    /// Lists the record keys of these locks in one scan of the server. Returns `None` if the backend needs no scan, in
+    /// which case the caller must ask for each lock separately.
     pub(crate) async fn scan_record_keys(&self, names: &[Name]) -> Result<Option<Vec<(Name, String)>>> {
         self.in_pages(self.requests.backend().scan_record_keys(names), drop).await
     }

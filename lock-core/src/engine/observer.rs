@@ -79,7 +79,8 @@ impl Observer {
 
     /// Waits up to [`FLUSH_TIMEOUT`] for the observer to handle all queued events.
     pub(crate) async fn flush(&self) {
-        // The observer's thread needs real time, which a paused clock would skip.
+        // Use a real clock for the timeout, because a paused clock would jump to the deadline before the observer's
+        // thread could run.
         let Ok(clock) = BackgroundThread::shared() else { return };
         let (mark, reached) = oneshot::channel();
         let flushed = async {
@@ -94,7 +95,7 @@ impl Observer {
 }
 
 impl Stopwatch {
-    /// Reports the last event, if there is an observer.
+    /// Drops the stopwatch, which reports `kind` as its final event. Does nothing if `stopwatch` is `None`.
     pub(crate) fn stop(stopwatch: Option<Box<Self>>, kind: EventKind) {
         if let Some(mut stopwatch) = stopwatch {
             stopwatch.last = Some(kind);

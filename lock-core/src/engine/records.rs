@@ -20,7 +20,7 @@ impl LockState {
         self.ask_while_held("reading the record of", || self.requests.backend().read_record(name, key)).await
     }
 
-    /// Replaces a record of the lock. Returns `None` if it does not have the expected version.
+    /// Replaces a record of the lock. Returns `None` if the record does not have the expected version.
     pub(crate) async fn write_record(
         &self,
         key: &str,
@@ -59,7 +59,8 @@ impl LockState {
         F: Future<Output = Result<T>> + Send,
     {
         let name = &self.claim.name;
-        // Check locally first, because the server may still accept requests for a lock that is already lost.
+        // Check for a loss before sending anything, because the server may still accept requests for a lock that this
+        // process considers lost.
         if let Some(Ended::Lost(loss)) = self.lease_ended() {
             return Err(Error::from(loss).during(doing, name));
         }

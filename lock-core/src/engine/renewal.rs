@@ -55,7 +55,8 @@ pub(crate) struct Renewals {
     background: Handle,
 }
 
-/// The locks that have no task yet. `Some` while a [`DelayedStart`] waits to start their tasks.
+/// The locks that have no renewal task yet. The list is `Some` while a [`DelayedStart`] is waiting to start their
+/// tasks.
 type NewLocks = Arc<Mutex<Option<Vec<Renewer>>>>;
 
 /// Starts the renewal tasks of new locks after [`START_AFTER`].
@@ -63,7 +64,8 @@ type NewLocks = Arc<Mutex<Option<Vec<Renewer>>>>;
 /// Most locks are released before that and never need a task, so the background thread is not woken for each of
 /// them.
 struct DelayedStart {
-    /// `None` after `take`, so that `Drop` does not take the locks of the next `DelayedStart`.
+    /// The shared list of new locks. `take` sets this to `None`, so that `Drop` does not take the locks of the next
+    /// `DelayedStart`.
     locks: Option<NewLocks>,
 }
 
@@ -107,7 +109,8 @@ impl Renewals {
         }
         let mut new = self.new_locks.lock();
         if let Some(renewers) = &mut *new {
-            // Drops the previous lock here if it has ended: freeing its memory on the background thread is slower.
+            // If the previous lock has ended, drop its renewer here, because freeing the memory on the background
+            // thread is slower.
             renewers.pop_if(|last| last.has_ended());
             renewers.push(renewer);
             return;
@@ -144,7 +147,7 @@ impl DelayedStart {
     }
 }
 
-/// If the runtime has shut down, this ends the locks that nobody will renew.
+/// Ends the collected locks if the runtime shuts down before their renewal tasks have started.
 impl Drop for DelayedStart {
     fn drop(&mut self) {
         drop(self.take());
@@ -166,7 +169,7 @@ impl Renewer {
             biased;
             _ = async {
                 lock.end_token().cancelled().await;
-                // Boxed to keep the task small while the lock is held.
+                // Box this future to keep the task small while the lock is held.
                 Box::pin(lock.wait_for_lease_end()).await
             } => {}
             () = async {
@@ -175,13 +178,13 @@ impl Renewer {
                 lock.requests.clock.sleep_until(deadline).await;
             } => lock.end(Ended::Lost(Loss::Closed)),
             () = lock.requests.sleep_until(*max_hold) => lock.end(Ended::Lost(Loss::MaxHold)),
-            // If the deadline has passed, the lock has ended already, and this changes nothing.
+            // If the deadline has passed, the lock has already ended, and this call to `end` has no effect.
             loss = renew_until_lost(lock, renew_signal) => lock.end(Ended::Lost(loss)),
         }
 
         match lock.ended() {
             Some(Ended::Released) => {}
-            // The server said that the claim is not there.
+            // The server has reported that the claim is gone, so the claim normally needs no release.
             Some(Ended::Lost(Loss::Revoked)) => {
                 if let Some(claim) = lock.take_claim() {
                     claim.absent();
@@ -219,7 +222,7 @@ async fn renew_until_lost(lock: &LockState, renew_signal: &mut Option<RenewSigna
         let answer = tokio::select! {
             biased;
             _ = lock.wait_for_lease_end() => return Loss::Expired,
-            // Boxed, because the task of every held lock would otherwise reserve room for a request while it sleeps.
+            // Box the request, because the task of every held lock would otherwise reserve room for it while sleeping.
             answer = Box::pin(renew(lock)) => answer,
         };
         match answer {

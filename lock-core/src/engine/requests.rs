@@ -30,7 +30,7 @@ pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The longest timeout of a retried release, as a multiple of the request timeout.
 const MAX_RELEASE_TIMEOUTS: u32 = 4;
 
-/// Sends requests to the backend, each with a timeout, a span and its statistics.
+/// Sends requests to the backend, and adds timeouts, tracing spans and statistics.
 #[derive(Debug)]
 pub(crate) struct Requests {
     backend: Box<dyn Backend>,
@@ -40,9 +40,9 @@ pub(crate) struct Requests {
     /// How long a request to acquire or release may take.
     pub(crate) timeout: Duration,
     warned_of_short_lease: AtomicBool,
-    /// Locked while the backend closes, so that a second caller does not return before it is closed.
+    /// A mutex that is held while the backend closes, so that a second call to `close` waits for the first call.
     closing: tokio::sync::Mutex<()>,
-    /// Keeps the thread running for as long as a guard lives.
+    /// A reference that keeps the background thread running for as long as any guard exists.
     pub(crate) thread: Option<Arc<BackgroundThread>>,
 }
 
@@ -184,7 +184,8 @@ impl Requests {
                 timeout = (timeout * 2).min(self.timeout * MAX_RELEASE_TIMEOUTS);
             }
             let error = match answer {
-                // If the claim is absent now, an earlier request has most probably removed it.
+                // After a retry, report the claim as removed even if it was absent, because an earlier attempt has most
+                // probably removed it.
                 Ok(_) if repeated => return Ok(Release::Removed),
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,

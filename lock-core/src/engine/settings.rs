@@ -152,7 +152,7 @@ mod tests {
         assert_eq!(settings.lease(), Duration::from_secs(11));
         let since = Moment::from_start(Duration::from_secs(100));
         let until = settings.valid_until(Lease::new(since, settings.lease()));
-        // The ttl of 10 s, minus 1% for drift and a margin of 3 ms.
+        // The holder may use the ttl of 10 s, minus 1% for drift and a margin of 3 ms.
         assert_eq!(until, Moment::from_start(Duration::from_millis(109_897)));
         assert_eq!(settings.valid_until(Lease::new(since, Duration::ZERO)), since);
         assert_eq!(settings.grace(settings.lease() * 2), Duration::from_secs(1));

@@ -30,7 +30,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// waits for its release in the destructor of [`LiveClaim`].
 #[derive(Debug)]
 pub(crate) struct Shutdown {
-    /// Cannot be upgraded once all claims are released and the backend is closed.
+    /// A weak reference, which can no longer be upgraded once all claims are released and the backend is closed.
     requests: Weak<Requests>,
     pending: Arc<BackgroundReleases>,
     /// The runtime of the background thread. If this is `None`, shutdown does not wait, because no thread could send
@@ -53,7 +53,7 @@ pub(crate) struct LiveClaim(Arc<Shutdown>);
 /// Detects the shutdown of the application's runtime, which drops the task that owns this value.
 struct RuntimeWatcher {
     shutdown: Arc<Shutdown>,
-    /// Cancelled when there is nothing to wait for any more.
+    /// A token that is cancelled when the cleanup task has ended, so that a shutdown has no releases to wait for.
     done: CancellationToken,
 }
 

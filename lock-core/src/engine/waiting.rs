@@ -134,7 +134,8 @@ impl Waiter {
         let Some(claim) = self.claim.take_if(|_| matches!(answer, Ok(None))) else { return answer };
         let requests = &self.engine.requests;
         if !claim.claim.queue {
-            // A single try leaves nothing behind when the lock is busy.
+            // A claim that does not join the queue leaves nothing on the server when the lock is busy, so skip the
+            // release.
             claim.absent();
         } else if requests.release(&claim.claim, requests.clock.now() + requests.timeout).await.is_ok() {
             claim.released();

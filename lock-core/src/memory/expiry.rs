@@ -13,7 +13,7 @@ use crate::backend::{Clock, Lease, Moment, PausedClock, is_time_paused};
 #[derive(Clone)]
 pub(super) struct Expiry {
     pub(super) lease: Lease,
-    /// `None` if the client follows the store's clock.
+    /// The client's paused clock, or `None` if the client follows the store's clock.
     paused: Option<PausedTime>,
 }
 
@@ -36,7 +36,8 @@ impl Expiry {
     pub(super) fn remaining(&self, now: Moment) -> Duration {
         match &self.paused {
             None => self.lease.end().saturating_since(now),
-            // The test has ended, so its time stands still and nothing will release the claim.
+            // Treat the lease as expired. Its test has ended, so its clock stands still and nothing will release the
+            // claim.
             Some(paused) if paused.running.has_changed().is_err() => Duration::ZERO,
             Some(_) => self.lease.length,
         }
@@ -48,7 +49,7 @@ impl Expiry {
 }
 
 impl PausedTime {
-    /// Returns `None` unless the time of the current runtime is paused.
+    /// Returns the current runtime's time if it is paused, and `None` otherwise.
     pub(super) fn current() -> Option<Self> {
         let runtime = Handle::try_current().ok().filter(|_| is_time_paused())?;
         let (sender, running) = watch::channel(());

@@ -53,7 +53,7 @@ pub const DRIVER: Driver = Driver {
     },
 };
 
-/// The stores that have a name, for as long as they are used.
+/// The stores for `memory:NAME`, by name. The references are weak, so a store is freed with its last client.
 static NAMED: Mutex<Option<HashMap<String, Weak<Mutex<Store>>>>> = Mutex::new(None);
 
 /// A store of locks in memory. Clones share it.
@@ -78,7 +78,7 @@ static NAMED: Mutex<Option<HashMap<String, Weak<Mutex<Store>>>>> = Mutex::new(No
 pub struct Memory {
     store: Arc<Mutex<Store>>,
     clock: Option<Arc<dyn Clock>>,
-    /// Set for a client that was opened on paused time.
+    /// The test's paused clock, if this client was opened while Tokio's time was paused.
     paused: Option<PausedTime>,
 }
 

@@ -15,7 +15,8 @@ use crate::{
     state::{ClaimStatus, LockStatus, Record},
 };
 
-/// How often a waiter on real time checks a holder on paused time, whose test can end without a notification.
+/// How often a waiter that uses real time polls a lock whose holder uses paused time. The holder's test can end without
+/// notifying the waiter.
 const POLL_PINNED: Duration = Duration::from_millis(10);
 
 /// The holders, waiters and records of all locks. Every method is one atomic step.
@@ -30,7 +31,8 @@ pub(super) struct Store {
 #[derive(Default)]
 struct Tokens {
     last: u64,
-    /// Notified when somebody takes a lock away or evicts its holder.
+    /// A notifier that makes holders renew immediately, so that they notice when a lock is revoked or its holder is
+    /// evicted.
     renew_early: RenewNotifier,
 }
 
@@ -232,7 +234,7 @@ impl Slot {
         if self.holders.len() == holders {
             return;
         }
-        // The next claim in the queue asks again, to learn when the lease of the new holder ends.
+        // Wake the next waiter, so that it asks again and learns when the new holder's lease ends.
         if let Some(next) = self.queue.front_mut() {
             let _ = std::mem::replace(&mut next.notify, oneshot::channel().0).send(None);
         }

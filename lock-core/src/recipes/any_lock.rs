@@ -27,11 +27,12 @@ const AT_ONCE: usize = 32;
 /// The delay before a caller tries or waits for each choice beyond the first [`AT_ONCE`].
 const PACE: Duration = Duration::from_millis(8);
 
-/// How often a caller that is waiting for the gate tries a choice directly, in case the gate's holder is stuck.
+/// How often a caller that is waiting for the gate tries one of the pool's locks directly, in case the gate's holder is
+/// stuck.
 const PACE_AT_THE_GATE: Duration = Duration::from_secs(2);
 
-/// Limits a caller to 100 queues per second of its ttl. Each queued claim is refreshed three times per ttl, so this
-/// bounds the caller's request rate.
+/// A caller may wait in one lock's queue for each 10 ms of its ttl. Each queued claim is refreshed three times per ttl,
+/// so this limit bounds the caller's request rate.
 const TTL_PER_QUEUE: Duration = Duration::from_millis(10);
 
 /// A pool of locks from which you acquire whichever is free. See [`Locks::lock_any`].
@@ -197,7 +198,8 @@ impl AnyLock {
             gate = wait_for(&gate, deadline) => match gate {
                 Ok(None) => return Ok(None),
                 Ok(gate) => gate,
-                // This client may have permissions for the choices, but not for the gate.
+                // Continue without the gate lock, because this client may have permissions only for the pool's own
+                // locks.
                 Err(error) if error.kind() == ErrorKind::Denied => {
                     debug!(%error, "waiting for the choices without their gate");
                     None
@@ -211,7 +213,8 @@ impl AnyLock {
             let queues = AT_ONCE.max(settings.options.ttl.div_duration_f64(TTL_PER_QUEUE) as usize);
             return wait_for_any(&order, queues, deadline).await;
         }
-        // Without a queue and notifications, each wait costs the server several requests a second.
+        // Wait for only some of the locks, and poll the rest in turn. Without a queue and notifications, each wait
+        // costs the server several requests a second.
         let (waited_for, others) = order.split_at(tried);
         tokio::select! {
             biased;

@@ -111,7 +111,8 @@ impl LockSet {
         if guards.len() == self.locks.len() && guards.iter().all(Guard::is_held) {
             return Ok(Some(GuardSet { guards }));
         }
-        // A release in the background could make the caller's next attempt find these locks busy.
+        // Wait for each release, because a background release could make the caller's next attempt find these locks
+        // busy.
         for guard in guards {
             guard.release_quietly().await;
         }
@@ -129,7 +130,7 @@ impl LockSet {
                 let Some(guard) = guard else { return Ok(None) };
                 guards.push(guard);
             }
-            // An earlier lock may have been lost during the wait for a later lock.
+            // Start over if an earlier lock was lost during the wait for a later lock.
             if guards.iter().all(Guard::is_held) {
                 return Ok(Some(GuardSet { guards }));
             }
@@ -137,7 +138,7 @@ impl LockSet {
     }
 }
 
-/// Several locks that are held. Dropping it releases them in the background.
+/// The guards of several held locks. Dropping the set releases the locks in the background.
 #[derive(Debug)]
 #[must_use = "dropping the guards releases their locks immediately"]
 pub struct GuardSet {
@@ -155,13 +156,13 @@ impl GuardSet {
     ///
     /// # Errors
     ///
-    /// Returns the [`Loss`] if the future was dropped.
+    /// Returns the [`Loss`] if any of the locks is lost before `work` finishes.
     ///
     /// # Cancel safety
     ///
     /// Dropping the returned future drops `work`. The locks stay held.
     pub fn run<F: Future>(&self, work: F) -> impl Future<Output = Result<F::Output, Loss>> {
-        // An `async fn` would reserve room for `work` twice.
+        // Box `work` before entering an `async fn`, whose future would otherwise reserve room for it twice.
         self.run_boxed(Box::pin(work))
     }
 

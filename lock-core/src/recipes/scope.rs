@@ -102,7 +102,7 @@ impl LockScope {
                 Arc::strong_count(entry) > 1 || !entry.try_lock().is_ok_and(|guard| guard.strong_count() == 0)
             });
             entries.in_use = entries.by_name.len();
-            // `retain` takes time in proportion to the map's capacity, not its length.
+            // Shrink the map, because the next `retain` takes time in proportion to the map's capacity, not its length.
             entries.by_name.shrink_to_fit();
         }
         entries.by_name.entry(name.clone()).or_default().clone()

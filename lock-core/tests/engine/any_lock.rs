@@ -1,4 +1,4 @@
-//! Any one of several locks, on paused time.
+//! Tests `Locks::lock_any` with paused time.
 
 use std::{collections::BTreeSet, pin::pin};
 
@@ -92,7 +92,8 @@ async fn waiters_are_served_in_order_by_whichever_lock_is_released() {
 
 #[tokio::test(start_paused = true)]
 async fn twenty_waiters_for_a_thousand_locks_cost_little_and_find_a_free_one() {
-    // With the short ttl, a waiter moves from queue to queue.
+    // With the short ttl, a waiter cannot queue for all locks at once. It moves from queue to queue, and so takes
+    // longer to find the free lock.
     for (ttl, found_within) in [(TTL, millis(10)), (secs(1), secs(9))] {
         let world = World::new();
         let mut guards = hold_all(&any(&world.client().0, 1000)).await;

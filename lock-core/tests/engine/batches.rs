@@ -15,7 +15,8 @@ use tokio::{
 
 type Reply = oneshot::Sender<Result<Vec<Option<u32>>>>;
 
-/// Hands each batch to the test. A batch has up to three numbers.
+/// A fake backend that passes each batch to the test for an answer. A request is a number, and a batch has up to three
+/// requests.
 #[derive(Debug)]
 struct Numbers(mpsc::UnboundedSender<(Vec<u32>, Reply)>);
 
@@ -43,7 +44,8 @@ struct Scene {
 }
 
 impl Scene {
-    /// Needs paused time. With a real clock, the wait of one request could end before the next request arrives.
+    /// Creates the fixture, which needs paused time. With a real clock, one request could stop waiting for a batch
+    /// before the next request arrives.
     fn new() -> Self {
         let (sender, sent) = mpsc::unbounded_channel();
         let batches = Batches::with_clock(Numbers(sender), Arc::new(PausedClock::new())).unwrap();
@@ -158,7 +160,7 @@ async fn a_release_never_overtakes_the_batch_with_its_acquire() {
     given_up.abort();
     assert!(given_up.await.unwrap_err().is_cancelled());
     let release = scene.start(1);
-    // Another claim gets past the batch meanwhile.
+    // A request for another claim does not have to wait for the batch to finish.
     tokio::select! {
         answers = answers(vec![scene.start(3)]) => assert_eq!(answers, [Ok(None)]),
         _ = scene.sent.recv() => panic!("the release is in a second batch"),
@@ -187,7 +189,7 @@ async fn a_caller_that_stays_does_not_keep_the_others_in_an_overdue_batch() {
     timeout(TIMEOUT, scene.batches.in_order(&scene.claim(2))).await.unwrap();
 }
 
-/// Like [`Numbers`], but in halves and without a limit on the size.
+/// Like [`Numbers`], but sets `IN_HALVES` and does not limit the size of a batch.
 struct Halves(Numbers);
 
 impl Batch for Halves {

@@ -1,4 +1,4 @@
-//! A dropped future leaves nothing behind, wherever it is dropped.
+//! Tests that a future leaves nothing on the server, at whichever point it is dropped.
 
 use std::{
     future::Future,
@@ -66,7 +66,7 @@ async fn drop_at_every_poll(how: How, busy: bool, injection: Injection) {
         script.heal();
         releaser.await.unwrap();
 
-        // This is much shorter than a lease, so only a release can have removed the claim.
+        // Wait for much less than a lease, so that only a release can have removed the claim.
         tokio::time::sleep(secs(2)).await;
         assert_eq!(
             world.store.lock_count(),

@@ -1,4 +1,4 @@
-//! A process wants more than the server can do: its new claims wait, and its locks are kept.
+//! Tests that a client that overloads its server delays new claims and keeps the locks that it already holds.
 
 use std::{
     sync::{
@@ -84,7 +84,7 @@ fn client(workers: usize, renewal: Duration, other: Duration) -> (Locks, Script,
     (Locks::with_clock(backend, World::options(), Arc::new(clock)).unwrap(), script, slowdown)
 }
 
-/// Each task keeps its guard until it is joined.
+/// Spawns `count` tasks that each acquire a different lock. Each lock stays held until its task is joined.
 fn burst(locks: &Locks, count: usize) -> JoinSet<Guard> {
     let lock = |number| locks.lock(format!("burst/{number}")).unwrap();
     (0..count).map(lock).map(|lock| async move { lock.acquire().await.unwrap() }).collect()
@@ -105,9 +105,9 @@ async fn a_process_gets_only_as_many_locks_as_the_server_can_renew() {
         let error = locks.lock("one more").unwrap().try_acquire().await.unwrap_err();
         assert!(error.is_transient() && error.to_string().contains("renewals"), "{error}");
         slowdown.store(0, Relaxed);
-        // The others get their locks when the first ones are released.
+        // The waiting tasks get their locks as this loop releases the earlier locks.
         while let Some(guard) = burst.join_next().await {
-            // A release that times out goes on in the background.
+            // Ignore errors, because a release that times out continues in the background.
             let _ = guard.unwrap().release().await;
         }
         assert_eq!(locks.statistics().lost, 0, "{capacity}");
@@ -154,7 +154,8 @@ async fn a_distant_server_is_not_taken_for_an_overloaded_one() {
     assert_eq!(locks.statistics().lost, 0);
 }
 
-/// Requests that came one by one do not show how many the server can answer at once.
+/// Sequential requests must not raise the limit on requests in flight, because they do not show how many the server can
+/// answer at once.
 #[tokio::test(start_paused = true)]
 async fn a_burst_after_a_quiet_time_costs_no_lock() {
     let (locks, ..) = client(1, millis(25), millis(25));

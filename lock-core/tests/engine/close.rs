@@ -41,7 +41,8 @@ async fn a_lock_is_renewed_until_its_guard_is_dropped_or_the_time_is_over() {
     assert_eq!(last.write_record("late").await.unwrap_err().kind(), ErrorKind::Lost);
 }
 
-/// On a slow server, a request of several round trips could outlast `close` and leave the lock taken.
+/// `close` must cancel an acquire that is in flight. On a slow server, a request with several round trips could
+/// otherwise outlast `close` and leave the lock taken.
 #[tokio::test(start_paused = true)]
 async fn the_first_request_of_an_acquire_ends_at_once_and_its_claim_is_released() {
     let world = World::new();
@@ -84,7 +85,7 @@ async fn a_lease_that_ends_meanwhile_allows_no_write() {
     let _closing = close(&locks, 5 * TTL);
     sleep(TTL / 2).await;
     guard.write_record("in time").await.unwrap();
-    // The server still has the lock, for the grace.
+    // After the ttl, a write must fail, although the server keeps the lock for the grace period.
     sleep(TTL / 2).await;
     assert_eq!(guard.write_record("late").await.unwrap_err().kind(), ErrorKind::Lost);
 }

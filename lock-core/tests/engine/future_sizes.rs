@@ -1,4 +1,4 @@
-//! The futures that wrap an application's work do not multiply its size.
+//! Tests that the futures that wrap an application's future do not multiply its size.
 
 use lock_core::Result;
 

@@ -1,4 +1,4 @@
-//! A job after its first day: edited, retried, paused, reset and copied. Time is paused, and begins on a Monday.
+//! Tests editing, retrying, pausing, resetting and copying a job. Time is paused, and begins on a Monday.
 
 use std::{
     sync::Arc,
@@ -130,7 +130,8 @@ async fn a_start_after_an_edit_runs_only_for_a_time_since_then() {
         (history.schedule.unwrap(), history.next),
         ("0 10 * * 1".into(), Some(Next::At(at(7 * DAY + 10 * HOUR))))
     );
-    // A late start catches up. After an edit, a punctual start proves that the new schedule was in effect.
+    // A late start runs the missed scheduled time. After the schedule is edited, a punctual start proves that the new
+    // schedule was in effect.
     complete(start(10, 8 * DAY).await).await;
     complete(start(11, 14 * DAY + 11 * HOUR + 5).await).await;
     complete(start(11, 22 * DAY).await).await;
@@ -195,7 +196,8 @@ async fn a_pause_lets_the_run_finish_and_no_burst_follows() {
     );
     assert_eq!([locks[1].resume().await.unwrap(), locks[1].resume().await.unwrap()], [Some(pause), None]);
     assert_eq!(locks[1].history().await.unwrap().next, Some(Next::At(at(2400))));
-    // A replica that starts now would catch up.
+    // A new replica normally catches up on the latest scheduled time, but must not do so if that time fell within the
+    // pause.
     let later = calendar.repeat(&locks[..1], &schedule, |_| Some(0));
     calendar.sleep_to(2399).await;
     assert_eq!((starts.lock().clone(), later.lock().len()), (vec![0, 600], 0));
@@ -272,7 +274,8 @@ async fn a_second_copy_sets_no_mark_back() {
     assert!(matches!(theirs.once(&later).await.unwrap(), Once::Done(_)));
 }
 
-/// Runs one replica until this second. Returns the second of each start. The work fails if `fails`.
+/// Runs one replica until the second `until`, and returns the second at which each run started. If `fails` is set,
+/// every run fails.
 async fn replica(calendar: &Calendar, lock: &Lock, schedule: &Schedule, until: u64, fails: bool) -> Vec<u64> {
     let mut starts = Vec::new();
     let work = |_| {

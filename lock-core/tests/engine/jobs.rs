@@ -1,4 +1,4 @@
-//! The history of jobs, their list, and their repair.
+//! Tests the history of a job, the list of jobs, and resetting a job.
 
 use std::time::{Duration, SystemTime};
 
@@ -79,7 +79,7 @@ async fn all_jobs_are_listed_although_they_fill_several_records() {
 #[tokio::test]
 async fn a_retired_job_leaves_the_list_wherever_it_is_and_keeps_its_mark() {
     let locks = Locks::new(Memory::new()).unwrap();
-    // The first lock of the list has room for 180 of these.
+    // The list of jobs holds 180 names of this length before it needs shards, so the last jobs go into shards.
     let jobs: Vec<_> = (0..200).map(|number| locks.lock(format!("{number:0255}")).unwrap()).collect();
     let slot = Slot::key("v1").unwrap();
     for job in &jobs {
@@ -128,7 +128,7 @@ async fn an_unlisted_job_runs_once_and_does_not_wait_for_the_list() {
     let began = tokio::time::Instant::now();
     due(&lock, &slot.clone().unlisted()).await.complete().await.unwrap();
     assert_eq!(began.elapsed().as_secs(), 0);
-    // The same mark counts for callers that list the job.
+    // The completion also counts for a caller whose slot is not `unlisted`.
     assert!(matches!(lock.once(&slot).await.unwrap(), Once::Done(_)));
     assert_eq!(outcomes(&lock).await, [Outcome::Done]);
 
@@ -179,7 +179,7 @@ mod schedules {
     use super::*;
     use crate::job_life::Calendar;
 
-    /// Once a year, half a year from now, so that no time passes during a test.
+    /// Returns a yearly schedule that is next due in half a year, so that no scheduled time arrives during a test.
     fn yearly() -> Schedule {
         let month = (jiff::ZonedDateTime::now().month() + 5) % 12 + 1;
         Schedule::cron(&format!("0 0 1 {month} *")).unwrap().in_time_zone("UTC").unwrap()
@@ -189,7 +189,7 @@ mod schedules {
     async fn only_times_since_the_last_edit_are_caught_up() {
         let world = World::new();
         let lock = Calendar::new(&world).replica(&world).0;
-        // A replica runs for a minute, on this day after the first Monday.
+        // `runs_on` runs a replica for a minute on the given day, counted from the first Monday.
         let mut today = 0;
         let mut runs_on = async |day: u32, hour: u32| {
             world.clock.suspend(HOUR * 24 * (day - std::mem::replace(&mut today, day)));
@@ -260,7 +260,7 @@ mod schedules {
                     if attempt.number == 1 {
                         return Err("no paper");
                     }
-                    // Work that has begun is finished.
+                    // Cancel `stop` during the work, which `repeat` must still let finish.
                     stop.cancel();
                     tokio::task::yield_now().await;
                     Ok(())

@@ -1,4 +1,4 @@
-//! A server that gets requests at once, and whose answers come late.
+//! Tests a server that applies requests immediately, but whose answers arrive late.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +18,7 @@ struct Late {
     store: Memory,
     /// How late each answer is.
     by: Duration,
-    /// How long it takes to get ready for an acquire, and for a release.
+    /// The simulated time to connect before an acquire. `before_release` is the corresponding time for a release.
     before_acquire: Duration,
     before_release: Duration,
 }
@@ -52,7 +52,7 @@ impl Backend for Late {
     }
 }
 
-/// With a request timeout of 2 s, and a lease of 33 s.
+/// Returns a client with the default options, which give a request timeout of 2 s and a lease of 33 s.
 fn client(world: &World, by: Duration, before_acquire: Duration, before_release: Duration) -> Locks {
     let backend = Late { store: world.store.clone(), by, before_acquire, before_release };
     Locks::with_clock(backend, Options::default(), Arc::new(world.clock.clone())).unwrap()

@@ -1,4 +1,4 @@
-//! Locks that connect at their first request.
+//! Tests clients that connect at their first request.
 
 use std::sync::{
     Arc,

@@ -16,8 +16,8 @@ pub(crate) struct Log(Arc<Mutex<Vec<u8>>>);
 impl Log {
     /// Collects the events of this thread, until the guard is dropped.
     pub(crate) fn start(level: tracing::Level) -> (Self, tracing::subscriber::DefaultGuard) {
-        // While only one subscriber exists, `tracing` lets the first thread that reaches an event disable it for all
-        // threads. That may be the thread of another test, which has no subscriber.
+        // Keep a second subscriber alive. While only one exists, `tracing` lets the first thread that reaches an event
+        // disable it for all threads. That may be the thread of another test, which has no subscriber.
         static SECOND: OnceLock<tracing::Dispatch> = OnceLock::new();
         SECOND.get_or_init(|| tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new()));
         let log = Self::default();
@@ -63,7 +63,7 @@ async fn requests_and_losses_are_logged_without_the_owner() {
     script.always(RequestKind::Renew, Injection::Refuse);
     guard.ended().await;
     let shown = format!("{guard:?} {lock:?} {locks:?}");
-    // What is left on the server is released in the background.
+    // The lock is lost, so its claim is released in the background. Sleep until that release has been logged.
     guard.release().await.unwrap();
     tokio::time::sleep(secs(1)).await;
 

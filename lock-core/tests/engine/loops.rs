@@ -1,4 +1,4 @@
-//! The loops that run for the life of a service survive failures of its work, and outages.
+//! Tests that a service's long-running loops, such as `Lock::repeat`, survive failed work and server outages.
 
 use std::{future::pending, sync::Arc, time::Duration};
 
@@ -19,7 +19,7 @@ use crate::{
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Far longer than a lease, which is how long `acquire` waits for a server.
+/// The length of a simulated outage. It is far longer than a lease, after which `acquire` stops waiting for the server.
 const OUTAGE: Duration = Duration::from_secs(1800);
 
 fn every_minute() -> Schedule {

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 use crate::support::faulty::{Injection, RequestKind};
 use crate::support::{TTL, World, millis, secs};
 
-/// The ttl of 10 s, minus 1% for drift and a margin of 3 ms.
+/// The usable part of a lease, which is the ttl of 10 s minus 1% for drift and a margin of 3 ms.
 const USABLE: Duration = Duration::from_millis(9_897);
 const GRACE: Duration = Duration::from_secs(1);
 
@@ -184,7 +184,7 @@ async fn after_a_suspend_the_first_check_reports_the_loss() {
     let mut lost = Box::pin(guard.ended());
     assert!(poll_once(&mut lost).is_none());
     world.clock.suspend(secs(60));
-    // No timer has fired: these answers come from the clock.
+    // No timer has fired, so the guard must detect the loss by reading the clock.
     assert_eq!(poll_once(&mut lost), Some(Ended::Lost(Loss::Expired)));
     assert!(!guard.is_held());
     // No later renewal revives the lock.

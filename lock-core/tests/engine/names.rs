@@ -1,4 +1,4 @@
-//! The list of locks.
+//! Tests listing the names of locks.
 
 use std::{sync::Arc, time::Duration};
 

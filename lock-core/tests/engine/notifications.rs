@@ -92,7 +92,7 @@ async fn a_lost_notification_costs_one_poll() {
     let begun = Instant::now();
     drop(held);
     drop(waiting.await.unwrap());
-    // A third of the ttl, and some jitter.
+    // If its notification is lost, the waiter retries after a third of the ttl plus some jitter.
     assert!(begun.elapsed() <= TTL / 3 + millis(25), "{:?}", begun.elapsed());
 }
 
@@ -143,7 +143,7 @@ async fn a_hand_over_with_little_lease_left_is_confirmed_by_a_request() {
     let held = holder.lock("x").unwrap().acquire().await.unwrap();
     let (locks, script) = world.client();
     let lock = locks.lock("x").unwrap();
-    // The server hears nothing of this waiter for more than half of its lease.
+    // Make the waiter's requests fail, so that its queued claim is not refreshed for more than half of its lease.
     let waiting = tokio::spawn(async move { lock.acquire().await.unwrap() });
     tokio::time::sleep(millis(1)).await;
     script.always(crate::support::faulty::RequestKind::Acquire, crate::support::faulty::Injection::Refuse);

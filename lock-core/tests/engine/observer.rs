@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::support::{TTL, World, secs};
 
-/// The name, the kind and the whole seconds of an event.
+/// An event's lock name, its kind, and its duration in whole seconds.
 type Seen = (String, EventKind, u64);
 
 fn observed(locks: &Locks) -> (Locks, mpsc::Receiver<Seen>) {

@@ -98,7 +98,7 @@ impl Backend for Overloaded {
     }
 }
 
-/// At first so many requests are sent that none is answered in time.
+/// The client starts with more requests than the server can answer in time, so it must lower its limit.
 #[tokio::test(start_paused = true)]
 async fn an_overloaded_server_gets_so_few_requests_that_it_can_answer_them() {
     let world = World::new();
@@ -191,7 +191,7 @@ async fn a_wait_with_a_timeout_outlasts_an_outage_that_is_shorter() {
     }
 }
 
-/// This happens in a stream of acquires: while the application handles one result, the other futures are not polled.
+/// Acquires go unpolled in a stream of futures, for example, while the application handles one result.
 #[tokio::test(start_paused = true)]
 async fn acquires_that_nobody_polls_stop_no_other() {
     let world = World::new();
@@ -292,7 +292,7 @@ async fn a_refused_claim_is_released() {
     assert_eq!(lock.acquire().await.unwrap_err().kind(), ErrorKind::Denied);
     assert_eq!(lock.try_acquire().await.unwrap_err().kind(), ErrorKind::Denied);
     tokio::time::sleep(millis(10)).await;
-    // The server may have queued the claim before refusing the request.
+    // Each denied acquire needs a release, because the server may have queued the claim before refusing the request.
     assert_eq!(script.calls(RequestKind::Release), 2);
 }
 

@@ -1,4 +1,4 @@
-//! A memory store in an application's test with paused time, opened without any clock.
+//! Tests that a memory store follows paused time without being given a clock, as in an application's own tests.
 
 use std::{sync::mpsc, thread, time::Duration};
 
@@ -134,7 +134,7 @@ async fn an_hourly_job_is_due_again_after_an_hour() {
 async fn a_schedule_follows_paused_time() {
     let schedule = lock_core::recipes::Schedule::cron("0 * * * *").unwrap();
     let with_clock = crate::support::World::new().client().0.lock("report").unwrap();
-    // A start exactly on the hour would add a run.
+    // Start a minute after the hour, because a start exactly on the hour would add a run.
     sleep(Slot::every(HOUR).unwrap().time_left_to_start().unwrap() + secs(60)).await;
     for lock in [open(&Memory::new()), with_clock] {
         let mut runs = 0;

@@ -1,4 +1,4 @@
-//! Jobs that run once, elections, and several locks at once.
+//! Tests jobs that run once, elections, and sets of locks.
 
 use std::{
     sync::atomic::{AtomicU32, Ordering::Relaxed},
@@ -15,7 +15,7 @@ use crate::support::{World, faulty::RequestKind};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Clients of one store, as if each ran on a machine of its own.
+/// Returns the lock `report` from `N` clients of one store, each of which simulates a separate machine.
 pub(crate) fn machines<const N: usize>(store: &Memory) -> [Lock; N] {
     std::array::from_fn(|number| {
         let options = Options::default().with_label(format!("machine-{number}"));
@@ -55,7 +55,7 @@ async fn a_job_runs_on_one_machine_while_the_others_wait() {
     let [a, b, c, d, e] = locks.each_ref().map(machine);
     tokio::join!(a, b, c, d, e);
     assert_eq!(completed.load(Relaxed), 1);
-    // Another key is another job.
+    // The job runs once for each key, independently of its time slots.
     due(&locks[0], &Slot::key("v42").unwrap()).await.complete().await.unwrap();
     assert!(matches!(locks[1].once(&Slot::key("v42").unwrap()).await.unwrap(), Once::Done(_)));
     due(&locks[1], &Slot::key("v43").unwrap()).await.complete().await.unwrap();

@@ -1,4 +1,4 @@
-//! The end of a program waits for its releases, and closes the backend.
+//! Tests that an exiting program waits for its releases and closes the backend.
 
 use std::{future::pending, thread};
 
@@ -34,7 +34,7 @@ fn delay_release(script: &Script) {
 fn a_runtime_that_shuts_down_waits_for_the_guards_in_its_tasks() {
     for runtime in runtimes() {
         let store = Memory::new();
-        // The handle outlives the runtime, as one in a `static` does.
+        // `locks` outlives the runtime, as it would in a `static`.
         let (locks, script) = open(&runtime, &store);
         for number in 0..20 {
             let (lock, (held, holds)) = (locks.lock(number.to_string()).unwrap(), oneshot::channel());

@@ -162,7 +162,7 @@ async fn none_means_that_the_queue_was_left() {
         assert!(lock.acquire_within(wait).await.unwrap().is_none());
     }
     held.release().await.unwrap();
-    // No background task has had a chance to remove the claim since the call returned.
+    // The claims must be gone already, although no background task has run since `acquire_within` returned.
     assert_eq!(world.store.lock_count(), 0);
 }
 
@@ -464,7 +464,7 @@ async fn the_next_task_gets_the_lock_although_its_worker_is_blocked() {
     theirs.release().await.unwrap();
     first.await.unwrap().release().await.unwrap();
 
-    // From here on, the runtime does not run.
+    // Simulate a blocked worker by polling the future by hand, without returning to the runtime.
     let woken = Arc::new(Woken::default());
     let waker = Waker::from(woken.clone());
     let guard = loop {

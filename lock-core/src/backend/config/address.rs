@@ -41,7 +41,7 @@ impl Address {
         (!host.is_empty() && host.chars().all(legal)).then(|| Self::new(host, port))
     }
 
-    /// Parses one address or several, separated by commas. Returns `None` if one is not valid.
+    /// Parses a comma-separated list of addresses. Returns `None` if any address is invalid.
     #[must_use]
     pub fn parse_list(text: &str, default_port: u16) -> Option<Vec<Self>> {
         text.split(',').map(|address| Self::parse(address.trim(), default_port)).collect()

@@ -4,8 +4,8 @@ use percent_encoding::percent_decode_str;
 
 use crate::backend::Address;
 
-/// The part of a server's URL before its options: `//[user[:password]@]servers[/path]`. Everything but the
-/// servers is decoded.
+/// The part of a server's URL before its options: `//[user[:password]@]servers[/path]`. All fields except `servers` are
+/// percent-decoded.
 ///
 /// `Debug` shows no user and no password.
 #[derive(Clone, PartialEq, Eq)]
@@ -24,7 +24,8 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// Splits and percent-decodes both halves of an authority. Returns `None` if the result is not UTF-8.
+    /// Parses `login` as `user[:password]` and `location` as `servers[/path]`. Returns `None` if the user, password or
+    /// path is not UTF-8 after percent-decoding.
     pub(super) fn decode(login: &str, location: &str) -> Option<Self> {
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         let (servers, path) = location.split_once('/').unwrap_or((location, ""));

@@ -4,7 +4,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The maximum size of a certificate file in bytes. The bundle of all public authorities takes about 256 KiB.
+/// The maximum size of a certificate file in bytes. A bundle of all public CA certificates takes about 256 KiB.
 const MAX_CERTIFICATES: u64 = 4 * 1024 * 1024;
 
 /// Reads a file of certificates or keys on a thread for blocking work.
@@ -23,7 +23,7 @@ pub async fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     load_limited(path, MAX_CERTIFICATES).await
 }
 
-/// Reads a file of at most `limit` bytes. It blocks the thread.
+/// Reads a file of at most `limit` bytes, blocking the current thread.
 ///
 /// # Errors
 ///

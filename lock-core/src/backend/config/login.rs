@@ -69,8 +69,8 @@ impl Login {
         }
     }
 
-    /// Reads the settings from a URL, and removes their options from it. TLS options may use one of these spellings, or
-    /// [polylock's own](TlsSpelling::OWN).
+    /// Reads the login settings from `url`, and removes the options that it has read. The URL may name its TLS options
+    /// as in any of `spellings`, or use [polylock's own names](TlsSpelling::OWN).
     ///
     /// # Errors
     ///
@@ -102,8 +102,8 @@ impl Login {
 
     /// Lets the URL's scheme enable TLS, as `rediss` does for `redis`. Call it after [`read`](Self::read).
     ///
-    /// The scheme with TLS verifies the server unless an option says otherwise. An option can also turn TLS on for the
-    /// other scheme.
+    /// With the `secure` scheme, the client verifies the server unless a URL option selects another mode. With the
+    /// `plain` scheme, a URL option can still enable TLS.
     ///
     /// # Errors
     ///
@@ -231,13 +231,13 @@ impl Login {
         options.next().unwrap_or(("tls", "encrypt"))
     }
 
-    /// Removes an option in all its spellings.
+    /// Removes a TLS option from `url`, under every name that the backend accepts for that option.
     fn without(&self, url: MaskedUrl, key: Key) -> MaskedUrl {
         url.without(&self.spellings.iter().map(key).collect::<Vec<_>>())
     }
 }
 
-/// Shows the settings, and not how a URL has spelled them.
+/// Shows only the public fields, and omits the details of the URL that they were read from.
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Login")

@@ -51,7 +51,7 @@ impl MaskedUrl {
         self
     }
 
-    /// Sets an option. The value is shown as it is.
+    /// Adds or replaces an option. The value is neither masked nor percent-encoded.
     #[must_use]
     pub fn with(self, key: &str, value: &str) -> Self {
         let mut url = self.without(&[key]);
@@ -59,7 +59,7 @@ impl MaskedUrl {
         url
     }
 
-    /// Removes these options.
+    /// Removes the options with the given keys.
     #[must_use]
     pub fn without(mut self, keys: &[&str]) -> Self {
         self.options.retain(|(key, _)| !keys.contains(&&*percent_decode_str(key).decode_utf8_lossy()));

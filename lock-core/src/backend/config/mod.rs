@@ -1,4 +1,4 @@
-//! Reading a URL: the servers, the login and the TLS settings.
+//! Parses the server addresses, credentials and TLS settings in a URL.
 
 pub(super) mod address;
 pub(super) mod authority;

@@ -6,7 +6,7 @@ use std::{
 use super::files::{load_limited, read_limited};
 use crate::{Error, Result};
 
-/// How many bytes a password file may have. The tokens of cloud services have a few thousand.
+/// The maximum size of a password file in bytes. The access tokens of cloud services take a few thousand bytes.
 const MAX_FILE: u64 = 64 * 1024;
 
 /// A password, or the file that contains it. `Debug` shows neither.
@@ -30,7 +30,7 @@ pub fn hide_password(error: Error, password: Option<&str>, text: &str) -> Error 
 }
 
 impl Password {
-    /// Returns the password. Reads the file, if there is one, without its trailing newline.
+    /// Returns the password. If the password is in a file, this reads the file and removes any trailing newline.
     ///
     /// # Errors
     ///
@@ -67,7 +67,7 @@ fn password_in(path: &Path, contents: io::Result<Vec<u8>>) -> Result<String> {
     let text = text.map_err(|e| {
         Error::invalid_input(format!("cannot read the password file {path:?}")).with_source(e)
     })?;
-    // Editors on Windows begin a file with a byte order mark.
+    // Strip the byte order mark that some Windows editors put at the start of a file.
     Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned())
 }
 

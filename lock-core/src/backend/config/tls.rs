@@ -55,7 +55,7 @@ pub struct TlsSpelling {
 }
 
 impl TlsSpelling {
-    /// polylock's own names, which every backend with TLS takes.
+    /// polylock's own names for the TLS options. Every backend that supports TLS accepts them.
     pub const OWN: Self = Self {
         mode: "tls",
         modes: &[
@@ -72,7 +72,7 @@ impl TlsSpelling {
         key: "key",
     };
 
-    /// Returns the value of the option for this mode.
+    /// Returns the option value that selects `mode`, or `None` if there is no such value.
     pub(super) fn value(&self, mode: TlsMode) -> Option<&'static str> {
         self.modes.iter().find(|(_, its)| *its == mode).map(|(value, _)| *value)
     }

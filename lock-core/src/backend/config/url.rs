@@ -49,7 +49,8 @@ impl Url {
             ));
         }
         let (rest, query) = split_options(rest).ok_or_else(|| {
-            // Guessing could mistake part of the password for the server's name, and reveal it in an error.
+            // Reject an ambiguous URL. A guess could mistake part of the password for the server's name, and reveal it
+            // in an error.
             invalid("the URL has an @ after its first ?. In a password, write ? as %3F; in an option, write @ as %40")
         })?;
         let scheme = scheme.to_ascii_lowercase();
@@ -166,7 +167,8 @@ impl Url {
         text
     }
 
-    /// Returns the password of the URL, or the file of the option `password_file`.
+    /// Removes the option `password_file`, and returns either that file or `own`, which is the password from the URL's
+    /// `user:password@` part.
     ///
     /// # Errors
     ///
@@ -201,7 +203,7 @@ impl Url {
     ///
     /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if a value is not valid.
     pub fn take_core_options(&mut self, mut options: Options) -> Result<Options> {
-        // The old names come first, so that a present name overrides them.
+        // Read the deprecated option names first, so that the current name wins if the URL has both.
         for key in OLD_URL_KEYS.iter().map(|(old, _)| old).chain(Options::URL_KEYS) {
             if let Some(value) = self.take_option(key) {
                 options = options.set(key, &value)?;

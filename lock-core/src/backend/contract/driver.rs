@@ -17,7 +17,7 @@ pub struct Driver {
     pub example: &'static str,
     /// Returns the guarantees that hold when the server's configuration is unknown.
     pub guarantees: fn() -> Guarantees,
-    /// Advice on how to obtain each of these guarantees if the server does not provide it.
+    /// Pairs of a guarantee and advice on how to obtain it, for guarantees that a server may lack.
     pub remedies: &'static [(Promise, &'static str)],
     /// Connects to the server. The common [`Options`](crate::Options) have already been removed from the URL.
     pub connect: fn(Url) -> Connecting,

@@ -14,8 +14,8 @@ pub struct Lease {
     pub since: Moment,
     /// The length of the lease that the server granted.
     pub length: Duration,
-    /// Whether the store keeps the claim until it is released. Only `memory:` on paused time does so, because a test
-    /// can jump over the renewals.
+    /// Whether the lease never expires, so that the store keeps the claim until it is released. Only `memory:` grants
+    /// such leases, and only while Tokio's time is paused, because a test can then advance the clock past the renewals.
     pub(crate) is_pinned: bool,
 }
 

@@ -76,7 +76,7 @@ pub enum WriteDecision {
     Write,
     /// An earlier request has already applied this write, but its response was lost.
     AlreadyWritten,
-    /// The record has changed.
+    /// Refuse the write, because the record has an unexpected version or comes from a later write of the same holder.
     Refuse,
 }
 

@@ -15,7 +15,7 @@ impl RenewNotifier {
         Self::default()
     }
 
-    /// Notifies all signals that were made so far. Never blocks.
+    /// Notifies every signal that this notifier has created so far. This method never blocks.
     pub fn notify(&self) {
         self.0.send_replace(());
     }

@@ -1,4 +1,4 @@
-//! The answers to the optional requests. Their public path is [`crate::state`].
+//! The types that a backend returns for status and record requests. Their public path is [`crate::state`].
 
 use std::{
     fmt,
@@ -14,7 +14,8 @@ use crate::{
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LockStatus {
-    /// The claims that hold the lock: one, unless it is [shared](crate::Lock::shared), and none if it is free.
+    /// The claims that hold the lock. The list is empty if the lock is free, and can have several entries if the lock
+    /// is [shared](crate::Lock::shared).
     pub holders: Vec<ClaimStatus>,
     /// The claims in the server's queue, the next holder first. A process has one entry, however many of its
     /// tasks wait.
@@ -36,7 +37,7 @@ pub struct ClaimStatus {
     /// The [label](crate::Options::label) of the process, `host:pid` by default. Another program that uses
     /// the same lock, such as `etcdctl`, may have another text here.
     pub label: String,
-    /// Identifies the claim. `None` if it was not made by polylock.
+    /// The claim's ID, or `None` if a program other than polylock created the claim.
     pub owner: Option<Owner>,
     /// The fencing token, if the claim holds the lock.
     pub token: Option<FencingToken>,
@@ -90,7 +91,7 @@ impl fmt::Display for ClaimStatus {
 pub struct Record {
     /// The stored bytes.
     pub value: Vec<u8>,
-    /// Identifies the write.
+    /// The version of the write that stored this value.
     pub version: RecordVersion,
     /// Whether the writer still holds the lock, under the same fencing token.
     pub writer_holds: bool,
@@ -109,7 +110,7 @@ impl Record {
         Self { value: value.into(), version, writer_holds }
     }
 
-    /// Returns the version that a conditional write must expect after this read.
+    /// Returns the version that a conditional write must expect in order to replace `record`, which may be missing.
     pub(crate) fn version_of(record: Option<&Self>) -> RecordVersion {
         record.map_or(RecordVersion::NONE, |record| record.version)
     }

@@ -16,7 +16,8 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// `parse` is the backend's URL parser. It is called if the URL came from a file, whose credentials have changed.
+    /// Creates the credentials for a client. `parse` is the backend's URL parser, which is called only if the URL came
+    /// from a file and the credentials in that file have changed.
     #[must_use]
     pub fn new(login: Login, parse: fn(Url) -> Result<Login>) -> Self {
         Self { login, parse, from_url_file: LastValid::default(), password: LastValid::default() }
@@ -46,7 +47,8 @@ impl Credentials {
     async fn load(&self, password: &Password) -> Result<String> {
         let text = password.load().await?;
         match password {
-            // A shell empties a file before it writes the new contents, and a pipe can be read only once.
+            // Treat a file that has become empty as invalid, so that the last password stays in use. A shell empties a
+            // file before it writes the new contents, and a pipe can be read only once.
             Password::File(path)
                 if text.is_empty() && self.password.get().is_some_and(|last| !last.is_empty()) =>
             {

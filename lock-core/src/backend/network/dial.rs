@@ -18,12 +18,13 @@ pub const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Looks up a server, connects to it, and passes the socket to `handshake`. `product` names the server in errors.
 ///
-/// If the handshake fails, the other addresses of the name are tried. The handshake needs a timeout of its own. To
-/// report a failure that no other address would avoid, it can return `Ok(Err(…))`.
+/// If the handshake fails, this function tries the server's other IP addresses. `handshake` must apply its own timeout.
+/// To report a failure that no other address would avoid, `handshake` can return `Ok(Err(…))`.
 ///
 /// # Errors
 ///
-/// If no address works, returns the error of the first handshake, or else that of the lookup or the TCP connection.
+/// Returns an error if the DNS lookup fails or no address works. If any handshake was attempted, the error comes from
+/// the first handshake.
 pub async fn dial<T: Send, F: Future<Output = Result<T>> + Send>(
     product: &str,
     server: &Address,
@@ -62,7 +63,8 @@ fn not_connected(server: &str, limit: Duration, cause: io::Error) -> Error {
     Error::new(ErrorKind::Unavailable, text).with_source(cause)
 }
 
-/// Returns the first address that accepts a connection, and its socket with `TCP_NODELAY`. Each may take `limit`.
+/// Returns the first address that accepts a connection, and its socket with `TCP_NODELAY` set. `limit` is the timeout
+/// for each address.
 ///
 /// # Errors
 ///

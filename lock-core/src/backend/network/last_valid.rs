@@ -1,4 +1,4 @@
-//! Keeps a client running while one of its files is being replaced.
+//! Keeps a client running while its password, URL or certificate file is being replaced.
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ impl<T: Clone> LastValid<T> {
     ///
     /// # Errors
     ///
-    /// Returns the error if there has never been a valid value.
+    /// Returns the error in `loaded` if no valid value has ever been loaded.
     pub fn update(&self, loaded: Result<T>) -> Result<T> {
         let mut state = self.0.lock();
         match (loaded, state.value.clone()) {

@@ -13,10 +13,10 @@ use crate::{
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(3);
 
-/// How often a refusal that continues is logged again.
+/// How often to repeat the warning while a server keeps refusing logins.
 const REMINDER: Duration = Duration::from_secs(60);
 
-/// The outcomes of a client's attempts to connect. All connections of the client share one.
+/// Tracks the outcomes of a client's attempts to connect. All connections of the client share one `Logins`.
 ///
 /// A refusal is an error of the kind `Denied` or `InvalidInput`, such as a wrong password or an expired certificate.
 /// Until a server has accepted the client, a refusal is final. Afterwards, an operator is probably changing something,
@@ -40,11 +40,12 @@ struct Refusal {
 }
 
 impl Logins {
-    /// Runs `connect`, which must include the login, between [`admit`](Self::admit) and the report of its outcome.
+    /// Runs `connect` if [`admit`](Self::admit) allows it, and records the outcome. `connect` must also log in.
     ///
     /// # Errors
     ///
-    /// Returns the error of `connect`, or a recent refusal by this server.
+    /// Returns an error if `connect` fails, or if this server refused a login so recently that it is too early to
+    /// retry.
     pub async fn attempt<T>(
         &self,
         server: &str,
@@ -88,7 +89,7 @@ impl Logins {
             return error;
         }
         let error = error.worth_retrying();
-        // The members of a cluster come and go.
+        // Forget old refusals, so that the map does not grow as servers join and leave a cluster.
         state.refusals.retain(|_, refusal| now < refusal.next_attempt + REMINDER);
         let refusal = state.refusals.entry(server.into()).or_insert_with(|| {
             let mut pauses = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);

@@ -20,12 +20,12 @@ use crate::{
     backend::{Address, Login, Moment, Mutex, platform::per_process::PerProcess},
 };
 
-/// How long a caller waits unless the user has set `connect_timeout`. By default, glibc asks up to three name servers
-/// twice, and waits five seconds for each.
+/// The timeout for a DNS lookup, unless the user has set `connect_timeout`. By default, glibc asks up to three name
+/// servers twice, and waits five seconds for each answer.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A lookup that takes this long counts as slow. Faster lookups are never reused, so a name that moves is followed at
-/// once.
+/// A lookup that takes this long counts as slow. The results of faster lookups are never reused, so that clients notice
+/// immediately when a host name gets a new address.
 const SLOW: Duration = Duration::from_millis(250);
 
 /// How long the addresses from a slow lookup are reused. Older addresses could belong to another server by now.
@@ -61,7 +61,7 @@ pub fn is_lookup_slow() -> bool {
     LOOKUPS.of(process::id()).is_slow()
 }
 
-/// Returns `true` if this process is waiting for a lookup that has taken longer than any other step of connecting may.
+/// Returns `true` if a DNS lookup has been running for longer than the `connect_timeout` of the client that started it.
 #[must_use]
 pub fn is_lookup_overdue() -> bool {
     LOOKUPS.of(process::id()).is_overdue()
@@ -125,7 +125,8 @@ impl Lookups {
 }
 
 impl Lookup {
-    /// Starts a thread for the lookup. A blocking task of Tokio would delay the shutdown of the application's runtime.
+    /// Starts the lookup on a new thread, because a `spawn_blocking` task would delay the shutdown of the application's
+    /// runtime.
     fn start(
         host: &str,
         connect_timeout: Duration,
@@ -139,7 +140,7 @@ impl Lookup {
             sender.send_replace(Some(Answer { addresses, at }));
             let took = at.saturating_since(began);
             if took >= VERY_SLOW {
-                // The name is left out, because in a badly encoded URL it can be a part of the password.
+                // Do not log the host name, because in a badly encoded URL it can be a part of the password.
                 warn!(
                     ?took,
                     "the DNS lookup of the lock server was slow; check the name servers of this machine"

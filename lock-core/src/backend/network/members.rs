@@ -1,4 +1,4 @@
-//! Chooses one of the members that a URL lists, and skips those that belong to another cluster.
+//! Chooses one of the servers (*members*) that a cluster's URL lists, and skips servers that belong to another cluster.
 //!
 //! The address of a removed member can be given to another cluster while URLs still list it. A client therefore
 //! remembers the identity of its cluster. A rebuilt cluster has a new identity too, so the client accepts a new
@@ -87,7 +87,7 @@ impl<I: Copy + Eq + Send> Members<I> {
         matching.count() * 2 > self.listed.len()
     }
 
-    /// Starts a search at the member with this index, which wraps around.
+    /// Starts a search that begins with the member at index `first`, and wraps around at the end of the list.
     pub fn search<C>(&self, first: usize) -> Search<'_, I, C> {
         let count = self.listed.len();
         let untried = (first..first + count).map(|index| index % count).collect();
@@ -108,7 +108,8 @@ impl<I: Copy + Eq + Send, C: Send> Search<'_, I, C> {
         };
         let lookups = first_success(self.untried.iter().copied().map(look_up).collect(), ATTEMPT_DELAY);
         let member = if self.members.identity().is_none() && self.acceptable_identity().is_some() {
-            // A lookup can hang for half a minute, which is too long for a new client that has a working connection.
+            // Limit the wait, because this new client already has a usable connection, and a DNS lookup can hang for
+            // half a minute.
             let delays = self.untried.iter().skip(1).map(|_| ATTEMPT_DELAY).sum();
             timeout(login.connect_timeout.saturating_add(delays), lookups)
                 .await
@@ -164,7 +165,8 @@ impl<I: Copy + Eq + Send, C: Send> Search<'_, I, C> {
         if let Some(text) = self.describe_conflict() {
             return Err(Error::new(ErrorKind::Unavailable, text));
         }
-        // A permanent error of one member must not end a running client while the others are merely down.
+        // If the client has connected before, prefer an error that it will retry. One member's permanent error must not
+        // stop the client while the other members are merely down.
         let rank = |error: &Error| {
             (has_worked && !error.is_worth_retrying(), error.is_transient(), error.is_unreachable())
         };
@@ -202,7 +204,8 @@ impl<I: Copy + Eq + Send, C: Send> Search<'_, I, C> {
 
     /// Returns `true` if more than half of the members in the URL report this identity.
     ///
-    /// Half of a member's addresses are enough for its vote, because a server may listen only on IPv4 or IPv6.
+    /// A member counts if at least half of its IP addresses report the identity, because a server may listen only on
+    /// IPv4 or only on IPv6.
     fn has_majority(&self, identity: I) -> bool {
         self.members.most(|index, _| {
             let mut votes =
@@ -212,7 +215,7 @@ impl<I: Copy + Eq + Send, C: Send> Search<'_, I, C> {
         })
     }
 
-    /// Makes this identity the client's own, and returns a connection to its cluster.
+    /// Records `identity` as the identity of the client's cluster, and returns a connection to that cluster.
     fn choose(&mut self, identity: I) -> Option<C> {
         self.members.set_identity(identity);
         for Candidate { member, .. } in self.candidates.iter().filter(|other| other.identity != identity) {
@@ -236,8 +239,9 @@ mod tests {
 
     use super::*;
 
-    /// Each word is a member, and each letter is the cluster at one of its addresses. A dash is an address that is
-    /// down. A capital letter is a cluster that the backend recognizes.
+    /// Runs a search and returns the chosen cluster. In `clusters`, each word is a member, and each letter is the
+    /// cluster at one of the member's addresses. A dash is an address that is down. A capital letter is a cluster that
+    /// the backend recognizes.
     async fn chosen(known: Option<char>, clusters: &str) -> Result<char> {
         let clusters: Vec<_> = clusters.split(' ').collect();
         let members =

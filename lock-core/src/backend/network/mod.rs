@@ -12,7 +12,7 @@
 //! 5. **A grant counts only if it comes from our server and answers our request.** A backend verifies whom it has
 //!    reached at an address that it has learned, and closes a connection whose replies do not match its requests.
 //!
-//! The group `network` of the conformance suite tests the rules that every kind of server can show.
+//! The group `network` of the conformance suite checks the rules that can be tested on every kind of server.
 
 pub(crate) mod credentials;
 pub(crate) mod dial;

@@ -6,7 +6,7 @@ use crate::{Error, ErrorKind, Result};
 ///
 /// # Errors
 ///
-/// Returns [`ErrorKind::NoRuntime`] if there is none.
+/// Returns [`ErrorKind::NoRuntime`] if called outside a Tokio runtime.
 pub fn current_runtime() -> Result<Handle> {
     Handle::try_current().map_err(|e| {
         let text = "no Tokio runtime is running on this thread; connect from inside a runtime";

@@ -72,13 +72,13 @@ impl BackgroundThread {
         Ok(Self { runtime: runtime.map_err(failed)?, id, _stop: stop })
     }
 
-    /// Returns the runtime of this thread.
+    /// Returns a handle to the background thread's runtime.
     #[must_use]
     pub fn runtime(&self) -> &Handle {
         &self.runtime
     }
 
-    /// Returns `true` if called on this thread.
+    /// Returns `true` if called on the background thread.
     #[must_use]
     pub fn is_current(&self) -> bool {
         thread::current().id() == self.id

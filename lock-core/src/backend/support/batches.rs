@@ -130,7 +130,7 @@ impl<B: Batch> Batches<B> {
     ///
     /// # Errors
     ///
-    /// Returns the error of the batch. It is unknown whether the request had an effect.
+    /// Returns an error if the batch that contains the request fails. The request may or may not have taken effect.
     ///
     /// # Cancel safety
     ///
@@ -220,7 +220,7 @@ impl<B: Batch> Shared<B> {
             state.sent.extend(callers.iter().map(|caller| (caller.owner, ended.clone())));
             batches.push((Sending { shared: self.clone(), requests, callers, ended }, turn));
         }
-        // The code below may drop a turn or a batch, whose destructors lock the mutex.
+        // Unlock the mutex first, because the code below may drop a `Turn` or a `Sending`, whose destructors lock it.
         drop(state);
         for (caller, turn) in alone {
             drop(caller.answer.send(Ok(Batched::Alone(turn))));

@@ -28,7 +28,7 @@ impl<T> Hints<T> {
         self.hints.lock().get_mut(name).map(function)
     }
 
-    /// Adds a hint, unless the lock has one.
+    /// Adds a hint, unless the lock already has a hint.
     pub fn add(&self, name: &Name, hint: T) {
         let mut hints = self.hints.lock();
         if !hints.contains_key(name) {

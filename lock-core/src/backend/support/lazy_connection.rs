@@ -12,7 +12,7 @@ impl<T: Clone + Send + Sync + 'static> LazyConnection<T> {
     ///
     /// # Errors
     ///
-    /// Returns the error of the attempt.
+    /// Returns an error if the connection attempt fails.
     ///
     /// # Cancel safety
     ///

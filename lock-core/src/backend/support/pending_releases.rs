@@ -4,7 +4,8 @@ use tokio::{runtime::Handle, sync::oneshot, time::timeout};
 
 use crate::{Name, backend::Mutex};
 
-/// After this time the release has most probably had its effect, even if it is not answered yet.
+/// The longest wait for a pending release. By then, the release has most probably taken effect, even if its answer has
+/// not arrived.
 const WAIT_AT_MOST: Duration = Duration::from_millis(1);
 
 /// Tracks the releases that are in flight, for backends with a pool of connections or threads.
@@ -37,7 +38,7 @@ impl PendingReleases {
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, nobody else waits for this release.
+    /// If the future is dropped, it still counts as the first caller, so later callers do not wait for this release.
     pub async fn wait_for(&self, name: &Name, timers: &Handle) {
         let Some(end) = self.0.lock().remove(name) else { return };
         let end = {

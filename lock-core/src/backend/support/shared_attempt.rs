@@ -38,7 +38,8 @@ where
 
     /// Returns `true` if the attempt returned an error, or its task ended without an outcome.
     pub(super) fn has_failed(&self) -> bool {
-        // This is read first, because a successful task stores its outcome and then ends.
+        // Check whether the task has ended before reading its outcome. In the opposite order, a task that succeeds
+        // between the two reads would seem to have ended without an outcome.
         let has_ended = self.0.has_changed().is_err();
         self.look(|outcome| outcome.map_or(has_ended, Result::is_err))
     }
@@ -47,12 +48,12 @@ where
     ///
     /// # Errors
     ///
-    /// Returns the attempt's error, or [`ErrorKind::NoRuntime`](crate::ErrorKind::NoRuntime) if the attempt's runtime
-    /// has shut down.
+    /// Returns an error if the attempt fails, and [`ErrorKind::NoRuntime`](crate::ErrorKind::NoRuntime) if the
+    /// attempt's runtime has shut down.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future drops this clone.
+    /// If you drop the future, the attempt continues only while another clone of this `SharedAttempt` exists.
     pub async fn wait(mut self) -> Result<T, E> {
         let outcome = self.0.wait_for(Option::is_some).await.ok().and_then(|outcome| outcome.clone());
         outcome.unwrap_or_else(|| Err(runtime_shut_down().into()))

@@ -1,6 +1,6 @@
 use crate::{Error, ErrorKind, FencingToken, Result};
 
-/// Checks that the tokens of a lock can be raised to this floor.
+/// Checks that a lock's fencing tokens can be raised above `floor`.
 ///
 /// # Errors
 ///

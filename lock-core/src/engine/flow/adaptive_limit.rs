@@ -90,14 +90,14 @@ impl AdaptiveLimit {
         }
     }
 
-    /// Returns `true` if the size has changed.
+    /// Applies `change` to the size of the limit. Returns `false` if `change` returned `None` to keep the current size.
     fn resize(&self, change: impl FnMut(usize) -> Option<usize>) -> bool {
         self.size.fetch_update(Relaxed, Relaxed, change).is_ok()
     }
 }
 
 impl Permit<'_> {
-    /// Ends the request, and adapts the limit.
+    /// Gives the permit back, and adapts the limit to how fast the request was answered.
     pub(super) fn end(self, speed: Speed) {
         let Self { permit, limit, may_raise } = self;
         let min = match speed {

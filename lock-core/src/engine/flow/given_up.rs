@@ -21,7 +21,7 @@ const MAX: usize = 512;
 /// starts and cancels acquires in a loop would fill the server's queues.
 #[derive(Debug, Default)]
 pub(super) struct GivenUpClaims {
-    /// Changed only while `by_name` is locked.
+    /// The total of the counts in `by_name`. It changes only while `by_name` is locked.
     count: AtomicUsize,
     by_name: Mutex<HashMap<Name, usize>>,
     below_limit: Notify,

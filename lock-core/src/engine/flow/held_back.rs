@@ -7,7 +7,7 @@ use tracing::warn;
 
 use crate::backend::{Moment, Mutex};
 
-/// The cause and the remedy, for warnings and timeouts.
+/// The text with which warnings and timeout errors explain why acquires are delayed, and what the user can do.
 pub(super) const EXPLANATION: &str = "new acquires are held back, because the server cannot keep up with the \
     renewals of this process; hold fewer locks, choose a longer `ttl`, or check the server's load";
 
@@ -33,7 +33,7 @@ impl HeldBack {
         self.unsent.load(Relaxed)
     }
 
-    /// Logs a warning, unless there was one recently.
+    /// Warns that acquires are being held back, at most once per `WARNING_INTERVAL`.
     pub(super) fn warn(&self, now: Moment) {
         let mut last = self.last_warning.lock();
         if last.is_none_or(|last| now >= last + WARNING_INTERVAL) {

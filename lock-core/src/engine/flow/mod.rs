@@ -1,4 +1,4 @@
-//! Flow control: when a request may be sent.
+//! Implements flow control, which decides when a request may be sent.
 //!
 //! Renewals must reach the server in time, however many locks the application asks for. Surplus requests therefore wait
 //! in the client, where they cost nothing, instead of at the server, where they would delay renewals. [`Flow`] makes
@@ -70,7 +70,7 @@ pub(crate) struct Flow {
     last_answer: AtomicU64,
     clock: Arc<dyn Clock>,
     request_timeout: Duration,
-    /// An answer that takes this long lowers its limit.
+    /// The response time from which a request counts as slow, and lowers the limit that admitted it.
     slow: Duration,
 }
 
@@ -151,7 +151,7 @@ impl Flow {
     ) -> Result<T> {
         let answer = self.renewals.run(&*self.clock, latest, timeout / 4, request).await?;
         if self.renewals.is_any_waiting() {
-            // New claims are held back, but the server is alive, so they should not give up.
+            // Record that the server is alive, so that the new claims that wait for the renewals do not give up.
             self.note_answer(self.clock.now());
         }
         Ok(answer)
@@ -169,7 +169,7 @@ impl Flow {
             ReleaseIn::Background => &self.background_releases,
             ReleaseIn::Application => &self.application_releases,
         };
-        // After `close`, every release goes out at once.
+        // Send the release without a permit if it has waited too long, or if `close` was called.
         let Some(Ok(permit)) = self.unless_overdue(lease_over, limit.acquire()).await else {
             return request.await;
         };
@@ -179,8 +179,8 @@ impl Flow {
             answer = &mut request => Some(answer),
             () = self.sleep(self.request_timeout) => None,
         };
-        // A timeout only counts as slow. Each acquire that times out needs a release, so this limit must stay above
-        // the limit of acquires.
+        // Report a timeout as `Slow` rather than `TimedOut`, which could lower the limit further. Each acquire that
+        // times out needs a release, so the limit on releases must stay above the limit on acquires.
         permit.end(self.speed(self.clock.now().saturating_since(began)));
         match answer {
             Some(answer) => answer,
@@ -247,8 +247,8 @@ impl Flow {
 
     /// Waits for the turn of a release, but only for a random time between a sixth and half of the remaining lease.
     ///
-    /// On a slow server, hundreds of releases would get their turn too late. The random time spreads them out like the
-    /// renewals that they replace, so they add no load.
+    /// The wait is limited because, on a slow server, hundreds of releases would get their turn too late. The random
+    /// time spreads the releases out like the renewals that they replace, so they add no load.
     async fn unless_overdue<T>(&self, lease_over: Moment, turn: impl Future<Output = T> + Send) -> Option<T> {
         let overdue = async {
             let left = lease_over.saturating_since(self.clock.now());

@@ -17,14 +17,14 @@ pub(crate) struct BackgroundReleases {
     /// The number of pending releases, which lets callers skip the mutex in the usual case that there are none.
     count: AtomicUsize,
     names: Mutex<Names>,
-    /// Notified when the last pending release has finished.
+    /// A signal that fires when the last pending release has finished.
     all_done: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Names {
     pending: HashMap<Name, (Arc<Turns>, usize)>,
-    /// Names whose release was given up since `Locks::close` was called.
+    /// The locks whose release has failed since `Locks::close` was called, or `None` before that call.
     unconfirmed: Option<HashSet<Name>>,
 }
 
@@ -59,7 +59,7 @@ impl BackgroundReleases {
         }
     }
 
-    /// Waits until no release of the name is in flight.
+    /// Waits until no release of the lock `name` is pending.
     pub(crate) async fn none_of(&self, name: &Name) {
         if self.count() == 0 {
             return;

@@ -55,11 +55,12 @@ impl RenewalLimit {
         let early = tokio::select! {
             biased;
             answer = &mut renewal => Some(answer),
-            // Renewals that hang, perhaps on one server of many, must not use up the limit.
+            // Give the permit back early if the renewal hangs, so that one unresponsive server among many cannot use up
+            // the limit.
             () = clock.sleep_until(began + slow_from + slow) => None,
         };
         let speed = if clock.now() < began + slow_from { Speed::Quick } else { Speed::Slow };
-        // A quick error says nothing about the load.
+        // Do not adapt the limit after a quick error, which says nothing about the server's load.
         if let Some(permit) = permit.filter(|_| !matches!(early, Some(Err(_)))) {
             permit.end(speed);
         }
@@ -107,7 +108,8 @@ impl RenewalLimit {
 
     fn measured(&self, took: Duration, is_lowest: bool) {
         let mut unloaded = self.unloaded.lock();
-        // If renewals are slow even at the lowest limit, the server itself has become slower.
+        // The baseline normally only falls. Let it rise at the lowest limit, where a slow renewal means that the server
+        // itself has become slower.
         if is_lowest || unloaded.is_none_or(|unloaded| took < unloaded) {
             *unloaded = Some(took);
         }

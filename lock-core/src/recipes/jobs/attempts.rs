@@ -1,4 +1,4 @@
-//! Counting an attempt on the server before the job runs.
+//! Counts an attempt on the server before the job runs.
 
 use tracing::warn;
 
@@ -10,10 +10,10 @@ use super::{
 };
 use crate::{Error, ErrorKind, Guard, Result, outcome::Outcome};
 
-/// Records the start of an attempt in the history and in the mark.
+/// Records the start of an attempt in the job's history and in its `Progress` record, which is also called the mark.
 ///
-/// Both writes require the versions that were read. The server that grants the lock therefore confirms the decision to
-/// run, even if a replica or a cache answered the reads.
+/// Each write succeeds only if its record still has the version that was read. The server that grants the lock
+/// therefore confirms the decision to run, even if a replica or a cache answered the reads.
 pub(super) async fn count_attempt(guard: &Guard, slot: &Slot, records: &mut Records) -> Result<()> {
     let Records { progress, journal, mark_version, journal_version, .. } = records;
     let earlier_journal = journal.clone();
@@ -36,7 +36,8 @@ pub(super) async fn count_attempt(guard: &Guard, slot: &Slot, records: &mut Reco
             return Err(stale_read(guard));
         }
         Err(error) => {
-            // If the server refuses the mark, for example because it is full, the run must not show as killed.
+            // If the server refuses the `Progress` record, for example because it has no room left, record the run as
+            // failed. The history would otherwise show the run as killed.
             if let Some(journal) = journal.as_mut().filter(|_| error.kind() == ErrorKind::Unsupported) {
                 journal.end(guard.fencing_token(), Outcome::Failed(None), now(&guard.lock.requests));
                 journal.write(guard).await;

@@ -11,7 +11,8 @@ use crate::{FencingToken, Lock, engine::Stopwatch, events::EventKind, outcome::O
 /// How long a detached run tries to record its outcome.
 const RECORDING: Duration = Duration::from_secs(10);
 
-/// A run that may overlap with later ones. See [`Job::detach`](crate::recipes::Job::detach).
+/// A run of a job that has released its lock, and may therefore overlap with later runs. See
+/// [`Job::detach`](crate::recipes::Job::detach).
 #[must_use = "without `end`, the history does not show how the run went"]
 pub struct DetachedJob {
     pub(super) lock: Option<Lock>,

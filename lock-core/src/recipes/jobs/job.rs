@@ -37,18 +37,19 @@ struct State {
     progress: Progress,
     /// The job's history, or `None` if it could not be read, in which case the run is not added to it.
     journal: Option<Journal>,
-    /// `None` unless the job is still being added to the list of jobs.
+    /// The task that is adding the job to the list of jobs, if that task was still running when the job started.
     listing: Option<Listing>,
     lock: Option<Lock>,
     /// The next due time that the history showed before this run began.
     #[cfg_attr(not(feature = "schedule"), allow(dead_code, reason = "only a ticker tells of missed times"))]
     was_due: Option<WallTime>,
-    /// Measures the run, if there is an observer.
+    /// A stopwatch that measures the run, if the application has set an observer.
     stopwatch: Option<Box<Stopwatch>>,
 }
 
 impl Job {
-    /// Starts an attempt that [`Records::verdict`] has found due. With a `lock`, it also adds the job to the list of jobs.
+    /// Starts an attempt that [`Records::verdict`] has found due. If `lock` is given, this also adds the job to the
+    /// list of jobs.
     pub(super) async fn start(
         guard: Guard,
         slot: &Slot,
@@ -128,7 +129,7 @@ impl Job {
         Ok(DetachedJob { lock: state.lock, token, stopwatch: state.stopwatch })
     }
 
-    /// Writes the mark which says that the slot is done.
+    /// Marks the slot as done in the job's `Progress` record on the server.
     async fn mark(mut self) -> Result<Self> {
         let State { slot, progress, journal, .. } = &mut *self.state;
         let marked_at = progress.complete(slot, self.guard.label(), now(&self.guard.lock.requests));
@@ -198,7 +199,7 @@ impl Job {
         &self.state.slot
     }
 
-    /// Returns the time at which the job was due and the previous run, if the job was already due before this slot.
+    /// If the job was already due before this slot began, returns that earlier due time and the previous run.
     #[cfg(feature = "schedule")]
     pub(super) fn overdue_since(&self) -> Option<(WallTime, Option<&Run>)> {
         let State { slot, journal, was_due, .. } = &*self.state;
@@ -209,7 +210,7 @@ impl Job {
 impl State {
     async fn record_failure(&mut self, guard: Guard, outcome: Outcome) -> Result<Ended> {
         let (token, ended_at) = (guard.fencing_token(), now(&guard.lock.requests));
-        // Only `complete` marks a job as done.
+        // Record `Done` as a failure, because only `complete` may mark a job as done.
         let outcome = if outcome == Outcome::Done { Outcome::Failed(None) } else { outcome };
         Stopwatch::stop(self.stopwatch.take(), EventKind::Job(outcome));
         let Some(journal) = &mut self.journal else { return guard.release().await };
@@ -229,7 +230,7 @@ impl State {
     }
 }
 
-/// Describes for the log what happens after this run has failed.
+/// Returns log text that says whether and when the failed run will be retried.
 fn after_failure(slot: &Slot, run: &Run) -> String {
     match RetryRule::of(slot).after(run.attempt, Some(run)) {
         Retry::UsedUp => "no attempts are left".into(),

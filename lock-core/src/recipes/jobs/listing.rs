@@ -16,8 +16,8 @@ use super::{
 };
 use crate::{Error, ErrorKind, Lock, Name, Result, engine::Requests};
 
-/// Adds a job to the [index](job_index) in a separate task, so that jobs that start together need not wait for each
-/// other.
+/// Adds a job to the [list of jobs](job_index) in a separate task, so that jobs that start together need not wait for
+/// each other.
 #[derive(Debug)]
 pub(super) struct Listing {
     name: Name,
@@ -26,11 +26,11 @@ pub(super) struct Listing {
     task: JoinHandle<bool>,
 }
 
-/// How long a finished job waits to be listed, because its process may exit next. This is twice as long as a dead
-/// process can hold the lock of the index.
+/// How long a finished job waits to be added to the list of jobs, because its process may exit next. This is twice as
+/// long as a dead process can hold the list's lock.
 const AFTER_THE_JOB: Duration = Duration::from_secs(60);
 
-/// How long the task keeps trying. Later runs of the job start a new task.
+/// How long the task keeps trying to add the job to the list. Later runs of the job start a new task.
 const LONGEST: Duration = Duration::from_secs(3600);
 
 const RETRY: Duration = Duration::from_secs(1);
@@ -38,10 +38,10 @@ const RETRY: Duration = Duration::from_secs(1);
 const NOT_LISTED: &str = "could not add the job to the list of jobs";
 
 impl Listing {
-    /// How long the index may delay the start of a job.
+    /// How long a job waits to be added to the list of jobs before it starts anyway.
     pub(super) const BEFORE_THE_JOB: Duration = Duration::from_secs(5);
 
-    /// Returns `None` if the slot is [unlisted](Slot::unlisted).
+    /// Spawns a task that adds the job to the list of jobs. Returns `None` if the slot is [unlisted](Slot::unlisted).
     pub(super) fn start(job: &Lock, slot: &Slot, now: WallTime) -> Option<Self> {
         if !slot.is_listed {
             return None;
@@ -93,8 +93,8 @@ impl Listing {
 }
 
 impl Journal {
-    /// Adds the job to the index if it is new, or if its entry has grown old. Returns the listing if it is still in
-    /// progress.
+    /// Adds the job to the list of jobs if its entry is missing or needs a refresh. Returns the `Listing` if its task
+    /// is still running after a short wait.
     pub(super) async fn keep_listed(&mut self, lock: &Lock, slot: &Slot, now: WallTime) -> Option<Listing> {
         if self.listed.is_some_and(|listed| job_index::is_fresh(listed, now)) {
             return None;
@@ -111,7 +111,8 @@ impl Journal {
 
 async fn add_despite_outages(job: &Lock, kind: Kind, now: WallTime) -> Result<()> {
     loop {
-        // Reads still work after `close`, so without this check the loop would continue throughout an outage.
+        // Stop if the client was closed. `close` does not make reads fail, so the loop would otherwise continue
+        // throughout an outage.
         job.engine.check_open()?;
         match job_index::add(job, kind, now).await {
             Err(error) if error.is_worth_retrying() || error.kind() == ErrorKind::Lost => {

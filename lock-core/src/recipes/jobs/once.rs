@@ -1,4 +1,4 @@
-//! Waiting until a job is due.
+//! Waits until a job is due.
 //!
 //! A single run waits in [`Lock::once_with`], whereas a repeating job waits in its `Ticker`. Both end in [`Lock::begin`].
 
@@ -20,7 +20,8 @@ use super::{
 };
 use crate::{Error, Guard, Lock, Result};
 
-/// How often a process that waits for a retry asks again, because the job may be reset or the locks closed.
+/// How often a process checks the job again while it waits for a retry, in case the job was reset or the client was
+/// closed.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);
 
 /// The answer to [`Lock::once`].
@@ -135,7 +136,7 @@ impl Lock {
         let time_to_wait = || Some(timeout?.saturating_sub(self.engine.now().saturating_since(began)));
         let time_to_start = || slot.time_left_at(now(requests));
         loop {
-            // A process does not need the lock to learn that the job is done.
+            // Check for a completion first, so that a process need not wait for the lock of a job that is already done.
             match self.completion(slot).await {
                 Ok(Some(completion)) => return Ok(Some(Once::Done(completion))),
                 Ok(None) => {}

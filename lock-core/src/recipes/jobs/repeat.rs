@@ -76,7 +76,8 @@ impl Lock {
         F: Future<Output = Result<(), E>> + Send,
         E: fmt::Display,
     {
-        // This cannot call `repeat_mut`, because Rust could not prove that the future is `Send`.
+        // This loop duplicates `repeat_mut`, because Rust could not prove that the future is `Send` if we called that
+        // method.
         with_stop(stop, move |stopped| async move {
             let mut ticker = self.ticker(schedule);
             while let Some(job) = ticker.next_job(&stopped).await? {
@@ -158,7 +159,7 @@ fn with_stop<F: Future>(
     repeat: impl FnOnce(CancellationToken) -> F,
 ) -> impl Future<Output = F::Output> {
     let stopped = CancellationToken::new();
-    // Without the boxes, the returned future would reserve room for each of these more than once.
+    // Box both futures, because the returned future would otherwise reserve room for each of them more than once.
     let (stop, repeat) = (Box::pin(stop), Box::pin(repeat(stopped.clone())));
     async move {
         let stop = async {
@@ -193,7 +194,7 @@ async fn run(mut job: Job, work: Pin<Box<impl Future<Output = Result<(), String>
     if let Err(error) = recorded {
         error!(target: MESSAGES, %name, %error, "could not record the end of the job");
     }
-    // Lets `stop` resolve before another run begins.
+    // Yield, so that the caller's `stop` future can resolve before another run begins.
     tokio::task::yield_now().await;
 }
 

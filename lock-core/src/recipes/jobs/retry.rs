@@ -18,12 +18,12 @@ pub(super) struct RetryRule {
 /// When the next attempt may start.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Retry {
-    /// Never, because the attempts are used up.
+    /// No attempt may start, because all attempts are used up.
     UsedUp,
-    /// As soon as a process asks for it.
+    /// The next attempt may start immediately.
     WithoutDelay,
     At(SystemTime),
-    /// Not before this time, by which the slot is over.
+    /// The retry delay lasts until this time, when the slot is already over.
     AfterTheSlot(SystemTime),
 }
 

@@ -1,4 +1,4 @@
-//! The one rule for whether a job starts now.
+//! Decides whether a job starts now. Real runs and dry runs share this code.
 
 use std::{
     fmt,
@@ -177,7 +177,8 @@ impl Records {
             };
             let not_owed = match attempts {
                 0 => self.before_the_schedule(slot, now).or_else(|| self.in_a_pause(slot, now)),
-                // The attempts were made before the job was forgotten.
+                // The slot has attempts, but they were made before `Lock::forget` retired the job. Skip the slot if it
+                // began before the job's new schedule.
                 _ if slot.repeats() && self.journal.as_ref().is_some_and(|journal| journal.is_done) => {
                     self.before_the_schedule(slot, now)
                 }
@@ -192,7 +193,7 @@ impl Records {
     /// Returns the latest attempt for this slot, if the history has it.
     fn last_attempt(&self, slot: &Slot, now: WallTime) -> Option<&Run> {
         let run = self.journal.as_ref()?.latest_run_of(slot)?;
-        // A run far in the future comes from a wrong clock, and must not delay the retry until then.
+        // Ignore a run that ended far in the future. Its time comes from a wrong clock, and must not delay the retry.
         let is_known =
             run.attempt == self.progress.attempts(slot) && run.ended() <= now.system_time() + CLOCK_SKEW;
         is_known.then_some(run)
@@ -215,7 +216,8 @@ impl Records {
         (slot.start < since).then(|| Skip::NewSchedule(since.system_time()))
     }
 
-    /// Skips a scheduled time that fell into a pause, or was passed over during one. A period is still due afterwards.
+    /// Returns `Skip::Paused` if the slot's scheduled time fell within a pause, or if a process skipped the slot during
+    /// the pause. A slot that is a period rather than a scheduled time is still due after the pause.
     fn in_a_pause(&self, slot: &Slot, now: WallTime) -> Option<Skip> {
         let record = self
             .pause

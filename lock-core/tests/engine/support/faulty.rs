@@ -158,7 +158,7 @@ impl Script {
     }
 
     async fn hang(&self) {
-        // Cannot fail: this script holds the sender.
+        // `changed` cannot fail, because this script owns the sender.
         let _ = self.0.healed.subscribe().changed().await;
     }
 }

@@ -9,7 +9,7 @@ use lock_core::{Locks, Options, backend::PausedClock, memory::Memory};
 
 pub(crate) const TTL: Duration = Duration::from_secs(10);
 
-/// One store, its time, and any number of clients.
+/// A memory store and its paused clock, which any number of clients can share.
 pub(crate) struct World {
     pub(crate) clock: PausedClock,
     pub(crate) store: Memory,

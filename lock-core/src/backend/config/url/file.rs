@@ -48,7 +48,8 @@ impl UrlFile {
 
 fn without_credentials(url: &Url) -> (&str, &str, Vec<(&str, &str)>) {
     let location = match url.rest.strip_prefix("//") {
-        // A secret key such as `1/abc` would look like a port and a path.
+        // Split S3 URLs at the last `@`, because `split_login` would take a secret key such as `1/abc` for a port and a
+        // path.
         Some(rest) if url.scheme == "s3" => rest.rsplit_once('@').map_or(rest, |(_, location)| location),
         Some(rest) => split_login(rest).1,
         None => &url.rest,

@@ -72,7 +72,8 @@ fn since_start() -> Duration {
 fn since_start() -> Duration {
     use std::{sync::OnceLock, time::Instant};
 
-    // The performance counter behind `Instant` on Windows counts sleep; only its origin is unknown.
+    // On Windows, `Instant` keeps counting while the machine sleeps. Its origin is unknown, so measure from the first
+    // call.
     static START: OnceLock<Instant> = OnceLock::new();
     START.get_or_init(Instant::now).elapsed()
 }

@@ -39,8 +39,8 @@ impl<B: Batch> Sending<B> {
                 () = gone(&mut self.callers, Gone::All) => return,
                 () = overdue => {}
             }
-            // A caller whose future is not polled never times out, and must not delay the releases of the callers that
-            // have cancelled.
+            // The batch is overdue, so give up as soon as any caller has cancelled. Waiting for all callers could delay
+            // the releases of the cancelled claims, because a caller whose future is not polled never times out.
             gone(&mut self.callers, Gone::Any).await;
         };
         let answers = tokio::select! {
@@ -56,17 +56,18 @@ impl<B: Batch> Sending<B> {
 
     /// Delivers the answers, and holds back other deliveries until these callers have sent their next batch.
     ///
-    /// The answers of both halves often arrive together. If all callers ran at once, their next requests would also leave
-    /// together, and the server would be idle until then.
+    /// With `Batch::IN_HALVES`, the answers to two batches often arrive together. If all their callers ran at once, the
+    /// next requests would also be sent together, and the server would be idle until then.
     async fn deliver_in_turn(self, answers: Answers<B>, turn: Turn<B>) {
         let shared = self.shared.clone();
         let _delivery = tokio::select! {
             biased;
             delivery = shared.delivery.lock() => Some(delivery),
-            // A caller of the other batch may be blocking its thread.
+            // Limit the wait, because a caller of the batch that is delivering now may be blocking its thread.
             () = async { shared.sleep(MAX_DELAY).await } => None,
         };
-        // Occupy the whole limit, so that the callers' next requests form a batch instead of being sent individually.
+        // Use up the whole limit on requests in flight, so that the callers' next requests form a batch instead of
+        // being sent individually.
         let all_places = shared.turn(&mut shared.state.lock(), B::UNDER_WAY);
         drop(turn);
         self.deliver(answers, all_places).await;
@@ -78,7 +79,7 @@ impl<B: Batch> Sending<B> {
         for caller in self.end() {
             let answer = answers.as_mut().map(|answers| answers.next().flatten());
             let answer = answer.map(|answer| answer.map_or(Batched::Alone(Turn(None)), Batched::Answered));
-            // The caller may be gone.
+            // Ignore a failed send, which only means that the caller has cancelled.
             drop(caller.answer.send(answer.map_err(|error| error.clone())));
         }
         // Let the callers queue their next requests first, so that those requests form one batch again.

@@ -1,4 +1,4 @@
-//! Copying many jobs from a server on which records can only be found by a scan.
+//! Copies many jobs efficiently from a server on which records can only be found by a scan.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -41,7 +41,7 @@ impl Locks {
     ///
     /// Dropping the future has no effect.
     pub async fn copier(&self, names: &[Name]) -> Result<Copier> {
-        // The guarantees are unknown before the first connection.
+        // Connect first, because a lazy client does not yet know whether its backend supports records.
         if !self.engine.has_connected() {
             self.ensure_connected().await?;
         }
@@ -64,7 +64,7 @@ impl Copier {
         let lock = self.source.lock(name)?;
         let keys = async {
             match self.scanned.get(name) {
-                // A job that has run since the scan began may have a key that the scan missed.
+                // Use the scanned keys only if the job has not run since the scan began, because a run may add a key.
                 Some(scanned) if scanned.history == history_version(&lock).await? => {
                     Ok(scanned.keys.iter().cloned().collect())
                 }

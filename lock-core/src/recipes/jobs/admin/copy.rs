@@ -1,4 +1,4 @@
-//! Moving a job to another server.
+//! Copies a job's records to another server.
 
 use std::time::Duration;
 
@@ -55,7 +55,8 @@ impl Lock {
         self.copy_with_keys(target, timeout, self.engine.record_keys(self.name())).await
     }
 
-    /// Copies the records that `keys` lists. That future is polled while both locks are held.
+    /// Copies the records whose keys the future `keys` returns. That future is polled only once the lock is held on
+    /// both servers.
     pub(crate) async fn copy_with_keys(
         &self,
         target: &Locks,
@@ -116,8 +117,8 @@ impl Lock {
                 let is_ahead = Progress::of(Some(ours.clone()))?.is_ahead_of(&Progress::of(theirs)?);
                 is_ahead.then_some(ours.value)
             } else {
-                // Other records, such as the address of a leader, are meaningless once their writer has released the
-                // lock.
+                // Skip other records, such as a leader's address, which are meaningless once their writer has released
+                // the lock.
                 None
             };
             if let Some(value) = value {
@@ -151,10 +152,10 @@ impl Lock {
         Ok(must_write.into())
     }
 
-    /// Lists the job on the target if the source lists it, or if replicas run it on a schedule.
+    /// Adds the job to the target's list of jobs, if the job is in the source's list or replicas run it on a schedule.
     async fn copy_listing(&self, journal: &Journal, target: &Self) -> Result<()> {
-        // Checking the history avoids reading the whole list. However, the history does not show that the job is listed
-        // if the listing was slow or was made by a copy.
+        // Check the history first, which usually avoids reading the whole list of jobs. Fall back to the list, because
+        // the history does not mention an entry that was added late or by a copy.
         let was_listed = Journal::of(self.read_record_of(Journal::KEY).await?)?.listed.is_some();
         if !was_listed && !journal.repeats && !job_index::contains(self).await? {
             return Ok(());

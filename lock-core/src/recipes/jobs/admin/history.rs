@@ -31,15 +31,16 @@ pub struct History {
     /// When the job is next due. This is `None` if the time is unknown, for example for a paused job or a completed
     /// key.
     pub next: Option<Next>,
-    /// The time zone of the schedule, if its times depend on one and it has a name.
+    /// The name of the schedule's time zone. This is `None` if the zone has no name or does not affect the scheduled
+    /// times.
     pub time_zone: Option<String>,
     /// Whether replicas start the job automatically with `Lock::repeat`. If not, a [`Next::Attempt`] happens only when
     /// something starts the job again.
     pub repeats: bool,
     /// The earliest time of a [`Next::Attempt`], if the job [waits between attempts](crate::recipes::Slot::with_retry_after).
     pub retry_at: Option<SystemTime>,
-    /// The attempt that a newly started replica would make, while the replicas that are already running wait for the
-    /// next slot.
+    /// The number of the attempt that a newly started replica would make for the current slot. This is set only if the
+    /// running replicas will not retry that slot.
     pub attempt_of_new_replica: Option<u32>,
     /// The current pause, if the job is paused.
     pub pause: Option<Pause>,
@@ -102,7 +103,7 @@ impl Lock {
     /// See [`crate::__private::history_and_past_times`].
     pub(crate) async fn history_and_past_times(&self) -> Result<(History, Option<Range<SystemTime>>)> {
         let in_context = |error: Error| error.during("reading the history of", self.name());
-        // Read the history before the mark, so that a run that ends between the two reads shows as done.
+        // Read the history before the `Progress` record, so that a run that ends between the two reads shows as done.
         let record = self.read_record_of(Journal::KEY).await?;
         let progress = Progress::of(self.read_record_of(TIMED).await?).map_err(in_context)?;
         let holder = record.as_ref().filter(|record| record.writer_holds).map(|record| record.version.token);

@@ -1,4 +1,4 @@
-//! Listing all jobs, and removing a retired one from that list.
+//! Lists all jobs, and removes retired jobs from the list.
 
 use crate::{
     Error, Guard, Lock, Locks, Name, Result,

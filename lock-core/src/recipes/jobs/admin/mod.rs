@@ -1,4 +1,4 @@
-//! What operators do with a job: inspect, pause, reset, forget and copy it.
+//! Lets operators inspect, pause, reset, forget and copy a job.
 
 pub(super) mod copier;
 pub(super) mod copy;

@@ -1,4 +1,4 @@
-//! Pausing a job on all machines.
+//! Pauses and resumes a job on all machines.
 
 use std::time::Duration;
 

@@ -18,7 +18,7 @@ impl Guard {
     /// Makes the job due again by clearing its completions and attempts for time slots. Past runs stay in the
     /// [history](crate::Lock::history).
     ///
-    /// Returns what was forgotten, or `None` if nothing was recorded.
+    /// Returns the state that was cleared, or `None` if there was nothing to clear.
     ///
     /// # Errors
     ///

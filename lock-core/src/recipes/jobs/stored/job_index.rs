@@ -23,17 +23,19 @@ const MORE: &str = "jobs/more";
 
 const SHARDS: u64 = 16;
 
-/// How many pages the first lock gets: as many as 0.1.2 can write on Kubernetes and S3.
+/// The number of pages to fill under `LOCK` before using shards. Release 0.1.2 can write only this many on Kubernetes
+/// and S3.
 const FIRST_PAGES: usize = 12;
 
 /// The number of pages in a shard. Together, the shards have room for 5,000 names of the maximum length.
 const SHARD_PAGES: usize = 32;
 
-/// How many further pages of a shard only scheduled jobs may use, so that jobs with a name for each order cannot push
-/// them out of the metrics. A shard must still fit into one document on Kubernetes and S3.
+/// The number of extra pages in each shard that only scheduled jobs may use. Without them, a flood of keyed jobs, such
+/// as one job per order, could keep scheduled jobs out of the list and its metrics. A shard must still fit into one
+/// document on Kubernetes and S3.
 const RESERVED_PAGES: usize = 8;
 
-/// The maximum number of pages to read, which is the most that 0.1.2 writes to the first lock.
+/// The maximum number of pages to read from one lock. Release 0.1.2 writes up to this many pages under `LOCK`.
 const MAX_PAGES: usize = 100;
 
 /// The age at which a job rewrites its entry, so that the entry does not expire.
@@ -84,7 +86,7 @@ pub async fn job_list(locks: &Locks) -> Result<JobList> {
     Ok(JobList { names, is_full })
 }
 
-/// Returns `true` if the name of this lock is listed.
+/// Returns `true` if the job is in the list of jobs.
 pub(crate) async fn contains(job: &Lock) -> Result<bool> {
     let first = job.helper(Name::new(LOCK)?)?;
     let mut pages = read(&first).await?;
@@ -94,7 +96,7 @@ pub(crate) async fn contains(job: &Lock) -> Result<bool> {
     Ok(pages.iter().flatten().any(|(_, listed)| listed == job.name()))
 }
 
-/// Removes the name of this lock. Returns `true` if it was listed.
+/// Removes the job from the list of jobs. Returns `true` if the job was listed.
 pub(crate) async fn remove(job: &Lock) -> Result<bool> {
     let first = job.helper(Name::new(LOCK)?)?;
     let mut was_listed = remove_from(&first, job.name()).await?;
@@ -104,7 +106,7 @@ pub(crate) async fn remove(job: &Lock) -> Result<bool> {
     Ok(was_listed)
 }
 
-/// Adds the name of this lock, or renews its entry.
+/// Adds the job to the list of jobs, or refreshes its entry.
 pub(crate) async fn add(job: &Lock, kind: Kind, now: WallTime) -> Result<()> {
     let first = job.helper(Name::new(LOCK)?)?;
     let since = has_shards_since(&first).await?;
@@ -129,7 +131,7 @@ pub(crate) async fn add(job: &Lock, kind: Kind, now: WallTime) -> Result<()> {
     Err(Error::new(ErrorKind::Unsupported, text))
 }
 
-/// Returns `true` if an entry of this time need not be written again yet.
+/// Returns `true` if an entry that was written at `listed` does not need a refresh yet.
 pub(crate) fn is_fresh(listed: WallTime, now: WallTime) -> bool {
     now.abs_diff(listed) < REFRESH
 }
@@ -137,7 +139,8 @@ pub(crate) fn is_fresh(listed: WallTime, now: WallTime) -> bool {
 /// Adds the name to the pages of `index`. Returns `false` if there is no room within `most` pages.
 async fn add_to(index: &Lock, most: usize, name: &Name, now: WallTime) -> Result<bool> {
     let mut pages = read(index).await?;
-    // An earlier run may have added the name, but too late to record the listing in its journal.
+    // Skip the write if the name has a fresh entry. An earlier run may have added the entry too late to note it in the
+    // job's journal.
     if pages.iter().flatten().any(|(at, listed)| listed == name && is_fresh(*at, now)) {
         return Ok(true);
     }
@@ -159,7 +162,7 @@ async fn add_to(index: &Lock, most: usize, name: &Name, now: WallTime) -> Result
     Ok(changed.is_some())
 }
 
-/// Returns `true` if the name was there.
+/// Removes the name from the pages of `index`. Returns `true` if any page contained the name.
 async fn remove_from(index: &Lock, name: &Name) -> Result<bool> {
     let guard = index.acquire().await?;
     let mut was_listed = false;
@@ -176,7 +179,8 @@ async fn remove_from(index: &Lock, name: &Name) -> Result<bool> {
 /// Inserts or refreshes the name, and removes expired entries. Returns the number of the name's page, or `None` if
 /// there is no room.
 fn insert(pages: &mut Vec<Page>, most: usize, name: &Name, now: WallTime) -> Option<usize> {
-    // A generous limit, so that a clock that is a year ahead does not remove the other jobs.
+    // Keep entries for five record lifetimes, so that a machine whose clock is a year ahead does not remove the other
+    // jobs.
     let oldest = now - Record::LIFETIME * 5;
     let listed_in = pages.iter().position(|page| page.iter().any(|(_, listed)| listed == name));
     for page in pages.iter_mut() {

@@ -30,11 +30,11 @@ const SHORT_KEY: usize = 32;
 pub(crate) struct Journal {
     /// When the job first became known, or returned after it was forgotten.
     pub(crate) since: Option<WallTime>,
-    /// When the job's name was last written to the [index](job_index).
+    /// When the job's name was last written to the [list of jobs](job_index).
     pub(crate) listed: Option<WallTime>,
     /// The time of the last completion in [`Progress`] that `runs` already includes.
     marked: Option<WallTime>,
-    /// When the job's schedule was last changed, and its rule since then.
+    /// The time at which the job's schedule last changed, and the new *rule*, which is a period or a cron expression.
     pub(crate) introduced: Option<(WallTime, String)>,
     pub(crate) last_done: Option<Completion>,
     /// The recent runs, the latest first.
@@ -51,7 +51,7 @@ pub(crate) struct Journal {
     /// Whether the process of the latest run checked for a pause. Earlier releases do not check, and some users lack
     /// the permission.
     pub(crate) obeys_pauses: bool,
-    /// Whether nothing is due before `next_slot`: the slot is done, or was passed over.
+    /// Whether the latest slot was completed or skipped, so that nothing is due before `next_slot`.
     pub(crate) is_done: bool,
 }
 
@@ -118,20 +118,20 @@ impl Journal {
         text
     }
 
-    /// Returns `true` if the record was written.
+    /// Writes the journal to the server. If that fails, logs the error and returns `false`.
     pub(crate) async fn write(&self, guard: &Guard) -> bool {
         let written = guard.write_record_of(Self::KEY, self.encode()).await;
         written.inspect_err(|error| warn!(%error, "could not write the job's history")).is_ok()
     }
 
-    /// Returns the rule of the latest attempt in `progress`, or `None` if that attempt came from a release without a
-    /// journal.
+    /// Returns the period or cron expression of the latest attempt in `progress`, or `None` if that attempt came from a
+    /// release of polylock that kept no journal.
     fn rule_of(&self, progress: &Progress) -> Option<&str> {
         let (run, started) = (self.runs.first()?, progress.started.as_ref()?);
         self.rule.as_deref().filter(|_| run.slot == Some(started.slot.system_time()))
     }
 
-    /// Returns when this slot's rule took effect, or `None` if the job's latest rule is different or unknown.
+    /// Returns when this slot's schedule took effect, or `None` if the job's latest schedule is different or unknown.
     pub(crate) fn rule_since(&self, slot: &Slot, progress: &Progress) -> Option<WallTime> {
         let (since, rule) = self.latest_rule(progress)?;
         let has_moved = matches!(slot.origin, Origin::Ticker { has_own_zone: true, .. })
@@ -139,8 +139,8 @@ impl Journal {
         (slot.rule.as_deref() == Some(rule) && !has_moved).then_some(since)
     }
 
-    /// Returns the time at which a new rule, first seen at `now`, takes effect. A scheduled time that the old and the
-    /// new rule share stays due.
+    /// Returns the time at which a new schedule, first seen at `now`, takes effect. A time that is in both the old and
+    /// the new schedule stays due.
     pub(crate) fn begins(&self, slot: &Slot, now: WallTime) -> WallTime {
         if self.next_slot == Some(slot.start) { slot.start.min(now) } else { now }
     }
@@ -166,14 +166,14 @@ impl Journal {
         })
     }
 
-    /// Returns the rule to show to users, or `None` if the job now runs for keys.
+    /// Returns the period or cron expression to show to users, or `None` if the job now runs once per key.
     pub(crate) fn present_rule(&self) -> Option<&str> {
         let introduced =
             self.introduced.as_ref().filter(|_| self.runs.first().is_none_or(|run| run.key.is_none()));
         introduced.map(|(_, rule)| rule.as_str()).or(self.rule.as_deref())
     }
 
-    /// Records that this slot's rule took effect at `since`.
+    /// Records that this slot's schedule took effect at `since`.
     pub(crate) fn introduce(&mut self, slot: &Slot, since: WallTime) {
         self.introduced = slot.rule.as_deref().map(|rule| (since, rule.into()));
         self.note_settings(slot);
@@ -199,7 +199,7 @@ impl Journal {
         self.runs.iter().find(|run| run.slot == slot.start() && run.key.as_deref().map(short_key) == key)
     }
 
-    /// Removes the tokens and the time of listing, which mean nothing on another server.
+    /// Clears the fencing tokens and the time at which the job was listed, because neither applies on another server.
     pub(crate) fn for_another_server(mut self) -> Self {
         self.runs.iter_mut().for_each(|run| run.token = 0);
         Self { listed: None, ..self }
@@ -216,7 +216,7 @@ impl Journal {
         self.marked = Some(completed.at);
         let attempt = progress.started.as_ref().map_or(1, |started| started.attempts);
         match self.runs.first_mut() {
-            // The job has run for a key since this completion.
+            // The job has run for a key since this completion, so do not add the completion as the latest run.
             Some(run) if run.key.is_some() && run.started > at => {
                 self.last_done.get_or_insert(Completion { by, at });
                 return;
@@ -236,7 +236,8 @@ impl Journal {
     /// Adds a run that is starting. Call this before the attempt is counted in `progress`.
     pub(crate) fn start(&mut self, slot: &Slot, progress: &Progress, guard: &Guard, now: WallTime) {
         let (since, latest) = (self.rule_since(slot, progress), self.latest_rule(progress));
-        // A manual run, or one by an old replica during a rollout, must not replace the schedule of the replicas.
+        // Keep the recorded schedule of a repeating job if this run is manual, or comes from an outdated replica during
+        // a rollout.
         let is_aside =
             (slot.repeats() || slot.again) && self.repeats && self.next_slot.is_some_and(|next| next > now);
         if is_aside && (since.is_none() || slot.again) {
@@ -262,7 +263,7 @@ impl Journal {
         });
     }
 
-    /// Notes the job's schedule.
+    /// Records the slot's schedule and retry settings, and that the job is next due when the slot ends.
     pub(crate) fn plan(&mut self, slot: &Slot, now: WallTime) {
         self.since = Some(self.since.map_or(now, |since| since.min(now)));
         self.rule = slot.rule.as_deref().map(Into::into);
@@ -303,8 +304,8 @@ impl Journal {
         }
     }
 
-    /// Updates the journal after this slot's mark has been reset, and discards times that came from a clock that is
-    /// ahead.
+    /// Updates the journal after this slot's `Progress` record has been reset, and discards times that came from a
+    /// clock that is ahead.
     pub(crate) fn reset(&mut self, slot: &Slot, now: WallTime) {
         let is_ahead = |at| at > now.system_time() + CLOCK_SKEW;
         self.last_done.take_if(|done| is_ahead(done.at));

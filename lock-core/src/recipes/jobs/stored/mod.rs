@@ -1,4 +1,5 @@
-//! The records of a job, and their formats. Every release must be able to read what the others write.
+//! The records of a job, and their formats. Every release of polylock must be able to read the records of every other
+//! release.
 
 pub(crate) mod job_index;
 pub(super) mod journal;

@@ -88,7 +88,8 @@ impl PauseRecord {
     fn of(record: Result<Option<Record>>) -> Result<Option<Self>> {
         let record = match record {
             Ok(Some(record)) => record,
-            // A user who has access only to the job's own lock must still be able to run the job.
+            // Treat a denied read as "not paused", so that a user who has access only to the job's own lock can still
+            // run the job.
             Err(error) if error.kind() != ErrorKind::Denied => return Err(error),
             Ok(None) | Err(_) => return Ok(None),
         };

@@ -93,7 +93,7 @@ impl Progress {
         let text = String::from_utf8_lossy(record);
         let words: Vec<_> = text.split(' ').collect();
         let parsed = match words[..] {
-            // Earlier releases wrote the name of a time zone with its spaces.
+            // Accept a time zone of several words, because earlier releases did not replace the spaces in its name.
             [FORMAT, VERSION, ref zone @ .., done, by, at, started, starter, attempts]
                 if !zone.is_empty() =>
             {
@@ -169,8 +169,8 @@ impl Progress {
 
     /// Marks the slot as done, and returns the time that is recorded.
     pub(crate) fn complete(&mut self, slot: &Slot, by: &str, now: WallTime) -> WallTime {
-        // Both parts of a split period are stored as the same slot, so the completion time must show which part is
-        // done.
+        // A period is split in two when the clocks go forward, but both parts are stored as the same slot. Clamp the
+        // completion time, so that it shows which part is done.
         let at = match slot.part {
             Part::Whole => now,
             Part::Before(split) => now.min(split - Duration::from_millis(1)),
@@ -220,7 +220,8 @@ impl Progress {
         let Some(started) = self.start_with_other_limits(slot) else { return Ok(()) };
         let (theirs, ours) = (self.time_zone.as_deref(), slot.time_zone.as_deref());
         let is_other_zone = match (their_rule, slot.rule.as_deref()) {
-            // The boundaries can differ within one zone, because 0.1.2 computes different times for some expressions.
+            // Accept different slot boundaries if the zone names match, because release 0.1.2 computes different times
+            // for some cron expressions.
             _ if theirs.is_some() && theirs == ours => false,
             (Some(theirs), Some(ours)) => slot.is_local && theirs == ours,
             _ => theirs.is_some() && ours.is_some() && theirs != ours,
@@ -310,7 +311,7 @@ mod tests {
         let error = check(&half_past(14).in_time_zone("Asia/Kolkata")).unwrap_err();
         assert!(error.to_string().starts_with("a:1 runs this job by the days of UTC,"), "{error}");
         assert!(check(&half_past(15).in_time_zone("Asia/Kolkata")).is_ok());
-        // The period was changed.
+        // Different boundaries without a different time zone mean that the period was changed, which is allowed.
         assert!(check(&half_past(14)).is_ok() && check(&half_past(14).in_time_zone("UTC")).is_ok());
     }
 

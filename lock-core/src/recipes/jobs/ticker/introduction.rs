@@ -17,7 +17,7 @@ use crate::{
     },
 };
 
-/// How long a replica waits for the lock before it checks whether another one has recorded the schedule.
+/// How long a replica waits for the lock before it checks whether another replica has recorded the schedule.
 const LOCK_WAIT: Duration = Duration::from_secs(1);
 
 impl Ticker {
@@ -26,7 +26,8 @@ impl Ticker {
     pub(super) async fn recorded_since(&self, slot: &Slot) -> Result<WallTime> {
         loop {
             let progress = Progress::of(self.lock.read_record_of(TIMED).await?)?;
-            // A job must run even if another program has written its journal.
+            // If the journal cannot be parsed, fall back to the ticker's start time. A job must run even if another
+            // program has written its journal.
             let Ok(journal) = Journal::of(self.lock.read_record_of(Journal::KEY).await?) else {
                 return Ok(self.since);
             };

@@ -40,7 +40,8 @@ pub struct Ticker {
     /// When this schedule took effect. No earlier time is returned, even if the clock is set back.
     since: WallTime,
     state: State,
-    /// The version of the mark that last triggered a rerun. It keeps `next` from returning the same slot in a busy loop.
+    /// The version of the `Progress` record that last triggered a rerun. It keeps `next` from returning the same slot
+    /// in a busy loop.
     offered: Option<RecordVersion>,
     outage: Option<reports::Outage>,
     /// See [`with_retry_after_refusal`](Self::with_retry_after_refusal).
@@ -51,7 +52,7 @@ pub struct Ticker {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// The ticker has not yet asked the server when the job got this schedule.
+    /// The ticker has not yet read from the server when this schedule took effect.
     New,
     /// The ticker is running. The value is the start of the slot that it returned last, if any.
     After(Option<WallTime>),
@@ -294,13 +295,15 @@ impl Ticker {
         }
     }
 
-    /// Returns when the job is due once more for a slot that this ticker has returned, or passed over.
+    /// Returns the time at which a slot that this ticker has already returned or skipped is due again, because of a
+    /// retry or a reset.
     async fn due_again(&mut self, slot: &Slot) -> Option<WallTime> {
         let look = async {
             let Some(mark) = self.lock.read_record_of(TIMED).await? else { return Ok(None) };
             let (version, is_reset) = (mark.version, Progress::is_reset(Some(&mark)));
             let progress = Progress::of(Some(mark))?;
-            // An unfinished attempt may have begun under an earlier schedule.
+            // Look for an unfinished attempt even if this ticker never returned the slot, because the attempt may have
+            // begun under an earlier schedule.
             let is_unfinished = progress.attempts(slot) > 0 && progress.completion(slot).is_none();
             let has_a_turn = slot.retry_after.is_some() || self.state != State::After(Some(slot.start));
             if !(is_reset || is_unfinished && has_a_turn) {

@@ -1,4 +1,4 @@
-//! What a replica logs about outages, refusals and scheduled times that did not run.
+//! Logs a repeating job's outages, refused requests and missed runs.
 
 use std::time::Duration;
 
@@ -41,7 +41,8 @@ impl Ticker {
         }
         let (now, tolerance) = (now(&self.lock.engine.requests), self.look_every());
         let outage = self.outage.get_or_insert(Outage { since: now, is_reported: false });
-        // A request also times out if this process is too busy to read the answer, so timeouts count only if they last.
+        // Report timeouts as an outage only if they persist, because a request also times out if this process is too
+        // busy to read the answer.
         let is_certain = error.kind() != ErrorKind::Timeout || now.since(outage.since) >= tolerance;
         if is_certain && !outage.is_reported {
             warn!(target: MESSAGES, name = %self.lock.name(), %error, "the server is unavailable; the job waits for it");

@@ -163,7 +163,7 @@ impl Slot {
     /// days begin at different times. A space in the name is treated as `_`.
     #[must_use]
     pub fn in_time_zone(mut self, name: impl Into<Arc<str>>) -> Self {
-        // Spaces separate the fields of the record.
+        // Replace spaces, because they separate the fields of the job's `Progress` record.
         self.time_zone = Some(name.into().replace(' ', "_").into());
         self
     }

@@ -32,7 +32,7 @@ impl WallTime {
         SystemTime::UNIX_EPOCH + Duration::from_millis(self.0)
     }
 
-    /// Returns the time that has passed since `earlier`, or zero if that is later.
+    /// Returns the time that has passed since `earlier`, or zero if `earlier` is after this time.
     pub(crate) fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }
@@ -85,7 +85,7 @@ pub(crate) fn now(requests: &Requests) -> WallTime {
 
 /// Formats a time for messages, such as `2026-12-17T14:00:00Z`.
 pub(crate) fn shown(at: impl Into<WallTime>) -> humantime::Rfc3339Timestamp {
-    // humantime fails after the last second of the year 9999.
+    // Cap the time at the end of the year 9999, because humantime cannot format later times.
     humantime::format_rfc3339_seconds(at.into().min(WallTime(253_402_300_799_000)).system_time())
 }
 

@@ -64,8 +64,8 @@ impl Timers {
             |e: std::io::Error| Error::new(ErrorKind::Internal, "could not create a timer").with_source(e);
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
         let timer = timerfd_create(TimerfdClockId::Boottime, flags).map_err(|e| failed(e.into()))?;
-        // The replacement for `AsyncFd::new` needs `unsafe` to promise that the descriptor stays open and unchanged,
-        // which `OwnedFd` already guarantees.
+        // Use the deprecated `AsyncFd::new`, because its replacement needs `unsafe` to promise that the descriptor
+        // stays open and unchanged. `OwnedFd` already guarantees that.
         #[allow(deprecated)]
         let timer = AsyncFd::new(timer).map_err(failed)?;
         let timers = Arc::new(Self { timer, waiting: Mutex::default() });
@@ -121,7 +121,7 @@ impl Timers {
         let since_boot = deadline.since_start();
         let at = Timespec {
             tv_sec: i64::try_from(since_boot.as_secs()).unwrap_or(i64::MAX),
-            // An all-zero time would disarm the timer.
+            // Use at least one nanosecond, because an all-zero time would disarm the timer.
             tv_nsec: i64::from(since_boot.subsec_nanos().max(1)),
         };
         let once = Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: 0 }, it_value: at };

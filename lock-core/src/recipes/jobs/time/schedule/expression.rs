@@ -13,7 +13,7 @@ struct Field {
     name: &'static str,
     first: usize,
     last: usize,
-    /// The names of the values, from `first`.
+    /// The names that can replace numbers, such as `jan`. The first name stands for the value `first`.
     names: &'static [&'static str],
 }
 
@@ -114,7 +114,8 @@ impl Field {
             None if range.is_empty() => (self.first, self.last),
             None => (self.value(range)?, self.last),
         };
-        // Sunday is both 0 and 7.
+        // Sunday is both 0 and 7. Use 7 at the end of a range such as `sat-sun`, so that the range does not go
+        // backwards.
         let to = if is_weekday && to == 0 && from > 0 { 7 } else { to };
         if from > to {
             let (first, last) = (self.first, self.last - usize::from(is_weekday && from < 7));

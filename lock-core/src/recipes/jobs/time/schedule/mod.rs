@@ -45,7 +45,7 @@ const PUNCTUAL: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug)]
 pub struct Schedule {
     times: Times,
-    /// The period or expression, as it is recorded.
+    /// The period or cron expression, in the form that the job's history stores.
     rule: Arc<str>,
     zone: Option<TimeZone>,
     max_attempts: Option<u32>,
@@ -122,7 +122,7 @@ impl Schedule {
         Ok(Self::new(times, format!("every {}", humantime::format_duration(period))))
     }
 
-    /// Uses a time zone such as `Europe/Berlin` instead of that of the machine.
+    /// Sets the schedule's time zone, such as `Europe/Berlin`. The default is the machine's time zone.
     ///
     /// # Errors
     ///
@@ -201,7 +201,7 @@ impl Schedule {
     pub(crate) fn containing(&self, time: WallTime) -> Result<Slot> {
         let zone = self.zone()?;
         let outside = || Error::invalid_input("the date is outside the supported range");
-        // Cron expressions know only whole seconds.
+        // Round down to a whole second, which is the resolution of a cron expression.
         let second =
             Timestamp::from_second((time.as_millis() / 1000).cast_signed()).map_err(|_| outside())?;
         let local = second.to_zoned_datetime(zone.clone());
@@ -239,7 +239,7 @@ impl Schedule {
     }
 }
 
-/// Returns a cron expression in the form in which it is recorded.
+/// Normalises the white space in a cron expression, and checks that it is short enough to store.
 fn rule_of(expression: &str) -> Result<String> {
     let rule = expression.split_whitespace().collect::<Vec<_>>().join(" ");
     if rule.len() > Slot::MAX_KEY_LEN {
@@ -248,7 +248,7 @@ fn rule_of(expression: &str) -> Result<String> {
     Ok(rule)
 }
 
-/// Returns the two latest times of a cron expression, and the next one.
+/// Returns the last two scheduled times up to `now` and the first time after it, in chronological order.
 fn occurrences(cron: &Cron, now: &ZonedDateTime) -> Option<[ZonedDateTime; 3]> {
     let start = cron.find_previous_occurrence(now, true).ok()?;
     Some([

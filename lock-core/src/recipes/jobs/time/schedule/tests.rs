@@ -1,4 +1,4 @@
-//! A year of real crontab lines: each start by cron runs the job once.
+//! Simulates a year of typical crontab lines, and checks that the job runs once each time that cron starts it.
 
 use std::collections::BTreeSet;
 
@@ -26,13 +26,13 @@ const ZONES: [&str; 8] = [
 /// How far the clocks of the three machines are ahead, in milliseconds.
 const MACHINES: [i64; 3] = [-2000, 0, 20_000];
 
-/// A line of a crontab, and what it means, written without the parser.
+/// A cron expression and the times that it should match, which are specified independently of the parser.
 struct Line {
     cron: &'static str,
     minute: i8,
     hours: Vec<i8>,
     days: fn(Date) -> bool,
-    /// In hours, if the line can be used with a period.
+    /// The equivalent period in hours, or `None` if no period describes this line.
     period: Option<u64>,
 }
 
@@ -115,7 +115,7 @@ fn faults(schedule: &Schedule, starts: &BTreeSet<u64>) -> Vec<String> {
 
 /// Checks each line in each zone. `schedule` returns `None` for a line that it leaves out.
 ///
-/// A line with more than `most_hours` is only checked in the days around each change of the clocks.
+/// A line that runs more than `most_hours` times a day is checked only in the days around each change of the clocks.
 fn check_year(most_hours: usize, schedule: impl Fn(&Line) -> Option<Schedule>) {
     for line in lines() {
         let Some(schedule) = schedule(&line) else { continue };
@@ -152,7 +152,8 @@ mod full {
     }
 }
 
-/// `repeat` goes from the end of one slot to that of the next.
+/// `Lock::repeat` starts the job at each slot boundary, so the boundaries must be the times at which cron would start
+/// it.
 #[test]
 fn the_slots_of_a_schedule_begin_at_the_times_of_cron() {
     for (line, zone) in lines().iter().flat_map(|line| ZONES.map(|zone| (line, zone))) {
@@ -185,12 +186,13 @@ fn machines_in_different_zones_run_a_period_once_between_them() {
         let periods = BTreeSet::from_iter(all.iter().map(|(_, slot)| slot.start)).len();
         let mut progress = Progress::default();
         let count = all.iter().filter(|(now, slot)| runs(&mut progress, slot, &name, *now)).count();
-        // London and Los Angeles each set their clocks forward once.
+        // Allow two extra runs, because London and Los Angeles each set their clocks forward once.
         assert!((periods..=periods + 2).contains(&count), "{}: {count} runs in {periods} periods", line.cron);
     }
 }
 
-/// Each line has a zone, an expression, a start in minutes since 1970, and the minutes from there to its next times.
+/// Each line of `times.tsv` has a time zone, a cron expression, a start in minutes since 1970, and the offsets in
+/// minutes of the next scheduled times.
 #[test]
 fn random_expressions_have_the_times_that_cronsim_finds() {
     let lines =
@@ -206,7 +208,8 @@ fn random_expressions_have_the_times_that_cronsim_finds() {
         let ours: Vec<_> = times.map(|time| WallTime::from(time).as_millis() / 60_000 - numbers[0]).collect();
         (ours != numbers[1..]).then(|| format!("{line}: {ours:?}"))
     });
-    // Midnight is skipped on that day, and cronsim begins at 01:00, which the expression does not have.
+    // One difference is expected. Santiago's clocks skip midnight on that day, and cronsim then begins at 01:00, which
+    // the expression does not match.
     let known = "America/Santiago\t*/37,*/38 */3,0 25,14 * sun-4/4\t28762415\t385\t505\t542\t543\t685: [505, 542, 543, 685, 722]";
     assert_eq!(differences.collect::<Vec<_>>(), [known]);
 }

@@ -1,4 +1,4 @@
-//! Time zones: how they are loaded and named, and what a change of the clocks does to a period.
+//! Loads and names time zones, and splits a period in which the clocks are set forward.
 
 use std::{env, fs, io, path::Path, time::Duration};
 
@@ -42,7 +42,7 @@ pub(super) fn of_machine() -> Result<TimeZone> {
     let source = match env::var_os("TZ") {
         Some(name) if UTC.iter().any(|utc| name == *utc) => return Ok(TimeZone::UTC),
         Some(name) => format!("TZ={}", name.display()),
-        // No zone is set, as in most containers. That means UTC, also to cron.
+        // No time zone is set, as in most containers, so use UTC as cron does.
         None if cfg!(unix) && fs::symlink_metadata("/etc/localtime").is_err() => return Ok(TimeZone::UTC),
         None => "this machine".into(),
     };
@@ -55,7 +55,8 @@ fn check_file_in_tzdir(name: &str) -> Result<()> {
     env::var_os("TZDIR").map_or(Ok(()), |directory| check_file(&Path::new(&directory).join(name)))
 }
 
-/// Refuses a file that may have no end, because jiff reads it without a limit. Other errors are left to jiff.
+/// Rejects a time zone file that is too large or may be endless, such as a device, because jiff reads files without a
+/// size limit. Other errors are left for jiff to report.
 fn check_file(path: &Path) -> Result<()> {
     let problem = match fs::metadata(path) {
         Ok(found) if found.is_file() => match read_limited(path, MAX_FILE) {
