@@ -1,4 +1,4 @@
-//! The paths of earlier releases, kept so that programs that use them still compile.
+//! The import paths that earlier releases used. They remain so that existing programs still compile.
 
 pub use lock_core::{deprecated::*, memory};
 

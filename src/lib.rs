@@ -176,7 +176,8 @@ pub use lock_core::{
 #[doc(inline)]
 pub use lock_macros::locked;
 
-// A plain `cargo test` compiles the code in these documents. In a build of the whole workspace, `tests/manual` does.
+// This module makes a plain `cargo test` compile the examples in these documents. In a build of the whole workspace,
+// `tests/manual` compiles them instead.
 #[cfg(all(doctest, not(feature = "all")))]
 #[doc = include_str!("../README.md")]
 #[doc = include_str!("../docs/library.md")]
@@ -244,7 +245,8 @@ pub async fn connect(url: &str) -> Result<Locks> {
 /// Dropping the future closes the connection.
 pub async fn connect_with(url: &str, options: Options) -> Result<Locks> {
     let (driver, url, options) = resolve(url, options)?;
-    // The driver would hide the store's type, which `Locks` needs in order to follow paused time.
+    // Open a memory store directly. The driver would box the store and hide its type, which `Locks` needs in order to
+    // follow paused time.
     if backend::is_memory(&url) {
         return Locks::with_options(Memory::from_url(&url)?, options);
     }
@@ -288,7 +290,8 @@ pub fn connect_lazy_with(url: &str, options: Options) -> Result<Locks> {
     if backend::is_memory(&url) {
         return Locks::with_options(Memory::from_url(&url)?, options);
     }
-    // `key` parses the backend's options without connecting, so a mistake in the URL is reported at startup.
+    // Call `key` only to validate the URL. It parses the backend's options without connecting, so a mistake is reported
+    // at startup.
     match (driver.key)(&url, &Name::new("polylock")?) {
         Err(error) if error.kind() == ErrorKind::InvalidInput => Err(error),
         _ => Locks::lazy(move || (driver.connect)(url.clone()), options),

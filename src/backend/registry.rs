@@ -49,7 +49,8 @@ pub fn driver_for(url: &str) -> Result<&'static Driver> {
     found.map_err(|error| suggestion(url).map_or(error, Error::invalid_input))
 }
 
-/// Returns `true` if the program has registered this driver, which may have the name of a built-in one.
+/// Returns `true` if the program has registered this driver. Drivers are compared by address, because a registered
+/// driver may have the same name as a built-in driver.
 pub(super) fn is_registered(driver: &Driver) -> bool {
     REGISTERED.lock().iter().any(|other| std::ptr::eq(*other, driver))
 }

@@ -1,4 +1,4 @@
-//! Turns the addresses that other tools take into the URLs of polylock.
+//! Suggests a polylock URL for a server address that is written in another tool's format.
 
 use super::{Address, MaskedUrl, Url};
 
@@ -20,7 +20,7 @@ pub(super) fn suggestion(text: &str) -> Option<String> {
 
 /// Adds a scheme to an address such as `localhost:6379` or `zk1:2181,zk2:2181/app`, guessing the backend from the port.
 fn with_scheme(text: &str) -> Option<String> {
-    // The text before an `@` is a login, even if it looks like an address.
+    // Suggest nothing if there is an `@`, because the text before it is a login even if it looks like an address.
     if text.contains('@') {
         return None;
     }
@@ -52,7 +52,7 @@ fn of_sentinels(text: &str) -> Option<MaskedUrl> {
     let login =
         urls.first()?.rest().rsplit_once('@').map_or_else(|| "//".into(), |(login, _)| format!("{login}@"));
     let rest = format!("{login}{}/mymaster/{}", servers.join(","), sentinels.first()?.path);
-    // Options can follow any of the sentinels. Keep them, because they may enable TLS.
+    // Keep the URL options, which can follow any of the sentinels, because they may enable TLS.
     let url = urls.iter().find(|url| url.masked().to_string().contains('?')).or_else(|| urls.first())?;
     Some(url.clone().respelled("redis-sentinel", rest.trim_end_matches('/')).masked())
 }

@@ -8,10 +8,10 @@ use crate::{Ended, Result, backend::BackgroundThread, state::RecordVersion};
 
 /// A held lock. It has all methods of [`crate::Guard`], and [`GuardExt`] adds blocking versions of the async ones.
 ///
-/// No code is stopped when the lock is lost: call [`ensure`](crate::Guard::ensure) before each step. If the
-/// lock has expired, [`renewal_error`](crate::Guard::renewal_error) tells you why.
+/// polylock cannot stop blocking code when the lock is lost, so call [`ensure`](crate::Guard::ensure) before each step.
+/// If the lock has expired, [`renewal_error`](crate::Guard::renewal_error) tells you why.
 ///
-/// Dropping it releases the lock and waits for the server's answer, up to one
+/// Dropping the guard releases the lock and waits for the server's answer, up to one
 /// [`request_timeout`](crate::Options::request_timeout).
 #[derive(Debug)]
 #[must_use = "dropping a guard releases its lock immediately"]

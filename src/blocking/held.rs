@@ -14,9 +14,10 @@ pub(super) trait Holder: Send + 'static {
 /// Wraps a [`Holder`] so that dropping it blocks until its locks are released.
 #[derive(Debug)]
 pub(super) struct Held<T: Holder> {
-    /// `None` only inside `finish` and `drop`.
+    /// The wrapped value, which is `None` only inside `finish` and `drop`.
     holder: Option<T>,
-    /// Must be dropped after `holder`, because dropping the last `Locks` waits for the pending background releases.
+    /// This field must be dropped after `holder`, because dropping the last `Locks` waits for the pending background
+    /// releases.
     pub(super) locks: Locks,
 }
 
@@ -25,7 +26,7 @@ impl<T: Holder> Held<T> {
         Self { holder: Some(holder), locks: locks.clone() }
     }
 
-    /// Takes the holder out, for a method that consumes it.
+    /// Passes the wrapped value to `last`, which becomes responsible for releasing its locks.
     pub(super) fn finish<R>(mut self, last: impl FnOnce(T, &Locks) -> R) -> R {
         last(self.holder.take().expect("only `finish` and `drop` take the holder"), &self.locks)
     }

@@ -44,7 +44,7 @@ pub enum Once {
 
 /// A job that this process must do now. It holds the lock, and can be used as its [`crate::Guard`].
 ///
-/// If it is dropped without [`complete`](Self::complete), the next machine does the job.
+/// If you drop the job without calling [`complete`](Self::complete), the next machine runs it.
 #[derive(Debug)]
 #[must_use = "dropping it leaves the job to the next machine"]
 pub struct Job(Held<recipes::Job>);

@@ -204,7 +204,7 @@ impl Lock {
         self.locks.block_on(self.lock.status())
     }
 
-    /// Asks all holders of the lock to release it, and returns them. See [`crate::Lock::evict`].
+    /// Asks all holders to release the lock, and returns a list of those holders. See [`crate::Lock::evict`].
     ///
     /// # Errors
     ///

@@ -13,7 +13,7 @@ pub struct LockSet {
     locks: Locks,
 }
 
-/// Several locks that are held. Dropping it releases them, and waits for the server's answers.
+/// The guards of several held locks. Dropping the set releases the locks, and waits for the server's answers.
 #[derive(Debug)]
 #[must_use = "dropping the guards releases their locks immediately"]
 pub struct GuardSet(Held<recipes::GuardSet>);
