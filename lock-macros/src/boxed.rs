@@ -21,14 +21,15 @@ pub(crate) fn body(block: &Block) -> Option<TokenStream> {
     let [Stmt::Expr(Expr::Call(call), None)] = block.stmts.as_slice() else { return None };
     let (Expr::Path(function), Expr::Async(future)) = (&*call.func, call.args.first()?) else { return None };
     let statements = future.block.stmts.iter().map(|statement| {
-        // If only the lock's name uses a parameter, the binding that `#[async_trait]` adds for it is unused.
+        // Allow unused variables in the bindings that `#[async_trait]` adds for parameters, because a parameter may be
+        // used only in the lock's name.
         let allow = rebinds_a_parameter(statement).then(|| quote!(#[allow(unused_variables)]));
         quote!(#allow #statement)
     });
     (function.path.segments.last()?.ident == "pin").then(|| quote!({ #(#statements)* }))
 }
 
-/// Returns `true` for `let id = id;`.
+/// Returns `true` if the statement rebinds a variable under the same name, as in `let id = id;`.
 fn rebinds_a_parameter(statement: &Stmt) -> bool {
     let Stmt::Local(Local { pat: Pat::Ident(name), init: Some(init), .. }) = statement else { return false };
     matches!(&*init.expr, Expr::Path(value) if value.path.is_ident(&name.ident))

@@ -88,7 +88,7 @@ fn expand(attribute: TokenStream, function: TokenStream) -> Result<TokenStream> 
             }
         },
     };
-    // `#[async_trait]` writes `()` for a function that returns nothing.
+    // Reject a tuple too, because `#[async_trait]` writes `()` for a function that returns nothing.
     let Some(output) = output.filter(|output| !matches!(output, Type::Tuple(_))) else {
         let text = "the function must return a `Result`, because the lock can be lost";
         return Err(Error::new_spanned(&sig.ident, text));
@@ -147,7 +147,8 @@ fn under_lock(arguments: Arguments, output: &Type, block: &TokenStream) -> Token
                     },
                 }
             };
-            // The work has finished, so a failed release must not change the result. It is retried in the background.
+            // Ignore a failed release, which must not change the result of the finished work. The release is retried in
+            // the background.
             let _ = guard.release().await;
             match kept {
                 #ok(value) => #ok(value.into_inner()),
