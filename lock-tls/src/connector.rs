@@ -25,7 +25,7 @@ impl Connector {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`] if a file cannot be used.
+    /// Returns [`ErrorKind::InvalidInput`] if a certificate or key file cannot be read or is invalid.
     ///
     /// # Cancel safety
     ///
@@ -44,7 +44,8 @@ impl Connector {
         connector.with_identity(chain, key, [&format!("{certificate:?}"), &format!("the key in {file:?}")])
     }
 
-    /// Creates a connector without a client certificate that trusts the given CAs, or by default the system's.
+    /// Creates a connector that trusts `authorities`, or the system's CAs if that is `None`. The connector has no
+    /// client certificate.
     ///
     /// # Errors
     ///
@@ -55,7 +56,7 @@ impl Connector {
     ///
     /// Dropping the future has no effect.
     pub async fn trusting(mode: TlsMode, authorities: Option<Vec<CertificateDer<'static>>>) -> Result<Self> {
-        // The provider is explicit, so the default that the application may have installed does not matter.
+        // Choose the crypto provider explicitly, so that a default provider installed by the application has no effect.
         #[allow(deprecated, reason = "rustls prefers aws-lc-rs, but polylock uses ring")]
         let provider = Arc::new(ring::default_provider());
         #[cfg(feature = "p521")]
@@ -98,7 +99,8 @@ impl Connector {
                 .with_source(e)
         })?;
         let identity = CertifiedKey::new(chain, key);
-        // Any other error means that rustls cannot parse the certificate, which the server may still accept.
+        // Reject only a definite mismatch. Any other error means that rustls cannot parse the certificate, which the
+        // server may still accept.
         if identity.keys_match() == Err(InconsistentKeys::KeyMismatch.into()) {
             return Err(Error::invalid_input(format!("{key_name} does not belong to {chain_name}")));
         }
@@ -114,7 +116,8 @@ impl Connector {
 
     /// Performs the handshake with the server that has this host name.
     ///
-    /// With TLS 1.3, a server refuses a client's certificate after the handshake. The first read fails then.
+    /// With TLS 1.3, a server that refuses the client's certificate does so after the handshake, so the error appears
+    /// at the first read.
     ///
     /// # Errors
     ///

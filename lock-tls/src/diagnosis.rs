@@ -32,7 +32,8 @@ pub async fn diagnose(server: &Address, tls: Option<&Connector>, greeting: &[u8]
         return has_tls.then_some(Problem::NeedsTls);
     };
     match tls.connect(&server.host, connect().await?).await {
-        // Nothing is written, because a write could fail before the server's alert is read.
+        // The server may still refuse the client's certificate with an alert. Read without writing first, because a
+        // write could fail before the alert is read.
         Ok(mut stream) => Problem::of(&stream.read_u8().await.err()?),
         Err(error) => match Problem::of(&error) {
             None => answers_plainly(connect().await?, greeting).await.ok()?.then_some(Problem::NoTls),

@@ -31,7 +31,8 @@ pub async fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     if found.is_empty() {
         found.push(contents.into());
     }
-    // A bundle may have entries that cannot be parsed, but without a valid one, every server would be refused.
+    // Tolerate entries that cannot be parsed, but require at least one valid certificate. Otherwise, every server would
+    // be refused.
     if !found.iter().any(is_certificate) {
         return Err(Error::invalid_input(format!("{path:?} contains no certificate in PEM or DER format")));
     }
@@ -70,7 +71,8 @@ pub async fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>> {
 /// Dropping the future has no effect.
 pub async fn system_certificates() -> Result<Vec<CertificateDer<'static>>> {
     check_system_file().await?;
-    // This may be the thread that renews all locks, which a slow disk must not delay.
+    // Read the files on a blocking thread. The caller may be on the thread that renews all locks, which a slow disk
+    // must not delay.
     let found = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await;
     let found = found.map_err(|_| runtime_shut_down())?.certs;
     if found.is_empty() {
@@ -100,13 +102,15 @@ pub async fn check_system_file() -> Result<()> {
     }
 }
 
-/// Removes the byte order mark that editors on Windows put first, and the indentation of a copy from YAML.
+/// Removes any byte order mark and indentation from PEM text. Windows editors can add the mark, and text that was
+/// copied from YAML is often indented.
 fn plain_pem(contents: &[u8]) -> Vec<u8> {
     let text = contents.strip_prefix("\u{feff}".as_bytes()).unwrap_or(contents);
     text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).collect::<Vec<_>>().join(&b'\n')
 }
 
-/// Tries two parsers, because each accepts some certificates that the other refuses.
+/// Returns `true` if `der` is a certificate. This tries two parsers, because each accepts some certificates that the
+/// other refuses.
 fn is_certificate(der: &CertificateDer<'_>) -> bool {
     webpki::anchor_from_trusted_cert(der).is_ok() || Certificate::from_der(der).is_ok()
 }

@@ -1,4 +1,5 @@
-//! Signatures on the curve P-521, which `ring` lacks. `etcd --auto-tls` makes such keys.
+//! Verifies signatures on the curve P-521, which `ring` does not support. `etcd --auto-tls` generates keys on this
+//! curve.
 
 use std::sync::LazyLock;
 

@@ -19,7 +19,7 @@ pub enum Problem {
     Expired,
     /// The certificate is marked as a CA, and rustls does not accept such a certificate from a server.
     IsAuthority,
-    /// The certificate has version 1, which plain rustls does not parse.
+    /// The certificate uses X.509 version 1, which rustls's default verifier cannot parse.
     OldVersion,
     /// The certificate is refused for another reason.
     BadCertificate,
@@ -36,7 +36,7 @@ impl Problem {
         if let Some(error) = error.downcast_ref() {
             return Self::of_rustls(error);
         }
-        // The `source` of an I/O error skips the error that it wraps.
+        // Unwrap an I/O error with `get_ref`, because its `source` skips the wrapped error.
         match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
             Some(wrapped) => Self::of(wrapped),
             None => Self::of(error.source()?),
@@ -98,7 +98,8 @@ impl Problem {
             Self::NotTrusted => format!(
                 "the server's TLS certificate is not signed by a trusted authority. {}With the certificate of its \
                  authority, or its own if it is self-signed, {} . {unverified}",
-                // The file may come from a variable or from the user's home, and be meant for another server.
+                // Name the CA file, because it may come from an environment variable or the user's home directory, and
+                // be meant for another server.
                 login.tls.ca.as_ref().map(|ca| format!("The authorities were read from {ca:?}. ")).unwrap_or_default(),
                 login.advice_for_ca()
             ),
@@ -130,7 +131,8 @@ impl Problem {
             Self::ClientCertificate => {
                 format!("the server requires a TLS client certificate; {}", login.advice_for_client_certificate())
             }
-            // A server with TLS 1.2 gives the same alert for a missing certificate.
+            // Mention both causes, because a TLS 1.2 server sends the same alert for a missing client certificate as
+            // for incompatible ciphers.
             Self::Incompatible => "the TLS handshake failed: the server requires a client certificate, or offers \
                                    neither TLS 1.2 nor 1.3 with a current cipher"
                 .into(),

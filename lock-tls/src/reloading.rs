@@ -2,7 +2,8 @@ use lock_core::{__private::LastValid, Result, backend::Tls};
 
 use crate::Connector;
 
-/// Reads a client's certificate files again for every new connection. All connections of the client share one.
+/// Reads a client's certificate files again for every new connection. All connections of the client share one
+/// `Reloading`.
 #[derive(Debug)]
 pub struct Reloading {
     tls: Tls,
@@ -11,7 +12,7 @@ pub struct Reloading {
 }
 
 impl Reloading {
-    /// Takes the arguments of [`Connector::new`], but does not read the files yet.
+    /// Stores the arguments for [`Connector::new`], without reading the files yet.
     #[must_use]
     pub fn new(tls: Tls, protocols: &'static [&'static str]) -> Self {
         Self { tls, protocols, last: LastValid::default() }

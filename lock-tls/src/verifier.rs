@@ -25,25 +25,25 @@ use x509_cert::{
 pub(crate) struct Verifier {
     mode: TlsMode,
     roots: RootCertStore,
-    /// The certificates of the user's `ca`.
+    /// The certificates from the user's `ca` file. The list is empty if the verifier trusts the system's CAs.
     private: Vec<CertificateDer<'static>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Verifier {
-    /// Trusts the authorities of the system.
+    /// Creates a verifier for the system's root certificates, which the caller passes as `trusted`.
     pub(crate) fn public(
         mode: TlsMode,
         trusted: Vec<CertificateDer<'static>>,
         algorithms: WebPkiSupportedAlgorithms,
     ) -> Self {
         let mut roots = RootCertStore::empty();
-        // A bundle may contain entries that cannot be parsed.
+        // Skip any entries of the bundle that cannot be parsed.
         roots.add_parsable_certificates(trusted);
         Self { mode, roots, private: Vec::new(), algorithms }
     }
 
-    /// Trusts the certificates that the user has named.
+    /// Creates a verifier that trusts the certificates from the user's `ca` file.
     pub(crate) fn private(
         mode: TlsMode,
         trusted: Vec<CertificateDer<'static>>,
@@ -77,7 +77,8 @@ impl Verifier {
         if self.private.iter().any(|trusted| trusted == server || is_old && has_signed(trusted)) {
             return verify_dates(&certificate, now);
         }
-        // rustls complains about the format of these certificates, but we would accept them from a trusted issuer.
+        // Report a version 1 or self-signed certificate as untrusted. rustls complains about its format, but we would
+        // accept the certificate if its issuer were trusted.
         Err(if is_old || content.issuer() == content.subject() {
             CertificateError::UnknownIssuer.into()
         } else {
@@ -85,7 +86,8 @@ impl Verifier {
         })
     }
 
-    /// Whether an authority that may sign for any name has signed this certificate.
+    /// Returns `Some(true)` if `authority` has signed the certificate and is a CA without name constraints. Returns
+    /// `None` if either certificate is malformed.
     fn has_signed(&self, authority: &CertificateDer<'_>, certificate: &Certificate) -> Option<bool> {
         let parsed = parse(authority).ok()?;
         let (issuer, content) = (parsed.tbs_certificate(), certificate.tbs_certificate());
@@ -107,7 +109,8 @@ impl Verifier {
         intermediates: &[CertificateDer<'_>],
         host: &ServerName<'_>,
     ) -> Result<(), Error> {
-        // rustls applies a CA's name constraints only to `subjectAltName`, so the common name must not bypass them.
+        // Fall back to the common name only if no CA has name constraints. rustls applies the constraints only to
+        // `subjectAltName`, so the common name would bypass them.
         let is_unlimited = |authority: &CertificateDer<'_>| {
             parse(authority)
                 .is_ok_and(|its| matches!(its.tbs_certificate().get_extension::<NameConstraints>(), Ok(None)))
@@ -223,7 +226,7 @@ mod tests {
     fn a_server_is_accepted_only_if_it_is_trusted_named_and_valid() {
         let files = Certificates::with_authority_p256().unwrap();
         files.add_unusual().unwrap();
-        // Another authority of the same name.
+        // Create a second CA with the same name but a different key.
         let stranger = Certificates::with_authority_p256().unwrap();
         let load = |file: String| CertificateDer::from_pem_file(file).unwrap();
         let own = |name: &str| load(files.file(&format!("{name}.pem")));
@@ -256,7 +259,8 @@ mod tests {
         let system = Verifier::public(TlsMode::Verify, vec![own("ca")], algorithms);
         assert!(verify(system, "version-1", "localhost", 0).is_some());
 
-        // An authority for other names has signed a certificate that has the host only in its common name.
+        // A CA that is restricted to other host names must not be able to bypass the restriction by putting the host in
+        // a certificate's common name.
         let make = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2";
         let limit = "-addext nameConstraints=critical,permitted;DNS:team.example";
         files
