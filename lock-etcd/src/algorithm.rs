@@ -43,7 +43,8 @@ impl EtcdBackend {
     pub(crate) async fn acquire_claim(&self, claim: &Claim) -> Result<Attempt> {
         self.batches().in_order(claim).await;
         let keys = &self.keys(claim);
-        // A subscription that exists before the claim's key is created is certain to report all older keys.
+        // Subscribe first if the queue is already watched. A subscription that exists before the claim's key is created
+        // is certain to report all older keys.
         let mut subscription = if claim.queue { self.subscriptions.existing(&keys.queue) } else { None };
         let mut is_repeated = self.claims.get(claim).is_some();
         if is_repeated
@@ -125,14 +126,15 @@ impl EtcdBackend {
         is_watched: bool,
     ) -> Result<Option<QueuePosition>, Failure> {
         let state = match self.claims.get(claim) {
-            // An earlier request was not answered. Repeating it is safe.
+            // An earlier request to create the key was not answered. Renew the same lease and repeat that request,
+            // which is safe.
             Some(state) => match self.requests().keep_alive(state.lease).await? {
                 Some(lease) => ClaimState { in_doubt: true, ..ClaimState::new(lease) },
                 None => return Ok(self.forget_expired(claim)),
             },
             None => ClaimState::new(self.leases.take(self.requests(), claim.lease).await?),
         };
-        // From here on, a release finds the claim, even if this future is dropped.
+        // Record the claim before creating its key, so that a release finds the claim even if this future is dropped.
         self.claims.set(claim, state);
         let answer = match self.create_key(claim, keys, state.lease, is_watched).await {
             Ok(answer) => answer,
@@ -203,7 +205,7 @@ impl EtcdBackend {
         // the deleted keys of all earlier waiters.
         let joins_at_once = is_part || claim.fresh && is_watched;
         if !joins_at_once {
-            // Holds a permit while this claim sends its own request, so that concurrent claims form a batch.
+            // `_turn` keeps a permit while this claim sends its own request, so that concurrent claims form a batch.
             let mut _turn = None;
             if claim.fresh {
                 let joined = self.batches().join(claim, || Write::acquire(keys, value(), lease));
@@ -228,7 +230,7 @@ impl EtcdBackend {
                 return Ok(Enqueued::Taken(None));
             };
             match send(request).await? {
-                // Another claim has joined since the read, but enough shares may still be free.
+                // Another claim has joined since the read. Try again, because enough shares may still be free.
                 Enqueued::Taken(_) => {}
                 answer => return Ok(answer),
             }
@@ -286,7 +288,7 @@ impl EtcdBackend {
             (false, true) => (&keys.own, GetOptions::new()),
             (false, false) => (&keys.queue, queue::holders(claim.shares)),
         };
-        // Holds a permit while this claim sends its own request, so that concurrent claims form a batch.
+        // `_turn` keeps a permit while this claim sends its own request, so that concurrent claims form a batch.
         let mut _turn = None;
         if (is_uncontended || is_held) && !lease.needs_check {
             match self.renewals().join(claim, || Holder { key: from.clone(), lease }).await? {
@@ -320,7 +322,7 @@ impl EtcdBackend {
                 Batched::Alone(alone) => turn = Some(alone),
             }
         }
-        // If this client does not know the claim, it needs the deleted key to find the lease.
+        // If this client does not know the claim, ask etcd to return the deleted key, which contains the lease ID.
         let options =
             if state.is_some() { DeleteOptions::new() } else { DeleteOptions::new().with_prev_key() };
         let answer = if state.is_some_and(|state| state.created.is_some() && !state.is_uncontended) {
@@ -367,8 +369,8 @@ fn join_queue(keys: &Keys, value: String, lease: Lease, skip_predecessor: bool) 
     Txn::new()
         .when([
             Compare::create_revision(&*keys.own, CompareOp::Equal, 0),
-            // An abandoned request for this claim may have created the uncontended key. A second key would then make
-            // the claim wait for itself.
+            // Also check that no abandoned request of this claim has created the uncontended key. A second key would
+            // make the claim wait for itself.
             Compare::lease(&*keys.uncontended, CompareOp::NotEqual, lease.id),
         ])
         .and_then(requests)

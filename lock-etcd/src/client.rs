@@ -60,7 +60,7 @@ pub(crate) async fn open(
     login: &Login,
 ) -> Result<Client, Failure> {
     let uri = |scheme| format!("{scheme}://{member}").parse::<Uri>().map_err(|_| error::invalid_address());
-    // With `https`, tonic would do a handshake of its own.
+    // Use the scheme `http` even with TLS, because `https` would make tonic do a TLS handshake of its own.
     let endpoint = Endpoint::from(uri("http")?)
         .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT)

@@ -27,7 +27,7 @@ const CONNECT_DELAY: Duration = Duration::from_millis(100);
 /// out before the attempt failed, so the caller would otherwise never learn the cause. Older failures are out of date.
 const REPORT_FAILURE_FOR: Duration = Duration::from_secs(2);
 
-/// How long after the other connection has broken to check whether its DNS lookup is slow.
+/// How long `share_slow_lookups` waits after a connection has broken, before it checks for a slow DNS lookup.
 const LOOKUP_CHECK_DELAY: Duration = Duration::from_secs(1);
 
 /// A connection counts as idle when the server has answered nothing for this long.
@@ -45,7 +45,7 @@ pub(crate) struct ConnectionManager {
     pub(crate) runtime: Handle,
     /// The runtime that provides timers, because the caller's runtime may not have them enabled.
     timers: Handle,
-    /// The number of the connection to use.
+    /// The sequence number of the current connection. It grows whenever a connection is discarded or replaced.
     current: watch::Sender<u64>,
     /// How many connections have failed since the last answer.
     failures: AtomicU32,
@@ -85,7 +85,7 @@ impl ConnectionManager {
         self.runtime.spawn(async move {
             sleep(delay).await;
             if let Some(manager) = manager.upgrade() {
-                // The next request that needs the connection retries and reports the error.
+                // Ignore a failure. The next request that needs the connection retries and reports the error.
                 let _ = manager.connection().await;
             }
         });
@@ -176,7 +176,7 @@ impl ConnectionManager {
         let failures = self.failures.load(Relaxed);
         let (connector, pending) = (self.connector.clone(), self.pending.clone());
         let outcome = SharedAttempt::start(&self.runtime, async move {
-            // Even a pause of zero would last until the next tick of the timer.
+            // Skip the sleep if nothing has failed, because even a sleep of zero lasts until the timer's next tick.
             if failures > 0 {
                 sleep(reconnect_pause(failures)).await;
             }

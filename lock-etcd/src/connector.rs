@@ -99,7 +99,8 @@ impl Connector {
                         timed_out = (credentials.is_some() && !is_last && pending.contains(peer))
                             .then(|| (member.clone(), peer));
                         let error = self.logins.failed(&address, error);
-                        // All members have the same users, so a wrong password at startup would fail on every member.
+                        // Give up without trying the other members. They all have the same users, so a wrong password
+                        // at startup would fail on every member.
                         if (outcome, error.kind()) == (Outcome::Refused, ErrorKind::Denied)
                             && !is_worth_retrying(&error)
                         {

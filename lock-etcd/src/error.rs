@@ -151,7 +151,7 @@ fn connection_failed(request: &str, error: &DriverError, message: &str) -> Failu
 pub(crate) fn not_connected(member: &Address, cause: io::Error) -> Failure {
     let hint = if cause.kind() == io::ErrorKind::TimedOut { " (the option `connect_timeout`)" } else { "" };
     let text = format!("could not connect to etcd at {member}: {cause}{hint}");
-    // `Error::is_unreachable` looks for this source.
+    // Keep the I/O error as the source, because `Error::is_unreachable` looks for it there.
     Failure {
         error: Error::new(ErrorKind::Unavailable, text).with_source(cause),
         outcome: Outcome::NotExecuted,

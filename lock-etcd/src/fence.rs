@@ -65,7 +65,8 @@ impl Fence for Guard {
                 format!("the lock {name:?} was lost, or is not in this etcd cluster under this prefix");
             Error::new(ErrorKind::Lost, text)
         })?;
-        // Revisions repeat after a restore, so the owner must match too. An eviction changes the rest of the value.
+        // Compare the owner too, because revisions repeat after a restore. The bounds match only the start of the
+        // value, because an eviction changes its end.
         let [lower, upper] = StoredClaim::bounds(self.owner());
         Ok(vec![
             Compare::create_revision(own.key(), CompareOp::Equal, own.create_revision()),

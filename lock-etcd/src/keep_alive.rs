@@ -92,7 +92,8 @@ async fn exchange(
             stream.message().await?.ok_or_else(|| Status::unknown("the server ended the stream early"))?;
         let _ = answers.send(Ok(answer));
     }
-    // We close our side only now, because the gRPC proxy may drop its pending answers when we do.
+    // Close the request stream only after the last answer, because etcd's gRPC proxy may drop its pending answers when
+    // that stream closes.
     drop(requests);
     stream.message().await.map(drop)
 }

@@ -123,7 +123,7 @@ impl Prefix {
     /// Returns the half-open key range that contains all records of a lock.
     pub(crate) fn record_range(&self, name: &Name) -> (Vec<u8>, Vec<u8>) {
         let first = self.record(name, "").into_bytes();
-        // UTF-8 has no byte 255.
+        // UTF-8 never contains the byte 255, so `end` sorts after every record of this lock.
         let end = [&*first, b"\xff"].concat();
         (first, end)
     }

@@ -74,7 +74,7 @@ impl LeasePool {
         let task = maintain(requests, idle.clone(), received);
         thread.runtime().clone().spawn(async move {
             task.await;
-            // The thread must run until all leases are revoked.
+            // Keep the background thread alive until all leases are revoked.
             drop(thread);
         });
         Self { idle, revocations }
@@ -153,7 +153,7 @@ impl IdleLeases {
         Some(leases.remove(index).lease)
     }
 
-    /// Returns `false` if there is no room for the lease.
+    /// Adds an idle lease. Returns `false` if the pool already has too many leases of that length.
     fn put(&self, idle: IdleLease) -> bool {
         let mut leases = self.leases.lock();
         let others = count_same_length(&leases, &idle);
@@ -212,7 +212,7 @@ async fn maintain(
         let next = idle.next_renewal();
         if next.is_none() {
             idle.is_unattended.store(true, Ordering::Release);
-            // A lease may have been added just before the flag was set.
+            // Check the pool again, because a lease may have been added just before the flag was set.
             if idle.next_renewal().is_some() {
                 continue;
             }
@@ -260,7 +260,7 @@ async fn renew(requests: Requests, idle: Arc<IdleLeases>, due: IdleLease) {
     let unused = Moment::now().saturating_since(unused_since);
     if unused < lease.length() * UNUSED_LENGTHS
         && let Ok(Ok(Some(lease))) = timeout(TIMEOUT, requests.keep_idle_alive(lease)).await
-        // Other leases may have filled the pool during the renewal.
+        // `put` fails if other leases have filled the pool during the renewal.
         && idle.put(IdleLease { lease, unused_since })
     {
         return;

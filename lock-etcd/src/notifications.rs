@@ -89,7 +89,7 @@ impl Subscriptions {
 
     fn request_watch(&self, queue: &str) -> oneshot::Receiver<Subscription> {
         let (answer, subscription) = oneshot::channel();
-        // If the runtime has shut down, there is no answer.
+        // If the runtime has shut down, sending fails and drops `answer`, so the receiver returns an error.
         let _ = self.to_watch.send(Command::Watch(WatchRequest { queue: queue.to_owned(), answer }));
         subscription
     }
@@ -97,8 +97,8 @@ impl Subscriptions {
 
 /// Returns a notification that resolves when a waiting claim should ask again.
 ///
-/// That is the case when the claim gets the lock, its key is deleted, the watch ends, or the queue becomes so long that
-/// the claim should watch a blocker instead.
+/// The claim should ask again when it gets the lock, its key is deleted, the watch ends, or the queue becomes so long
+/// that the claim should watch a single key instead.
 pub(crate) fn notification(mut subscription: Subscription, keys: Keys, created: i64) -> Notification {
     Box::pin(async move {
         let _ = subscription

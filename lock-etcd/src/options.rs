@@ -196,7 +196,7 @@ impl EtcdOptions {
         Ok(client.driver)
     }
 
-    /// Returns a new source of the user and the password.
+    /// Returns a `Credentials` value, which provides the current user and password for each new connection.
     pub(crate) fn credentials(&self) -> Credentials {
         Credentials::new(self.login.clone(), |url| Ok(Self::from_url(url)?.login))
     }

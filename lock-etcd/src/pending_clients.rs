@@ -57,7 +57,7 @@ impl PendingClients {
         self.by_address.lock().remove(&client.address);
     }
 
-    /// Forgets all clients, because a connection works.
+    /// Forgets all pending clients. They are no longer needed once a connection works.
     pub(crate) fn clear(&self) {
         self.by_address.lock().clear();
     }
@@ -70,7 +70,7 @@ impl PendingClients {
         *urgent_at = Some(urgent_at.map_or(at, |earlier| earlier.min(at)));
     }
 
-    /// Notes that the server has answered.
+    /// Records that the server has answered, which allows pending sockets to be reused again.
     pub(crate) fn answered(&self) {
         *self.urgent_at.lock() = None;
     }

@@ -5,7 +5,7 @@ use std::{
 
 use crate::{connection::Connection, connection_manager::ConnectionManager};
 
-/// The minimum time that a cancelled request must have waited before its connection is suspected.
+/// A cancelled request triggers a check of its connection only if the request has waited at least this long.
 const MIN_WAIT: Duration = Duration::from_millis(40);
 
 /// A guard for a request that is in flight.

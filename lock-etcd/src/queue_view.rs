@@ -159,7 +159,7 @@ impl Entry {
 pub(crate) mod tests {
     use super::*;
 
-    /// A view at revision 6, with keys that were created by the revisions 3 and 5.
+    /// Returns a view at revision 6, with keys that were created by the revisions 3 and 5.
     pub(crate) fn view() -> QueueView {
         let entries = [(b"a".to_vec(), entry(3)), (b"b".to_vec(), entry(5))].into();
         QueueView { entries, revision: 6, is_costly_to_read: false }

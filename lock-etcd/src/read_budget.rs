@@ -2,7 +2,8 @@ use std::{collections::HashMap, time::Duration};
 
 use tokio::time::Instant;
 
-/// Once every waiter has had this many turns, a read costs the server about as much as the watch events that it avoids.
+/// The budget of reads for one long queue in each `PERIOD`. Once every waiter has held the lock this many times, a read
+/// costs the server about as much as the watch events that it avoids.
 const MAX_READS: u32 = 100;
 
 /// How long etcd keeps deleted keys with the recommended compaction.
@@ -16,7 +17,7 @@ const PERIOD: Duration = Duration::from_secs(3600);
 pub(crate) struct ReadBudget(HashMap<String, (Instant, u32)>);
 
 impl ReadBudget {
-    /// Counts a read of the queue. Returns `true` if the client can afford another one.
+    /// Counts a read of the queue. Returns `true` if the budget allows another read.
     pub(crate) fn spend(&mut self, queue: &str) -> bool {
         let now = Instant::now();
         self.0.retain(|_, (since, _)| now < *since + PERIOD);

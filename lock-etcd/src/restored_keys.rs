@@ -22,7 +22,7 @@ impl Requests {
         if !lease.needs_check {
             return self.keep_alive(lease).await;
         }
-        // Boxed, so that the futures of all other requests stay small.
+        // Box the deletion's future, so that it does not enlarge the futures of all requests that renew a lease.
         let (kept, ()) = try_join!(self.keep_alive(lease), Box::pin(self.delete_older_keys(lease, created)))?;
         Ok(kept.map(|lease| Lease { needs_check: false, ..lease }))
     }

@@ -65,7 +65,8 @@ impl KeyRange {
         }
         requests.delete(&self.prefix, &DeleteOptions::new().with_prefix()).await?;
         for lease in leases {
-            // Revoking a lease would also delete any keys that it has outside the namespace.
+            // Revoke only leases without keys. Any remaining key is outside the namespace, and would be deleted with
+            // its lease.
             if lease != 0 && requests.attached_keys(lease).await?.is_empty() {
                 requests.revoke(lease).await?;
             }

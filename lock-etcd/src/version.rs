@@ -12,7 +12,7 @@ pub(crate) fn fixed_in(version: &str) -> Option<String> {
     };
     let mut numbers = numbers.split('.').map(|number| number.parse::<u64>().ok());
     let (major, minor, patch) = (numbers.next()??, numbers.next()??, numbers.next()??);
-    // Older release lines get no more fixes.
+    // Release lines before 3.4 get no more fixes, so recommend the first line that has the fix.
     let (a, b, first) = FIXED.into_iter().find(|&(a, b, _)| (major, minor) <= (a, b))?;
     let is_fixed = (major, minor) == (a, b) && (patch > first || patch == first && is_release);
     (!is_fixed).then(|| format!("{a}.{b}.{first}"))

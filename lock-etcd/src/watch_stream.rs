@@ -61,10 +61,10 @@ pub(crate) async fn run(
         let mut stream = WatchStream::new(requests.clone(), watched.clone());
         let end = tokio::select! {
             end = stream.run(first, &mut to_watch) => end,
-            // The old connection may hang, so its stream is replaced, too.
+            // When the connection is replaced, reopen the stream too, because the old connection may hang.
             _ = connection_changes.changed() => StreamEnd::Broken,
         };
-        // This fails the pending watch requests and wakes all subscribers.
+        // Dropping the stream fails the pending watch requests, and clearing the queues wakes all subscribers.
         drop(stream);
         watched.clear();
         match end {
@@ -154,7 +154,7 @@ impl WatchStream {
                     let response =
                         response.inspect_err(|error| debug!(%error, "the stream for watches has ended"));
                     if response.as_ref().is_err_and(error::is_unavailable) {
-                        // The member may have lost its leader, so the next request should go to another one.
+                        // The member may have lost its leader, so send the next request to another member.
                         connections.discard(connection.number);
                     }
                     let Ok(Some(response)) = response else { return StreamEnd::Broken };
@@ -217,7 +217,7 @@ impl WatchStream {
     /// Watches a queue, unless it is watched already. Returns `false` if the stream is broken.
     async fn watch(&mut self, request: WatchRequest, sender: &mut WatchRequestSender) -> bool {
         if let Some(subscription) = self.watched.subscribe(&request.queue) {
-            // The caller may have given up.
+            // Ignore a failed send, which only means that the caller has stopped waiting.
             let _ = request.answer.send(subscription);
             return true;
         }

@@ -21,7 +21,7 @@ struct WatchedQueue {
     unseen_deletions: usize,
 }
 
-/// What has happened in a queue since the last check.
+/// What has happened in a queue since the last call of `WatchedQueues::remove_unused`.
 #[derive(Default)]
 struct Activity {
     was_unused_at_check: bool,

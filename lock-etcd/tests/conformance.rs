@@ -17,7 +17,7 @@ fn main() -> ExitCode {
 }
 
 fn fixture(name: &'static str, start: fn() -> io::Result<Etcd>) -> DriverFixture {
-    // With the grace, this is a lease of one second, the shortest that etcd has.
+    // This ttl plus the grace gives a lease of one second, which is the shortest that etcd supports.
     let ttl = Duration::from_millis(900);
     DriverFixture::new(name, DRIVER, start).with_offers(Etcd::OFFERS).with_ttl(ttl).with_leftovers(leftovers)
 }
@@ -29,12 +29,12 @@ fn leftovers(server: &dyn Server) -> io::Result<Vec<String>> {
     let mut left: Vec<_> =
         field("\"Key\" : ").filter(|key| !key.contains("/%record/")).map(str::to_owned).collect();
     let in_use: Vec<i64> = field("\"Lease\" : ").filter_map(|id| id.parse().ok()).collect();
-    // The first line has the number of leases.
+    // Skip the first line, which contains the number of leases.
     for lease in server.command(&["lease", "list"])?.lines().skip(1) {
         if i64::from_str_radix(lease, 16).is_ok_and(|id| in_use.contains(&id)) {
             continue;
         }
-        // A write that was given up can leave the lease of a record without its key.
+        // Recognize a record's lease by its length too, because a cancelled write can leave the lease without a key.
         let answer = server.command(&["lease", "timetolive", lease, "--write-out", "fields"])?;
         let length = answer.lines().find_map(|line| line.strip_prefix("\"GrantedTTL\" : ")?.parse().ok());
         if length.is_none_or(|seconds| Duration::from_secs(seconds) < Record::LIFETIME) {

@@ -15,7 +15,7 @@ use crate::{
     stored_claim::StoredClaim,
 };
 
-/// A cache of the other holders' keys, which the last eviction has read.
+/// A cache of the holders' keys that an earlier eviction read from the queue.
 ///
 /// Holders are evicted one at a time, so reading the whole queue for each holder would take quadratic time. The cache
 /// is safe because a granted claim holds the lock for as long as its key exists.
@@ -43,7 +43,7 @@ impl EtcdBackend {
             let request = Txn::new()
                 .when([
                     Compare::mod_revision(own.key(), CompareOp::Equal, own.mod_revision()),
-                    // Revisions repeat if the cluster loses its data.
+                    // Compare the value too, because revisions repeat if the cluster loses its data.
                     Compare::value(own.key(), CompareOp::Equal, own.value()),
                 ])
                 .and_then(Vec::from_iter(mark))
@@ -52,7 +52,8 @@ impl EtcdBackend {
             match answer.op_responses().as_slice() {
                 _ if answer.succeeded() => return Ok(true),
                 [TxnOpResponse::Get(now)] if now.kvs().is_empty() => return Ok(false),
-                // Another client has just evicted the claim, or the key now belongs to a different claim.
+                // Read the queue again. Another client has just evicted the claim, or the key now belongs to a
+                // different claim.
                 _ => {}
             }
         }

@@ -53,7 +53,7 @@ impl EtcdBackend {
     async fn remaining(&self, lease: i64) -> Result<Option<Duration>, Failure> {
         match self.requests().time_to_live(lease).await {
             Ok(answer) => Ok(answer.and_then(|answer| answer.ttl().try_into().ok()).map(Duration::from_secs)),
-            // The lease of another program can have keys that this user may not read.
+            // Ignore a refusal, because another program's lease can have keys that this user may not read.
             Err(failure) if failure.outcome == Outcome::Refused => Ok(None),
             Err(failure) => Err(failure),
         }

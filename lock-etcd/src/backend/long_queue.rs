@@ -18,7 +18,8 @@ use crate::{
 };
 
 impl EtcdBackend {
-    /// Watches the blocker instead of the queue. Returns `None` if the blocker is already deleted or cannot be watched.
+    /// Watches only `blocker`, a key a few places ahead of the claim, instead of the whole queue. Returns `None` if
+    /// that key is already deleted or cannot be watched.
     pub(crate) async fn watch_blocker(
         &self,
         claim: &Claim,
@@ -40,7 +41,8 @@ impl EtcdBackend {
         })))
     }
 
-    /// Keeps the claim's place behind its blocker. Returns `None` if the claim must look at the queue again.
+    /// Keeps the claim in the queue while it watches only `blocker`, a key a few places ahead. Returns `None` if the
+    /// claim must look at the whole queue again.
     pub(crate) async fn stay_behind(
         &self,
         claim: &Claim,

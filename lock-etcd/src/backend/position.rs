@@ -81,8 +81,8 @@ impl EtcdBackend {
         }
         let position = || subscription.borrow().position(&keys.own, created);
         if position() == Position::Deleted {
-            // After a restore, the view can be at a later revision than the cluster. Every new key then appears to be
-            // deleted, so ask the server.
+            // After a restore from a snapshot, the watch's view of the queue can be at a later revision than the
+            // cluster. Every new key then appears to be deleted, so ask the server.
             let read = self.read_position(claim, keys, created, state.lease, state.lease.is_fresh()).await?;
             if read.is_some() {
                 self.subscriptions.reconnect();
@@ -155,7 +155,8 @@ impl EtcdBackend {
         let (Some(lease), Some(found)) = (kept, found) else { return Ok(None) };
         let granted = found.granted_ttl();
         let lease = Lease { requested: granted, granted, ..lease };
-        // The other process may still have requests in flight that use this lease.
+        // Set `in_doubt`, because the process that created the claim may still have requests in flight that use this
+        // lease.
         let state = ClaimState {
             created: Some(own.create_revision()),
             is_uncontended: keys.is_uncontended(own),

@@ -61,7 +61,8 @@ impl EtcdBackend {
             Some(Finding::risk(problem, "name the members of the cluster in the URL"))
         } else if voters.len() < 3 {
             let problem = "the cluster has fewer than three members, so no lock works while one is down";
-            // A new voting member would count towards the quorum before it runs, which stops a cluster of one.
+            // Advise adding a learner first. A new voting member would count towards the quorum before it runs, which
+            // stops a cluster with a single member.
             let remedy = "add members one at a time: run `etcdctl member add NAME --learner --peer-urls=URL`, start the \
                           new member, and then run `etcdctl member promote ID`. Every write then waits for a majority";
             Some(Finding::risk(problem, remedy))

@@ -28,7 +28,7 @@ const GREETING: &[u8] = b"GET /version HTTP/1.0\r\n\r\n";
 /// the same time take seconds.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A socket that has not answered yet.
+/// The handshake on a new socket, on which etcd has not answered yet.
 pub(super) struct Handshake<'a> {
     pub(super) connector: &'a Connector,
     pub(super) pending: &'a PendingClients,
@@ -62,7 +62,8 @@ impl Handshake<'_> {
             logged_in = self
                 .step("the login", if is_last { patient } else { limit }, self.log_in(user, password))
                 .await?;
-            // The member is alive, but may be busy with other clients' logins.
+            // Use the long timeout for the next request, because the member is alive but may be busy with other
+            // clients' logins.
             limit = patient;
         }
         let connection = Connection::new(number, self.member, &self.client, logged_in, began.elapsed());

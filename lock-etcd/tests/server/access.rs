@@ -129,13 +129,13 @@ async fn a_wrong_login_and_a_missing_permission_are_permanent_errors() {
     let elsewhere = connect(&format!("etcd://locks:s3cr3t@{address}/b?connect_timeout=30s")).await;
     let error = elsewhere.map(drop).unwrap_err().to_string();
     assert!(error.ends_with("--prefix=true readwrite 'b/polylock/'"), "{error}");
-    // A password that is an ordinary word does not hide the error.
+    // Redacting the password must not garble the message, even if the password is a word in that message.
     let error =
         connect(&format!("http://locks:password@{address}?connect_timeout=30s")).await.map(drop).unwrap_err();
     assert!(error.to_string().contains("invalid user ID or password"), "{error}");
 }
 
-/// First the file changes, then the user. Locks stay held, and no request fails.
+/// The password changes first in the file and then in etcd. Locks stay held, and no request fails.
 #[tokio::test]
 async fn a_changed_password_is_read_from_its_file_again() {
     let (server, folder) = (Server::start(&[]), tempfile::tempdir().unwrap());
@@ -165,7 +165,8 @@ async fn a_key_can_be_released_after_the_password_changed_during_an_acquire() {
     let backend = connect(&url).await.unwrap();
     let (holder, warm) = (claim("a"), claim("b"));
     held(&backend, &holder).await;
-    // The next claim uses the same lease, and a reader joins the queue at once. So its first request creates the key.
+    // Leave an idle lease in the pool. The next claim is a reader, which joins the queue directly, so its very first
+    // request then creates its key.
     held(&backend, &warm).await;
     backend.release(&warm).await.unwrap();
     let ours = claim("a").fresh(true).sharing(lock_core::backend::Shares::ONE);
@@ -199,7 +200,7 @@ fn server_with_jwt(ttl: &str, options: &[&str]) -> Server {
         path("pub.pem"),
         path("server.key")
     );
-    // The server has read the keys when this returns.
+    // The key files may be deleted once `Server::start` returns, because the server has read them by then.
     let server = Server::start(&[&["--auth-token", &tokens], options].concat());
     enable_authentication(&server);
     server
@@ -337,7 +338,7 @@ async fn no_secret_is_shown_by_debug_errors_or_logs() {
     }
     let log = log.text();
     assert!(log.contains("connected to etcd"), "{log}");
-    // The dependencies log as well. They show a buffer as a list of bytes.
+    // The log includes the dependencies, which print buffers as lists of bytes, so search for that form too.
     assert!(log.contains("TRACE"), "{log}");
     for secret in ["s3cr3t", "115, 51, 99, 114, 51, 116"] {
         assert!(!log.contains(secret), "{log}");
@@ -345,7 +346,7 @@ async fn no_secret_is_shown_by_debug_errors_or_logs() {
     }
 }
 
-/// The documented user may read the version. A reconnect causes no second warning.
+/// The permissions in the README are enough to read the version. A reconnect causes no second warning.
 #[tokio::test]
 async fn an_old_version_of_etcd_causes_one_warning() {
     let server = Server::start(&[]);
@@ -359,7 +360,7 @@ async fn an_old_version_of_etcd_causes_one_warning() {
         text.lines().filter(|line| line.contains(message) && line.contains(&format!("{version:?}"))).count()
     };
     assert_eq!(count("read the version of etcd"), 1, "{}", log.text());
-    // For example, Debian 12 has 3.4.23.
+    // Whether to expect a warning depends on the installed etcd. For example, Debian 12 has the affected 3.4.23.
     let old = [("3.4", 42), ("3.5", 28), ("3.6", 9)].iter().any(|(line, fixed)| {
         version
             .rsplit_once('.')

@@ -15,7 +15,7 @@ const CLAIMS: u64 = 40;
 /// Returns fresh claims for different locks. An idle lease is ready for each claim, so that all are sent at the same
 /// moment.
 async fn prepare(backend: &dyn Backend) -> Vec<Claim> {
-    // The backend keeps eight leases of each length.
+    // Use a new lease length for every eight claims, because the backend keeps eight idle leases of each length.
     let claim = |number| claim_for(&format!("n{number}"), Duration::from_secs(500 + number / 8));
     let claims = || (0..CLAIMS).map(|number| claim(number).queued(false).fresh(true)).collect::<Vec<_>>();
     let earlier = claims();
@@ -44,7 +44,7 @@ async fn many_locks_share_transactions_within_the_limit_of_the_server() {
     for limit in ["--max-txn-ops=128", "--max-txn-ops=10"] {
         let server = Server::start(&[limit]);
         let (backend, mut admin) = (server.backend().await, server.admin().await);
-        // Each refusal halves the size of batches.
+        // Let the client find the server's limit first. Each refused batch halves the size of later batches.
         for _ in 0..6 {
             prepare(&backend).await;
         }

@@ -17,7 +17,7 @@ use tokio::{
 
 use crate::support::{Relay, Server, busy, claim, connect, held, soon};
 
-/// Earlier releases use both spellings, so each keeps its keys.
+/// Earlier releases treat `app` and `app/` as different prefixes, so the keys of both must stay unchanged.
 #[tokio::test]
 async fn a_prefix_with_a_trailing_slash_keeps_its_keys_and_causes_a_warning() {
     let server = Server::start(&[]);
@@ -52,7 +52,7 @@ async fn waiters_behind_the_grpc_proxy_are_notified() {
     }
 }
 
-/// etcd 3.7 answers such a read without the leases, and a key without a lease is an error.
+/// With `keys_only`, etcd 3.7 omits the leases, and the backend reports a key without a lease as an error.
 #[tokio::test]
 async fn no_queue_is_read_with_keys_only() {
     let server = Server::start(&[]);
@@ -66,7 +66,7 @@ async fn no_queue_is_read_with_keys_only() {
     held(&backend, &claim("a").sharing(Shares::ONE).queued(false)).await;
     busy(&backend, &claim("a")).await;
     assert_eq!(reads.load(Relaxed), 0);
-    // The list of locks needs no leases.
+    // Listing the locks needs no leases and does use `keys_only`, which proves that the relay detects the field.
     backend.names("").await.unwrap();
     assert_eq!(reads.load(Relaxed), 1);
 }
@@ -78,9 +78,9 @@ async fn count_keys_only(
     reads: Arc<AtomicUsize>,
 ) -> io::Result<()> {
     const DATA: u8 = 0;
-    /// Field 8 with the value 1. No key or value of these tests has these bytes.
+    /// The protobuf encoding of `keys_only = true`, which is field 8. No key or value in these tests has these bytes.
     const KEYS_ONLY: [u8; 2] = [8 << 3, 1];
-    /// The first field of a read is its key.
+    /// The protobuf tag of the key, which is the first field of a read request.
     const KEY: u8 = 1 << 3 | 2;
     let mut preface = [0; 24];
     client.read_exact(&mut preface).await?;
@@ -90,7 +90,7 @@ async fn count_keys_only(
         client.read_exact(&mut head).await?;
         let mut body = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
         client.read_exact(&mut body).await?;
-        // A message of gRPC begins after five bytes.
+        // Skip the five-byte header of the gRPC message.
         let is_read = head[3] == DATA && matches!(body.get(5..8), Some([KEY, _, b'p']));
         if is_read && body.windows(2).any(|field| field == KEYS_ONLY) {
             reads.fetch_add(1, Relaxed);

@@ -61,7 +61,7 @@ async fn evicting_many_readers_does_not_read_the_queue_for_each() {
     for reader in others {
         assert!(backend.evict(&reader.name, reader.owner).await.unwrap());
     }
-    // Opening and checking a connection are reads, too.
+    // Allow some extra reads, because opening or checking a connection also sends a read.
     let reads = server.messages_of("Range") - before;
     assert!(reads < 15, "{reads}");
     assert!(!backend.evict(&waiter.name, waiter.owner).await.unwrap());
@@ -85,6 +85,7 @@ async fn a_hand_over_is_one_request() {
         held(&other, &second).await;
         requests.push(server.messages() - before);
     }
-    // Now and then a backend opens or checks a connection, or ends a watch. The server counts that, too.
+    // Use the smallest count, because the server also counts the occasional request that opens or checks a connection,
+    // or ends a watch.
     assert_eq!(requests.iter().min(), Some(&1), "{requests:?}");
 }

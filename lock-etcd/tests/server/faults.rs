@@ -37,7 +37,7 @@ async fn a_waiter_survives_a_compaction() {
     held(&backend, &waiter).await;
 }
 
-/// The waiter is notified when its lease is revoked, and is the last in the queue then.
+/// The waiter is notified when its lease is revoked, and then rejoins the queue at the back.
 #[tokio::test]
 async fn a_waiter_whose_key_was_deleted_queues_again() {
     let server = Server::start(&[]);
@@ -193,7 +193,7 @@ async fn an_overwritten_key_is_foreign_data_and_can_be_released() {
     assert!(matches!(next, Attempt::Held(_)), "{next:?}");
 }
 
-/// The server would never delete such a key, so the claims behind it would wait for ever.
+/// The server never deletes a key without a lease, so the claims behind that key would wait for ever.
 #[tokio::test]
 async fn a_key_without_a_lease_is_reported_to_the_claims_behind_it() {
     let server = Server::start(&[]);
@@ -209,12 +209,12 @@ async fn a_key_without_a_lease_is_reported_to_the_claims_behind_it() {
         backend.release(claim).await.unwrap();
     };
     refused(&late).await;
-    // The key does not affect older claims.
+    // The key without a lease does not affect older claims.
     backend.release(&holder).await.unwrap();
     soon("a notification", answer.notification.unwrap()).await;
     held(&backend, &early).await;
     backend.release(&early).await.unwrap();
-    // Now it is the oldest key. New claims get the error as well, whether they wait or not.
+    // The key without a lease is now the oldest. New claims get the error as well, whether they wait or not.
     refused(&claim("a")).await;
     refused(&claim("a").queued(false)).await;
     refused(&claim("a").queued(false).sharing(Shares::ONE)).await;
@@ -222,13 +222,13 @@ async fn a_key_without_a_lease_is_reported_to_the_claims_behind_it() {
     held(&backend, &late).await;
 }
 
-/// A new connection would get no answer either. So the release must be sent on the old one.
+/// The release must be sent on the existing connection, because a new connection could not finish its handshake.
 #[tokio::test]
 async fn a_release_works_while_no_answers_arrive() {
     let server = Server::start(&[]);
     let (relay, mut admin) = (Relay::to(server.address()).await, server.admin().await);
     let backend = EtcdBackend::connect(EtcdOptions::new([&relay.address]).unwrap()).await.unwrap();
-    // The next claim uses the same lease, so its first request creates the key.
+    // Leave an idle lease in the pool, so that the next claim's first request creates its key.
     let warm = claim("warm");
     held(&backend, &warm).await;
     backend.release(&warm).await.unwrap();
@@ -281,7 +281,7 @@ async fn requests_that_are_given_up_do_not_close_the_connection() {
         backend.release(&ours).await.unwrap();
     }
     let text = log.text();
-    // If the server stalls, the backend may rightly open another one. It must not open one for each request.
+    // The backend may open another connection if the server stalls, but must not reconnect for each request.
     assert!((1..=3).contains(&text.matches("connected to etcd").count()), "{text}");
 }
 

@@ -12,7 +12,8 @@ fn options(server: &Server) -> EtcdOptions {
     EtcdOptions::new([server.address()]).unwrap().connect_timeout(TIMEOUT)
 }
 
-/// No lock is renewed during a test, so a holder notices neither a loss nor an eviction.
+/// Returns a client whose ttl is so long that it renews no lock during a test. Its holders therefore notice neither a
+/// loss nor an eviction.
 async fn locks(options: &EtcdOptions) -> Locks {
     let patient = Options::default().with_ttl(Duration::from_secs(600)).with_request_timeout(TIMEOUT);
     Locks::with_options(EtcdBackend::connect(options.clone()).await.unwrap(), patient).unwrap()

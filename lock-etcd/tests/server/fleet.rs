@@ -23,7 +23,7 @@ use tokio::{
 
 use crate::support::{Relay, Server, busy, claim_for, held, held_eventually, soon, until_answered};
 
-/// No claim needs a renewal during a test.
+/// This lease is so long that no claim needs a renewal during a test.
 const LEASE: Duration = Duration::from_secs(540);
 
 /// A client with one claim in the queue.
@@ -91,7 +91,7 @@ async fn a_hand_over_among_fifty_clients_causes_at_most_ten_events() {
     let (mut queue, mut idle) = (long_queue(&server).await, Vec::new());
     let events = || server.metric("etcd_debugging_mvcc_events_total", &[]);
     for (hand_overs, joins_again) in [(55, true), (20, false)] {
-        // The queue must stay long while clients leave it.
+        // Add more waiters first, so that the queue stays long while clients leave it.
         while !joins_again && queue.len() < 65 {
             queue.push_back(Contender::join(server.backend().await).await);
         }
@@ -126,7 +126,7 @@ async fn a_waiter_in_a_long_queue_only_renews_and_takes_its_turn_without_a_reque
         queue[40].ask().await;
         requests.push(messages() - before);
     }
-    // The server may count an earlier request late.
+    // Use the smallest count, because the server may count an earlier request late.
     assert_eq!(requests.iter().min(), Some(&1), "{requests:?}");
     assert!(server.messages_of("LeaseKeepAlive") >= 5);
     queue[0].release().await;
@@ -168,7 +168,7 @@ async fn a_client_that_joins_a_long_queue_very_often_keeps_watching_it() {
 struct Balancer {
     relay: Relay,
     opened: Arc<AtomicUsize>,
-    /// The connections with lower numbers forward no requests.
+    /// The number of the first connection that works. Earlier connections forward no requests.
     first_working: Arc<AtomicUsize>,
 }
 
@@ -224,7 +224,7 @@ async fn a_client_opens_at_most_two_connections_while_the_server_pauses() {
     assert!(soon("the lock", waiting).await.unwrap().unwrap().is_held() && guard.is_held());
 }
 
-/// A load balancer sends the holder's next two connections to a member that hangs, too.
+/// The holder's connection hangs, and a load balancer also sends its next two connections to a member that hangs.
 #[tokio::test]
 async fn a_holder_in_danger_does_not_wait_for_a_silent_connection() {
     let server = Server::start(&[]);

@@ -71,7 +71,7 @@ async fn etcdctl_waits_in_the_same_queue() {
     }
     let answer = busy(&backend, &last).await;
 
-    // Returns only if `etcdctl` holds the lock.
+    // The release passes the lock to `etcdctl`. `key_of` returns only once `etcdctl` holds the lock.
     assert_eq!(backend.release(&first).await.unwrap(), Release::Removed);
     let key = key_of(&mut theirs);
     assert!(key.starts_with("polylock/a/"), "{key}");
@@ -81,7 +81,7 @@ async fn etcdctl_waits_in_the_same_queue() {
     held(&backend, &last).await;
 }
 
-/// Who holds the lock does not depend on the values.
+/// The values of the keys do not affect who holds the lock.
 #[tokio::test]
 async fn values_of_an_unknown_format_are_refused() {
     let server = Server::start(&[]);

@@ -107,7 +107,7 @@ async fn an_idle_lease_that_is_being_renewed_counts_too() {
     delayed_lease.send_replace(Some(lease));
     soon("the renewal of the idle lease", delayed.notified()).await;
 
-    // All at once, because the backend gives up a renewal that is delayed for half a second.
+    // Run the eight claims concurrently, because the backend gives up a renewal that is delayed for half a second.
     let (mut others, all_held) = (JoinSet::new(), Arc::new(Barrier::new(8)));
     for number in 0..8 {
         let (backend, claim, all_held) = (backend.clone(), claim(&format!("n{number}")), all_held.clone());
@@ -123,7 +123,8 @@ async fn an_idle_lease_that_is_being_renewed_counts_too() {
     until_leases(&mut admin, 8).await;
 }
 
-/// A relay that delays each request about a lease while `lease` is its ID, and notifies `delayed` of it.
+/// Starts a relay that holds back requests while they contain the ID in `lease`. The relay notifies `delayed` whenever
+/// it holds back a request.
 async fn delay_requests_about(
     server: &Server,
     lease: watch::Receiver<Option<i64>>,
@@ -172,7 +173,8 @@ async fn an_idle_lease_is_renewed_for_the_next_claim() {
         }
     })
     .await;
-    // A claim that comes before the answer to the renewal gets a lease of its own.
+    // Keep making claims until the idle lease is reused. A claim gets a new lease if the idle lease's renewal is still
+    // unanswered.
     soon("the idle lease used again", async {
         for claims in 1.. {
             held(&backend, &claim(&format!("n{claims}"))).await;

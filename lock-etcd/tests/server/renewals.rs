@@ -49,13 +49,14 @@ async fn renewals_share_streams_and_reads_within_the_limit_of_the_server() {
         let backend = server.backend().await;
         let claims = hold_many(&backend).await;
         let requests = || server.metric("grpc_server_started_total", &[]);
-        // A late answer pauses the batches for a second, so on a busy machine not every round has them.
+        // Repeat until five rounds in a row use batches. On a busy machine, a late answer can pause batching for a
+        // second.
         let (mut rounds, mut batched_in_a_row) = (0, 0);
         while batched_in_a_row < 5 {
             assert!(rounds < 200, "{limit}: the renewals do not stay in batches");
             let before = requests();
             assert_eq!(not_kept(&backend, &claims).await, [""; 0]);
-            // Sent alone, each renewal needs two requests.
+            // Fewer requests than claims prove batching, because an individual renewal needs two requests.
             batched_in_a_row = if requests() - before < CLAIMS { batched_in_a_row + 1 } else { 0 };
             rounds += 1;
         }

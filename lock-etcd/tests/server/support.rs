@@ -16,7 +16,7 @@ use lock_core::{
 };
 use lock_etcd::{EtcdBackend, EtcdOptions};
 
-/// Makes logins fast.
+/// This flag lowers the cost of hashing passwords, so that logins are fast.
 const CHEAP_PASSWORDS: &str = "--bcrypt-cost=4";
 
 /// A member of a cluster. It is killed when dropped.
@@ -56,7 +56,7 @@ impl Server {
             .unwrap()
     }
 
-    /// A client of the driver, to look at the keys and to change them.
+    /// Returns a plain etcd client, with which a test can inspect and change the keys.
     pub(crate) async fn admin(&self) -> Client {
         Client::connect([self.address()], None).await.unwrap()
     }
@@ -90,7 +90,7 @@ impl Server {
         self.0.act(ServerAction::Continue).unwrap();
     }
 
-    /// How many gRPC messages the server has received from clients.
+    /// Returns how many gRPC messages the server has received from clients.
     pub(crate) fn messages(&self) -> u64 {
         self.messages_of("")
     }
@@ -100,7 +100,7 @@ impl Server {
         self.metric("grpc_server_msg_received_total", &[method])
     }
 
-    /// The sum of the counters with this name that have all these words in their labels.
+    /// Returns the sum of the counters called `name` whose labels contain all of `words`.
     pub(crate) fn metric(&self, name: &str, words: &[&str]) -> u64 {
         let page = self.0.metrics().unwrap();
         let lines = page.lines().filter(|line| {
@@ -111,7 +111,7 @@ impl Server {
     }
 }
 
-/// The installed etcd, and a newer one.
+/// Returns the programs to test: the installed etcd and a newer version.
 pub(crate) fn programs() -> [String; 2] {
     ["etcd".into(), Etcd::newer().unwrap()]
 }
@@ -120,7 +120,7 @@ pub(crate) async fn connect(url: &str) -> lock_core::Result<Box<dyn Backend>> {
     (lock_etcd::DRIVER.connect)(Url::parse(url)?).await
 }
 
-/// The name of the same lock for `etcdctl lock`.
+/// Returns the name under which `etcdctl lock` takes the lock `name`.
 pub(crate) fn lock_name(server: &Server, name: &str) -> String {
     (lock_etcd::DRIVER.key)(&Url::parse(&server.url()).unwrap(), &Name::new(name).unwrap()).unwrap()
 }

@@ -35,7 +35,7 @@ async fn a_new_claim_joins_a_watched_queue_with_one_write() {
     assert_eq!(server.messages_of("Txn") - before, 1);
 }
 
-/// Otherwise each acquisition would leave a deleted key, and the queue would get slower to read.
+/// If each claim kept using its own key, every release would leave a deleted key and make the queue slower to read.
 #[tokio::test]
 async fn a_lock_in_regular_use_returns_to_the_same_key_when_nobody_waits_any_more() {
     let server = Server::start(&[]);
@@ -86,15 +86,16 @@ async fn a_claim_that_another_client_repeats_does_not_wait_behind_itself() {
     assert_eq!(held(&second, &ours).await.token, token);
 }
 
-/// The claim finds the lock taken. Before it joins the queue, the lock is released, and an earlier request of the
-/// claim takes it.
+/// The claim finds the lock taken. Before the claim joins the queue, the holder releases the lock, and a delayed
+/// earlier request of the same claim acquires it.
 #[tokio::test]
 async fn a_claim_whose_earlier_request_arrives_late_does_not_wait_behind_itself() {
     let server = Server::start(&[]);
     let (relay, backend) = behind_a_relay(&server).await;
     let (other, mut admin) = (server.backend().await, server.admin().await);
     let (ours, holder) = (claim_for("a", TIMEOUT * 4), claim("a"));
-    // This shows what the late request writes. The next attempt gets the same lease from the pool.
+    // Acquire the lock once to capture the key that a late request would write. The next attempt gets the same lease
+    // from the pool.
     held(&backend, &ours).await;
     let late = admin.get(KEY, None).await.unwrap().take_kvs().remove(0);
     backend.release(&ours).await.unwrap();
@@ -103,7 +104,8 @@ async fn a_claim_whose_earlier_request_arrives_late_does_not_wait_behind_itself(
     relay.hold_answers(true);
     let applied = admin.status().await.unwrap().raft_applied_index();
     let acquired = async {
-        // On a slow machine, the answers are held back for so long that the backend replaces the connection.
+        // Retry once, because a slow machine can hold back the answers so long that the backend replaces the
+        // connection.
         let answer = match backend.acquire(&ours).await {
             Err(error) if error.is_transient() => backend.acquire(&ours).await,
             answer => answer,
@@ -129,7 +131,7 @@ async fn a_queue_is_watched_even_if_the_claim_that_joined_it_did_not_have_to_wai
     let (ours, holder) = (claim_for("a", TIMEOUT * 4), claim_for("a", TIMEOUT));
     let answer = soon("a claim that joins the queue", async {
         loop {
-            // This leaves a lease in the pool, so the next attempt begins with its transaction.
+            // Leave an idle lease in the pool, so that the next attempt's first request is its transaction.
             held(&backend, &ours).await;
             backend.release(&ours).await.unwrap();
             held(&other, &holder).await;
@@ -142,8 +144,8 @@ async fn a_queue_is_watched_even_if_the_claim_that_joined_it_did_not_have_to_wai
                 other.release(&holder).await.unwrap();
                 relay.hold_answers(false);
             });
-            // On a slow machine, the claim may never learn that the lock was taken: the backend replaces the
-            // connection, or the release arrives first.
+            // Start over if the claim never saw that the lock was taken. On a slow machine, the backend may replace the
+            // connection, or the release may arrive first.
             match answer {
                 Err(error) if error.is_transient() => {}
                 Ok(_) if keys(&mut admin).await == [KEY] => {}
@@ -163,7 +165,7 @@ async fn behind_a_relay(server: &Server) -> (Relay, EtcdBackend) {
     (relay, EtcdBackend::connect(options).await.unwrap())
 }
 
-/// Waits until the server has applied a request after the one with this index.
+/// Waits until the server's applied Raft index has moved past `applied`.
 async fn until_next_write(admin: &mut Client, applied: u64) {
     soon("the next write", async { while admin.status().await.unwrap().raft_applied_index() == applied {} })
         .await;
