@@ -142,7 +142,7 @@ impl Session {
                         let notification = self.clone().notification(predecessor, entry.clone(), node);
                         return Ok(self.busy(Some(notification), claim));
                     }
-                    // The predecessor was deleted before it was watched.
+                    // The predecessor was deleted before the watch was set, so list the queue again.
                     found = self.check_node(entry, node).await?;
                 }
             }
@@ -152,11 +152,12 @@ impl Session {
     /// Creates the ephemeral sequential node and lists the queue, in one round trip.
     async fn create_node(&self, entry: &Arc<QueueEntry>, claim: &Claim) -> Result<Found, Error> {
         let data = StoredClaim::new(&claim.label).to_string();
-        // The servers delete empty directories, so a process's first claim usually has to create its directory.
+        // The servers delete the parent node of an empty queue, so a process's first claim usually has to create the
+        // parent.
         let is_first = !self.shared.has_claimed.swap(true, Relaxed);
         let mut has_parent =
             !is_first && !self.shared.new_names.lock().is_probably_missing(entry.directory());
-        // Holds a permit while this claim sends its own request, so that concurrent claims form a batch.
+        // `_turn` keeps a permit while this claim sends its own request, so that concurrent claims form a batch.
         let mut _turn = None;
         if !is_first && claim.fresh && claim.shares == Shares::ALL {
             let write = || {
@@ -203,8 +204,8 @@ impl Session {
                 // Ignore any error for the parent. This user may not be allowed to create the parent, but another
                 // client may just have done so.
                 (Ok(created), _) => created,
-                // Once the directory's sequence numbers are exhausted, a repeated request collides with the claim's
-                // earlier node.
+                // Look for the claim's earlier node. A repeated request collides with that node once the parent's
+                // sequence numbers are exhausted.
                 (Err(Error::NodeExists), _) => return self.find_node(entry).await,
                 (Err(Error::NoNode), Ok(()) | Err(Error::NodeExists)) => {
                     has_parent = false;
@@ -258,8 +259,8 @@ impl Session {
             },
         };
         if !self.claims.is_held(entry) {
-            // The claim may still be waiting. The engine never renews a waiting claim, but other callers of the backend
-            // might.
+            // Check that the claim holds the lock. The engine never renews a waiting claim, but other callers of the
+            // backend might.
             let Found::Own(_, children) = self.recheck_node(entry, node.clone()).await? else {
                 return Ok(Renewal::Lost);
             };
@@ -270,8 +271,8 @@ impl Session {
         }
         let Some(since) = self.confirm_node(entry, &node).await? else { return Ok(Renewal::Lost) };
         let since = self.claims.renew(entry, since).ok_or(Error::Timeout)?;
-        // An eviction modifies the claim's node and fires its watch, so `confirm_node` has reread the node in that
-        // case.
+        // The cached eviction flag is up to date: an eviction modifies the claim's node and fires its watch, which
+        // makes `confirm_node` reread the node.
         if self.claims.is_evicted(entry) {
             return Ok(Renewal::Evicted);
         }

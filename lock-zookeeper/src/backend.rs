@@ -82,7 +82,8 @@ impl ZookeeperBackend {
             Err(DriverError::NoAuth) if self.sessions.authenticate().await => send().await?,
             answer => answer,
         };
-        // An operation on a record takes several requests, and each request gets its own timeout.
+        // Call `round_trip_done` to restart the caller's timeout, because an operation on a record takes several
+        // requests.
         answer.inspect(|_| round_trip_done()).map_err(|failure| error::from_driver(&failure))
     }
 }

@@ -41,7 +41,7 @@ impl Connection {
         let driver = DriverSpawner::default();
         let _in_use = driver.unused.clone().drop_guard();
         let mut connecting = pin!(connector.connect(address));
-        // The driver spawns its task with the spawner that is entered while the future is polled.
+        // Enter our spawner on every poll, because the driver spawns its task with whichever spawner is current.
         let connected = poll_fn(|context| {
             let _entered = spawns_core::enter(&driver);
             connecting.as_mut().poll(context)
@@ -98,7 +98,7 @@ pub(crate) async fn within<T>(
 /// Spawns the task in which the driver reads and writes its connection. Must be used on the background thread.
 #[derive(Clone, Default)]
 struct DriverSpawner {
-    /// When this is cancelled, the task is not polled any more.
+    /// Cancelling this token stops polling the driver's task.
     stopped: CancellationToken,
     /// Cancelled when the connection is dropped. A stopped task must be kept until then, because the driver's watchers
     /// panic if the task is dropped while they are waiting for an event.

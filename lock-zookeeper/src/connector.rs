@@ -59,12 +59,12 @@ pub(crate) struct Connector {
     source: Arc<Credentials>,
     /// Every `user:password` pair that this client has used, oldest first.
     credentials: Mutex<Vec<String>>,
-    /// Returns the most recently read certificates.
+    /// The most recent certificates that were read successfully.
     tls: LastValid<Option<TlsSettings>>,
     /// The index of a server that failed without timing out, and is therefore worth diagnosing. Set once all servers
     /// have failed.
     pub(crate) failed_early: watch::Sender<Option<usize>>,
-    /// Keeps the thread running until all sessions are closed.
+    /// This reference keeps the background thread running until all sessions are closed.
     thread: Arc<BackgroundThread>,
 }
 
@@ -201,7 +201,7 @@ impl Connector {
         read.map_or_else(|_| Ok(self.tls()), |read| self.tls.update(read))
     }
 
-    /// The certificates that were read last.
+    /// Returns the most recently read certificates.
     pub(crate) fn tls(&self) -> Option<TlsSettings> {
         self.tls.get().flatten()
     }
@@ -210,7 +210,7 @@ impl Connector {
     pub(crate) async fn ask(&self, index: usize, command: &'static str) -> String {
         let Some(server) = self.address(index) else { return String::new() };
         let (tls, limit, login) = (self.tls(), self.limit(), self.options.login.clone());
-        // The caller may have no Tokio runtime.
+        // Use the background thread, because the caller may have no Tokio runtime.
         let answer = self.background().spawn(async move {
             let addresses = resolve(&server, &login).await.ok()?;
             timeout(limit, four_letters::ask(&server, &addresses, tls.as_ref(), command)).await.ok()?.ok()
@@ -238,7 +238,7 @@ impl Connector {
         } else {
             self.options.login.connect_timeout
         };
-        // The caller may have no Tokio runtime.
+        // Use the background thread, because the caller may have no Tokio runtime.
         let read = self.background().spawn(async move { timeout(limit, read_digest(&source)).await });
         let read = read.await;
         let mut all = self.credentials.lock();

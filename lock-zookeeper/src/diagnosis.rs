@@ -33,7 +33,7 @@ pub(crate) async fn explained<T>(
     }
 }
 
-/// Examines the first server that accepts a connection. If none does, returns the error of the last one.
+/// Examines the first server that accepts a connection. If all are unreachable, returns the last server's error.
 async fn diagnose(connector: &Connector) -> Option<Error> {
     let first = (*connector.failed_early.subscribe().wait_for(Option::is_some).await.ok()?)?;
     let (count, mut cause) = (connector.server_count(), None);
@@ -50,13 +50,13 @@ async fn examine(connector: &Connector, index: usize) -> Option<Error> {
     let (server, tls) = (connector.address(index)?, connector.tls());
     let (login, limit) = (connector.options.login.clone(), connector.limit());
     let no_session = format!("could not open a ZooKeeper session on {}", connector.options.servers);
-    // The caller may have no Tokio runtime.
+    // Use the background thread, because the caller may have no Tokio runtime.
     let cause = SharedAttempt::start(connector.background(), async move {
         let addresses = resolve(&server, &login).await?;
         if let Ok(Some(cause)) = timeout(limit, tls::diagnose(&server, tls.as_ref(), &login)).await {
             return Ok(Some(cause));
         }
-        // The newline is a fifth byte, which a TLS port needs before it rejects a plain-text client.
+        // Append a newline, because a TLS port waits for five bytes before it rejects a plain-text client.
         let answer = timeout(limit, four_letters::ask(&server, &addresses, tls.as_ref(), "srvr\n")).await;
         Ok::<_, Error>(answer.ok().map(|answer| match answer {
             Err(cause) => Error::new(ErrorKind::Unavailable, no_session).with_source(cause),

@@ -58,7 +58,7 @@ pub(crate) fn no_session(error: &DriverError, servers: &str, connect_timeout: Du
     Error::new(ErrorKind::Unavailable, text)
 }
 
-/// Explains [`AcquireError::NotEphemeral`].
+/// Builds the user-facing error for [`AcquireError::NotEphemeral`].
 pub(crate) fn not_ephemeral(path: &str) -> Error {
     let text = format!(
         "a ZooKeeper node in the queue is not ephemeral, so it would hold the lock for ever. It was probably copied from \

@@ -36,7 +36,7 @@ pub(crate) fn version(status: &str) -> Option<&str> {
 
 async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin, command: &str) -> String {
     let mut answer = Vec::new();
-    // A server may reset the connection after its answer.
+    // Ignore I/O errors, because a server may reset the connection after its answer.
     if stream.write_all(command.as_bytes()).await.is_ok() && stream.flush().await.is_ok() {
         let _ = stream.take(MAX_ANSWER).read_to_end(&mut answer).await;
     }

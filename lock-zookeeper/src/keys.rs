@@ -75,7 +75,7 @@ impl Root {
             // The separator is unambiguous, because `!` is escaped in names.
             node = [&node, "!", &escape(key)].concat();
         }
-        // FNV-1a
+        // The FNV-1a hash of the node's name selects the parent.
         let hash = node
             .bytes()
             .fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
@@ -89,7 +89,7 @@ impl Root {
     }
 }
 
-/// Returns the keys of those nodes that are records of this lock.
+/// Returns the keys of this lock's records among `nodes`.
 pub(crate) fn record_keys(name: &Name, nodes: &[String]) -> Vec<String> {
     let name = escape(name.as_str());
     let key = |node: &String| match node.strip_prefix(&name)? {
@@ -107,7 +107,7 @@ fn is_refused(c: char) -> bool {
 /// Converts a lock name to a legal node name. Different locks always get different nodes.
 fn escape(name: &str) -> String {
     match name {
-        // A node may contain dots, but may not have one of these names.
+        // ZooKeeper allows dots in a node's name, but forbids the names `.` and `..`.
         "." => "%2E".into(),
         ".." => "%2E%2E".into(),
         // ZooKeeper reserves this name for its own node.

@@ -222,13 +222,13 @@ impl ZookeeperOptions {
         TlsSettings::load(&self.login, &self.addresses()?).await.map(Some)
     }
 
-    /// Returns a new source of the user and the password.
+    /// Returns a `Credentials` value, which provides the current user and password for each new connection.
     pub(crate) fn credentials(&self) -> Credentials {
         Credentials::new(self.login.clone(), |url| Ok(Self::from_url(url)?.login))
     }
 }
 
-/// Returns `user:password`, if they are set.
+/// Returns `user:password`, or `None` if neither a user nor a password is set.
 pub(crate) async fn read_digest(credentials: &Credentials) -> Result<Option<String>> {
     match credentials.current().await? {
         (Some(user), _) if user.contains(':') => {
@@ -297,7 +297,7 @@ mod tests {
         for (url, cause) in [
             ("zk://me:s3cr3t@a?tls=encrypt", "host name; use zookeepers://me:***@a "),
             ("zookeepers://a?tls=verify-ca&ca=/ca", "host name; use zookeepers://a?ca=/ca "),
-            // The driver would panic.
+            // The backend must reject this host name, because the driver would panic on it.
             ("zookeepers://a..b", "not a valid host name"),
         ] {
             let error = parse(url).unwrap().read_tls().await.map(drop).unwrap_err().to_string();

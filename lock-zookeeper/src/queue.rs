@@ -175,7 +175,7 @@ mod tests {
         let children = ["x-lock-2147483647", "y-lock--2147483648", "z-lock-2147483647", "a-lock-2147483646"]
             .map(str::to_owned);
         let [x, y, z, a] = &children;
-        // A node with a number does not need its transaction.
+        // A node with a unique sequence number can be ordered without knowing which transaction created it.
         assert_eq!(without_number(&children, a).count(), 0);
         assert_eq!(position(&children, a, &HashMap::new()), Some(Position::Holds));
         assert_eq!(without_number(&children, x).collect::<Vec<_>>(), [x, y, z]);

@@ -70,14 +70,16 @@ impl SessionMonitor {
         }
     }
 
-    /// Cleans up in the background, in case the servers were restored from a backup while the session was disconnected.
+    /// Starts a task that deletes any released nodes that have reappeared. That happens if the servers were restored
+    /// from a backup while the session was disconnected.
     fn start_deleting_restored(&self) {
         let Some(session) = self.session.upgrade() else { return };
         let (connector, connection, deleting) =
             (self.connector.clone(), session.connection(), session.delete_restored());
         tokio::spawn(async move {
             let cleanup = async {
-                // ZooKeeper 3.5 cannot list the nodes of a session, and closes the connection if it is asked to.
+                // Check the version first, because ZooKeeper 3.5 closes the connection if it is asked to list a
+                // session's nodes.
                 let status = connector.ask(connection.server, "srvr").await;
                 if four_letters::version(&status).is_some_and(|version| !version.starts_with("3.5."))
                     && let Err(error) = deleting.await

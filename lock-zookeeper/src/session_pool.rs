@@ -182,7 +182,7 @@ impl SessionPool {
     fn start_opening(&self, timeout: Duration, pause: Duration) -> SharedAttempt<Arc<Session>> {
         let opener = self.opener.clone();
         SharedAttempt::start(self.opener.connector.background(), async move {
-            // Even a pause of zero would last until the next tick of the timer.
+            // Skip a sleep of zero, which would still last until the timer's next tick.
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
             }

@@ -10,9 +10,9 @@ use zookeeper_client::Client;
 const ON_AN_ENSEMBLE: &[&str] = &["exclusion", "fencing", "laws", "loss", "reconnect", "recovery"];
 
 fn main() -> ExitCode {
-    // Long enough for three servers to start on two cores.
+    // This ttl is long enough for three servers to start on two cores.
     let ensemble = fixture("zookeeper-ensemble", ZooKeeper::ensemble).with_ttl(Duration::from_millis(1500));
-    // A ttl of 1 s needs a session of 33 ticks. Even a fifth of it needs the minimum of six ticks.
+    // A ttl of 1 s gives a session timeout of 33 ticks, so even a fifth of this ttl reaches the minimum of six ticks.
     Suite::new(fixture("zookeeper", ZooKeeper::start).with_ttl(Duration::from_secs(1)))
         .in_full(ensemble.with_groups(ON_AN_ENSEMBLE))
         .run()
@@ -70,7 +70,7 @@ impl Server for WithClient {
 
     fn act(&self, action: ServerAction<'_>) -> io::Result<()> {
         let ServerAction::DeleteRecord(directory) = action else { return self.0.act(action) };
-        // A runtime cannot be started on a thread of another runtime.
+        // Use a new thread, because `delete_children` starts a runtime, which is not allowed inside another runtime.
         thread::scope(|scope| scope.spawn(|| self.delete_children(directory)).join())
             .unwrap_or_else(|_| Err(io::Error::other("the client panicked")))
     }

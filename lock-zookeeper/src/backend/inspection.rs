@@ -42,7 +42,8 @@ impl ZookeeperBackend {
                 let session = self.sessions.ready().await?;
                 Ok(session.replace_data(&node.path, data.as_bytes(), node.stat.version).await)
             };
-            // The write fails if the claim has ended or another client has just evicted it.
+            // Start over if the write fails, which means that the claim has ended or another client has just evicted
+            // it.
             if self.request(replace).await? {
                 return Ok(true);
             }

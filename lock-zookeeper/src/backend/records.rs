@@ -66,7 +66,7 @@ impl ZookeeperBackend {
             let data = &write.to_bytes();
             let unchanged = found.as_ref().map(|(_, stat)| stat.version);
             let request = async || Ok(session().await?.write_record(&own.path, path, data, unchanged).await);
-            // The write fails if the claim has ended or the record has changed.
+            // Start over if the write fails, which means that the claim has ended or the record has changed.
             if self.request(request).await? {
                 return Ok(Written::Written);
             }

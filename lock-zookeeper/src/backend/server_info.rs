@@ -81,8 +81,8 @@ impl ZookeeperBackend {
     /// Checks the user's permissions, except for `CREATE`, which opening the session has already required.
     async fn check_permissions(&self) -> Result<Vec<Finding>> {
         let root = self.options.root.path().unwrap_or("/");
-        // No session has the ID 0. Deleting its node still tests `DELETE`, because the servers check the permission
-        // before they look for the node.
+        // Test `DELETE` on the node of session 0, which never exists. The servers check the permission before they look
+        // for the node.
         let absent = &self.options.root.session_node(0);
         let records = &self.options.root.records();
         let (may_read, may_delete, may_read_records) = self

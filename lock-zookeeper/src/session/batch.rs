@@ -35,7 +35,8 @@ pub(crate) enum Write {
         entry: Arc<QueueEntry>,
         data: String,
     },
-    /// Also creates the directory. These writes have batches of their own, so that a wrong guess delays no other lock.
+    /// Creates the claim's node and its parent, which the client guesses to be missing. These writes have batches of
+    /// their own, so that a wrong guess delays no other lock.
     CreateWithDirectory {
         entry: Arc<QueueEntry>,
         data: String,
@@ -126,7 +127,8 @@ impl Multis {
         }
         let directories = || left.iter().filter_map(|(write, _)| write.directory());
         if directories().next().is_some() {
-            // This write reveals the transaction ID, which the result of a creation may lack (ZOOKEEPER-4026).
+            // Also write to the heartbeat node to learn the transaction ID, which the result of a creation may lack
+            // (ZOOKEEPER-4026).
             multi.add_set_data(self.heartbeat.path(), b"", None)?;
         }
         let written = multi.commit();
@@ -147,7 +149,7 @@ impl Multis {
                 if index == 2 * left.len() {
                     self.heartbeat.send(client);
                 }
-                // An individual request succeeds whether or not the directory exists.
+                // Let each claim send its own request, which succeeds whether or not the directory exists.
                 left.drain(..).for_each(|(_, answer)| *answer = Some(Ok(Outcome::NoDirectory)));
             }
             Err(MultiWriteError::OperationFailed { index, .. }) => {
@@ -188,7 +190,7 @@ fn answer_all(
     for (write, answer) in left.drain(..) {
         let has_new_directory = matches!(write, Write::CreateWithDirectory { .. });
         *answer = Some(match (results.nth(has_new_directory.into()), token, lists.next()) {
-            // The same transaction has created the directory, so no node can be ahead of this one.
+            // The queue needs no listing, because the node and its directory were created in one transaction.
             (Some(MultiWriteResult::Create { path, .. }), Some(token), None) if has_new_directory => {
                 let node = Node { path, token, has_new_directory };
                 Ok(Outcome::Created { children: Ok(vec![node.name().to_owned()]), node, since })

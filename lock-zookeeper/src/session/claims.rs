@@ -266,7 +266,7 @@ impl Node {
 
 /// Converts the ID of the transaction that created a node to a fencing token.
 pub(crate) fn token(czxid: i64) -> u64 {
-    // Transaction numbers are positive until 2^31 leaders have been elected.
+    // The conversion succeeds in practice, because transaction IDs are positive until 2^31 leaders have been elected.
     u64::try_from(czxid).unwrap_or(0)
 }
 

@@ -51,7 +51,7 @@ pub(super) async fn delete_expired(claims: Arc<Claims>, session: Weak<Session>) 
 async fn delete(session: &Weak<Session>, entry: &Arc<QueueEntry>) -> bool {
     debug!(path = &*entry.path, "deleting a claim whose lease has ended");
     loop {
-        // Keeps the session alive for one attempt only, so that a dropped backend stops reconnecting.
+        // Hold a strong reference to the session for one attempt only, so that a dropped backend stops reconnecting.
         let Some(session) = session.upgrade() else { return false };
         let deleted = timeout(TIMEOUT, session.delete_expired(entry)).await;
         drop(session);

@@ -32,7 +32,7 @@ pub(crate) struct SentHeartbeat {
 }
 
 impl Heartbeat {
-    /// Must be called on the runtime of the session.
+    /// Creates a heartbeat that writes to the node at `path`. Must be called on the session's runtime.
     pub(crate) fn new(path: String, acls: Acls<'static>, session_timeout: Duration) -> Self {
         let shared_for = SHARED_FOR.min(session_timeout / 30);
         Self { path, acls, shared_for, runtime: Handle::current(), last: Mutex::default() }
@@ -59,10 +59,10 @@ impl Heartbeat {
         let written = client.set_data(&self.path, b"", None);
         let (sender, answer) = watch::channel(None);
         let (client, path, acls) = (client.clone(), self.path.clone(), self.acls);
-        // The answer is shared, so it must arrive even if this caller is gone.
+        // Wait for the answer in a task, because other renewals may need it even if this caller is cancelled.
         self.runtime.spawn(async move {
             let written = match written.await {
-                // Somebody has deleted the node.
+                // Somebody has deleted the heartbeat node, so create it again.
                 Err(Error::NoNode) => create(&client, &path, acls).await,
                 other => other.map(drop),
             };

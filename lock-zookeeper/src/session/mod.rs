@@ -105,7 +105,8 @@ impl Session {
         limit: Duration,
     ) -> Result<Arc<Self>, Error> {
         let (id, timeout) = (connection.session_id().0, connection.session_timeout());
-        // The last third is a safety margin, because a client cannot ask how long its session has left.
+        // Keep a third of the session timeout as a safety margin, because a client cannot ask how long its session has
+        // left.
         let lease = timeout * 2 / 3;
         let _open = shared.session_ids.add(id, timeout);
         let heartbeat = Arc::new(Heartbeat::new(shared.root.session_node(id), shared.acls, timeout));

@@ -89,7 +89,7 @@ impl Session {
             }
         }
         match &mut found {
-            // A claim must not wait for its own old nodes.
+            // Remove the deleted nodes from the listing, so that the claim does not wait for its own old nodes.
             Found::Own(_, children) | Found::OtherClient(_, children) => {
                 children.retain(|child| !deleted.contains(&child));
             }
@@ -126,7 +126,7 @@ impl Session {
 
     /// Records that the claim holds the lock, and returns its grant.
     pub(crate) fn grant(&self, entry: &QueueEntry, node: &Node) -> Result<Grant, Error> {
-        // If the lease has ended meanwhile, the node is being deleted.
+        // Return a timeout if the lease has ended meanwhile, because the node is then being deleted.
         let since = self.claims.hold(entry, node).ok_or(Error::Timeout)?;
         let grant = Grant::new(FencingToken::new(node.token), Lease::new(since, self.lease));
         Ok(grant.with_renew_signal(self.shared.renew_notifier.signal()))

@@ -34,7 +34,7 @@ impl Session {
             let mut predecessor = predecessor.lock().await;
             loop {
                 match predecessor.changed().await {
-                    // Somebody may have deleted the claim's own node.
+                    // Grant the lock only if the claim's own node is unchanged, because somebody may have deleted it.
                     Change::ClaimIsFirst if self.claims.is_unchanged(&entry) => {
                         return self.grant(&entry, &node).ok();
                     }

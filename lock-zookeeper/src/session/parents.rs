@@ -52,7 +52,7 @@ pub(super) fn parent(path: &str) -> &str {
 /// Returns the ACL entry that a new parent inherits from this entry of its ancestor, if any. The entry gains `READ` and
 /// `WRITE`, because creating a record also reads and writes the record's parent.
 fn inherited(acl: &Acl) -> Option<Acl> {
-    // The servers hide the hashes of passwords from users without the permission `ADMIN`.
+    // Skip an entry whose password hash is `x`. The servers hide the hashes from users without the permission `ADMIN`.
     let is_hidden = acl.scheme() == "digest" && acl.id().ends_with(":x");
     let permission = acl.permission() | Permission::READ | Permission::WRITE;
     let may_create = acl.permission().has(Permission::CREATE);

@@ -47,7 +47,7 @@ pub(crate) enum Change {
     /// The node ahead of the predecessor has been deleted. Checking now whether the predecessor is first, while it is
     /// still using the lock, saves a request during the hand-over.
     SecondDeleted,
-    /// Anything else. The caller must ask again.
+    /// The watches do not show the claim's new position, so the caller must ask the server again.
     Unknown,
 }
 
@@ -112,7 +112,7 @@ impl Watch {
         }
     }
 
-    /// Sets a watch on a node that may not exist yet. Its creation is an event, too.
+    /// Sets a watch on a node that may not exist yet. The watch also fires when the node is created.
     pub(super) async fn set_before_creation(connection: &Arc<Connection>, path: &str) -> Result<Self, Error> {
         let (_, watcher) = connection.check_and_watch_stat(path).await?;
         let event: Event = Box::pin(watcher.changed());

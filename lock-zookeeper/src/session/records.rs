@@ -67,7 +67,8 @@ impl Session {
             let holder = async {
                 match &mut holder {
                     Some(holder) => holder.changed().await,
-                    // A new holder matters only once it writes the record, which the other watch reports.
+                    // There is no holder to watch. A new holder matters only once it writes the record, which fires the
+                    // record's watch.
                     None => std::future::pending().await,
                 }
             };
@@ -107,7 +108,7 @@ impl Session {
         let written = request.commit().await.map_err(Error::from);
         round_trip_done();
         if written == Err(Error::NoNode) {
-            // Either the holder's node or the record's parent is missing.
+            // Either the holder's node or the record's parent is missing. Create the parent for the next attempt.
             self.shared.create_parent(&client, parent).await?;
         }
         if none_if_changed(written)?.is_none() {
@@ -144,7 +145,7 @@ impl Session {
         let mut has_old = false;
         for (path, look) in looks {
             let record = match look.await {
-                // The record belongs to another user.
+                // Skip a record that belongs to another user.
                 Err(Error::NoAuth) => None,
                 record => record?,
             };

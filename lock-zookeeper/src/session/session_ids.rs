@@ -35,8 +35,8 @@ impl SessionIds {
 
 impl Drop for OpenSession {
     fn drop(&mut self) {
-        // If the request to close the session is lost, the servers wait for its timeout. A new leader starts
-        // that timeout again.
+        // Remember the session for twice its timeout. If the request to close the session is lost, the servers wait for
+        // the timeout, and a new leader starts that timeout again.
         let end = Moment::now() + self.timeout * 2;
         self.ids.sessions.lock().insert(self.id, Some(end));
     }

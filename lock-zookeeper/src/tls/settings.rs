@@ -18,7 +18,7 @@ use zookeeper_client::{Connector, TlsOptions};
 #[derive(Clone)]
 pub(crate) struct TlsSettings {
     driver: TlsOptions,
-    /// Repeats the driver's handshake for diagnosis, because the driver does not report why a handshake fails.
+    /// Our own TLS connector, which repeats a failed handshake because the driver does not report the cause.
     own: lock_tls::Connector,
 }
 
@@ -78,7 +78,7 @@ impl TlsSettings {
 /// Returns an error if a TLS problem explains why this server closes connections. The caller must apply a timeout.
 pub(crate) async fn diagnose(server: &Address, tls: Option<&TlsSettings>, login: &Login) -> Option<Error> {
     let problem = lock_tls::diagnose(server, tls.map(|tls| &tls.own), b"srvr").await?;
-    // The shared advice for these problems suggests TLS modes that this driver does not support.
+    // Write our own advice for these problems, because `lock_tls` suggests TLS modes that this driver does not support.
     let cause = match problem {
         Problem::NotTrusted => format!(
             "is not signed by a trusted authority. With the certificate of its authority, or its own if it is \
@@ -118,7 +118,7 @@ fn config_builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>> {
     let provider = match CryptoProvider::get_default() {
         Some(installed) => installed.clone(),
         None => {
-            // This fails if another thread has just installed one.
+            // Ignore an error, which only means that another thread has just installed a default provider.
             let _ = aws_lc_rs::default_provider().install_default();
             CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(aws_lc_rs::default_provider()))
         }

@@ -14,7 +14,7 @@ use crate::support::{Ensemble, Tap, held, long_claim, options, until_children};
 
 const CLAIMS: usize = 40;
 
-/// The type of this request in ZooKeeper's protocol.
+/// The opcode of a `multi` request in ZooKeeper's protocol.
 const MULTI: i32 = 14;
 
 /// Returns fresh claims for different locks, whose directories are persistent.
@@ -23,7 +23,7 @@ async fn prepare(backend: &ZookeeperBackend, admin: &Client) -> Vec<Claim> {
     for number in 0..CLAIMS {
         admin.mkdir(&format!("/locks/{number}"), &persistent).await.unwrap();
     }
-    // Opens the session for this lease.
+    // Acquire a lock once, so that the session for this lease duration is already open.
     let first = long_claim("0");
     held(backend, &first).await;
     backend.release(&first).await.unwrap();
@@ -134,7 +134,7 @@ async fn a_taken_or_damaged_lock_in_a_batch_harms_no_other() {
     assert_eq!(absent, [7, 20, 25, 26, 27]);
     assert!(matches!(other.renew(&holder).await.unwrap(), Renewal::Kept(_)));
 
-    // Without the node of its session, a batch cannot learn its token.
+    // Delete the heartbeat nodes, without which a batch cannot learn its fencing token.
     for child in
         admin.list_children("/locks").await.unwrap().iter().filter(|child| child.starts_with("%session"))
     {

@@ -17,7 +17,7 @@ async fn a_release_that_is_given_up_deletes_the_node_of_an_unanswered_acquire() 
     let (relay, admin) = (Relay::to(server.servers().remove(0)).await, server.admin().await);
     admin.mkdir("/locks/a", &CreateMode::Persistent.with_acls(Acls::anyone_all())).await.unwrap();
     let backend = ZookeeperBackend::connect(options([relay.address.clone()])).await.unwrap();
-    // This opens the session.
+    // Acquire another lock first, so that the session is open before the answers are held back.
     held(&backend, &long_claim("b")).await;
     relay.hold_answers(true);
     let ours = long_claim("a");
@@ -28,7 +28,7 @@ async fn a_release_that_is_given_up_deletes_the_node_of_an_unanswered_acquire() 
     until_children(&admin, "/locks/a", 0).await;
 }
 
-/// Two of three servers accept connections and answer nothing. Each client begins with a random one.
+/// Two of three servers accept connections and answer nothing. Each client begins with a random server.
 #[tokio::test]
 async fn every_server_is_tried() {
     let server = Ensemble::start(1);
@@ -41,7 +41,8 @@ async fn every_server_is_tried() {
     }
 }
 
-/// The same error tells a build without TLS that it may have named the `secureClientPort`.
+/// The error also mentions `secureClientPort`, because a build without TLS cannot detect that it has reached a TLS
+/// port.
 #[tokio::test]
 async fn a_server_that_closes_connections_is_named() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -28,9 +28,10 @@ async fn an_uncontended_pair_is_three_requests_in_two_round_trips() {
     let server = Ensemble::start(1);
     let tap = Tap::on(server.servers().remove(0)).await;
     let backend = backend(&tap).await;
-    // A long lease, so that the driver does not reconnect while the answers are held back.
+    // Use a long lease, so that the driver does not reconnect while the answers are held back.
     let claim = || Claim::new(name("a"), Owner::random().unwrap(), Duration::from_secs(120));
-    // The server may delete an empty container at any moment, and creating it again takes more requests.
+    // Make the lock's node persistent. The server may delete an empty container at any moment, and creating it again
+    // would add requests.
     let admin =
         Client::connector().with_session_timeout(TIMEOUT).connect(&server.servers()[0]).await.unwrap();
     admin.mkdir("/locks/a", &CreateMode::Persistent.with_acls(Acls::anyone_all())).await.unwrap();
@@ -63,7 +64,7 @@ async fn the_first_claim_creates_its_directory_without_a_failed_attempt() {
     let tap = Tap::on(server.servers().remove(0)).await;
     let backend = backend(&tap).await;
     tap.reset();
-    // The first session is for the default lease.
+    // Use the default lease, for which the backend has already opened a session.
     held(&backend, &Claim::new(name("a"), Owner::random().unwrap(), Duration::from_secs(33))).await;
     let requests = tap.counted().1;
     assert_eq!((requests[&CREATE], requests[&LIST]), (1, 1), "{requests:?}");
@@ -104,7 +105,7 @@ async fn a_client_deletes_the_directories_of_names_that_it_uses_once() {
     let admin = Client::connect(&address).await.unwrap();
     admin.mkdir("/locks/0", &CreateMode::Persistent.with_acls(Acls::anyone_all())).await.unwrap();
     let backend = ZookeeperBackend::connect(options([address])).await.unwrap();
-    // The persistent directory and the node of the session stay. So do the directories that are used again.
+    // The client does not delete the persistent directory, the session's heartbeat node, or directories that it reuses.
     for directories in [100, 120] {
         for number in 0..=120 {
             let claim = long_claim(&number.to_string());
@@ -115,7 +116,7 @@ async fn a_client_deletes_the_directories_of_names_that_it_uses_once() {
     }
 }
 
-/// The client lists the queue while its predecessor still holds the lock, so it need not do so afterwards.
+/// The client lists the queue while its predecessor still holds the lock, so the hand-over needs no listing.
 #[tokio::test]
 async fn a_claim_holds_the_lock_without_a_request_when_its_predecessor_is_deleted() {
     let server = Ensemble::start(1);
@@ -134,7 +135,7 @@ async fn a_claim_holds_the_lock_without_a_request_when_its_predecessor_is_delete
         }
     };
     timeout(TIMEOUT, listed).await.unwrap();
-    // The list is answered before a later request on the same connection.
+    // Make one more request. Answers arrive in order, so the client then has the listing of the queue.
     last.renew(&claim("b")).await.unwrap();
     tap.reset();
     others.release(&second).await.unwrap();

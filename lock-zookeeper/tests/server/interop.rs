@@ -40,7 +40,7 @@ impl Peer {
 
     async fn kazoo(server: &Ensemble, patterns: &[&str]) -> Self {
         let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/server/support/kazoo_lock.py");
-        // Debian installs kazoo for this interpreter.
+        // Use the system's Python, because Debian installs kazoo for that interpreter.
         let mut command = Command::new("/usr/bin/python3");
         command.args([source, &server.servers().join(","), "/locks/a"]).args(patterns);
         Self::start(command, "python3-kazoo").await
@@ -94,10 +94,10 @@ async fn exclude_each_other(server: &Ensemble, peer: &mut Peer) {
 
     assert_eq!(peer.run("try").await, "busy");
     peer.send("acquire").await;
-    // The peer is in the queue when its node exists.
+    // Wait until the peer has added its node to the queue.
     let admin = server.admin().await;
     while admin.list_children("/locks/a").await.unwrap().len() < 2 {}
-    // This changes the node that the peer watches.
+    // An eviction modifies the node that the peer watches, but must not give the peer the lock.
     assert!(backend.evict(&ours.name, ours.owner).await.unwrap());
     let early = timeout(Duration::from_millis(300), peer.answers.next_line()).await;
     assert!(early.is_err(), "{early:?} while polylock holds the lock");
@@ -122,7 +122,7 @@ async fn kazoos_lock_with_our_pattern_and_ours_exclude_each_other() {
     exclude_each_other(&server, &mut peer).await;
 }
 
-/// Without the pattern, kazoo ignores our nodes.
+/// kazoo ignores polylock's nodes unless its `extra_lock_patterns` match their names.
 #[tokio::test]
 async fn kazoos_lock_without_our_pattern_ignores_ours() {
     let server = Ensemble::start(1);

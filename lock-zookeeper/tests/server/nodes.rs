@@ -52,7 +52,7 @@ async fn tokens_grow_when_the_sequence_numbers_start_again() {
     let first = claim("a");
     let token = held(&backend, &first).await.token;
     backend.release(&first).await.unwrap();
-    // The server may already have deleted the empty directory.
+    // Ignore an error, because the server may already have deleted the empty directory.
     let _ = admin.delete("/locks/a", None).await;
     let second = claim("a");
     assert!(held(&backend, &second).await.token > token);
@@ -139,7 +139,7 @@ async fn a_parent_that_is_deleted_again_and_again_causes_no_error() {
         while rounds < 10 || *deletions.borrow() < 10 {
             let clients: tokio::task::JoinSet<_> = backends.iter().cloned().map(count_grants).collect();
             assert!(clients.join_all().await.iter().sum::<u32>() > 0, "nobody got the free lock");
-            // Every round starts without the parent, however the races within a round turn out.
+            // Wait until the parent is deleted, so that every round starts without it.
             while observer.check_stat("/locks/a").await.unwrap().is_some() {}
             rounds += 1;
         }
@@ -158,7 +158,7 @@ async fn a_claim_that_nobody_renews_is_deleted_by_its_client() {
     let end = held(&backend, &abandoned).await.lease.end();
     held(&backend, &kept).await;
     let gone = async {
-        // The server deletes the directory after its last child.
+        // Accept a missing directory too, because the server deletes the directory once it is empty.
         while !matches!(admin.list_children("/locks/a").await.as_deref(), Ok([]) | Err(Error::NoNode)) {
             assert!(matches!(backend.renew(&kept).await.unwrap(), Renewal::Kept(_)));
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -170,13 +170,13 @@ async fn a_claim_that_nobody_renews_is_deleted_by_its_client() {
     assert!(matches!(backend.renew(&kept).await.unwrap(), Renewal::Kept(_)));
 }
 
-/// The client does not know the name of the node in this case.
+/// The acquire is dropped before its answer arrives, so the client does not know the node's full name.
 #[tokio::test]
 async fn a_claim_whose_acquire_was_dropped_is_deleted() {
     let server = Ensemble::start(1);
     let (backend, admin) = (server.backend().await, server.admin().await);
     let lease = Duration::from_secs(4);
-    // Opens the session and creates the directory.
+    // Take the lock with another claim first, which opens the session and creates the directory.
     let holder = with_lease("a", lease);
     held(&backend, &holder).await;
     let dropped = with_lease("a", lease).queued(true);
@@ -215,7 +215,7 @@ async fn a_claim_that_cannot_be_deleted_is_logged_and_does_not_stop_the_cleanup(
     let warnings =
         || log.text().lines().filter(|line| line.contains("WARN lock_zookeeper::session::cleanup")).count();
     let gone = async |directory: &str| {
-        // The server deletes the directory after its last child.
+        // Accept a missing directory too, because the server deletes the directory once it is empty.
         while !matches!(admin.list_children(directory).await.as_deref(), Ok([]) | Err(Error::NoNode)) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -278,19 +278,19 @@ async fn a_holder_whose_session_has_ended_is_notified_immediately() {
     let guard = locks.lock("a").unwrap().acquire().await.unwrap();
     let first = guard.fencing_token();
     end_session_of(&server, &Claim::new(name("a"), guard.owner(), Duration::ZERO)).await;
-    // This is long before the next renewal.
+    // The guard must notice the loss within `TIMEOUT`, long before its next renewal is due.
     let loss = timeout(TIMEOUT, guard.ended()).await.unwrap();
     assert_eq!(loss, lock_core::Ended::Lost(lock_core::Loss::Revoked));
     let again = locks.lock("a").unwrap().acquire().await.unwrap();
     assert!(again.fencing_token() > first);
 }
 
-/// Closes the session that owns the claim's node, without its client. To the client it looks expired.
+/// Closes the session that owns the claim's node from another connection. Its client sees the session as expired.
 async fn end_session_of(server: &Ensemble, claim: &Claim) {
     server.close_session(session_of(&server.admin().await, claim).await);
 }
 
-/// The session that owns the claim's node.
+/// Returns the ID of the session that owns the claim's node.
 async fn session_of(admin: &Client, claim: &Claim) -> i64 {
     let directory = format!("/locks/{}", claim.name);
     let prefix = format!("_c_{}-", claim.owner.to_hex());
@@ -300,9 +300,8 @@ async fn session_of(admin: &Client, claim: &Claim) -> i64 {
     stat.ephemeral_owner
 }
 
-/// An old session can leave a node behind, if it ends while its last request creates the node. The new
-/// session cannot keep that node alive. So it deletes the node and creates another one, however it finds the
-/// old one.
+/// An old session can leave a node behind, if it ends while its last request creates the node. The new session cannot
+/// keep that node alive, so it must replace the node, whichever request discovers it.
 #[tokio::test]
 async fn a_node_of_an_older_session_is_replaced() {
     if passed_alone() {
@@ -311,7 +310,7 @@ async fn a_node_of_an_older_session_is_replaced() {
     let server = Ensemble::start(1);
     let (backend, admin) = (server.backend().await, server.admin().await);
     admin.create("/locks/a", b"", &CreateMode::Persistent.with_acls(Acls::anyone_all())).await.unwrap();
-    // Leases of different lengths need different sessions.
+    // Use two lease durations, so that the backend opens two sessions.
     let older = claim("b");
     held(&backend, &older).await;
     let session = session_of(&admin, &older).await;
@@ -347,7 +346,7 @@ async fn waiters_that_give_up_leave_no_watches() {
     let server = Ensemble::start(1);
     let (holder, client) = (server.backend().await, server.backend().await);
     let options = Options::default().with_ttl(Duration::from_secs(30));
-    // The holder's lock is renewed, however long the attempts take.
+    // Hold the lock through `Locks`, which keeps renewing it however long the attempts take.
     let holder = Locks::with_options(holder, options.clone()).unwrap();
     let _held = holder.lock("a").unwrap().acquire().await.unwrap();
     let locks = Locks::with_options(client, options).unwrap();
@@ -385,7 +384,7 @@ async fn only_clients_with_the_password_can_use_the_locks() {
     held_eventually(&same_user, &claim("a")).await;
 }
 
-/// The other locks can still be acquired.
+/// After one lock is denied, the client can still acquire other locks.
 #[tokio::test]
 async fn a_lock_of_another_user_is_denied_and_not_retried() {
     let server = Ensemble::start(1);
@@ -398,7 +397,7 @@ async fn a_lock_of_another_user_is_denied_and_not_retried() {
     drop(locks.lock("b").unwrap().acquire().await.unwrap());
 }
 
-/// This happens while a password is introduced: clients without it cannot read the node of one that has it.
+/// While a password is being rolled out, clients without the password cannot read the nodes of clients that use it.
 #[tokio::test]
 async fn a_claim_that_cannot_read_its_predecessor_is_denied_and_leaves_nothing() {
     let server = Ensemble::start(1);
@@ -411,8 +410,8 @@ async fn a_claim_that_cannot_read_its_predecessor_is_denied_and_leaves_nothing()
     }
 }
 
-/// polylock releases a claim after an unknown outcome. After a refusal it does so only if there was an
-/// earlier request.
+/// The engine always releases a claim after an unknown outcome. After a refusal, it releases the claim only if the
+/// claim has sent an earlier request.
 #[tokio::test]
 async fn a_denied_claim_that_cannot_be_deleted_is_an_unknown_outcome() {
     let server = Ensemble::start(1);
@@ -466,12 +465,12 @@ async fn a_busy_task_does_not_renew_a_deleted_node() {
     for spent in 120..128 {
         let claim = claim("a");
         held(&backend, &claim).await;
-        // This sets the watch on the node.
+        // The first renewal sets the watch on the claim's node.
         assert!(matches!(backend.renew(&claim).await.unwrap(), Renewal::Kept(_)));
         let node = admin.list_children("/locks/a").await.unwrap().remove(0);
         admin.delete(&format!("/locks/a/{node}"), None).await.unwrap();
 
-        // The last polls have their whole budget, so that the renewal can end.
+        // Use up Tokio's budget only in the first 51 polls, so that the renewal can eventually finish.
         let (mut renewal, mut busy_polls) = (backend.renew(&claim), [128].into_iter().chain([spent; 50]));
         let answer = poll_fn(|context| {
             for _ in 0..busy_polls.next().unwrap_or(0) {

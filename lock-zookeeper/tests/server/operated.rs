@@ -31,7 +31,8 @@ async fn a_copied_record_is_replaced_whatever_its_token() {
     backend.release(&first).await.unwrap();
     let path = records(&admin).await.remove(0);
     for (ahead, number) in [(1000, 1), (0, 1), (0, 9)] {
-        // The next transaction plants the record, and the one after it creates the claim.
+        // Predict the claim's token: the next transaction writes the record, and the following transaction creates the
+        // claim.
         let next = admin.set_data(&path, b"", None).await.unwrap().mzxid.unsigned_abs() + 2;
         admin.set_data(&path, format!("1 {}.{number} copied", next + ahead).as_bytes(), None).await.unwrap();
         let ours = long_claim("a");

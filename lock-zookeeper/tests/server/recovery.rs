@@ -18,7 +18,7 @@ use crate::support::{Ensemble, TIMEOUT, busy, claim, held, held_eventually, long
 async fn a_server_of_another_ensemble_grants_nothing_until_most_servers_have_moved() {
     let ensembles = [Ensemble::start(1), Ensemble::start(1)];
     let [ours, other] = ensembles.each_ref().map(|ensemble| ensemble.servers().remove(0));
-    // The other ensemble has the same path.
+    // Connect to the other ensemble once, so that the URL's path exists there too.
     ZookeeperBackend::connect(ensembles[1].options().connect_timeout(TIMEOUT)).await.unwrap();
     let servers = [Switch::to(&ours).await, Switch::to(&ours).await, Switch::to(&ours).await];
     let options = options(servers.iter().map(|server| server.address.clone())).connect_timeout(TIMEOUT);
@@ -31,7 +31,8 @@ async fn a_server_of_another_ensemble_grants_nothing_until_most_servers_have_mov
     let (holder, kept) = (connect().await, long_claim("a"));
     held(&holder, &kept).await;
 
-    // A client moves to the next server after each break, and a new client begins with a random one.
+    // Repeat to cover all servers. A client moves to the next server after each disconnect, and a new client begins
+    // with a random server.
     for _ in 0..6 {
         move_to([&other, &ours, &ours]).await;
         assert!(matches!(until_answered(|| holder.renew(&kept)).await, Renewal::Kept(_)));
@@ -86,7 +87,7 @@ async fn a_denied_session_is_final_only_at_startup() {
     let server = Ensemble::start(1);
     let (backend, admin) = (server.backend().await, server.admin().await);
     admin.set_acl("/locks", &Acls::anyone_read(), None).await.unwrap();
-    // This lease needs another session.
+    // This claim has a new lease duration, so the running client must open another session.
     let running = backend.acquire(&claim("a")).await.unwrap_err();
     let new = ZookeeperBackend::connect(server.options()).await.unwrap_err();
     let seen = [running, new].map(|error| (error.kind(), is_worth_retrying(&error)));

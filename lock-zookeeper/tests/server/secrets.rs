@@ -49,7 +49,7 @@ async fn no_secret_is_shown_by_debug_errors_or_logs() {
     locks.close(TIMEOUT).await;
 
     let log = log.text();
-    // The log has the requests that the driver logs.
+    // Check that the log includes the driver's requests, which could reveal the password.
     assert!(log.contains("DEBUG") && log.contains("zookeeper_client") && log.contains("/locks/b"), "{log}");
     for secret in SECRETS {
         assert!(!log.contains(secret), "{log}");

@@ -25,7 +25,7 @@ async fn many_locks_are_spread_over_several_sessions() {
     const LOCKS: usize = 500;
     let server = Ensemble::start(1);
     let (backend, admin) = (Arc::new(server.backend().await), server.admin().await);
-    // Each slash takes three bytes in a path.
+    // Use slashes to make the paths long, because each slash is escaped to three bytes.
     let long = |number| name(&format!("{number}{}", "/".repeat(250)));
     let lease = Duration::from_secs(300);
     let claims: Vec<_> =
@@ -93,7 +93,7 @@ async fn leases_that_alternate_keep_their_sessions_and_others_do_not() {
     for seconds in 200..210 {
         session_for(seconds).await;
     }
-    // The directory, and the node of the last session.
+    // Only the lock's directory and the last session's heartbeat node remain.
     until_children(&admin, "/locks", 2).await;
 }
 
@@ -121,7 +121,7 @@ async fn closing_ends_the_sessions_in_which_no_lock_is_held() {
 #[tokio::test]
 async fn a_lock_is_renewed_as_soon_as_the_server_is_back() {
     let server = Ensemble::start(1);
-    // Longer than a server takes to start on a busy machine.
+    // Use a ttl that is longer than a server takes to start on a busy machine.
     let options = Options::default().with_ttl(Duration::from_secs(120));
     let locks = Locks::with_options(server.backend().await, options).unwrap();
     let guard = locks.lock("a").unwrap().acquire().await.unwrap();
@@ -143,7 +143,7 @@ async fn a_lock_is_renewed_as_soon_as_the_server_is_back() {
     assert!(after < outage / 2, "renewed {after:?} after an outage of {outage:?}");
 }
 
-/// Servers with the usual tick of 2 s limit the default ttl in the same way.
+/// The server's `maxSessionTimeout` shortens the lease. With the usual tick of 2 s, that affects even the default ttl.
 #[tokio::test]
 async fn a_long_ttl_is_limited_by_the_server_and_waiters_stay_in_the_queue() {
     if passed_alone() {
@@ -171,7 +171,7 @@ async fn a_long_ttl_is_limited_by_the_server_and_waiters_stay_in_the_queue() {
     queue(2).await;
     let second = wait(second);
     let before = queue(3).await;
-    // Longer than two leases.
+    // Wait for more than two leases, so that any claim that is not renewed expires.
     tokio::time::sleep(Duration::from_secs(9)).await;
     assert!(guard.is_held());
     assert_eq!(queue(3).await, before, "a waiter has left the queue");
@@ -267,7 +267,8 @@ async fn a_slow_password_file_does_not_block_the_background_thread() {
     let backend = ZookeeperBackend::connect(options).await.unwrap();
     std::fs::remove_file(&file).unwrap();
     assert!(Command::new("mkfifo").arg(&file).status().unwrap().success());
-    // This lease needs another session, which is opened with the password that is known.
+    // A new lease duration needs another session. Reading the file blocks, so the client must use the previous
+    // password.
     let granted = timeout(TIMEOUT, backend.acquire(&claim("a"))).await;
     drop(std::fs::File::create(&file).unwrap());
     assert!(matches!(granted, Ok(Ok(Attempt::Held(_)))), "{granted:?}");

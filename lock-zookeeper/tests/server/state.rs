@@ -21,7 +21,7 @@ async fn write(backend: &ZookeeperBackend, claim: &Claim, token: u64, number: u3
     version
 }
 
-/// The paths of all records.
+/// Returns the paths of all records.
 pub(crate) async fn records(admin: &Client) -> Vec<String> {
     let mut records = Vec::new();
     for parent in admin.list_children("/locks/%records").await.unwrap() {
@@ -48,7 +48,7 @@ async fn a_record_is_a_persistent_node_that_is_not_in_the_queue() {
     assert_eq!(backend.release(&ours).await.unwrap(), Release::Removed);
 }
 
-/// Who holds the lock does not depend on the data.
+/// The data of the nodes does not affect who holds the lock.
 #[tokio::test]
 async fn data_of_an_unknown_format_is_refused() {
     let server = Ensemble::start(1);
@@ -91,7 +91,7 @@ async fn only_records_that_are_older_than_their_lifetime_are_deleted() {
     let now = admin.create(recent, b"", &persistent).await.unwrap().0.mtime;
     server.set_stats(&[(old, "mtime", now - lifetime - hour), (recent, "mtime", now - lifetime + hour)]);
     let admin = server.admin().await;
-    // Writing a record that exists deletes no others.
+    // Overwriting an existing record does not delete expired records.
     write(&backend, &ours, token, 2).await;
     assert_eq!(records(&admin).await, [&*record, old, recent]);
     admin.delete(&record, None).await.unwrap();
@@ -99,7 +99,7 @@ async fn only_records_that_are_older_than_their_lifetime_are_deleted() {
     assert_eq!(records(&admin).await, [&*record, recent]);
 }
 
-/// The next claim watches the node that an eviction changes.
+/// An eviction modifies the holder's node, which fires the next waiter's watch.
 #[tokio::test]
 async fn an_eviction_grants_the_lock_to_nobody() {
     let server = Ensemble::start(1);

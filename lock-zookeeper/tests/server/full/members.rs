@@ -16,7 +16,7 @@ use zookeeper_client::{Acls, Client, CreateMode};
 
 use crate::support::{Ensemble, TIMEOUT, busy, claim, held, held_eventually, name};
 
-/// The ttl is longer than an election and a reconnect take on a loaded machine.
+/// Returns options with a ttl that outlasts an election and a reconnect on a loaded machine.
 fn options() -> Options {
     Options::default().with_ttl(Duration::from_secs(10))
 }
@@ -37,7 +37,7 @@ async fn renewed(locks: &Locks, guard: &Guard) {
     timeout(TIMEOUT, renewed).await.unwrap();
 }
 
-/// Acquires the lock `a` with a client that knows all servers, and is connected to this one.
+/// Acquires the lock `a` with a client that knows all servers, and is connected to `member`.
 async fn hold_on(ensemble: &Ensemble, member: usize) -> (Locks, Guard) {
     // The client picks a server at random. To make it use `member`, hold back the answers of the other servers until it
     // has the lock.
@@ -132,7 +132,7 @@ async fn a_server_without_its_leader_renews_nothing() {
     ensemble.pause(leader);
     ensemble.pause(other);
 
-    // The next renewal must not share the heartbeat of the last one.
+    // Wait, so that the next renewal cannot share the previous renewal's heartbeat.
     tokio::time::sleep(Duration::from_millis(100)).await;
     let renewed = timeout(Duration::from_millis(700), backend.renew(&claim)).await;
     let node = timeout(TIMEOUT, reader.list_children("/locks/a")).await;
@@ -200,7 +200,7 @@ async fn a_request_that_is_forwarded_after_the_release_has_no_effect() {
     abandon(backend.acquire(&late));
     until_answered(|| backend.release(&late)).await;
     ensemble.resume(member);
-    // The server answers again, so it has processed the earlier request.
+    // Read from the resumed server. Once it answers, it has also processed the delayed request.
     let read = async || {
         let reader = Client::connect(&ensemble.servers()[member]).await?;
         reader.sync("/locks/a").await?;
@@ -210,7 +210,7 @@ async fn a_request_that_is_forwarded_after_the_release_has_no_effect() {
         loop {
             match read().await {
                 Ok(nodes) => break nodes,
-                // The server closes its connections while it joins the ensemble again.
+                // Retry, because the server closes its connections while it rejoins the ensemble.
                 Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
             }
         }

@@ -24,7 +24,7 @@ use zookeeper_client::Client;
 
 pub(crate) use tap::Tap;
 
-/// Short enough that a session of half a second is possible.
+/// The `tickTime` of the test servers, which is short enough for a session timeout of half a second.
 pub(crate) const TICK: Duration = ZooKeeper::TICK;
 
 const JARS: &str =
@@ -36,7 +36,7 @@ pub(crate) fn log() -> (Log, (DefaultGuard, Arc<BackgroundThread>)) {
     let thread = BackgroundThread::shared().unwrap();
     let (subscriber, (set, is_set)) = (dispatcher::get_default(Clone::clone), mpsc::channel());
     thread.runtime().spawn(async move {
-        // It must stay set until the thread ends.
+        // Leak the guard, so that the subscriber stays set until the background thread ends.
         std::mem::forget(dispatcher::set_default(&subscriber));
         set.send(()).unwrap();
     });
@@ -61,7 +61,7 @@ impl Ensemble {
         Self { members: ensemble.unwrap().into_members() }
     }
 
-    /// The addresses of all members.
+    /// Returns the addresses of all members.
     pub(crate) fn servers(&self) -> Vec<String> {
         self.members.iter().map(|member| member.address().to_string()).collect()
     }
@@ -70,7 +70,7 @@ impl Ensemble {
         options(self.servers())
     }
 
-    /// Options for one member only.
+    /// Returns options that connect only to `member`.
     pub(crate) fn options_of(&self, member: usize) -> ZookeeperOptions {
         options([self.servers()[member].clone()])
     }
@@ -79,20 +79,20 @@ impl Ensemble {
         ZookeeperBackend::connect(self.options()).await.unwrap()
     }
 
-    /// A client of the driver, to look at the nodes and to change them.
+    /// Returns a plain ZooKeeper client, with which a test can inspect and change the nodes.
     pub(crate) async fn admin(&self) -> Client {
-        // With the default of a few seconds, its session expires on a busy machine.
+        // Use a long session timeout, because the default of a few seconds can expire on a busy machine.
         Client::connector().with_session_timeout(TIMEOUT).connect(&self.servers().join(",")).await.unwrap()
     }
 
-    /// The index of the leader.
+    /// Returns the index of the leader.
     pub(crate) fn leader(&self) -> usize {
         let leads =
             |member: &ZooKeeper| member.four_letters("srvr").is_ok_and(|text| text.contains("Mode: leader"));
         self.members.iter().position(leads).expect("a leader")
     }
 
-    /// The index of the member that a session is connected to.
+    /// Returns the index of the member that a session is connected to.
     pub(crate) fn member_of(&self, session: i64) -> usize {
         let serves = |member: &ZooKeeper| {
             let connections = member.four_letters("cons");
@@ -101,7 +101,7 @@ impl Ensemble {
         self.members.iter().position(serves).expect("the session is connected")
     }
 
-    /// The data directory of the first member.
+    /// Returns the data directory of the first member.
     pub(crate) fn data(&self) -> PathBuf {
         self.members[0].data()
     }
@@ -138,10 +138,10 @@ impl Ensemble {
         self.members[member].act(ServerAction::Continue).unwrap();
     }
 
-    /// Closes a session on the first member without its client. To the client it looks expired.
+    /// Closes a session through a new connection to the first member. Its client sees the session as expired.
     pub(crate) fn close_session(&self, id: i64) {
         let close = [1_i32.to_be_bytes(), (-11_i32).to_be_bytes()].concat();
-        // Reads both answers, and the end of the connection.
+        // Read the answers to the connect and close requests, until the server closes the connection.
         self.request_in_session(id, close, |mut stream| stream.read_to_end(&mut Vec::new()).unwrap());
     }
 
@@ -150,7 +150,8 @@ impl Ensemble {
         let text =
             |text: &str| [&i32::try_from(text.len()).unwrap().to_be_bytes()[..], text.as_bytes()].concat();
         let number = |number: i32| number.to_be_bytes().to_vec();
-        // Request number, request type, path, data, an ACL with one entry, and the type of the node.
+        // The fields are the request number, the request type, the path, the data, an ACL with one entry, and the
+        // node's type.
         let parts = [number(1), number(1), text(path), text(""), number(1), number(31), text("world")];
         let create = [parts.concat(), text("anyone"), number(3)].concat();
         let answer = self.request_in_session(id, create, |mut stream| {
@@ -179,7 +180,8 @@ impl Ensemble {
             let _ = resumed.recv();
         });
         blocked.recv().unwrap();
-        // Protocol version, last transaction, timeout, session, password, and whether it is read-only.
+        // A connect request consists of the protocol version, the last transaction, the timeout, the session ID, the
+        // password and a read-only flag.
         let mut connect = vec![0; 12];
         connect.extend(10_000_i32.to_be_bytes());
         connect.extend(id.to_be_bytes());
@@ -195,7 +197,7 @@ impl Ensemble {
         read(stream)
     }
 
-    /// The number of watches on the first member.
+    /// Returns the number of watches on the first member.
     pub(crate) fn watches(&self) -> usize {
         let summary = self.four_letters("wchs");
         summary.lines().last().unwrap().split(':').next_back().unwrap().trim().parse().unwrap()
@@ -207,7 +209,7 @@ impl Ensemble {
     }
 }
 
-/// The server derives a session's password from its number with Java's random generator.
+/// Computes a session's password as the server does, by seeding Java's random generator with the session ID.
 fn password(session: i64) -> Vec<u8> {
     const FACTOR: i64 = 0x5_deec_e66d;
     let mut seed = session ^ 0xb341_5c00 ^ FACTOR;

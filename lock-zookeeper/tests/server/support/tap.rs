@@ -15,11 +15,11 @@ pub(crate) struct Tap {
     requests: Arc<Mutex<BTreeMap<i32, usize>>>,
 }
 
-/// The type of a ping, which only keeps the connection.
+/// The opcode of a ping, which only keeps the connection alive.
 const PING: i32 = 11;
 
 impl Tap {
-    /// Runs until the runtime of the test ends.
+    /// Starts a relay to `server`, which runs until the test's runtime shuts down.
     pub(crate) async fn on(server: String) -> Self {
         let requests = Arc::<Mutex<BTreeMap<i32, usize>>>::default();
         let counted = requests.clone();
