@@ -57,12 +57,14 @@ impl RedisBackend {
     ///
     /// # Errors
     ///
-    /// - [`ErrorKind::InvalidInput`]: the options are not valid.
-    /// - [`ErrorKind::Denied`]: the server refuses the login, its certificate is not trusted, or it does not agree about TLS.
-    /// - [`ErrorKind::Unsupported`]: the server is a sentinel, or part of a cluster, and the options do not say
-    ///   so.
-    /// - [`ErrorKind::Unavailable`]: the server cannot be reached, is a replica, or has too few replicas.
-    /// - [`ErrorKind::NoRuntime`]: there is no Tokio runtime here.
+    /// Returns an error of one of these kinds:
+    ///
+    /// - [`ErrorKind::InvalidInput`] if the options are not valid.
+    /// - [`ErrorKind::Denied`] if the server refuses the login, its certificate is not trusted, or only one side uses
+    ///   TLS.
+    /// - [`ErrorKind::Unsupported`] if the server is a sentinel or a cluster node, and the options do not say so.
+    /// - [`ErrorKind::Unavailable`] if the server cannot be reached, is a replica, or has too few replicas.
+    /// - [`ErrorKind::NoRuntime`] if called outside a Tokio runtime.
     ///
     /// # Cancel safety
     ///
@@ -92,7 +94,7 @@ impl RedisBackend {
     ) -> Result<T> {
         match &self.primaries {
             Primaries::One(primary) => request(Arc::clone(primary)).await,
-            // Boxed, so that requests to a single server do not pay for the size of this future.
+            // Box the cluster's future, so that it does not enlarge the futures of requests to a single server.
             Primaries::Cluster(cluster) => Box::pin(cluster.ask(name, request)).await,
         }
     }

@@ -81,11 +81,12 @@ impl Batcher {
 
     /// Offers an acquire or release for batching.
     ///
-    /// Returns `None` if the request is not eligible. The caller then sends it separately, without a permit.
+    /// Returns `None` if the request can never be batched. The caller then sends it separately, and the batcher does
+    /// not count it as in flight.
     pub(crate) async fn join(&self, action: Action, claim: &Claim) -> Result<Option<Batched<FreeLocks>>> {
         let batches = self.batches.here();
-        // A claim that has needed several attempts is contended, so its release probably has to hand the lock over. A
-        // batch cannot do that.
+        // Batch only fresh claims. A claim that has needed several attempts is contended, so its release probably has
+        // to hand the lock over, which a batch cannot do.
         if claim.fresh && claim.shares == Shares::ALL && self.is_on.load(Relaxed) {
             return batches.join(claim, || (action, claim.clone())).await.map(Some);
         }
@@ -109,7 +110,8 @@ impl Batch for FreeLocks {
 
     async fn send(&self, requests: &[Self::Request]) -> Result<Vec<Option<Done>>> {
         let alone = || requests.iter().map(|_| None).collect();
-        // Fall back to separate requests, because a separate release can still use an unresponsive connection.
+        // If no responsive connection is available, let each claim send its own request. Unlike a batch, a separate
+        // release can use an unresponsive connection.
         let Ok(connection) = self.connections.here().connection().await else { return Ok(alone()) };
         let (route, (action, first)) = (Route { connection, asking: false }, &requests[0]);
         let locks: Vec<_> = requests.iter().map(|(_, claim)| self.prefix.keys(&claim.name)).collect();

@@ -145,7 +145,7 @@ fn kind(error: &RedisError) -> ErrorKind {
         (_, "ERR") if is_not_in_scripts(error) => ErrorKind::Unsupported,
         // This arm must precede the next ones, because the error quotes arguments that may contain any word.
         _ if is_unknown_command(error) => ErrorKind::Unsupported,
-        // Older servers return this instead of WRONGPASS.
+        // Older servers report a wrong password with `ERR` instead of `WRONGPASS`.
         (_, "ERR") if detail.contains("password") => ErrorKind::Denied,
         (_, "ERR") if detail.contains("DB index") => ErrorKind::InvalidInput,
         (redis::ErrorKind::RESP3NotSupported, _) | (_, "NOPROTO") => ErrorKind::Unsupported,
@@ -167,7 +167,8 @@ pub(crate) fn needs_no_password(error: &RedisError) -> bool {
 pub(crate) fn is_unknown_command(error: &RedisError) -> bool {
     match code(error) {
         "ERR" => mentions(error, &["unknown command", "unsupported command"]),
-        // Envoy sends these without a code, so the driver takes their first word for one.
+        // Envoy sends "unsupported command" and "invalid request" without an error code, so the driver takes the first
+        // word for the code.
         "unsupported" => mentions(error, &["command"]),
         "invalid" => mentions(error, &["request"]),
         _ => false,

@@ -86,7 +86,8 @@ pub(crate) fn common(one: Guarantees, other: Guarantees) -> Guarantees {
 ///
 /// # Errors
 ///
-/// `Unsupported` for a sentinel, and for a node of a cluster unless one is expected. `Unavailable` for a replica.
+/// Returns `Unsupported` if the server is a sentinel, or is a cluster node although the options name no cluster.
+/// Returns `Unavailable` if the server is a replica.
 pub(crate) async fn read(connection: &Connection, connector: &Connector) -> Result<(Guarantees, Settings)> {
     let mut guarantees = minimum();
     let read = join(Settings::read(connection), can_notify(connection));
@@ -120,7 +121,7 @@ async fn can_notify(connection: &Connection) -> Result<bool> {
 
 fn check_is_primary(connection: &Connection, settings: &Settings, connector: &Connector) -> Result<()> {
     let (server, scheme) = (connection.server(), connector.scheme());
-    // Valkey calls this field `server_mode`.
+    // Valkey has renamed the field `redis_mode` to `server_mode`.
     let mode = settings.info("redis_mode").or_else(|| settings.info("server_mode"));
     if mode == Some("sentinel") {
         let text = format!(

@@ -19,7 +19,7 @@ use crate::{
     scripts::{LuaScript, NO_ARGUMENTS},
 };
 
-/// Added to the score of a claim that is skipped, see `scripts/queue.lua`.
+/// The offset that `scripts/queue.lua` adds to a waiter's score, to skip that waiter while its process is disconnected.
 const SKIPPED: f64 = 4_503_599_627_370_496.0;
 
 /// The `COUNT` of each `SCAN`. A step of this size takes the server a few milliseconds. With smaller steps, the round

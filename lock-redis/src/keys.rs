@@ -80,7 +80,7 @@ impl Prefix {
 
     /// Returns the lock's name if `key` stores a holder or a queue.
     pub(crate) fn taken_lock(&self, key: &str) -> Option<Name> {
-        // Most keys are counters, whose names need not be decoded.
+        // Check the suffix before decoding the name, because most keys are token counters and can be skipped.
         key.split_once('}').filter(|(_, suffix)| matches!(*suffix, "" | ":queue"))?;
         Some(self.split(key)?.0)
     }
@@ -113,7 +113,8 @@ impl Default for Prefix {
 
 /// Returns `owner:`, the prefix of a lock's value.
 pub(crate) fn owner_tag(owner: Owner) -> String {
-    // `Owner::to_hex` would allocate a second time for the colon. Writing to a string cannot fail.
+    // Format the owner directly, because appending the colon to `Owner::to_hex` would allocate a second time. Writing
+    // to a string cannot fail.
     let mut tag = String::with_capacity(33);
     let _ = write!(tag, "{:032x}:", u128::from_be_bytes(*owner.as_bytes()));
     tag

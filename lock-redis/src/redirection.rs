@@ -23,7 +23,8 @@ impl Redirection {
             "TRYAGAIN" => return Some(Self::TryAgain),
             _ => return None,
         };
-        // "SLOT HOST:PORT", where the host may be an IPv6 address without brackets.
+        // The detail has the form "SLOT HOST:PORT". Split at the last colon, because the host may be an IPv6 address
+        // without brackets.
         let (host, port) = error.detail()?.split(' ').nth(1)?.rsplit_once(':')?;
         Some(redirection(node(own_host, host, port.parse().ok()?)))
     }

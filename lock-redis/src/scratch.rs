@@ -42,7 +42,7 @@ impl Namespace for MarkedKeys {
     }
 
     async fn remove(&self) -> Result<Option<String>> {
-        // One server that is down must not keep the others from being cleaned up.
+        // Continue after an error, so that the remaining servers are cleaned up even if one server is down.
         let mut result = Ok(());
         for primary in self.primaries().await? {
             let deleted = async { self.delete(&primary.route().await?.connection).await };
@@ -78,7 +78,7 @@ impl MarkedKeys {
         loop {
             let (next, keys) = scan(connection, &self.pattern, &cursor).await?;
             if !keys.is_empty() {
-                // In a cluster, one command can only delete keys of the same slot.
+                // Send one `DEL` per key, because a cluster rejects a command whose keys are in different hash slots.
                 let mut deletions = redis::pipe();
                 for key in &keys {
                     deletions.cmd("DEL").arg(key);

@@ -83,7 +83,7 @@ pub(crate) async fn read(connection: &Connection, connector: &Connector) -> Resu
         info.findings.extend(unused_names::finding(connection, connector, &settings, keys).await?);
     }
     info.findings.extend(scripts_without_clock(connection).await?);
-    // This comes last, because it can leave a surplus reply on the connection.
+    // Test published messages last, because that test can leave a surplus reply on the connection.
     info.findings.extend(messages_as_replies(connection, connector).await?);
     Ok(info)
 }
@@ -358,7 +358,7 @@ fn keys_in_database(connector: &Connector, settings: &Settings) -> Option<u64> {
     settings.info(&format!("db{}", connector.options().database)).and_then(count_of_keys)
 }
 
-/// Parses what `INFO` says about a database.
+/// Parses the number of keys from a database's line in `INFO`, such as `keys=5,expires=2`.
 fn count_of_keys(database: &str) -> Option<u64> {
     database.strip_prefix("keys=")?.split(',').next()?.parse().ok()
 }

@@ -40,9 +40,9 @@ fn valkey() -> io::Result<String> {
     Redis::find_valkey().ok_or_else(|| io::Error::other("set POLYLOCK_VALKEY to the path of valkey-server"))
 }
 
-/// A primary, its replica, and three sentinels.
+/// Returns a fixture with a primary, its replica, and three sentinels.
 fn sentinel() -> DriverFixture {
-    // The suite restarts and pauses all servers at once, which must not trigger a failover.
+    // Delay failovers by a minute, so that the suite can restart or pause all servers without triggering a failover.
     durable("redis-sentinel", || SentinelGroup::start(Redis::DURABLE, 3, Duration::from_secs(60)))
         .with_offers(SentinelGroup::OFFERS)
         .with_ttl(TTL_OF_SEVERAL)
@@ -61,8 +61,8 @@ fn quorum() -> DriverFixture {
         .with_offers(RedisQuorum::OFFERS)
         .with_ttl(TTL_OF_SEVERAL)
         .with_groups(&["exclusion", "fencing", "guarantees", "laws", "release"])
-        // The cases use leases of several minutes. The timeout is long because a quorum tries to connect only once, and
-        // a loaded machine can stall.
+        // Raise `max_lease`, because the cases use leases of several minutes. The timeout is long because a quorum
+        // tries to connect only once, and a loaded machine can stall.
         .with_url_suffix("?max_lease=10m&connect_timeout=10s")
         .with_guarantees(|quorum| {
             quorum.backend = "Redis quorum";
@@ -73,7 +73,7 @@ fn quorum() -> DriverFixture {
         })
 }
 
-/// Servers that are configured to keep all data.
+/// Returns a fixture for servers that are configured to keep all data.
 fn durable<S: Server + 'static>(name: &'static str, start: fn() -> io::Result<S>) -> DriverFixture {
     fixture(name, start).with_guarantees(|durable| {
         durable.exclusion = durable.exclusion.with(Fault::ServerRestart).with(Fault::Eviction);

@@ -48,7 +48,7 @@ fn main() -> ExitCode {
             Ok(())
         }),
         Trial::test("after_setnx_a_crashed_client_keeps_the_lock_for_ever", || {
-            // With one thread, the answer to SETNX cannot arrive while the request is polled.
+            // Use a single thread, so that the answer to SETNX cannot arrive while the request is being polled.
             tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(crash_after_setnx());
             Ok(())
         }),

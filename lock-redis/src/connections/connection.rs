@@ -26,7 +26,7 @@ use crate::{endpoint::Endpoint, error};
 
 /// One connection to the server, from the handshake until it is closed. It never reconnects.
 ///
-/// Dropping it closes the socket and ends its task.
+/// Dropping the connection closes the socket and ends the connection's task.
 pub(crate) struct Connection {
     client: MultiplexedConnection,
     server: Endpoint,
@@ -40,9 +40,9 @@ pub(crate) struct Connection {
     /// The hashes of the scripts whose text was sent on this connection.
     scripts: backend::Mutex<Vec<Arc<str>>>,
     request_ids: RequestIds,
-    /// `None` unless the option `replicas` is set.
+    /// The second connection, which waits for replicas to confirm writes. `None` unless the option `replicas` is set.
     replicas: Option<Replicas>,
-    /// `None` if the server is not in a quorum.
+    /// The server's run ID, uptime and persistence, or `None` if the server is not in a quorum.
     process: Option<ServerProcess>,
     responsiveness: Arc<Responsiveness>,
     driver: AbortHandle,
@@ -136,7 +136,7 @@ impl Connection {
     pub(crate) async fn test_if_idle(&self) {
         for connection in [Some(self), self.replicas().map(Replicas::connection)].into_iter().flatten() {
             if connection.is_open() && connection.responsiveness.is_idle() {
-                // Unlike `PING`, this command is among the documented permissions.
+                // Send `TIME` rather than `PING`, because the permissions in the README do not include `PING`.
                 let _ = connection.query(&cmd("TIME"), Moment::now()).await;
             }
         }
@@ -314,8 +314,8 @@ impl Connection {
             Err(error)
                 if error.is_io_error()
                     || error.is_unrecoverable_error()
-                    // A demoted primary stays a replica, but a new connection to the same address may reach the new
-                    // primary.
+                    // Reconnect after `READONLY`. The server was demoted to a replica, but a new connection to the same
+                    // address may reach the new primary.
                     || error::code(error) == "READONLY"
                     || error::code(error) == "NOAUTH" =>
             {

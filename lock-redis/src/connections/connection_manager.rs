@@ -29,7 +29,7 @@ struct State {
     /// The old connection, which the last attempt is meant to replace. It may still answer if that attempt fails.
     replaced: Option<Arc<Connection>>,
     failures: u32,
-    /// The error of the attempt before the last one.
+    /// The error of the connection attempt that preceded `attempt`, if it failed.
     last_failure: Option<Error>,
 }
 
@@ -138,7 +138,7 @@ impl ConnectionManager {
                 return Ok(old);
             }
             let opened = async {
-                // Even a zero-length sleep would last until the timer's next millisecond.
+                // Skip a sleep of zero, which would still last until the timer's next millisecond.
                 if !pause.is_zero() {
                     tokio::time::sleep(pause).await;
                 }
@@ -146,20 +146,22 @@ impl ConnectionManager {
             };
             let connection = tokio::select! {
                 biased;
-                // A distant server answers the test late, but still before a new connection is ready.
+                // Keep the old connection if it answers while the new connection is being opened, as it does if the
+                // server is merely far away.
                 Some(old) = recovered => return Ok(old),
                 opened = opened => opened?,
             };
             if let Some(replaced) = replaced {
                 if replaced.is_responsive() && replaced.server() == connection.server() {
-                    // The old connection was only slow. Closing it would fail all its requests.
+                    // Keep the old connection, which was only slow. Closing it would fail all its requests.
                     return Ok(replaced);
                 }
                 if replaced.is_open() {
                     let server = replaced.server();
                     tracing::warn!(%server, "replaced an unresponsive Redis connection");
                 }
-                // An abandoned request on the old connection must not arrive after a request on the new connection.
+                // Close the old connection first, so that its abandoned requests cannot arrive after a request on the
+                // new connection.
                 replaced.close().await;
             }
             Ok(Arc::new(connection))

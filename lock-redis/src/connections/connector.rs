@@ -49,7 +49,8 @@ pub(crate) struct Connector {
 /// How to find the server to use.
 enum Location {
     At(Endpoint),
-    /// The address of a node, which may have passed to another cluster since it was learned.
+    /// The address of a cluster node. Each new connection checks the node's cluster, because another cluster may have
+    /// taken over the address.
     Node(Endpoint, Arc<KnownCluster>),
     NamedBy {
         sentinels: Arc<Sentinels>,
@@ -261,7 +262,8 @@ impl Connector {
                 outcome => return outcome,
             }
         }
-        // An operator may have removed the server's password while this client was running.
+        // When reconnecting, accept a server that needs no password. An operator may have removed the password while
+        // this client was running.
         let unused =
             if self.dialer.has_connected() { UnusedPassword::Accept } else { UnusedPassword::Refuse };
         self.handshake_in_resp2(server, secrets, unused).await

@@ -91,7 +91,7 @@ impl Dialer {
                 _ => attempt.await,
             }
         };
-        // Boxed, because the future is large.
+        // Box the attempt, because its future is large.
         let outcome = self.logins.attempt(&server.to_string(), Box::pin(attempt)).await;
         outcome.inspect(|_| self.has_connected.store(true, Relaxed))
     }
@@ -129,7 +129,7 @@ impl Dialer {
                 }
                 has_passed_tls.store(true, Relaxed);
                 match handshake(socket).await? {
-                    // The caller may try an older protocol.
+                    // Wrap this error in `Ok`, so that dialing stops and the caller can retry with RESP2.
                     Err(error) if error.kind() == ErrorKind::Unsupported => Ok(Err(error)),
                     outcome => outcome.map(Ok),
                 }
@@ -233,7 +233,7 @@ impl Dialer {
             // This error is transient, because a TLS server at its client limit may refuse us in plain text.
             Some(Problem::NoTls) => self.explain(server, ErrorKind::Unavailable, Problem::NoTls),
             Some(problem) => self.explain(server, ErrorKind::Denied, problem),
-            // For example, the path of a Unix socket can be too long.
+            // The address itself is invalid, for example because the path of a Unix socket is too long.
             None if error.kind() == io::ErrorKind::InvalidInput && error.raw_os_error().is_none() => {
                 Error::invalid_input(text).with_source(error)
             }

@@ -16,7 +16,8 @@ use tokio::sync::watch;
 #[derive(Clone)]
 pub(crate) struct Subscriptions(Arc<Mutex<Option<Subscribers>>>);
 
-/// The key is `owner:` followed by the lock's key for a claim, or the channel name for a record.
+/// The subscribers of a connection. A claim is listed under `owner:` followed by its lock's key, and a record under the
+/// name of its channel.
 type Subscribers = HashMap<String, watch::Sender<Option<Handover>>>;
 
 /// A message from the server, which says that a release has handed the lock to a claim.
@@ -28,11 +29,11 @@ struct Handover {
     received: Moment,
 }
 
-/// Waits until a lock is handed to its claim, or the connection is closed.
+/// A subscription through which a claim learns that it has received the lock, or that the connection has closed.
 pub(crate) struct Subscription {
     subscriptions: Subscriptions,
     claim: String,
-    /// `None` only inside `drop`.
+    /// The receiver for the server's messages. It is `None` only inside `drop`.
     handover: Option<watch::Receiver<Option<Handover>>>,
 }
 

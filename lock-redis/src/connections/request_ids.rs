@@ -14,7 +14,8 @@ use redis::Value;
 pub(crate) struct RequestIds(AtomicU32);
 
 impl RequestIds {
-    /// Starts at a random number, because a proxy could also mix up the answers of different connections.
+    /// Creates a counter that starts at a random number. Connections need different IDs, because a proxy could mix up
+    /// their answers.
     pub(crate) fn new() -> Self {
         Self(AtomicU32::new(RandomState::new().hash_one(()) as u32))
     }

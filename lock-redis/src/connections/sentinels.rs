@@ -44,7 +44,7 @@ pub(crate) struct Sentinels {
     replicas: Mutex<Vec<Address>>,
 }
 
-/// Tasks that receive the announcements of the sentinels, until this is dropped.
+/// The tasks that receive the sentinels' failover announcements. Dropping this value stops them.
 pub(crate) struct Listeners {
     _tasks: JoinSet<()>,
     _thread: Arc<BackgroundThread>,
@@ -68,7 +68,7 @@ impl Sentinels {
         }
     }
 
-    /// Connects to the primary. The connection is closed when a sentinel announces another one.
+    /// Connects to the primary. The connection is closed when a sentinel announces a different primary.
     pub(crate) async fn connect<F: Future<Output = Result<Connection>> + Send>(
         self: &Arc<Self>,
         connect_to: impl Fn(Endpoint) -> F + Send + Sync,
@@ -86,7 +86,8 @@ impl Sentinels {
             };
             let (connection, replicas) = match connected.await {
                 Ok(connected) => connected,
-                // A sentinel that is down must not make a wrong password look like an outage.
+                // Report only the primary's permanent error. Adding the error of a sentinel that is down would make a
+                // wrong password look like an outage.
                 Err(error) if is_only_one && !error.is_transient() => return Err(self.not_found(&[error])),
                 Err(error) => {
                     errors.push(error);
@@ -133,7 +134,8 @@ impl Sentinels {
                 Err(_) => errors.push(runtime_shut_down()),
             }
         }
-        // The address of a sentinel may have passed to another group, whose primary has the same name.
+        // After the first connection, accept an unknown server only if a majority of the sentinels name it. A
+        // sentinel's address may now belong to another group, whose primary has the same name.
         let has_connected = self.found.lock().is_some();
         let is_doubtful = |server: &Address, votes: &mut usize| {
             has_connected && *votes < majority && !self.is_known(server)
@@ -281,7 +283,7 @@ impl Sentinels {
             Some(cause) => format!("{error}: {cause}"),
             None => error.to_string(),
         };
-        // All sentinels use the same login, so further refusals would only repeat the same advice.
+        // If every login was refused, show only the first error, because the other errors would repeat the same advice.
         let shown =
             if errors.iter().all(|error| error.kind() == ErrorKind::Denied) { 1 } else { errors.len() };
         let texts: Vec<_> = errors.iter().take(shown).map(text).collect();

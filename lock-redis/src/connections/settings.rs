@@ -103,9 +103,9 @@ pub(super) async fn read_process(connection: &Connection) -> Result<ServerProces
         let text = format!("a Redis quorum needs the command INFO, which {server} does not allow");
         return Err(Error::new(ErrorKind::Denied, text));
     };
-    // Redis subtracts two rounded times, so the reported uptime can be up to a second too large.
+    // Subtract a second, because Redis computes its uptime from two rounded times and can overstate it by that much.
     let uptime = (Duration::from_secs(uptime.saturating_sub(1)), now);
-    // With any other settings, a power failure can lose the last writes.
+    // Require a sync after every write, even during a rewrite. Otherwise, a power failure can lose the last writes.
     let keeps_data = appendfsync?.as_deref() == Some("always") && pauses?.as_deref() != Some("yes");
     Ok(ServerProcess { run_id: run_id.into(), uptime, keeps_data })
 }

@@ -53,7 +53,8 @@ impl SlotMap {
             && (other.has_half_of_its_slots_in(self) || self.has_most_nodes_in(other))
     }
 
-    /// Recognises a cluster that has grown so much that new nodes serve most of its slots.
+    /// Returns `true` if most of this map's nodes, and at least two, are also in `other`. That identifies a cluster
+    /// that has grown so much that new nodes serve most of its slots.
     fn has_most_nodes_in(&self, other: &Self) -> bool {
         let ids = self.ids();
         let common = ids.intersection(&other.ids()).count();
@@ -136,7 +137,7 @@ fn parse_node(asked: &str, fields: &Value) -> Option<(Address, String)> {
 mod tests {
     use super::*;
 
-    /// Each word is a primary with its replicas, and each letter is a node.
+    /// Builds a slot map. Each word of `shards` is a primary with its replicas, and each letter is a node's ID.
     fn map(shards: &str) -> SlotMap {
         let range = |(slot, ids): (usize, &str)| SlotRange {
             slots: slot..=slot,

@@ -27,7 +27,7 @@ const KEEP_UNUSED: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// # Ok(()) }
 /// ```
 ///
-/// The same as a URL: `rediss://locks@redis.internal?password_file=/run/secrets/redis`. `Debug` shows no
+/// The equivalent URL is `rediss://locks@redis.internal?password_file=/run/secrets/redis`. `Debug` does not show the
 /// password.
 #[derive(Clone)]
 pub struct RedisOptions {
@@ -102,7 +102,8 @@ impl RedisOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if there is no node, or an address is not valid.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if there is no node, or an address is
+    /// not valid.
     pub fn cluster(nodes: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self> {
         Servers::cluster(nodes).map(Self::at)
     }
@@ -192,7 +193,7 @@ impl RedisOptions {
         self
     }
 
-    /// Sets the number of the database. Default: 0, the only one of a cluster.
+    /// Sets the number of the database. Default: 0. A cluster has no other database.
     #[must_use]
     pub fn database(mut self, number: u16) -> Self {
         self.database = number.into();
@@ -203,7 +204,8 @@ impl RedisOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if it has more than 255 bytes, braces or control characters.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the prefix is longer than 255 bytes,
+    /// or contains braces or control characters.
     pub fn prefix(mut self, prefix: impl Into<String>) -> Result<Self> {
         self.prefix = Prefix::new(prefix)?;
         Ok(self)

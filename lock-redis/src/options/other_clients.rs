@@ -73,7 +73,8 @@ const SPELLINGS: &[TlsSpelling] = &[
     TlsSpelling { mode: "skip_verify", modes: &[], ..TlsSpelling::OWN },
 ];
 
-/// Takes the login out of a URL in any of these spellings, and removes the options that are ignored.
+/// Takes the login and TLS options out of a URL, under polylock's names or the names that other Redis clients use. Also
+/// removes the options that polylock ignores.
 pub(super) fn take_login(
     mut login: Login,
     url: &mut Url,
@@ -169,7 +170,7 @@ fn take_flag(url: &mut Url, key: &str) -> Result<Option<bool>> {
     }
 }
 
-/// Removes the `#insecure` of redis-rs. Returns `false` if there is none.
+/// Removes the fragment `#insecure`, with which redis-rs disables certificate checks. Returns `false` if it is absent.
 fn remove_fragment(authority: &mut Authority) -> bool {
     let last = if authority.path.is_empty() { &mut authority.servers } else { &mut authority.path };
     let Some(length) = last.strip_suffix("#insecure").map(str::len) else { return false };

@@ -24,7 +24,7 @@ impl Scheme {
         let suffix = scheme.find(['-', '+']).map_or("", |start| &scheme[start..]);
         let topology = match scheme.rsplit(['-', '+']).next() {
             Some("unix" | "socket") => Topology::Unix,
-            // django-environ has one scheme for hosts and sockets.
+            // django-environ uses `rediscache` for both hosts and sockets, so a URL without a host means a Unix socket.
             Some("rediscache") if url.rest().starts_with("///") => Topology::Unix,
             Some("sentinel") => Topology::Sentinel,
             Some("cluster") => Topology::Cluster,

@@ -19,9 +19,9 @@ const PORT: u16 = 26379;
 /// # Ok(()) }
 /// ```
 ///
-/// The same as a URL:
+/// The equivalent URL is
 /// `redis-sentinel://s1,s2,s3/mymaster?sentinel_password_file=/run/secrets/sentinel&password_file=/run/secrets/redis`.
-/// `Debug` shows no password.
+/// `Debug` does not show the password.
 #[derive(Clone, Debug)]
 pub struct SentinelOptions {
     pub(crate) primary: String,
@@ -46,8 +46,8 @@ impl SentinelOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the name is empty, or an address is
-    /// not valid.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the name or the list of sentinels is
+    /// empty, or an address is not valid.
     pub fn new(
         primary: impl Into<String>,
         sentinels: impl IntoIterator<Item = impl AsRef<str>>,

@@ -17,11 +17,12 @@ impl RedisOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error never
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error never
     /// contains the password.
     pub fn from_url(url: Url) -> Result<Self> {
         let authority = match Scheme::of(&url).topology {
-            // The path of a socket and the name of a primary may have an `@`.
+            // Do not split these URLs at the last `@`, because a socket's path or a primary's name may contain that
+            // character.
             Topology::Unix | Topology::Sentinel => url.authority()?,
             _ => url.authority_after_last_at()?,
         };

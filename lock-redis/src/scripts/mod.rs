@@ -37,7 +37,7 @@ pub(crate) const NO_ARGUMENTS: [&str; 0] = [];
 /// The text of a script, and the hash under which servers remember it.
 pub(crate) struct LuaScript {
     text: String,
-    /// `None` if the text is sent each time.
+    /// The hash for `EVALSHA`, or `None` if the script's text is sent with every request.
     hash: Option<Arc<str>>,
 }
 
@@ -100,8 +100,8 @@ impl LuaScript {
 
     /// Runs the script. Returns the time just before the last attempt was sent, and the answer.
     ///
-    /// A queue of format 1 makes a script fail before it has written anything. Such a queue is deleted, and the script
-    /// runs again.
+    /// A queue in the old format, a list instead of a sorted set, makes a script fail before it has written anything.
+    /// This method then deletes the queue and runs the script again.
     pub(crate) async fn run(
         &self,
         route: &Route,

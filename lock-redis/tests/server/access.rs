@@ -25,7 +25,7 @@ pub(crate) const DOCUMENTED_USER: &str = "ACL SETUSER locks on >s3cr3t resetkeys
 /// The additional permissions that the README lists for a cluster.
 const DOCUMENTED_FOR_CLUSTERS: &str = "+cluster|slots +asking";
 
-/// The README without its line breaks.
+/// Returns the README without its line breaks.
 fn readme() -> String {
     include_str!("../../README.md").split_whitespace().collect::<Vec<_>>().join(" ")
 }
@@ -110,7 +110,7 @@ async fn the_configuration_decides_what_is_guaranteed() {
     server.ask::<()>("CONFIG SET maxmemory-policy noeviction");
     assert!(exclusion(&server).await.contains(Fault::Eviction));
     server.ask::<()>("CONFIG SET appendonly yes");
-    // Redis may delay writes while a sync is in progress.
+    // `everysec` does not guarantee that locks survive a restart, because Redis may delay writes during a sync.
     server.ask::<()>("CONFIG SET appendfsync everysec");
     assert!(!exclusion(&server).await.contains(Fault::ServerRestart));
     server.ask::<()>("CONFIG SET appendfsync always");
@@ -138,7 +138,8 @@ pub(crate) async fn check_missing_permissions(server: &Server) {
         server.ask::<()>(&format!("ACL SETUSER locks {change}"));
         let backend = RedisBackend::connect(server.options().user("locks").password("s3cr3t")).await.unwrap();
         if change == "-evalsha" {
-            // The first request sends the text of its script.
+            // Take another lock first, because a connection sends `EVALSHA` only after it has sent the script with
+            // `EVAL`.
             held(&backend, &claim("first")).await;
         }
         let error = backend.acquire(&claim("a")).await.unwrap_err();
@@ -292,7 +293,7 @@ async fn tls_verifies_the_certificate_and_the_name() {
     assert_eq!(error.kind(), ErrorKind::InvalidInput, "{error}");
 }
 
-/// With the blocking API, a backend connects on the thread that renews all locks.
+/// Reading a file must not block, because with the blocking API a backend connects on the thread that renews all locks.
 #[tokio::test]
 async fn a_slow_file_does_not_block_the_thread() {
     let folder = tempfile::tempdir().unwrap();
@@ -363,7 +364,8 @@ async fn debug_errors_and_logs_contain_no_password() {
 
     let server = Server::start(&[]);
     server.ask::<()>(DOCUMENTED_USER);
-    // A server that does not know a command repeats it in the error, with its arguments.
+    // Also test a server without `HELLO` and `AUTH`. Its "unknown command" error quotes the arguments, including the
+    // password.
     let old = Server::start(&["--rename-command", "HELLO", "", "--rename-command", "AUTH", ""]);
     let mut shown = String::new();
     for (user, port) in

@@ -90,7 +90,7 @@ async fn batches_use_mget_only_where_it_is_permitted() {
         assert!(acquire_all(&backend, &claims).await.iter().all(is_held));
         assert!(release_all(&backend, &claims).await.iter().all(|release| *release == Release::Removed));
         assert_eq!(server.ask::<u64>("GET polylock:{ahead}:fence"), 2_000_000_000_000_001);
-        // The statistics also include refused calls.
+        // The statistics include refused calls, so this assertion also fails if a script tries a forbidden `MGET`.
         assert_eq!(server.ask::<String>("INFO commandstats").contains("mget"), uses_mget);
         assert!(scripts(&server) < MANY);
     }
@@ -148,7 +148,7 @@ async fn a_full_server_grants_nothing_in_a_batch_and_gets_batches_again() {
     assert!(scripts(&server) < MANY / 2);
 }
 
-/// A backend whose user may lock only the names of [`among_many`].
+/// Connects as a user who may lock only the names that [`among_many`] generates.
 async fn restricted(server: &Server) -> impl Backend {
     server.ask::<()>(&format!("{DOCUMENTED_USER} resetkeys ~polylock:{{free-*"));
     connect(&format!("redis://locks:s3cr3t@127.0.0.1:{}?connect_timeout=1m", server.port)).await.unwrap()

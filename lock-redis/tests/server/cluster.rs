@@ -19,12 +19,12 @@ async fn connect(cluster: &RedisCluster, replicas: u16) -> RedisBackend {
     RedisBackend::connect(RedisOptions::from_url(Url::parse(&url).unwrap()).unwrap()).await.unwrap()
 }
 
-/// A new claim that queues. Its lease is longer than any test.
+/// Returns a new claim that waits in the queue, with a lease that outlasts any test.
 fn claim(name: &str) -> Claim {
     Claim::new(Name::new(name).unwrap(), Owner::random().unwrap(), Duration::from_secs(300)).queued(true)
 }
 
-/// The names of locks that this primary serves.
+/// Returns lock names whose hash slots this primary serves.
 fn names_on(primary: &Redis) -> impl Iterator<Item = String> {
     (0..)
         .map(|number: u32| number.to_string())
@@ -173,7 +173,7 @@ async fn tries_on_a_primary_that_is_down_need_no_release() {
     for name in names {
         assert!(locks.lock(name).unwrap().try_acquire().await.unwrap_err().is_transient());
     }
-    // The first try may be sent before the client notices that its connection is closed.
+    // Allow one pending release, because the first request may be sent before the client notices the closed connection.
     let statistics = locks.statistics();
     assert!(statistics.releasing <= 1, "{statistics:?}");
 }
@@ -183,7 +183,7 @@ async fn a_replica_that_takes_over_knows_confirmed_locks() {
     let cluster = RedisCluster::start(Redis::DURABLE).unwrap();
     let (backend, waiter) = (connect(&cluster, 1).await, connect(&cluster, 1).await);
     let claims: Vec<_> = cluster.nodes()[..3].iter().map(claim_on).collect();
-    // On a busy machine, a replica may need longer than polylock waits for it.
+    // Retry each acquire, because a replica's confirmation can time out on a busy machine.
     for claim in &claims {
         held_eventually(&backend, claim).await;
     }
@@ -199,7 +199,7 @@ async fn a_replica_that_takes_over_knows_confirmed_locks() {
     }
     busy(&connect(&cluster, 1).await, &claim(claims[1].name.as_str())).await;
     cluster.failover(replica).unwrap();
-    // The new primary has no replica to confirm its locks until the old primary is back.
+    // Restart the old primary, because the new primary needs a replica to confirm its locks.
     killed.act(ServerAction::Start).unwrap();
     let renewal = until_answered(|| backend.renew(&claims[0])).await;
     assert!(matches!(renewal, Renewal::Kept(_)), "{renewal:?}");

@@ -88,14 +88,14 @@ async fn attempts_to_connect_are_limited_while_the_server_is_down() {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     tasks.iter().for_each(tokio::task::JoinHandle::abort);
-    // At the longest pause there are four to eight attempts in a second.
+    // The longest reconnect pause allows four to eight attempts per second.
     let rate = f64::from(attempts) / since.elapsed().as_secs_f64();
     assert!(rate < 20.0, "{rate} attempts in a second");
 }
 
-/// A network between client and server. After [`interrupt`](Self::interrupt), it holds back what is sent on
-/// the connections that are open. After [`restore`](Self::restore), it delivers that late, unless the client
-/// has reset the connection.
+/// A simulated network between client and server. After [`interrupt`](Self::interrupt), it holds back the data of all
+/// open connections. After [`restore`](Self::restore), it delivers that data, unless the client has reset the
+/// connection.
 struct Network {
     relay: Relay,
     opened: Arc<AtomicUsize>,
@@ -136,7 +136,7 @@ async fn deliver(
     while !ended || !sent.is_empty() {
         tokio::select! {
             biased;
-            // A reset is an error. What was not delivered yet is lost.
+            // A TCP reset makes the read fail, which discards any data that has not been delivered yet.
             length = client.read(&mut chunk), if !ended => match length? {
                 0 => ended = true,
                 length => sent.extend_from_slice(&chunk[..length]),
@@ -153,7 +153,7 @@ async fn deliver(
 async fn connect_through(relay: &Relay) -> RedisBackend {
     let port = relay.address.rsplit(':').next().unwrap().parse().unwrap();
     let backend = RedisBackend::connect(RedisOptions::new("127.0.0.1").port(port)).await.unwrap();
-    // After this the server knows the scripts.
+    // Acquire and release a lock once, so that the server has cached the scripts.
     let first = claim("first");
     held(&backend, &first).await;
     assert_eq!(backend.release(&first).await.unwrap(), Release::Removed);
@@ -226,7 +226,7 @@ fn client_ids(server: &Server) -> Vec<i64> {
 
 #[tokio::test]
 async fn requests_that_are_dropped_quickly_do_not_replace_the_connection() {
-    /// After this time the connection may be replaced.
+    /// The backend may replace a connection that has answered nothing for this long.
     const UNRESPONSIVE_AFTER: Duration = Duration::from_millis(250);
     let server = Server::start(&[]);
     let backend = server.backend().await;
@@ -271,7 +271,7 @@ async fn a_replica_that_accepts_writes_grants_no_lock_on_a_new_connection() {
     let backend = server.backend().await;
     server.ask::<()>(&format!("REPLICAOF 127.0.0.1 {}", free_port()));
     server.ask::<i64>("CLIENT KILL TYPE normal SKIPME yes");
-    // The first request may be sent on the old connection.
+    // Check only the second error, because the first request may still be sent on the closed connection.
     backend.acquire(&claim("a")).await.unwrap_err();
     let error = backend.acquire(&claim("a")).await.unwrap_err();
     assert!(error.is_transient() && error.to_string().contains("is a replica"), "{error}");
@@ -286,7 +286,7 @@ async fn connecting_fails_immediately_without_a_server() {
     assert!(since.elapsed() < Duration::from_secs(10), "{:?}", since.elapsed());
 }
 
-/// All steps together take longer than the timeout.
+/// Connecting succeeds although its steps together take longer than `connect_timeout`.
 #[tokio::test]
 async fn the_timeout_for_connecting_applies_to_each_step() {
     let server = Server::start(&[]);

@@ -6,7 +6,7 @@ use redis::Connection;
 
 use crate::support::{Server, ask, claim, held};
 
-/// The number of calls of each command since the statistics were reset.
+/// Returns the number of calls of each command since the server's statistics were reset.
 pub(crate) fn calls(admin: &mut Connection) -> Vec<(String, u32)> {
     let statistics: String = ask(admin, "INFO commandstats");
     let lines = statistics.lines().filter_map(|line| line.strip_prefix("cmdstat_"));
@@ -53,7 +53,7 @@ async fn listing_locks_among_many_other_keys_takes_few_requests() {
     assert!(calls.iter().any(|(command, calls)| command == "scan" && *calls <= 11), "{calls:?}");
 }
 
-/// The shortest time that the server took for one of the last scripts, in microseconds.
+/// Returns the shortest run time of the recent scripts in the server's slow log, in microseconds.
 fn shortest_script(admin: &mut Connection) -> i64 {
     let log: Vec<redis::Value> = ask(admin, "SLOWLOG GET 100");
     let scripts = log.into_iter().filter_map(|entry| {
@@ -64,7 +64,8 @@ fn shortest_script(admin: &mut Connection) -> i64 {
     scripts.min().unwrap()
 }
 
-/// How long the server takes to renew a queue entry, to remove one and to hand the lock over, in microseconds.
+/// Measures how many microseconds the server takes to renew a queue entry, to remove an entry, and to hand the lock
+/// over.
 async fn costs_with_a_queue_of(length: usize) -> [i64; 3] {
     let server = Server::start(&["--slowlog-max-len", "100"]);
     let (backend, mut admin) = (server.backend().await, server.admin());

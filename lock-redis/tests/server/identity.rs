@@ -77,7 +77,7 @@ async fn a_redirection_to_another_cluster_is_not_followed() {
     cluster.move_slot(&old.command(&["CLUSTER", "KEYSLOT", "a"]).unwrap(), old, new).unwrap();
     let port = foreign.port.to_string();
     new.command(&["CONFIG", "SET", "cluster-announce-port", &port]).unwrap();
-    // The other nodes learn the port from a ping, and a shorter timeout makes those more frequent.
+    // Shorten the node timeout to make pings more frequent, because the other nodes learn the new port from a ping.
     new.command(&["CONFIG", "SET", "cluster-node-timeout", "2000"]).unwrap();
     until("the old node redirects", || old.command(&["GET", "a"]).unwrap_err().to_string().contains(&port))
         .await;

@@ -1,4 +1,4 @@
-//! What the backend does on real servers. Each test starts its own.
+//! Tests the backend on real servers. Each test starts its own server.
 //!
 //! Only `cargo xtask test --full` runs the tests in a module `full`.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]

@@ -156,7 +156,7 @@ async fn a_server_that_refuses_writes_hands_no_lock_over() {
     server.ask::<()>("CONFIG SET min-replicas-to-write 1");
     let error = backend.release(&holder).await.unwrap_err();
     assert!(error.is_transient() && error.to_string().contains("NOREPLICAS"), "{error}");
-    // A notification from before this answer would have arrived by now.
+    // Make one more round trip, so that any notification that the server has already sent arrives first.
     assert!(busy(&backend, &claim("a").queued(false)).await.retry_within > Duration::ZERO);
     let notification = answer.notification.as_mut().unwrap();
     let polled = notification.as_mut().poll(&mut Context::from_waker(Waker::noop()));
@@ -243,7 +243,7 @@ async fn a_release_before_the_notification_is_awaited_is_not_missed() {
     let backend = server.backend().await;
     let mut holder = claim("a");
     held(&backend, &holder).await;
-    // First with a new subscription, then with an existing one.
+    // The first round creates a subscription, and the second round reuses it.
     for _ in 0..2 {
         let waiter = claim("a");
         let answer = busy(&backend, &waiter).await;
@@ -270,7 +270,7 @@ async fn a_late_message_about_an_expired_share_does_not_count() {
     let (channel, owner) = (&channels(&server)[0], late.owner.to_hex());
     let message = format!("{}:60000:{owner}:polylock:{{a}}", first.token);
     assert_eq!(server.ask::<i64>(&format!("PUBLISH {channel} {message}")), 1);
-    // The answer to this request comes after the message.
+    // Make one more round trip, so that the published message has certainly arrived.
     assert!(matches!(backend.renew(&reader).await.unwrap(), Renewal::Kept(_)));
     assert!(tokio::time::timeout(Duration::ZERO, &mut notification).await.is_err(), "the old grant counts");
     for claim in [&reader, &writer] {
@@ -416,7 +416,7 @@ async fn a_waiter_that_is_skipped_gets_no_grant_through_a_replica() {
     handed_over(answer).await;
     let next_holds = || old.ask::<String>("GET polylock:{a}").starts_with(&next.owner.to_hex());
     until("the replica knows the next holder", next_holds).await;
-    // A message from before this answer would have arrived by now.
+    // Make one more round trip, so that any message that the server has already sent arrives first.
     unaware.status(&name("a")).await.unwrap();
     let polled = skipped.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     assert!(matches!(polled, Poll::Ready(None)), "it has to ask again: {polled:?}");
@@ -435,7 +435,7 @@ async fn a_free_lock_goes_to_the_first_in_the_queue() {
     for queue in [false, true] {
         busy(&backend, &claim("a").queued(queue)).await;
     }
-    // These requests have handed the lock over.
+    // The other claims' requests found the lock free, and handed it to the first waiter.
     assert_eq!(held(&backend, &first).await.token, handed_over(answer).await.token);
 }
 

@@ -29,7 +29,7 @@ async fn until_on_all(servers: &Servers, backend: &RedisQuorum, claim: &Claim) {
     let on_all = async {
         while !servers.servers().iter().all(is_on) {
             assert!(matches!(backend.renew(claim).await, Ok(Renewal::Kept(_))));
-            // No request may still be in flight when the test continues.
+            // Wait for the background requests, so that none is in flight when the test continues.
             backend.close().await;
         }
     };
@@ -125,7 +125,7 @@ async fn a_holder_loses_its_lock_when_three_of_five_servers_fail() {
     for server in &servers.servers()[..3] {
         server.act(ServerAction::Kill).unwrap();
     }
-    // No renewal that is sent from now on may count, although two servers confirm it.
+    // The lease must now expire, because the two servers that still confirm renewals are not a majority.
     tokio::time::sleep(ttl).await;
     assert!(!guard.is_held());
     assert_eq!(tokio::time::timeout(TIMEOUT, guard.ended()).await.unwrap(), Ended::Lost(Loss::Expired));
@@ -146,7 +146,7 @@ async fn a_server_that_forgets_its_locks_grants_none_for_a_while() {
     let error = connect(&servers, "").await.acquire(&second).await.unwrap_err();
     assert!(error.to_string().contains("may have forgotten locks when it started"), "{error}");
     held_eventually(&holder, &first).await;
-    // A server that became eligible slightly later than the others may have missed the grant.
+    // Renew until all servers have the lock. A server that began to vote slightly later may have missed the grant.
     until_on_all(&servers, &holder, &first).await;
     let lease = held(&holder, &first).await.lease;
     servers.servers()[2].act(ServerAction::DeleteRecord("polylock:{a}")).unwrap();

@@ -37,7 +37,7 @@ async fn the_counter_is_written_in_full_and_kept_for_thirty_days() {
     let left: i64 = ask(&mut admin, "TTL polylock:{a}:fence");
     assert!((DAYS - 60..=DAYS).contains(&left), "{left}");
     assert_eq!(ask::<Vec<String>>(&mut admin, "KEYS *"), ["polylock:{a}:fence"]);
-    // As if the 30 days were over.
+    // Expire the token counter now, as if its 30 days were over.
     ask::<i64>(&mut admin, "PEXPIRE polylock:{a}:fence 0");
     assert!(held(&backend, &crate::support::claim("a")).await.token > grant.token);
 }
@@ -61,7 +61,7 @@ async fn a_repeated_acquire_returns_the_same_token_even_without_the_counter() {
 async fn tokens_grow_when_the_clock_is_behind_the_counter() {
     let server = Server::start(&[]);
     let (backend, mut admin) = (server.backend().await, server.admin());
-    // As if the clock had been years ahead.
+    // Store a token from the future, as if the server's clock had been years ahead.
     ask::<()>(&mut admin, "SET polylock:{a}:fence 2000000000000000");
     for expected in 2_000_000_000_000_001..2_000_000_000_000_010 {
         let claim = claim("a");
@@ -106,7 +106,7 @@ async fn a_lease_is_rounded_up_to_milliseconds() {
         let claim = Claim::new(name("a"), Owner::random().unwrap(), lease);
         let grant = held(&backend, &claim).await;
         assert!(grant.lease.length >= lease.min(Duration::from_millis(1)));
-        // A key without an expiry would never be free again.
+        // `PTTL` returns -1 for a key without an expiry, whose lock would never become free.
         assert_ne!(server.ask::<i64>("PTTL polylock:{a}"), -1, "{lease:?}");
         backend.release(&claim).await.unwrap();
     }

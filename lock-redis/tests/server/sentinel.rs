@@ -13,7 +13,8 @@ use lock_core::{
 };
 use lock_redis::{RedisBackend, RedisOptions};
 
-/// This is long enough to avoid accidental failovers on a busy machine. Only one test waits for it.
+/// How long the primary must be silent before a failover. The delay is long enough to avoid accidental failovers on a
+/// busy machine, and only one test waits for it.
 const FAILOVER_AFTER: Duration = Duration::from_secs(4);
 
 /// Starts a group with one sentinel, which fails over only on request and does not demote the old primary.
@@ -78,7 +79,7 @@ async fn an_announcement_that_was_missed_does_no_harm() {
     let guard = holder.lock("a").unwrap().acquire().await.unwrap();
     until("the replica knows the lock", || ask(&servers.servers()[1], "EXISTS polylock:{a}") == "1").await;
     until_listening(&servers, 1).await;
-    // The client connects again after a second.
+    // Disconnect the client from the sentinel, so that it misses the announcement. It reconnects after a second.
     let renewals = holder.statistics().renewals;
     servers.ask(&["CLIENT", "KILL", "TYPE", "pubsub"]).unwrap();
     servers.failover().unwrap();
@@ -97,13 +98,13 @@ async fn a_killed_primary_is_replaced_and_returns_as_a_replica() {
     until("the replica knows both", || ask(new, "ZCARD polylock:{a}:queue") == "2").await;
 
     let renewals = holder.statistics().renewals;
-    // On a busy machine, the sentinels may have promoted the replica already.
+    // Look up the current primary, because on a busy machine the sentinels may have promoted the replica already.
     let old = servers.primary().unwrap();
     old.act(ServerAction::Kill).unwrap();
     until("the holder renews its lock", || holder.statistics().renewals > renewals).await;
     // The old server restarts as an empty primary, until the sentinels demote it.
     old.act(ServerAction::Start).unwrap();
-    // The sentinels close its connections when they change its role.
+    // Tolerate errors, because the sentinels close a server's connections when they change its role.
     let is_replica = || old.command(&["ROLE"]).is_ok_and(|role| role.starts_with("slave"));
     until("the old primary is a replica", is_replica).await;
     assert!(guard.is_held());
@@ -111,8 +112,8 @@ async fn a_killed_primary_is_replaced_and_returns_as_a_replica() {
     assert!(waiting.await.unwrap().unwrap().fencing_token() > token);
 }
 
-/// The replica loses its connection, a lock is acquired, and the replica is promoted without it. Returns the
-/// token of this lock, and that of another client that acquires it on the new primary.
+/// Disconnects the replica, acquires a lock, and promotes the replica, which lacks that lock. Returns the tokens of the
+/// first holder and of a second client that acquires the lock on the new primary.
 async fn tokens_after_a_lossy_failover(servers: &SentinelGroup) -> (FencingToken, FencingToken) {
     let [_, new] = servers.servers();
     ask(new, "REPLICAOF 127.0.0.1 1");
@@ -145,7 +146,7 @@ async fn a_grant_counts_only_when_a_replica_has_it() {
     let servers = one_sentinel();
     let [_, replica] = servers.servers();
     let url = |replicas| format!("{}?connect_timeout=10s&replicas={replicas}", servers.url(None));
-    // On a busy machine, the replica may need longer than polylock waits for it.
+    // Retry connecting, because the replica's confirmation can time out on a busy machine.
     let with_one = url(1);
     let (holder, waiter) =
         (until_answered(|| connect(&with_one)).await, until_answered(|| connect(&with_one)).await);
@@ -214,7 +215,8 @@ async fn a_changed_sentinel_password_file_is_used_without_a_restart() {
     servers.ask(&["ACL", "SETUSER", "finder", "resetpass", ">new"]).unwrap();
     std::fs::write(&password, "new\n").unwrap();
     assert_ne!(servers.ask(&["CLIENT", "KILL", "USER", "finder"]).unwrap(), "0");
-    // The client asks the sentinel before it connects to the primary again.
+    // Close the connection to the primary too, so that the client must log in to the sentinel to find the primary
+    // again.
     assert_ne!(ask(primary, "CLIENT KILL USER locks"), "0");
     assert!(matches!(until_answered(|| backend.renew(&ours)).await, Renewal::Kept(_)));
     until_listening(&servers, 1).await;

@@ -59,7 +59,7 @@ async fn each_risky_setting_is_named_with_the_command_that_fixes_it() {
     assert_eq!((info.tls, info.findings.len()), (Some(TlsMode::Off), 3), "{info:?}");
     for finding in &info.findings {
         assert!(!finding.is_error);
-        // The server has no configuration file to rewrite.
+        // Apply the remedy without `CONFIG REWRITE`, because the test server has no configuration file.
         finding
             .remedy
             .split("; ")
@@ -93,7 +93,7 @@ async fn a_quorum_names_the_server_of_each_finding() {
 async fn remedy(url: &str, words: &str) -> Option<String> {
     let separator = if url.contains('?') { '&' } else { '?' };
     let url = format!("{url}{separator}connect_timeout=30");
-    // A new replica confirms nothing for a moment.
+    // Retry connecting, because a new replica needs a moment before it confirms writes.
     let info = until_answered(|| connect(&url)).await.server_info().await.unwrap();
     info.findings.into_iter().find(|finding| finding.problem.contains(words)).map(|finding| finding.remedy)
 }

@@ -33,7 +33,7 @@ impl ShiftingProxy {
         proxy
     }
 
-    /// Answers the next request with the reply to the one before, which shifts the replies of that connection.
+    /// Answers the next request with a copy of the previous reply, which shifts all later replies of that connection.
     pub(crate) fn repeat_a_reply(&self) {
         self.repeats.store(true, Relaxed);
     }

@@ -69,7 +69,7 @@ async fn an_evicted_lock_is_marked_and_expires_with_its_lease() {
     ask::<i64>(&mut admin, "PEXPIRE polylock:{a} 30000");
     assert_eq!(backend.renew(&holder).await.unwrap(), Renewal::Evicted);
     assert!(ask::<i64>(&mut admin, "PTTL polylock:{a}") <= 30_000, "an evicted lock was renewed");
-    // Others still see a lock that is held.
+    // Other claims still find the lock busy after the eviction.
     busy(&backend, &next).await;
     assert_eq!(held(&backend, &holder).await.token, grant.token);
     assert_eq!(backend.release(&holder).await.unwrap(), Release::Removed);
@@ -104,7 +104,7 @@ async fn the_status_has_no_expired_claims_and_changes_nothing() {
     busy(&backend, &dead).await;
     busy(&backend, &alive).await;
     tokio::time::sleep(Duration::from_millis(60)).await;
-    // An operator deletes the lock. The first claim in the queue gets it when it asks.
+    // An operator deletes the lock. The first waiter stays in the queue until it asks for the lock again.
     ask::<i64>(&mut admin, "DEL polylock:{a}");
     for _ in 0..2 {
         let status = backend.status(&alive.name).await.unwrap();

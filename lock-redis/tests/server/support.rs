@@ -46,7 +46,7 @@ impl Server {
         RedisBackend::connect(self.options().connect_timeout(TIMEOUT)).await.unwrap()
     }
 
-    /// A connection for the test itself, as the user `default`.
+    /// Opens a connection for the test itself, as the user `default`.
     pub(crate) fn admin(&self) -> Connection {
         redis::Client::open(self.url()).unwrap().get_connection().unwrap()
     }
@@ -66,7 +66,7 @@ impl Server {
         self.redis.act(ServerAction::Kill).unwrap();
     }
 
-    /// Starts again on the same port and folder, after [`kill`](Self::kill).
+    /// Restarts the server with the same port and folder, after [`kill`](Self::kill).
     pub(crate) fn restart(&self) {
         self.redis.act(ServerAction::Start).unwrap();
     }
@@ -119,7 +119,7 @@ pub(crate) fn name(name: &str) -> Name {
     Name::new(name).unwrap()
 }
 
-/// A new claim that queues. Its lease is longer than any test.
+/// Returns a new claim that waits in the queue, with a lease that outlasts any test.
 pub(crate) fn claim(on: &str) -> Claim {
     let claim = Claim::new(name(on), Owner::random().unwrap(), Duration::from_secs(60));
     claim.queued(true).fresh(true).labelled("test")

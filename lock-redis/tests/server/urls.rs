@@ -8,7 +8,7 @@ use lock_core::{
 
 use crate::support::{Server, ask, claim, connect, held};
 
-/// A key in base64, as Azure makes them.
+/// A password in base64, like Azure's access keys.
 const KEY: &str = "12/c3+Zm9v/YmFy=";
 
 /// Adds a timeout that is long enough for a busy machine.
@@ -44,7 +44,7 @@ fn advice(error: &Error) -> String {
     url.replace("***", KEY)
 }
 
-/// Options for a server whose only port has TLS, and which asks for a client certificate.
+/// Returns the arguments for a server that accepts only TLS and asks for a client certificate.
 fn with_tls(files: &Certificates, name: &str, port: u16) -> Vec<String> {
     let (certificate, key) = (files.file(&format!("{name}.pem")), files.file(&format!("{name}.key")));
     let (ca, port) = (files.file("ca.pem"), port.to_string());
@@ -61,7 +61,8 @@ fn client(files: &Certificates) -> String {
     format!("ca={}&cert={}&key={}", files.file("ca.pem"), files.file("client.pem"), files.file("client.key"))
 }
 
-/// Services with a public authority need no `ca`.
+/// The test adds `ca` to the URLs. A real service does not need that option if a public authority signs its
+/// certificate.
 #[tokio::test]
 async fn the_urls_of_hosting_services_work() {
     let files = Certificates::with_authority_p256().unwrap();
@@ -107,7 +108,7 @@ async fn the_urls_of_hosting_services_work() {
         ask::<()>(&mut admin, &format!("SELECT {database}"));
         assert_eq!(ask::<u8>(&mut admin, "EXISTS polylock:{a}:fence"), 1, "database {database}");
     }
-    // Heroku's own URL, whose certificate nobody trusts.
+    // Heroku's certificates are not trusted, so its URL fails. The URL that the error recommends must work.
     let error = refusal(&patient(&format!("rediss://:{KEY}@{tls}?ca={}", files.file("client.pem")))).await;
     assert_eq!(works(&advice(&error)).await, TlsMode::Encrypt);
 }
@@ -197,7 +198,7 @@ async fn a_port_with_tls_is_named_in_every_topology() {
     }
 }
 
-/// Redis does not answer the handshake, so this takes the whole timeout.
+/// This test takes the whole connect timeout, because Redis never answers a TLS handshake on a plain port.
 #[tokio::test]
 async fn a_port_without_tls_is_named() {
     let server = Server::start(&["--requirepass", KEY]);

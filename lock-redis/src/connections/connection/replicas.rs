@@ -66,7 +66,7 @@ impl Replicas {
     pub(crate) async fn confirm(&self, owner: Owner, lock: &str, asking: bool) -> Result<()> {
         let (answer, answered) = oneshot::channel();
         let id = self.connection.next_request_id();
-        // If the task has ended, this drops the sender, and the wait below fails.
+        // If the `confirm_all` task has ended, the failed send drops `answer`, and the wait below returns an error.
         let _ = self.requests.send(Request { id, owner, lock: lock.into(), asking, answer });
         answered.await.unwrap_or_else(|_| {
             Err(Error::new(
@@ -91,7 +91,7 @@ async fn confirm_all(
                 Ok(answers) => answers.next().unwrap_or_else(|| Err(error::unexpected_answer())),
                 Err(error) => Err(error.clone()),
             };
-            // The caller may have stopped waiting.
+            // Ignore a failed send, which only means that the caller has stopped waiting.
             let _ = request.answer.send(answer);
         }
     }

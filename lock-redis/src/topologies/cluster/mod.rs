@@ -16,7 +16,8 @@ use crate::{
 /// How many redirections a request follows before it starts to pause between attempts.
 const REDIRECTIONS: u32 = 2;
 
-/// The pause before further attempts. While a slot is moving, its keys are on two nodes.
+/// The pause between the attempts of a request that keeps being redirected. That happens while a hash slot is moving
+/// and its keys are split between two nodes.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// How long a redirected request is retried. This is shorter than the default request timeout, so that the caller gets

@@ -29,7 +29,7 @@ pub(crate) struct Topology {
     thread: Arc<BackgroundThread>,
     known: Arc<KnownCluster>,
     state: Mutex<State>,
-    /// Locked during a background refresh and the pause that follows it.
+    /// This mutex limits how often the slot map is refreshed. It is held during a refresh and the pause that follows.
     refreshing: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -93,7 +93,7 @@ impl Topology {
             if let Err(error) = topology.load().await {
                 tracing::debug!(%error, "no node of the Redis Cluster knows the primaries");
             }
-            // Do not keep the connections open during the pause if the backend is dropped.
+            // Drop the topology before the pause, so that this task does not keep a dropped backend's connections open.
             drop(topology);
             sleep(BETWEEN_REFRESHES).await;
             drop(refreshing);
@@ -110,7 +110,8 @@ impl Topology {
     pub(crate) async fn load(&self) -> Result<()> {
         let (configured, has_worked) = (self.connector.nodes(), self.known.is_set());
         let is_majority = |count: usize| 2 * count > configured.len();
-        // The maps from configured nodes that were not accepted immediately. Each counts as a vote.
+        // `others` collects the slot maps of configured nodes that were not accepted immediately. Each map counts as a
+        // vote for its cluster.
         let others = &Mutex::new(Vec::new());
         let ask = |node: Address| async move {
             let (is_configured, server) = (configured.contains(&node), Endpoint::from(node));

@@ -65,7 +65,7 @@ struct Requests {
     number: usize,
     /// The claims whose release this server has not confirmed, each with the end of its lease.
     unreleased: Mutex<HashMap<Owner, (Claim, Moment)>>,
-    /// Notified when a claim is added to `unreleased`.
+    /// Wakes the task that retries releases when a claim is added to `unreleased`.
     one_more: Notify,
 }
 

@@ -60,10 +60,11 @@ impl RedisQuorum {
     ///
     /// # Errors
     ///
-    /// - [`ErrorKind::InvalidInput`]: the options are not valid, or two of them lead to the same server.
-    /// - [`ErrorKind::NoRuntime`]: there is no Tokio runtime here.
-    /// - Any error of [`RedisBackend::connect`](crate::RedisBackend::connect), if fewer than a majority answer, or if a
-    ///   server returns a permanent error. A login that only a minority refuses is merely logged.
+    /// Returns [`ErrorKind::InvalidInput`] if the options are not valid or two addresses lead to the same server, and
+    /// [`ErrorKind::NoRuntime`] if called outside a Tokio runtime.
+    ///
+    /// Returns an error of [`RedisBackend::connect`](crate::RedisBackend::connect) if fewer than a majority of the
+    /// servers answer, or if a server returns a permanent error. A login that only a minority refuses is merely logged.
     ///
     /// # Cancel safety
     ///
@@ -120,8 +121,8 @@ pub(crate) fn minimum() -> Guarantees {
     // A restarted server cannot vote until any locks that it may have forgotten have expired. If a server fails, every
     // remaining majority still includes a server that knows the lock.
     guarantees.exclusion = guarantees.exclusion.with(Fault::ServerRestart).with(Fault::Failover);
-    // Data loss is not listed. The next token then comes from a client's clock, which may be behind the clock of the
-    // previous holder.
+    // Fencing does not survive data loss. The next token then comes from a client's clock, which may be behind the
+    // clock of the previous holder.
     guarantees.fencing = Faults::of(&[
         Fault::HolderCrash,
         Fault::HolderPause,
@@ -173,7 +174,7 @@ impl Backend for RedisQuorum {
 
     async fn renew(&self, claim: &Claim) -> Result<Renewal> {
         let sent = Moment::now();
-        // If the fastest servers disagree, a slow one decides whether the lock is still held.
+        // Wait until a majority agrees on whether the lock is still held, even if that needs a slow server's answer.
         let is_decided = |answers: &Answers<Renewed>| {
             let lost = successes(answers).filter(|answer| **answer == Renewed::Lost).count();
             lost.max(successes(answers).count() - lost) >= self.majority_size()
@@ -183,8 +184,8 @@ impl Backend for RedisQuorum {
             async move { member.renew(&claim).await }
         });
         broadcast.until(is_decided).await;
-        // Wait only briefly for the rest. If a distant server has decided, `wait_for_others` would double a long wait,
-        // and could make a successful renewal time out.
+        // Wait only briefly for the remaining servers. If the majority needed a distant server, `wait_for_others` would
+        // double a long wait, and could make a successful renewal time out.
         self.within(TIME_FOR_OTHERS, broadcast.until(|_| false)).await;
         let Broadcast { answers, pending, .. } = broadcast;
         let answered = |renewed: Renewed| successes(&answers).filter(move |answer| **answer == renewed);
@@ -240,7 +241,7 @@ impl Backend for RedisQuorum {
         Ok(info)
     }
 
-    /// Lets the last releases reach the servers that are far away.
+    /// Waits for the background requests, so that the last releases also reach distant servers.
     async fn close(&self) {
         self.unfinished.wait().await;
     }

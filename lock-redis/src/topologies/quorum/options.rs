@@ -14,7 +14,7 @@ use crate::RedisOptions;
 /// # Ok(()) }
 /// ```
 ///
-/// The same as a URL: `rediss-quorum://redis-1,redis-2,redis-3`.
+/// The equivalent URL is `rediss-quorum://redis-1,redis-2,redis-3`.
 #[derive(Clone, Debug)]
 pub struct QuorumOptions {
     pub(crate) servers: Vec<RedisOptions>,
@@ -30,8 +30,8 @@ impl QuorumOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the number of servers is even or less than
-    /// three, or if a server has the option `replicas` or `keep_unused`.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the number of servers is even or less
+    /// than three, or if a server has the option `replicas` or `keep_unused`.
     pub fn new(servers: impl IntoIterator<Item = RedisOptions>) -> Result<Self> {
         let mut servers: Vec<_> = servers.into_iter().collect();
         for server in &mut servers {
@@ -60,7 +60,7 @@ impl QuorumOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error never
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error never
     /// contains the password.
     pub fn from_url(mut url: Url) -> Result<Self> {
         let max_lease = url.take_duration("max_lease")?;

@@ -32,7 +32,8 @@ impl Unfinished {
     /// Creates an empty set whose requests run on `runtime`. Dropping the set cancels them.
     pub(super) fn new(runtime: Handle) -> Self {
         let tracker = TaskTracker::new();
-        // `TaskTracker::wait` only returns if the tracker is closed. A closed tracker still accepts tasks.
+        // Close the tracker now, because `TaskTracker::wait` would otherwise never return. A closed tracker still
+        // accepts tasks.
         tracker.close();
         Self { runtime, state: Mutex::default(), tracker }
     }

@@ -10,7 +10,7 @@ const SERVERS: usize = 3;
 const CLAIMS: usize = 2;
 const MAJORITY: usize = SERVERS / 2 + 1;
 
-/// The token that a claim asks for first. The clocks of the clients stand still, so all ask for the same.
+/// The token that every claim proposes first. The clients' clocks stand still in this model.
 const CLOCK: u8 = 1;
 
 /// The search stops once a server has issued a token larger than this.
@@ -19,11 +19,12 @@ const LARGEST_TOKEN: u8 = 3;
 /// When a claim is granted, and with which token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Rule {
-    /// Once a majority of the servers have the claim with the same token. This is what polylock does.
+    /// A claim is granted once a majority of the servers have it with the same token. polylock uses this rule.
     SameToken,
-    /// Once a majority of the servers have the claim. The client uses their largest token without writing it back.
+    /// A claim is granted once a majority of the servers have it. The client uses their largest token without writing
+    /// that token back.
     LargestToken,
-    /// Once a majority of the servers have the claim with the largest token of the first round, or a larger one.
+    /// A claim is granted once a majority of the servers have it with at least the largest token of the first round.
     LargestTokenOrMore,
 }
 
