@@ -50,7 +50,7 @@ pub struct MemcachedBackend {
 /// The state of a claim's item on the server.
 #[derive(Clone, Copy, Debug)]
 struct Item {
-    /// `None` if the lock is not granted yet.
+    /// The claim's fencing token, or `None` if the lock is not granted yet.
     token: Option<FencingToken>,
     /// The compare-and-swap value, which changes with every write. The server's counter starts over after a restart.
     cas: u64,
@@ -73,11 +73,13 @@ impl MemcachedBackend {
     ///
     /// # Errors
     ///
-    /// - [`ErrorKind::InvalidInput`]: a certificate cannot be read.
-    /// - [`ErrorKind::Denied`]: the server requires TLS, or a certificate is refused.
-    /// - [`ErrorKind::Unsupported`]: the server has a setting with which locks do not work.
-    /// - [`ErrorKind::Unavailable`]: the server cannot be reached.
-    /// - [`ErrorKind::NoRuntime`]: there is no Tokio runtime here.
+    /// Returns an error of one of these kinds:
+    ///
+    /// - [`ErrorKind::InvalidInput`] if a certificate cannot be read.
+    /// - [`ErrorKind::Denied`] if the server requires TLS, or a certificate is refused.
+    /// - [`ErrorKind::Unsupported`] if the server has a setting with which locks do not work.
+    /// - [`ErrorKind::Unavailable`] if the server cannot be reached.
+    /// - [`ErrorKind::NoRuntime`] if called outside a Tokio runtime.
     ///
     /// # Cancel safety
     ///

@@ -19,15 +19,15 @@ use tokio_util::{either::Either, task::AbortOnDropHandle};
 /// A connection is replaced if an answer takes longer than this, and its caller has given up.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How much longer an answer may take if its caller is still waiting. This needs a limit, because a future that is no
-/// longer polled never times out.
+/// How long an answer may take beyond `ANSWER_TIMEOUT` if its caller is still waiting. The wait needs a limit, because
+/// a future that is no longer polled never times out.
 const WHILE_CALLER_WAITS: Duration = Duration::from_secs(4);
 
-/// After this time without an answer, a firewall may have forgotten the connection. With the default ttl, renewals are
-/// frequent enough to keep a connection from becoming idle.
+/// A connection counts as idle after this time without an answer, because a firewall may have dropped it. With the
+/// default ttl, renewals are frequent enough to keep a connection from becoming idle.
 const IDLE: Duration = Duration::from_secs(15);
 
-/// The command that does nothing. It takes no flags, so it has no ID.
+/// memcached's no-op command. It takes no flags, so it cannot carry a request ID.
 const PING: &str = "mn\r\n";
 
 /// The uptime, in seconds, that memcached reports immediately after it starts.
@@ -36,7 +36,7 @@ const UPTIME_AT_START: u64 = 2;
 /// One connection to the server. The server answers all requests in order, including cancelled ones. Each request also
 /// has an ID, which its answer repeats in the flag `O`.
 ///
-/// Dropping it closes the socket.
+/// Dropping the connection closes the socket.
 #[derive(Debug)]
 pub(crate) struct Connection {
     server: Address,
@@ -55,7 +55,7 @@ struct Request {
     answer: AnswerSender,
 }
 
-/// Delivers `None` if the answer that has arrived belongs to another request.
+/// The channel for a request's answer. It delivers `None` if the answer that has arrived belongs to another request.
 type AnswerSender = oneshot::Sender<Option<Answer>>;
 
 /// A status line such as `VA 5 c17 t30`, and the value that follows it.
@@ -106,7 +106,7 @@ impl Connection {
     pub(crate) async fn ask(&self, text: String) -> Result<Answer> {
         let command = text.split(' ').next().unwrap_or_default().to_owned();
         let (answer, received) = oneshot::channel();
-        // If the connection is closed, this drops the sender, and the wait below fails.
+        // If the connection is closed, the failed send drops `answer`, and the wait below returns an error.
         let _ = self.requests.send(Request { text, answer });
         let answer = received.await.map_err(|_| {
             let text = format!(
@@ -129,7 +129,8 @@ impl Connection {
         match answer.code() {
             "SERVER_ERROR" => Err(self.refused(ErrorKind::Unavailable, &answer)),
             "ERROR" | "CLIENT_ERROR" => Err(self.refused(ErrorKind::Unsupported, &answer)),
-            // Connecting checks for CAS support too, but a proxy may have reported its own settings then.
+            // A CAS value of 0 means that CAS is disabled. The check while connecting can miss that, because a proxy
+            // reports its own settings instead of the server's.
             "HD" | "VA" if answer.flag('c') == Some(0) => {
                 let text = format!(
                     "memcached at {} gives its items no CAS values, which locks need; restart it without -C, which \
@@ -224,7 +225,7 @@ async fn exchange(mut requests: UnboundedReceiver<Request>, mut socket: Socket) 
                 () = overdue => return Err(io::ErrorKind::TimedOut.into()),
             };
             let is_match = received.can_belong_to(id);
-            // The caller may have given up.
+            // Ignore a failed send, which only means that the caller has stopped waiting.
             let _ = answer.send(is_match.then_some(received));
             if !is_match {
                 return Err(io::Error::other("an answer does not match its request"));

@@ -22,7 +22,7 @@ pub(crate) struct ConnectionManager {
     connector: Arc<Connector>,
     /// The runtime that runs the connection's task.
     runtime: Handle,
-    /// The last attempt, and how many have failed in a row before it.
+    /// The latest attempt to connect, and the number of consecutive failures before that attempt.
     last_attempt: Mutex<Option<(Attempt, u32)>>,
 }
 

@@ -68,7 +68,7 @@ impl Connector {
 
     async fn greet(&self, tcp: TcpStream, tls: Option<&lock_tls::Connector>) -> Result<(Socket, Stats)> {
         let (limit, address) = (self.login.connect_timeout, tcp.peer_addr());
-        // Closing the socket resets the connection, so the kernel discards what it has not sent. Otherwise, an
+        // Set the linger time to zero, so that the kernel discards unsent data when the socket is closed. Otherwise, an
         // abandoned acquire could arrive after its release.
         self.step("the setup of the socket", Ok(tcp.set_zero_linger()))?;
         let mut socket = match tls {
@@ -105,7 +105,8 @@ impl Connector {
         }
     }
 
-    /// Converts the outcome of a step of connecting. `request` names the step.
+    /// Converts a timeout or an I/O error while connecting to a polylock error. `request` names the step for the
+    /// message.
     fn step<T>(&self, request: &str, outcome: Result<io::Result<T>, Elapsed>) -> Result<T> {
         let text = || {
             format!("memcached at {} accepted the connection, but did not complete {request}", self.server)

@@ -4,7 +4,7 @@ use sha2::{Digest, Sha256};
 
 /// The maximum length of a memcached key, in bytes.
 const MAX_LENGTH: usize = 250;
-/// This limit leaves room in the key for the hash of a long name.
+/// The maximum length of a prefix, in bytes. The limit leaves room in the key for the hash of a long name.
 const MAX_PREFIX_LENGTH: usize = 100;
 
 /// The characters to percent-encode, because a key must not contain spaces or control characters.

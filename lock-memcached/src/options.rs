@@ -34,7 +34,7 @@ impl MemcachedOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error never
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error never
     /// contains a password.
     pub fn from_url(mut url: Url) -> Result<Self> {
         let authority = url.authority()?;
@@ -69,8 +69,8 @@ impl MemcachedOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if it has more than 100 characters, or characters other
-    /// than printable ASCII.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the prefix is longer than 100
+    /// characters, or contains a space or a character that is not printable ASCII.
     pub fn prefix(mut self, prefix: impl Into<String>) -> Result<Self> {
         self.prefix = Prefix::new(prefix)?;
         Ok(self)

@@ -85,7 +85,7 @@ fn risks(server: &Address, stats: &Stats) -> Vec<Finding> {
     findings
 }
 
-/// Adds the cost of a restart to a remedy that needs one.
+/// Prepends a warning that a restart frees all locks and empties the cache.
 fn with_restart(remedy: &str) -> String {
     format!("a restart frees all locks and empties the cache, so wait until no lock is held; then {remedy}")
 }

@@ -17,7 +17,7 @@ pub(crate) enum StoredToken {
     Pending,
     /// `-`: the token is derived from the item's CAS value, which the client learns only after storing the item.
     Cas,
-    /// The token itself, from the first renewal on.
+    /// The token as a number. The first renewal stores it, because renewing changes the CAS value.
     Number(FencingToken),
 }
 

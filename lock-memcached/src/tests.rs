@@ -109,7 +109,7 @@ async fn a_client_outlives_the_renewal_of_all_certificates() {
     install(&of_server, &of_client);
     let backend = MemcachedBackend::connect(options).await.unwrap();
 
-    // `server_info` always opens a new connection.
+    // Use `server_info` to test connecting, because it always opens a new connection.
     fs::remove_file(of_client.file("client.key")).unwrap();
     backend.server_info().await.unwrap();
 

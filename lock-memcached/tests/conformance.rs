@@ -7,12 +7,12 @@ use lock_memcached::DRIVER;
 
 fn main() -> ExitCode {
     let fixture = DriverFixture::new("memcached", DRIVER, Memcached::start).with_offers(Memcached::OFFERS);
-    // With the grace, this gives a lease of one second, which is the shortest that memcached supports.
+    // This ttl plus the grace gives a lease of one second, which is the shortest that memcached supports.
     lock_conformance::main(fixture.with_ttl(Duration::from_millis(900)).with_leftovers(leftovers))
 }
 
 fn leftovers(server: &dyn Server) -> io::Result<Vec<String>> {
-    // The server answers BUSY while another crawl is in progress.
+    // Retry until the dump succeeds, because the server answers BUSY while another crawl is in progress.
     let items = loop {
         let answer = server.command(&["lru_crawler", "metadump", "all"])?;
         if answer.ends_with("END") {
