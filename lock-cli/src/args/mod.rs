@@ -194,7 +194,7 @@ pub(crate) struct Key {
 }
 
 impl Args {
-    /// Parses the command line. Returns an exit code if that printed the help, the version or an error.
+    /// Parses the command line. Returns an exit code instead after printing the help, the version or a usage error.
     pub(crate) fn read() -> Result<Self, u8> {
         let words: Vec<_> = std::env::args_os().collect();
         Self::of(&words).map_err(|mut error| {

@@ -13,7 +13,7 @@ use crate::{
     output::exit::{self, Failure},
 };
 
-/// Connects, does the work, and closes the connections.
+/// Connects to the server, runs `work`, and closes the connections.
 pub(crate) fn with_locks<T>(
     source: Source,
     work: impl AsyncFnOnce(&Locks) -> Result<T, Failure>,
@@ -48,23 +48,25 @@ pub(crate) async fn connect(
     location: &Location,
     change: impl FnOnce(Options) -> Options + Send,
 ) -> Result<Locks, Failure> {
-    // The URL is often set only in the crontab, so a user at a terminal may be looking at the wrong locks.
+    // Tell a user at a terminal that the locks are local. The URL is often set only in the crontab, so the user may be
+    // looking at the wrong locks.
     if location.found_in.is_none() && io::stderr().is_terminal() {
         exit::complain("no server is set, so polylock uses the locks of this machine and user; see --url");
     }
-    // An operator would rather wait for a slow server than get a timeout.
+    // Allow at least ten seconds per request, because an operator would rather wait for a slow server than get a
+    // timeout.
     let timeout = location.options.request_timeout.unwrap_or_default().max(Duration::from_secs(10));
     let options = change(location.options.clone().with_request_timeout(timeout));
     let backend = location.open().await?;
     Ok(Locks::with_options(backend, options)?)
 }
 
-/// Does the work on this thread, in a runtime of its own.
+/// Runs `work` to completion on this thread, in a new runtime.
 pub(crate) fn wait_for<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::internal("cannot start the async runtime", &error))?;
     let result = runtime.block_on(work);
-    // A blocked call to a hanging file system must not delay the exit.
+    // Do not wait for blocking tasks, because a call to a hanging file system would delay the exit.
     runtime.shutdown_background();
     result
 }

@@ -34,11 +34,12 @@ pub(crate) struct Server {
 pub(crate) struct ConnectOptions {
     /// The options of the locks, which replace those of the URL.
     pub(crate) locks: Options,
-    /// Refuses the default directory unless the user chose it, because a job would run once on every machine.
+    /// Whether the connection is for jobs. Jobs refuse the default directory unless the user chose it, because with
+    /// local locks they would run once on every machine.
     pub(crate) is_for_jobs: bool,
     /// How long to keep trying while the server is unavailable.
     pub(crate) retry_for: Duration,
-    /// Prints the first error before trying again, in case the URL is mistyped.
+    /// Whether to print the first error before retrying, in case the URL is mistyped.
     pub(crate) reports_retry: bool,
 }
 
@@ -59,13 +60,13 @@ impl Server {
         let address = location.url.to_string().split('?').next().unwrap_or_default().to_owned();
         let (backend, liveness) = tokio::select! {
             opened = open_with_retries(location, &options) => opened?,
-            // Without a time to wait, the only attempt may take as long as its lookup.
+            // If `retry_for` is zero, there is only one attempt, so let its DNS lookup finish.
             failure = lookup_outlasts(options.retry_for), if !options.retry_for.is_zero() => return Err(failure),
         };
         Ok(Self { locks: Locks::with_options(backend, options.locks)?, driver, liveness, address })
     }
 
-    /// Waits for the releases that run in the background, because they end with the process.
+    /// Waits for the releases that run in the background, because exiting the process would cancel them.
     pub(crate) async fn close(&self) {
         for name in self.locks.close(LAST_RELEASES).await {
             tracing::warn!(%name, "could not release the lock; it may stay taken until its lease ends");
@@ -75,7 +76,8 @@ impl Server {
 
 /// Completes if a DNS lookup, which can take half a minute, outlasts both `limit` and the connect timeout.
 async fn lookup_outlasts(limit: Duration) -> Failure {
-    // With a very short limit, leave time to connect to another member while the lookup of the first one hangs.
+    // Wait at least two seconds, so that there is time to connect to another cluster member while the lookup of the
+    // first member hangs.
     sleep(limit.max(Duration::from_secs(2))).await;
     while !is_lookup_overdue() {
         sleep(PAUSE).await;
@@ -116,7 +118,7 @@ async fn open(location: Location) -> Result<(Box<dyn Backend>, Option<OwnedFd>),
 
         let backend = FileBackend::connect(FileOptions::from_url(location.url)?).await?;
         let liveness = backend.liveness()?;
-        // Shell scripts redirect the descriptors below 10, which would close this one.
+        // Move the descriptor to 10 or above, because a shell script could close a lower descriptor by redirecting it.
         let liveness = rustix::io::fcntl_dupfd_cloexec(liveness, 10)
             .map_err(|error| Failure::internal("no descriptor is left", &error.into()))?;
         return Ok((Box::new(backend), Some(liveness)));

@@ -20,7 +20,7 @@ pub(crate) enum Advice {
 }
 
 impl Advice {
-    /// Returns `None` if the error is not about the connection or the permissions.
+    /// Chooses the advice for an error. Returns `None` if the error is not about the connection or the permissions.
     pub(crate) fn of(error: &Error) -> Option<Self> {
         let causes = iter::successors(error.source(), |&cause| cause.source());
         let of_cause = causes.filter_map(|cause| cause.downcast_ref()).find_map(Self::of_io);

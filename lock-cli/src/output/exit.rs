@@ -26,11 +26,11 @@ pub(crate) const NOT_EXECUTABLE: u8 = 126;
 pub(crate) const NOT_FOUND: u8 = 127;
 const SIGNALLED: u8 = 128;
 
-/// `polylock status --done-within` and `polylock guarantees --require` run no COMMAND, so they use the usual code for
-/// "no".
+/// The exit code for a negative answer, as from `polylock status --done-within` or `polylock guarantees --require`.
+/// These subcommands run no COMMAND, so 1 is unambiguous.
 pub(crate) const NO: u8 = 1;
 
-/// `polylock bench` runs no COMMAND, so it uses the usual codes.
+/// The exit codes of `polylock bench`. It runs no COMMAND, so the conventional codes 1 and 2 are unambiguous.
 #[cfg(feature = "bench")]
 pub(crate) const BENCH_FAILURE: u8 = 1;
 pub(crate) const BENCH_USAGE: u8 = 2;

@@ -13,8 +13,9 @@ pub(crate) const MESSAGES: &str = "polylock::command";
 /// The target of the events for the start and the end of a run.
 pub(crate) const RUNS: &str = "polylock::runs";
 
-/// These warnings are shown without `-v`. They can mean that clients do not exclude each other, that logins are refused,
-/// that a job is left out or is missing from the list of jobs, or that new tables stop replication.
+/// The log targets whose warnings are shown even without `-v`. The warnings can mean that clients do not exclude each
+/// other, that logins are refused, that a job is left out or is missing from the list of jobs, or that new tables stop
+/// replication.
 const IMPORTANT: [&str; 3] = ["polylock::url", "polylock::jobs", "polylock::schema"];
 
 static FORMAT: OnceLock<Format> = OnceLock::new();

@@ -16,7 +16,8 @@ use crate::output::{log, stderr};
 
 /// The delay before the spinner appears, so that acquiring a free lock causes no flicker.
 pub(crate) const DELAY: Duration = Duration::from_millis(300);
-/// How long COMMAND's start waits for the line to be cleared. The terminal may be stopped by Ctrl-S.
+/// The maximum time to wait for the spinner's line to be cleared before COMMAND starts. The wait is limited because
+/// Ctrl-S may have stopped the terminal.
 const CLEARING: Duration = Duration::from_millis(100);
 
 const TURNING: [char; 10] = ['⠋', '⠙', '⠹', '⠸', '⠼', '⠴', '⠦', '⠧', '⠇', '⠏'];
@@ -25,7 +26,7 @@ const CLEAR: &str = "\r\x1b[2K";
 /// How often the holder is looked up.
 const HOLDER: Duration = Duration::from_secs(5);
 
-/// Names the first holder of a lock, and counts the others. `None` if the lock is free.
+/// Names the first holder of a lock, and counts the remaining holders. Returns `None` if the lock is free.
 pub(crate) fn describe(holders: &[ClaimStatus]) -> Option<String> {
     Some(match holders {
         [] => return None,
@@ -59,7 +60,7 @@ pub(crate) async fn show(lock: &Lock, holders: Option<String>) -> Infallible {
     }
 }
 
-/// Does the work, and shows a spinner with the current `line` if that takes a while.
+/// Awaits `work`, and shows a spinner with the text from `line` if the work takes a while.
 pub(crate) async fn during<T: Send>(
     work: impl Future<Output = T> + Send,
     line: impl Fn() -> String + Send + Sync,

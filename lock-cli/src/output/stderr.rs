@@ -64,7 +64,8 @@ fn escape_in_json(json: &str) -> String {
 
 /// Writes a line that no other thread interrupts. This blocks, so it must not be called inside a runtime.
 pub(crate) fn write_in_turn(line: &[u8]) -> io::Result<()> {
-    // Unlike the lock inside `Stderr`, this one is fair, so a job that prints all the time cannot hold back the others.
+    // Use a fair mutex, so that a job that prints all the time cannot starve other jobs. The lock inside `Stderr` is
+    // not fair.
     static TURN: Mutex<()> = Mutex::const_new(());
     let _turn = TURN.blocking_lock();
     io::stderr().write_all(line)

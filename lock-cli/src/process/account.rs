@@ -14,7 +14,7 @@ pub(crate) struct Account {
     pub(crate) name: String,
     pub(crate) home: PathBuf,
     pub(super) id: u32,
-    /// The primary group, followed by the others.
+    /// The ID of the primary group, followed by the IDs of the supplementary groups.
     pub(super) groups: Vec<u32>,
 }
 

@@ -12,7 +12,7 @@ pub(crate) type Assignments = BTreeMap<String, Vec<(usize, String)>>;
 pub(crate) struct Environment {
     file: Arc<Assignments>,
     line: usize,
-    /// These override the variables of the file.
+    /// The variables that are set only for this command. They override the variables of the file.
     own: BTreeMap<String, String>,
 }
 
@@ -40,7 +40,8 @@ impl Environment {
     }
 }
 
-/// Only the values count, so that a reload does not disturb a job that has merely moved to another line.
+/// Compares only the variables and ignores the line number, so that a reload does not disturb a job that has merely
+/// moved to another line.
 impl PartialEq for Environment {
     fn eq(&self, other: &Self) -> bool {
         self.iter().eq(other.iter())

@@ -6,10 +6,11 @@ use std::{env, process::Command, sync::OnceLock};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Tells the shim the original limit.
+/// The environment variable that passes the original limit to the shim, the helper process that executes COMMAND.
 const VARIABLE: &str = "POLYLOCK_SHIM_FILE_LIMIT";
 
-/// Enough for the largest crontab, and the most that every version of macOS accepts.
+/// The soft limit to ask for. It is enough for the largest crontab, and is the highest limit that every version of
+/// macOS accepts.
 const WANTED: u64 = 10_240;
 
 static ORIGINAL: OnceLock<u64> = OnceLock::new();
@@ -36,6 +37,6 @@ pub(super) fn restore(command: &mut Command) {
 
 fn set(soft: u64) {
     let maximum = getrlimit(Resource::Nofile).maximum;
-    // If the system refuses, running with the present limit is better than not running.
+    // Ignore errors, because running with the current limit is better than not running.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(soft.min(maximum.unwrap_or(soft))), maximum });
 }

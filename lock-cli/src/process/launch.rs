@@ -20,7 +20,7 @@ use crate::output::log;
 pub(crate) struct Process {
     /// The program and its arguments.
     pub(crate) command: Vec<OsString>,
-    /// Added to the environment of polylock.
+    /// The variables that COMMAND gets in addition to the environment of polylock.
     pub(crate) variables: Environment,
     /// The working directory, or `None` to inherit it.
     pub(crate) directory: Option<PathBuf>,
@@ -50,7 +50,7 @@ impl Process {
         let Some(input) = input.clone() else { return Ok(Some(File::open("/dev/null")?.into())) };
         let (reader, writer) = io::pipe()?;
         let mut writer = pipe::Sender::from_owned_fd(writer.into())?;
-        // COMMAND may never read its input, so the write can wait or fail.
+        // Write in a separate task and ignore errors, because COMMAND may never read its input.
         tokio::spawn(async move { drop(writer.write_all(&input).await) });
         Ok(Some(reader.into()))
     }
@@ -71,7 +71,8 @@ impl Process {
                 self.directory.as_deref().unwrap_or_else(|| Path::new("/")),
             );
         } else if let Some(directory) = &self.directory {
-            // The error of `spawn` would not say whether the directory or the program is at fault.
+            // Check the directory first, because an error from `spawn` would not say whether the directory or the
+            // program is at fault.
             let entered = directory.join(".").metadata();
             entered.map_err(|error| {
                 io::Error::other(format!("cannot enter {}: {error}", directory.display()))

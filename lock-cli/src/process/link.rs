@@ -57,7 +57,7 @@ impl Deadline {
 pub(crate) enum Event {
     /// COMMAND could not be started. The value is the `errno`.
     Failed(i32),
-    /// COMMAND runs, and leads the process group of this id.
+    /// COMMAND has started. The value is the ID of both its process and its process group.
     Started(Pid),
     /// COMMAND was stopped by a signal.
     Stopped(Signal),
@@ -88,20 +88,20 @@ impl Link {
         let _ = send(&self.stream, &message.into().to_le_bytes(), SendFlags::empty());
     }
 
-    /// Waits for the next order; `None` if `polylock run` is gone.
+    /// Waits for the next order. Returns `None` if `polylock run` has exited.
     ///
     /// # Cancel safety
     ///
-    /// No order is lost.
+    /// If the future is dropped, no order is lost.
     pub(super) async fn order(&mut self) -> Option<Order> {
         self.next().await.map(Order::from)
     }
 
-    /// Waits for the next event; `None` if the supervisor is gone.
+    /// Waits for the next event. Returns `None` if the supervisor has exited.
     ///
     /// # Cancel safety
     ///
-    /// No event is lost.
+    /// If the future is dropped, no event is lost.
     pub(crate) async fn event(&mut self) -> Option<Event> {
         self.next().await.and_then(Event::read)
     }
@@ -152,7 +152,7 @@ const STOP: u128 = LEAVE - 1;
 
 impl From<Order> for u128 {
     fn from(order: Order) -> Self {
-        // Nanoseconds since the start of the clock: enough for centuries.
+        // Encode each moment as nanoseconds since the start of the clock, for which 64 bits last for centuries.
         let number = |moment: Moment| u64::try_from(moment.since_start().as_nanos()).unwrap_or(u64::MAX - 1);
         match order {
             Order::Until(Deadline { until, kill }) => {

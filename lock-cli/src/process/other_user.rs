@@ -21,7 +21,7 @@ use super::{
 /// The variable that contains the user ID and the group IDs, separated by commas.
 const IDS: &str = "POLYLOCK_SHIM_IDS";
 const DIRECTORY: &str = "POLYLOCK_SHIM_DIRECTORY";
-/// Precedes the name of each of COMMAND's variables.
+/// The prefix that disguises each of COMMAND's variables until the shim has changed its user.
 const VARIABLE: &str = "POLYLOCK_SHIM_SET_";
 
 /// The variables that another user inherits besides `LC_*`. Any other variable might hold credentials. The runner
@@ -55,7 +55,7 @@ pub(super) fn leave_terminal() -> io::Result<()> {
     Ok(())
 }
 
-/// Makes the shim the requested user, if there is one, and gives `command` its environment.
+/// Switches the shim to the requested user, if any, and gives `command` its environment.
 pub(super) fn enter(command: &mut Command) -> io::Result<()> {
     let Some(ids) = env::var_os(IDS) else { return Ok(()) };
     let ids: Option<Vec<_>> = ids.to_string_lossy().split(',').map(parse_id).collect();
@@ -63,7 +63,8 @@ pub(super) fn enter(command: &mut Command) -> io::Result<()> {
         return Err(io::Error::other(format!("{IDS} is not valid")));
     };
     close_inherited_files()?;
-    // These pipes exist only for this run. Without owning them, COMMAND can write to them, but not open `/dev/stdout`.
+    // Give the output pipes to the new user, who could otherwise write to them but not open `/dev/stdout`. The pipes
+    // exist only for this run.
     let _ = (fchown(io::stdout(), Some(*user), None), fchown(io::stderr(), Some(*user), None));
     system::become_user(*user, groups[0], groups)
         .map_err(|error| io::Error::other(format!("cannot become the user with the id {user}: {error}")))?;

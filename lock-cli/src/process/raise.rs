@@ -12,7 +12,8 @@ pub(super) const ARGUMENT: &str = "__raise";
 
 /// Terminates this process with a signal, even if a handler is installed for it. Returns only on failure.
 pub(crate) fn die_of(signal: i32) {
-    // Only `exec` gives a signal its default action back without `unsafe`.
+    // Re-execute this binary to raise the signal, because only `exec` restores a signal's default action without
+    // `unsafe`.
     let _ = super::this_binary().arg(ARGUMENT).arg(signal.to_string()).exec();
 }
 

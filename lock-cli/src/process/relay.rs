@@ -33,13 +33,15 @@ use tokio_util::{
 
 use crate::output::{exit, stderr};
 
-/// A longer line is split, and each part gets the prefix.
+/// The maximum length of a line that is prefixed with the job's name. A longer line is split, and each part gets the
+/// prefix.
 const MAX_LINE: u64 = 64 * 1024;
 
-/// A longer line without a prefix is written in parts, between which the lines of other commands can appear.
+/// The maximum length of a line without a prefix. A longer line is written in parts, between which the lines of other
+/// commands can appear.
 const MAX_RAW_LINE: u64 = 1024 * 1024;
 
-/// How many bytes may wait for each stream. A line counts for [`LINE_OVERHEAD`] more than its length.
+/// How many bytes may be queued for each stream. Each line counts as its length plus [`LINE_OVERHEAD`].
 const QUEUE: usize = 256 * 1024;
 const LINE_OVERHEAD: usize = 64;
 
@@ -78,7 +80,7 @@ impl Relay {
     /// Returns the end of what COMMAND has written to both of its streams.
     pub(crate) async fn tail(&self) -> Vec<u8> {
         self.readers.close();
-        // A process that COMMAND has left in the background keeps the pipes open.
+        // Limit the wait, because a process that COMMAND has left in the background keeps the pipes open.
         let _ = tokio::time::timeout(AFTER_THE_END + Duration::from_secs(1), self.readers.wait()).await;
         let is_inside_a_character = |byte: &u8| byte & 0xc0 == 0x80;
         self.tail.lock().iter().copied().skip_while(is_inside_a_character).collect()
@@ -182,7 +184,7 @@ impl Stream {
         let (queue, lines): (Queue, _) = mpsc::channel();
         thread::Builder::new().name("output".into()).spawn(move || {
             for (line, _place, _pending) in lines {
-                // A job must not fail because the stream is closed.
+                // Ignore write errors, so that a closed stream does not make a job fail.
                 let _ = (self.write)(&line);
             }
         })?;

@@ -18,7 +18,7 @@ use crate::output::exit::Failure;
 /// Signals that would terminate polylock, and are passed on to COMMAND once it runs.
 const ENDING: [Signal; 6] =
     [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2];
-/// Signals that are passed on, and otherwise keep their meaning while there is no COMMAND.
+/// Further signals that are passed on to COMMAND. polylock does not catch them before COMMAND starts.
 const OTHERS: [Signal; 3] = [Signal::TSTP, Signal::CONT, Signal::WINCH];
 
 /// The signals for one COMMAND.
@@ -40,7 +40,7 @@ impl Signals {
         streams.map(Self::Caught).map_err(|error| Failure::internal("signals cannot be caught", &error))
     }
 
-    /// Returns another receiver of the ending signals, without those that have already arrived.
+    /// Returns another receiver of the terminating signals. It does not see signals that have already arrived.
     pub(crate) fn resubscribe(&self) -> Result<Self, Failure> {
         match self {
             Self::Caught(_) => Self::ending(),
@@ -70,7 +70,7 @@ impl Signals {
     ///
     /// # Cancel safety
     ///
-    /// No signal is lost.
+    /// If the future is dropped, no signal is lost.
     pub(crate) async fn next(&mut self) -> Signal {
         match self {
             Self::Caught(streams) => future::poll_fn(|context| poll(streams, context)).await,

@@ -17,7 +17,7 @@ use super::system::{self, ADOPTS_ORPHANS};
 /// reap them.
 const REAPED_AT_ONCE: usize = 1000;
 
-/// `__WNOTHREAD` of Linux: leaves out the children of other threads.
+/// Linux's `__WNOTHREAD` flag, which makes `wait` ignore the children of other threads.
 const OF_THIS_THREAD: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
 
 /// All descendants of this process.
@@ -26,7 +26,7 @@ const OF_THIS_THREAD: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
 #[derive(Debug)]
 pub(crate) struct Tree {
     children: Stream,
-    /// COMMAND's process group. Where there is no `/proc`, it is all that we know.
+    /// COMMAND's process group. Without `/proc`, processes outside this group cannot be found.
     pub(crate) group: Option<Pid>,
     /// Descendants that existed before COMMAND, for example after a shell has run `exec polylock`. They are left alone.
     others: Vec<Pid>,
@@ -89,7 +89,7 @@ impl Tree {
     ///
     /// # Cancel safety
     ///
-    /// No change is lost.
+    /// If the future is dropped, no change is lost.
     pub(super) async fn changed(&mut self) -> Change {
         loop {
             match wait(WaitOptions::NOHANG | WaitOptions::UNTRACED | WaitOptions::CONTINUED) {
@@ -98,7 +98,7 @@ impl Tree {
                 // Where orphans are not adopted, the group can outlive our children, so poll it.
                 Err(Errno::CHILD) => tokio::time::sleep(Duration::from_millis(20)).await,
                 Ok(None) | Err(_) if ADOPTS_ORPHANS => drop(self.children.recv().await),
-                // macOS sends no signal when a child is continued.
+                // Poll as well, because macOS sends no signal when a child is continued.
                 Ok(None) | Err(_) => {
                     drop(tokio::time::timeout(Duration::from_millis(100), self.children.recv()).await)
                 }
@@ -119,7 +119,7 @@ impl Tree {
     /// Sends a signal to COMMAND's group.
     pub(crate) fn signal(&self, signal: Signal) {
         if let Some(group) = self.group {
-            // The group may have exited already.
+            // Ignore errors, because the group may have exited already.
             let _ = kill_process_group(group, signal);
         }
     }
@@ -135,7 +135,8 @@ impl Tree {
 
     /// Like [`kill`](Self::kill), but also kills the supervisor, because a stopped supervisor would never reap COMMAND.
     pub(crate) async fn kill_including(&mut self, supervisor: Pid) {
-        // On Linux, the supervisor is part of the tree, and may have been reaped already.
+        // On Linux, do not kill the supervisor by its ID. It is killed as part of the tree, and may have been reaped
+        // already.
         if !ADOPTS_ORPHANS {
             let _ = kill_process(supervisor, Signal::KILL);
         }
@@ -189,7 +190,7 @@ impl Tree {
     }
 }
 
-/// A tree reaps all children of the process, so tests that have one take turns.
+/// Serialises the tests that create a `Tree`, because a tree reaps all children of the process.
 #[cfg(test)]
 pub(super) static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 

@@ -59,7 +59,7 @@ pub(super) async fn acquire(plan: &Plan, server: &Server) -> Result<Acquired, Fa
     }
 }
 
-/// Returns `None` if the lock stays busy.
+/// Waits for the lock as long as the plan allows. Returns `None` if the lock stays busy.
 async fn wait_for_lock(
     plan: &Plan,
     server: &Server,
@@ -69,7 +69,8 @@ async fn wait_for_lock(
     let acquired = async {
         Ok(match timeout {
             _ if plan.wait == Wait::TryOnce => lock.try_acquire().await?,
-            // An ancestor holds the lock until this run ends. Even a reader could wait for ever, behind a writer.
+            // Try only once if an outer `polylock run` holds the lock, because it keeps the lock until this run ends.
+            // Even a reader could wait for ever, behind a writer.
             _ if ancestors::hold(lock, server).await => {
                 Some(lock.try_acquire().await?.ok_or_else(|| ancestors::deadlock(lock))?)
             }
@@ -83,7 +84,7 @@ async fn wait_for_lock(
     }
 }
 
-/// Returns `None` if all choices stay busy.
+/// Waits for any of the locks of `--one-of`. Returns `None` if all of them stay busy.
 async fn wait_for_any(plan: &Plan, server: &Server, any: &AnyLock) -> Result<Option<Guard>, Failure> {
     let name = &plan.name;
     let acquired = async {
@@ -170,7 +171,7 @@ async fn show_waiting(lock: &Lock) -> Infallible {
         Some(holders) => tracing::info!(%name, "waiting for the lock, held by {holders}"),
         None => tracing::info!(%name, "waiting for the lock"),
     }
-    // A spinner and messages would write over each other.
+    // Show no spinner while log messages are enabled, because they would overwrite each other.
     if tracing::enabled!(tracing::Level::INFO) {
         std::future::pending().await
     } else {

@@ -70,7 +70,8 @@ pub(super) async fn finish(
     };
     let (exit, release_error) = concluded?;
     let Some(error) = release_error else {
-        // A repeating plan keeps its connection, so the job is listed in the background.
+        // Wait until the job has been added to the list of jobs. A repeating plan need not wait, because it keeps its
+        // connection and lists the job in the background.
         if let Some(listed) =
             listed.filter(|_| !is_signalled && !plan.trigger.repeats() && !matches!(end, End::Interrupted(_)))
         {
@@ -91,7 +92,7 @@ pub(super) async fn finish(
     Ok(exit)
 }
 
-/// Finishes a run that has released its lock before it started.
+/// Finishes an overlapping run, which released its lock before COMMAND started.
 pub(super) async fn finish_detached(
     plan: &Plan,
     job: DetachedJob,
@@ -111,7 +112,7 @@ pub(super) fn outcome(end: &Result<End, Failure>) -> Outcome {
     end.as_ref().map_or(NOT_STARTED, |end| end.outcome())
 }
 
-/// Prints what the exit code of polylock will not tell the user.
+/// Prints details about the end of the run that the exit code does not convey.
 fn explain_end(plan: &Plan, work: &Work, end: End) {
     if let (End::Lost(Ended::Lost(Loss::Expired)), Some(error)) = (end, work.renewal_error()) {
         exit::complain(&exit::chain(&error));

@@ -18,7 +18,8 @@ const GRACE: Duration = Duration::from_secs(1);
 /// How long a hook may delay the exit of polylock.
 const AFTER_STOP: Duration = Duration::from_secs(10);
 
-// Hooks that hang must not use up the processes or the memory that the jobs need.
+// Limit the number of running and waiting hooks, so that hooks that hang cannot use up the processes or the memory that
+// the jobs need.
 static RUNNING: Semaphore = Semaphore::const_new(8);
 static WAITING: Semaphore = Semaphore::const_new(1000);
 
@@ -30,7 +31,7 @@ pub(super) struct Attempt {
     pub(super) output: Relay,
 }
 
-/// Runs the hook of the plan, if it has one and the attempt has failed.
+/// Runs the plan's `--on-failure` command, if there is one and the attempt has failed.
 pub(super) async fn after(attempt: Attempt, plan: &Plan, stop: &CancellationToken, signals: &Signals) {
     let Some(command) = plan.repetition.on_failure.as_ref().filter(|_| attempt.outcome != Outcome::Done)
     else {
@@ -63,7 +64,8 @@ async fn run(command: &str, attempt: Attempt, plan: &Plan, signals: &Signals) ->
         ("POLYLOCK_EXIT_CODE", code),
         ("POLYLOCK_ATTEMPT", number.to_string()),
     ]);
-    // The job's other variables, such as PATH, may be meant for a user with fewer privileges than the hook has.
+    // Pass on only MAILTO. The job's other variables, such as PATH, may be meant for a user with fewer privileges than
+    // the hook has.
     variables.extend(plan.process.variables.get("MAILTO").map(|address| ("MAILTO", address.clone())));
     let name = format!("{} (on failure)", plan.name);
     let is_raw = matches!(plan.process.streams, Streams::Piped { is_raw: true, .. });

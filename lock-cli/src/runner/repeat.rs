@@ -27,11 +27,12 @@ use crate::{
 
 /// The handles with which a caller controls and observes the loop of a repeating plan.
 pub(crate) struct Control {
-    /// Ends the loop after the current run. COMMAND does not notice it.
+    /// Cancelling this token ends the loop after the current run, without disturbing COMMAND.
     pub(crate) stop: CancellationToken,
     /// The signals to pass on to COMMAND.
     pub(crate) signals: Signals,
-    /// How long to wait after the server has refused the job. Without this, a refusal at startup ends the loop.
+    /// How long to wait before retrying after the server has refused the job. If this is `None`, a refusal at startup
+    /// ends the loop.
     pub(crate) retry_after_refusal: Option<Duration>,
     /// Counts the overlapping runs in progress.
     pub(crate) overlapping: TaskTracker,
@@ -151,7 +152,7 @@ async fn attempt(plan: &Plan, server: &Server, job: Job, mut signals: Signals) -
     Attempt { number, outcome, variables, output }
 }
 
-/// Returns how a service exits after a signal. TERM is the usual way to stop one, so it counts as success.
+/// Returns how a service exits after a signal. TERM is the usual way to stop a service, so it counts as success.
 pub(crate) fn exit(signal: Signal) -> Exit {
     if signal == Signal::TERM { Exit::Code(0) } else { Exit::Signal(signal.as_raw()) }
 }

@@ -33,7 +33,8 @@ const TO_END: Duration = Duration::from_secs(10);
 /// The deadline of a command that holds no lock is always this far away.
 const UNLIMITED: Duration = Duration::from_hours(365 * 24);
 
-/// Limits how many commands are being started. A start blocks this thread, which must also read the server's answers.
+/// Limits how many commands are starting at once, because spawning a process blocks the thread that also reads the
+/// server's answers.
 static STARTING: Semaphore = Semaphore::const_new(4);
 
 /// All commands share a clock, because each clock needs a file descriptor.
@@ -139,7 +140,6 @@ impl End {
 }
 
 impl<'a> Running<'a> {
-    /// Starts COMMAND.
     fn start(
         run: &'a Run<'a>,
         relay: &Relay,
@@ -178,7 +178,8 @@ impl<'a> Running<'a> {
         };
         self.terminal.take_back();
         if let Some(signal) = typed {
-            // Without polylock in between, the script that started it would have received this signal, too.
+            // Send the keyboard signal to our own process group too. Without polylock in between, the calling script
+            // would have received that signal.
             let _ = kill_current_process_group(signal);
         }
         // Reap the supervisor ourselves, because the first process of a container may not reap orphans.
@@ -214,7 +215,8 @@ impl<'a> Running<'a> {
                         match exit {
                             Exit::Code(_) if !asked => self.supervisor.send(Order::Leave),
                             _ => {
-                                // A forwarded or typed signal has already reached the whole group.
+                                // Send TERM to the group unless a forwarded signal or a keyboard signal has already
+                                // reached it.
                                 if !asked && self.terminal.typed(exit).is_none() {
                                     self.tree.signal(Signal::TERM);
                                 }
@@ -229,7 +231,8 @@ impl<'a> Running<'a> {
                     }
                     Some(Event::Overdue | Event::Done) => {
                         self.end(self.deadline.until.min(self.clock.now())).await;
-                        // The supervisor may not have heard of the last renewal in time.
+                        // Report a loss even if the guard still holds the lock, which happens if the last renewal
+                        // reached the supervisor too late.
                         return Ok(End::Lost(if run.is_lost() { ended.await } else { Ended::Lost(Loss::Expired) }));
                     }
                     None => {
@@ -253,7 +256,8 @@ impl<'a> Running<'a> {
                     self.supervisor.send(Order::Until(self.deadline));
                 }
                 signal = self.signals.next(), if self.tree.group.is_some() => match run.process.drain {
-                    // One TERM often arrives twice: for the process group, and passed on by a parent.
+                    // Ignore a second TERM, because the signal often arrives twice: once for the process group, and
+                    // once forwarded by a parent.
                     Some(_) if signal == Signal::TERM && is_draining => {}
                     Some(drain) if signal == Signal::TERM => {
                         exit::inform(&format!("{:?} is still running; waiting for it to finish", run.name));
@@ -276,7 +280,7 @@ impl<'a> Running<'a> {
         match self.terminal.stopped(signal, group) {
             Stop::Continue => self.pass_on(Signal::CONT),
             Stop::Leave => {}
-            // The supervisor stops this process, so that it can wake it if only COMMAND is continued.
+            // Ask the supervisor to stop us, so that it can also continue us if somebody continues only COMMAND.
             Stop::Together => self.supervisor.send(Order::Stop),
         }
         tracing::info!(?signal, "COMMAND was stopped");
@@ -302,7 +306,8 @@ impl<'a> Running<'a> {
         loop {
             tokio::select! {
                 event = self.supervisor.event() => match event {
-                    // Do not kill now: after `exec polylock run`, the tree also has orphans of that shell.
+                    // Return without killing the tree. If a shell has run `exec polylock run`, the tree also contains
+                    // that shell's orphans.
                     Some(Event::Done) => return,
                     Some(Event::Started(group)) => self.tree.group = Some(group),
                     Some(_) => {}

@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-/// `polylock guarantees [URL]`
+/// Runs `polylock guarantees [URL]`.
 pub(crate) fn guarantees(what: &args::Guarantees) -> Result<u8, Failure> {
     let of_server = what.url.is_some() || what.url_file.is_some() || !what.require.is_empty();
     let backends: Vec<_> = if of_server {
@@ -94,7 +94,7 @@ fn overview(out: &mut dyn Write, backends: &[Backend]) -> io::Result<()> {
     properties(out, &[&[SCOPE][..], &FEATURES].concat())?;
     properties(out, &WAITING)?;
     let faults: Vec<_> = Fault::ALL.iter().map(Fault::to_string).collect();
-    // Two words are enough to tell the faults apart.
+    // Use the last two words of each fault as its column title, which is enough to tell the faults apart.
     let titles: Vec<_> = faults.iter().map(|fault| fault.rsplit(' ').take(2).collect::<Vec<_>>()).collect();
     let titles: Vec<_> = titles.iter().map(|words| [*words.get(1).unwrap_or(&""), words[0]]).collect();
     for (title, survived) in SURVIVALS {
@@ -181,7 +181,8 @@ fn json_lines(out: &mut dyn Write, backends: &[Backend]) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns `None` if the fault cannot happen.
+/// Returns "yes" or "no" for whether the guarantee survives the fault, or `None` if the fault cannot happen in this
+/// scope.
 fn survives(scope: Scope, survived: Faults, fault: Fault) -> Option<&'static str> {
     scope.can_suffer(fault).then(|| yes(survived.contains(fault)))
 }

@@ -10,7 +10,7 @@ use crate::output::{
     stdout::print,
 };
 
-/// Waits until the job does not run, and keeps it from starting.
+/// Acquires the job's lock, which waits for a run in progress and keeps new runs from starting.
 pub(super) async fn between_runs(lock: &Lock, wait: Duration) -> Result<Guard, Failure> {
     lock.acquire_within(wait).await?.ok_or_else(|| {
         let name = lock.name().as_str();

@@ -14,7 +14,7 @@ use crate::{
     },
 };
 
-/// `polylock key NAME`
+/// Runs `polylock key NAME`.
 pub(crate) fn key(what: &args::Key) -> Result<u8, Failure> {
     let name = Name::new(&what.name)?;
     let location = Location::find(what.server.source())?;
@@ -22,7 +22,7 @@ pub(crate) fn key(what: &args::Key) -> Result<u8, Failure> {
     print(|out| writeln!(out, "{key}"))
 }
 
-/// `polylock schema`
+/// Runs `polylock schema`.
 pub(crate) fn schema(server: &args::UrlArgument) -> Result<u8, Failure> {
     let statements = migration(Location::find(server.source())?)?;
     print(|out| writeln!(out, "{}", statements.trim_end()))
@@ -40,7 +40,7 @@ fn migration(location: Location) -> Result<String, Failure> {
     }
 }
 
-/// `polylock completions SHELL`
+/// Runs `polylock completions SHELL`.
 pub(crate) fn completions(shell: Shell) -> Result<u8, Failure> {
     print(|out| {
         // Generate into a buffer, because the generator panics if a write fails.
@@ -53,7 +53,7 @@ pub(crate) fn completions(shell: Shell) -> Result<u8, Failure> {
     })
 }
 
-/// `polylock manual DIRECTORY`
+/// Runs `polylock manual DIRECTORY`.
 pub(crate) fn manual(directory: &Path) -> Result<u8, Failure> {
     match args::Args::manual(directory) {
         Ok(()) => Ok(0),

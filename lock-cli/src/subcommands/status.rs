@@ -30,7 +30,8 @@ use crate::{
 /// How often `polylock release` asks whether the lock is free.
 const POLL: Duration = Duration::from_millis(200);
 
-/// How long `polylock status NAME` looks for choices. Some servers must list all their locks for that.
+/// How long `polylock status NAME` searches for the locks `NAME/CHOICE` of `--one-of`. On some servers, the search must
+/// list all locks.
 const CHOICES_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The timeout for choices outside a terminal, where the command may be a health probe with a timeout of a second.
@@ -45,7 +46,7 @@ struct Line {
     choices: Vec<Self>,
 }
 
-/// `polylock status [NAME]`
+/// Runs `polylock status [NAME]`.
 pub(crate) fn status(what: &args::Status) -> Result<u8, Failure> {
     let lines = with_locks(what.server.source(), async |locks| read(locks, what).await)?;
     if lines.is_empty() && !what.json {
@@ -57,7 +58,8 @@ pub(crate) fn status(what: &args::Status) -> Result<u8, Failure> {
     })?;
     let Some(within) = what.done_within else { return Ok(0) };
     let in_time = |line: &Line| {
-        // The clock of the other machine may be a little ahead of ours.
+        // Allow for a completion time in the future, because the clock of the machine that ran the job may be a little
+        // ahead of ours.
         let age = |done: &Completion| done.at.elapsed().unwrap_or_else(|ahead| ahead.duration());
         line.history.last_done.as_ref().is_some_and(|done| age(done) <= within)
     };
@@ -74,7 +76,7 @@ async fn read(locks: &Locks, what: &args::Status) -> Result<Vec<Line>, Failure> 
             let limit = if io::stdout().is_terminal() { CHOICES_TIMEOUT } else { CHOICES_TIMEOUT_OF_PROBE };
             match tokio::time::timeout(limit, read_choices(locks, name, &mut line.choices)).await {
                 Ok(Ok(())) => {}
-                // The status of one lock must work without the permission to list locks.
+                // Only warn, because showing the status of one lock must work without the permission to list locks.
                 Ok(Err(error)) => tracing::warn!(%error, "could not look for choices of this lock"),
                 Err(_) => exit::complain(
                     "stopped looking for choices of this lock; `polylock status` lists all locks",
@@ -95,7 +97,7 @@ async fn read(locks: &Locks, what: &args::Status) -> Result<Vec<Line>, Failure> 
         for name in &names {
             match read_line(locks, &locks.lock(name)?).await {
                 Ok(line) => lines.push(line),
-                // One key of another program must not hide all other locks.
+                // Collect the error and continue, so that one key of another program does not hide all other locks.
                 Err(error) => errors.push(error),
             }
             read.fetch_add(1, Relaxed);
@@ -118,7 +120,7 @@ async fn read_line(locks: &Locks, lock: &Lock) -> polylock::Result<Line> {
 /// Finds the locks that `polylock run NAME --one-of` holds.
 async fn read_choices(locks: &Locks, name: &str, held: &mut Vec<Line>) -> polylock::Result<()> {
     let mut names = locks.names(&format!("{name}/")).await?;
-    // Waiters stand in line under this name.
+    // Leave out the internal locks on which the waiters for a choice queue.
     names.retain(|name| !name.as_str().contains("/polylock-any-"));
     for choice in names {
         let line = read_line(locks, &locks.lock(&choice)?).await?;
@@ -217,7 +219,7 @@ fn claim(claim: &ClaimStatus) -> Value {
     })
 }
 
-/// `polylock release NAME --force`
+/// Runs `polylock release NAME --force`.
 pub(crate) fn release(what: &args::Release) -> Result<Exit, Failure> {
     with_locks(what.server.source(), async |locks| {
         let lock = locks.lock(&what.name)?;

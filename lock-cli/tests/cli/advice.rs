@@ -64,7 +64,7 @@ fn a_server_that_answers_with_an_error_is_not_suspected_of_being_down() {
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_request_without_an_answer_gets_advice_about_timeouts() {
     let redis = Redis::start();
-    // The client tries PUBLISH when it connects, which the pause would block, too.
+    // Forbid PUBLISH, because the client tries it while connecting, and `CLIENT PAUSE` would block that attempt too.
     redis.ask("ACL SETUSER default -publish");
     redis.ask("CLIENT PAUSE 600000 WRITE");
     let said = error_of(&format!("{}?connect_timeout=30s&request_timeout=200ms", redis.url()), free_port);
@@ -79,7 +79,8 @@ fn the_advice_for_a_directory_mentions_no_server() {
     assert!(said.contains("its file system") && !said.contains("server"), "{said}");
 }
 
-/// Returns the messages of a run that exits with 69. Each `ADDRESS` in the URL becomes a local one with a `port`.
+/// Returns the messages of a run that exits with 69. Each `ADDRESS` in the URL is replaced by a loopback address with a
+/// port from `port`.
 fn error_of(url: &str, port: impl Fn() -> u16) -> String {
     let (place, address) = (Place::new(), || format!("127.0.0.1:{}", port()));
     let kubeconfig = json!({
@@ -103,7 +104,7 @@ fn hanging_up() -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     let hang_up = |mut connection: TcpStream| {
-        // A client of MySQL sends nothing until it is greeted.
+        // Limit the read, because a MySQL client sends nothing until the server has greeted it.
         let _ = connection.set_read_timeout(Some(Duration::from_millis(50)));
         let _ = connection.read(&mut [0; 4096]);
     };

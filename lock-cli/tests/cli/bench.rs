@@ -62,7 +62,8 @@ mod built {
         bench.arg("--url-file").arg(place.path("url"));
         bench.arg("--json").arg(place.path("record")).arg("--html").arg(place.path("page"));
         let output = bench.output().unwrap();
-        // Nothing failed, and without a terminal there is no bar. Tests are built without optimisation.
+        // Expect only the warning that the build is not optimised. Nothing failed, and without a terminal there is no
+        // progress bar.
         let said: Vec<_> = text(&output.stderr).lines().collect();
         assert_eq!((code(&output), said.len()), (0, 1), "{said:?}");
         assert!(said[0].contains("this build is not optimised"), "{said:?}");

@@ -19,7 +19,7 @@ const STEPS: [&str; 10] = [
     "hand-over",
 ];
 
-/// The URL with time limits that a busy machine does not reach.
+/// Returns the URL with timeouts that are long enough for a busy machine.
 pub(crate) fn patient(url: &str) -> String {
     let separator = if url.contains('?') { '&' } else { '?' };
     let is_set = url.starts_with("file:") || url.contains("connect_timeout=");
@@ -32,13 +32,13 @@ pub(crate) fn check(url: &str) -> (i32, Value) {
     (code(&output), serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}")))
 }
 
-/// The names of the steps with this result.
+/// Returns the names of the steps with this result.
 pub(crate) fn steps<'a>(report: &'a Value, result: &str) -> Vec<&'a str> {
     let steps = report["steps"].as_array().unwrap().iter().filter(|step| step["result"] == result);
     steps.map(|step| step["name"].as_str().unwrap()).collect()
 }
 
-/// All steps succeed or are among the skipped ones.
+/// Asserts that every step of the check succeeds, except for the steps in `skipped`.
 fn passes(url: &str, skipped: &[&str]) {
     let (code, report) = check(url);
     let others: Vec<_> = STEPS.into_iter().filter(|step| !skipped.contains(step)).collect();

@@ -11,7 +11,7 @@ fn suite(url: &str, arguments: &[&str]) -> Output {
     polylock().args(["conformance", url]).args(arguments).output().unwrap()
 }
 
-/// A Redis with the key of the lock `x`, whose name the suite uses too.
+/// Starts a Redis that already has the key of the lock `x`, a name that the suite uses too.
 fn redis_in_use() -> (Redis, String) {
     let redis = Redis::start(&[]).unwrap();
     redis.command(&["SET", "polylock:{x}", "application"]).unwrap();

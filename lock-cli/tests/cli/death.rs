@@ -6,7 +6,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::{Place, Process, Redis, is_stopped, pid_in, run_at, runs, supervisor_of, until};
 
-/// A script that has just started something else. It runs for longer than any test waits.
+/// A script that starts a child process. Both run for longer than any test waits.
 const SCRIPT: &str = "echo $$ > command; sh -c 'echo $$ > child; exec sleep 600'; true";
 
 /// Closes every descriptor that bash has inherited, as many programs do.
@@ -16,7 +16,7 @@ const CLOSE_ALL: &str =
 #[test]
 fn command_and_what_it_started_die_at_once_and_the_next_run_starts_at_once() {
     let place = Place::new();
-    // The test does not wait for as long as this lease.
+    // The lease is far longer than the test's timeout, so the test cannot pass by waiting for it to expire.
     let mut run = place.run(&["n", "--ttl=1h", "--", "sh", "-c", SCRIPT]);
     let (command, child) = kill_the_run(&mut run, &place);
     until("all of it is dead", || !runs(command) && !runs(child));
@@ -27,7 +27,7 @@ fn command_and_what_it_started_die_at_once_and_the_next_run_starts_at_once() {
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn on_redis_command_dies_at_once_and_the_lock_is_kept_for_its_lease() {
     let redis = Redis::start();
-    // The test outlasts only the second lease.
+    // The long lease keeps the lock busy throughout the test, while the short lease expires.
     for (name, ttl, wait, code) in
         [("long", "--ttl=1h", "--no-wait", 75), ("short", "--ttl=5s", "--wait=1h", 0)]
     {
@@ -128,7 +128,7 @@ fn no_other_signal_touches_the_supervisor() {
     assert_eq!(run.code(), Some(137));
 }
 
-/// As the manual says, the kernel kills only COMMAND itself in this case.
+/// If both `polylock run` and its supervisor are killed, the kernel kills only COMMAND itself, as the manual says.
 #[test]
 #[cfg_attr(any(not(target_os = "linux"), polylock_portable), ignore = "needs Linux")]
 fn if_both_are_killed_the_lock_is_kept_until_the_lease_is_over_or_nothing_is_left() {
@@ -137,8 +137,8 @@ fn if_both_are_killed_the_lock_is_kept_until_the_lease_is_over_or_nothing_is_lef
     for (ttl, outlives) in [("--ttl=5s", true), ("--ttl=1h", false)] {
         let run = Process::start(&mut place.run(&["n", ttl, "--", "sh", "-c", script]));
         let (command, child) = (pid_in(&place.path("command")), pid_in(&place.path("child")));
-        // Stopped first, so that neither can act on the other's death. The supervisor is killed first, since the
-        // death of `polylock run` would make the kernel continue it.
+        // Stop both processes first, so that neither can act on the other's death. Then kill the supervisor first,
+        // because the death of `polylock run` would make the kernel continue the supervisor.
         let both = [supervisor_of(run.pid()), run.pid()];
         for pid in both {
             kill_process(pid, Signal::STOP).unwrap();
@@ -162,7 +162,7 @@ fn if_both_are_killed_the_lock_is_kept_until_the_lease_is_over_or_nothing_is_lef
     }
 }
 
-/// Starts a run, waits until its command and the command's child are there, and kills it.
+/// Starts a run, waits until its command and the command's child have started, and kills `polylock run`.
 fn kill_the_run(run: &mut Command, place: &Place) -> (Pid, Pid) {
     let mut run = Process::start(run);
     let pid = |name: &str| pid_in(Path::new(&place.path(name)));

@@ -19,7 +19,7 @@ fn deploy(file: &str) -> String {
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// A folder with `polylock`, and with programs that write their names into `ran`.
+/// Creates a folder with `polylock`, and with programs that write their names into `ran`.
 fn programs(place: &Place) -> PathBuf {
     let folder = place.path("bin");
     fs::create_dir(&folder).unwrap();
@@ -32,7 +32,7 @@ fn programs(place: &Place) -> PathBuf {
     folder
 }
 
-/// The commands of a file: lines of a crontab, or `command:` in YAML.
+/// Returns the commands in a file, which are the lines of a crontab or the `command:` entries in YAML.
 fn commands(file: &str) -> Vec<String> {
     let text = deploy(file);
     let yaml =
@@ -99,7 +99,7 @@ fn systemd_takes_the_service_and_the_timer() {
         fs::write(place.path(unit), text).unwrap();
     }
     let mut verify = Command::new("systemd-analyze");
-    // Otherwise it also prints warnings about the other units of this machine.
+    // Without `--recursive-errors=no`, systemd-analyze also warns about the other units of this machine.
     verify.args(["verify", "--recursive-errors=no"]);
     verify.args([place.path("hourly-report.service"), place.path("hourly-report.timer")]);
     let output = verify.output().expect("systemd-analyze is missing: `cargo xtask servers` installs it");
@@ -129,7 +129,8 @@ fn cron_on_three_machines_sends_one_report() {
             name.starts_with("ran.") && place.read(&name) == "0\n0\n0\n"
         })
     };
-    // Cron starts nothing before the next minute, and one machine may have missed that.
+    // Allow several minutes, because cron starts jobs only when a minute begins, and one machine may have missed the
+    // first minute.
     let began = Instant::now();
     while !ran_on_all() {
         assert!(began.elapsed() < Duration::from_secs(300), "{}", machines[0].errors());

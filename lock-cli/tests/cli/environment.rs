@@ -66,7 +66,8 @@ fn a_run_leaves_no_zombie_behind() {
     set_child_subreaper(None).unwrap();
 }
 
-/// In such a namespace, `/proc` shows different process IDs than system calls use.
+/// If a PID namespace keeps the outer namespace's `/proc`, then `/proc` shows different process IDs than system calls
+/// use.
 #[test]
 #[ignore = "needs namespaces"]
 fn survivors_are_found_in_a_namespace_with_the_proc_of_another() {

@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use crate::support::{Place, Process, Redis, command_of, pid_in, run_at, runs, supervisor_of, until};
 
 const LEASE: Duration = Duration::from_secs(5);
-/// Half a second is left to kill what does not end: longer than a busy machine stalls.
+/// The grace leaves half a second for killing the remaining processes, which is longer than a busy machine stalls.
 const TERMS: [&str; 2] = ["--ttl=3s", "--grace=2s"];
 /// How many combinations are tried at once. They wait most of the time.
 const AT_ONCE: usize = 24;
@@ -44,7 +44,7 @@ const COMMANDS: &[Awkward] = &[
     ("a daemon", &["sh", "-c", "(setsid sh -c \"$0\" &); sleep 1; flock working true", WORK]),
 ];
 
-/// The kernel forgets the death signal when the user changes.
+/// A command that changes its user, which makes the kernel clear the parent-death signal.
 const ANOTHER_USER: Awkward =
     ("another user", &["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "sh", "-c", WORK]);
 
@@ -143,7 +143,7 @@ fn try_all(place: &Place, url: &str, commands: &[Awkward]) {
 /// Runs two commands in turn, and injects the fault into the first. Returns the overlaps that they have detected.
 fn try_one(url: &str, directory: &Path, command: &[&str], fault: Fault) -> String {
     let lock = directory.file_name().unwrap().to_str().unwrap();
-    // `another user` writes there, too.
+    // Make the directory writable for everybody, because one of the commands runs as another user.
     let everybody = std::os::unix::fs::PermissionsExt::from_mode(0o777);
     fs::set_permissions(directory, everybody).unwrap();
     let most = if fault == Fault::Loss { "--max-hold=1s" } else { "--max-hold=1h" };
@@ -157,7 +157,7 @@ fn try_one(url: &str, directory: &Path, command: &[&str], fault: Fault) -> Strin
     let processes = worker.map(|_| Processes::of(first.pid()));
     processes.iter().for_each(|processes| processes.meet(fault));
     let mut second = Process::start(&mut run_at(url, directory, &[lock, "--", "sh", "-c", NEXT]));
-    // The first command has ended, or still works under the lock.
+    // Wait until the second command has run, or the first has kept the lock for longer than a lease.
     let start = Instant::now();
     until("the lock passes on or is kept", || {
         directory.join("next").exists() || start.elapsed() > LEASE + Duration::from_secs(1)

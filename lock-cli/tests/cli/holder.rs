@@ -88,7 +88,7 @@ fn a_stopped_holder_keeps_the_lock_until_its_lease_ends() {
     let stopped = Instant::now();
     let release = polylock().args(["release", "n", "--force", "--url", &redis.url()]).output().unwrap();
     assert_eq!(code(&release), 0, "{release:?}");
-    // The lease was renewed at most a third of the ttl before.
+    // The lease was last renewed at most a third of the ttl before the holder was stopped.
     assert!(stopped.elapsed() > Duration::from_secs(2), "{:?}", stopped.elapsed());
     assert!(!runs(supervisor), "COMMAND still has a supervisor");
 }

@@ -11,7 +11,7 @@ use crate::{
     support::{Place, Process, Redis, code, text, until},
 };
 
-/// COMMAND notes TERM, and ends with 0 when the file `enough` appears.
+/// Starts a job whose COMMAND records TERM in the file `term`, and exits with 0 when the file `enough` appears.
 fn slow_job(place: &Place, flags: &[&str]) -> Process {
     let script = "trap 'touch term' TERM; echo >> began; until [ -e enough ]; do sleep 0.01; done; true";
     let process = Process::start(&mut place.run(&[&["n"], flags, &["--", "sh", "-c", script]].concat()));
@@ -120,7 +120,7 @@ fn an_edited_schedule_is_shown_in_its_zone_and_waits_for_its_next_time() {
     let run = |schedule: &str, flag: &str| {
         ask(&url, &["run", "n", "--schedule", schedule, "--time-zone=Asia/Kolkata", flag, "echo", "ran"])
     };
-    // The latest time of the second schedule follows that of the first, and their next times are years away.
+    // The second schedule was last due an hour after the first, and both are due only in leap years.
     let (earlier, later) = ("0 9 29 2 *", "0 10 29 2 *");
     let (_, said) = run(earlier, "--dry-run");
     assert!(said.starts_with("n would run for ") && said.matches("-02-29 09:00 IST").count() == 6, "{said}");

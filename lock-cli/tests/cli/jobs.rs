@@ -7,13 +7,13 @@ use serde_json::{Value, json};
 
 use crate::support::{Place, Process, Redis, code, free_port, polylock, run_at, text, until};
 
-/// The exit code, and all that the command prints.
+/// Runs polylock, and returns its exit code and all of its output.
 pub(crate) fn ask(url: &str, arguments: &[&str]) -> (i32, String) {
     let output = polylock().args(arguments).env("POLYLOCK_URL", url).output().unwrap();
     (code(&output), [text(&output.stdout), text(&output.stderr)].concat())
 }
 
-/// The runs of a job, the latest first.
+/// Returns the runs of a job, the latest first.
 pub(crate) fn runs(url: &str, name: &str) -> Vec<Value> {
     let job: Value = serde_json::from_str(&ask(url, &["jobs", name, "--json"]).1).unwrap_or_default();
     job["runs"].as_array().cloned().unwrap_or_default()

@@ -30,7 +30,7 @@ fn a_lock_whose_key_is_gone_ends_command_within_the_grace() {
     let start = Instant::now();
     redis.ask("FLUSHALL");
     until("all of it is dead", || !run.is_running() || !runs(command) && !runs(child));
-    // A renewal finds out, a third of the ttl later at the latest.
+    // The next renewal detects the loss, within a third of the ttl.
     assert!(start.elapsed() < TTL / 3 + GRACE, "{:?}", start.elapsed());
     assert!(!runs(command) && !runs(child));
     assert_eq!(run.code(), Some(79));

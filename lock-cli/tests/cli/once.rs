@@ -4,7 +4,7 @@ use std::{fs, process::Command, thread, time::Duration};
 
 use crate::support::{Place, Process, Redis, code, hold_at, polylock, run_at, text, until};
 
-/// `polylock run report …` as on a machine of its own, which writes its name into `reports`.
+/// Builds a `polylock run report …` that acts as the machine `name`, and writes that name into `reports`.
 fn machine(redis: &Redis, place: &Place, name: &str, arguments: &[&str], script: &str) -> Command {
     let script = format!("echo {name} >> reports; {script}");
     let words = [&["report", "--label", name], arguments, &["--", "sh", "-c", &script]].concat();
@@ -23,7 +23,7 @@ fn three_machines_send_one_report() {
     assert_eq!(machines.each_ref().map(Process::errors), [""; 3]);
     assert_eq!(place.read("reports").lines().count(), 1, "{}", place.read("reports"));
 
-    // A fourth machine that comes later learns who did it. Another key is another job.
+    // A fourth machine that comes later is told which machine ran the job. Under another key, the job runs again.
     let late = machine(&redis, &place, "late", &["--once-per", "1d", "-v"], "true").output().unwrap();
     assert!(code(&late) == 0 && text(&late.stderr).contains("already done by"), "{late:?}");
     for _ in 0..2 {
@@ -71,7 +71,7 @@ fn a_server_without_memory_does_not_keep_the_lock_for_ever() {
     let arguments = ["--once", "v1", "--ttl", "1s"];
     let mut run = Process::start(&mut machine(&redis, &place, "one", &arguments, script));
     until("the report is being sent", || place.path("started").exists());
-    // A full server still replaces a record that exists.
+    // Delete the record first, because a server without free memory still replaces an existing record.
     assert!(redis.ask("DEL polylock:{report}:record:once/v1").starts_with(":1"));
     assert!(redis.ask("CONFIG SET maxmemory 1").contains("+OK"));
     fs::write(place.path("enough"), "").unwrap();
@@ -79,7 +79,7 @@ fn a_server_without_memory_does_not_keep_the_lock_for_ever() {
     run.says("COMMAND succeeded, but it may run again");
 }
 
-/// Their days begin at different times, so one of them would skip a day or send two reports.
+/// The machines' days begin at different times, so one machine would skip a day or send two reports.
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn machines_with_different_time_zones_are_told() {

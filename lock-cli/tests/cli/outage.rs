@@ -56,7 +56,7 @@ fn a_signal_during_the_first_release_keeps_the_code_of_command_too() {
     let since = Instant::now();
     run.signal(Signal::TERM);
     assert_eq!(run.code(), Some(3));
-    // Closing the locks takes one second and one request timeout. It must not happen twice.
+    // Check that the client is closed only once. Each close takes one second plus one request timeout.
     assert!(since.elapsed() < Duration::from_secs(2 * (1 + 3)), "{:?}", since.elapsed());
     run.says("polylock: could not release \"n\"");
 }
@@ -77,7 +77,7 @@ fn a_signal_during_the_release_does_not_hide_a_loss() {
     run.signal(Signal::TERM);
     redis.ask("CLIENT UNPAUSE");
     let (code, errors) = (run.code(), run.errors());
-    // On a busy machine, the answer may come too late.
+    // On a busy machine, the answer to the release may come too late for polylock to report the loss.
     let is_late = since.elapsed() >= Duration::from_secs(1) && errors.contains("could not release");
     assert!(code == Some(79) || is_late, "{code:?}: {errors}");
 }

@@ -10,7 +10,7 @@ use crate::{
     support::{Place, Process, polylock, text, until},
 };
 
-/// The locks that are held or waited for.
+/// Returns the status of the locks that are held or waited for.
 fn held(url: &str) -> String {
     let output = polylock().args(["status", "--url", &patient(url)]).output().unwrap();
     assert!(output.status.success(), "{output:?}");

@@ -15,7 +15,7 @@ fn replica(url: &str, place: &Place, label: &str, flags: &[&str], script: &str) 
     Process::start(&mut run_at(url, &place.path(""), &words))
 }
 
-/// The lines of the file `log`, by the slot that each begins with.
+/// Returns the lines of the file `log`, grouped by the slot that each line begins with.
 fn by_slot(place: &Place) -> BTreeMap<i64, Vec<String>> {
     let mut slots = BTreeMap::<_, Vec<_>>::new();
     for (slot, rest) in place.read("log").lines().filter_map(|line| line.split_once(' ')) {
@@ -39,7 +39,7 @@ fn replicas_go_on_after_a_failure_and_end_with_term() {
     });
     std::fs::write(place.path("hang"), "").unwrap();
     until("COMMAND runs", || place.path("hangs").exists());
-    // Both must catch signals by now.
+    // Wait for the second replica too, so that both have installed their signal handlers before TERM is sent.
     until("the other replica waits", || {
         let status = crate::support::polylock().args(["status", "report", "--url", &redis.url()]).output();
         crate::support::text(&status.unwrap().stdout).contains("waiting")
@@ -88,7 +88,7 @@ mod full {
         RandomState::new().hash_one(0) % below
     }
 
-    /// Kills one replica in each slot, most often the one that works.
+    /// Kills one replica in each slot, usually the replica that is running the job.
     fn kill_replicas(url: &str) {
         let place = Place::new();
         let script = "echo $POLYLOCK_SLOT began $0 >> log; sleep 0.1; echo $POLYLOCK_SLOT worked $0 >> log";

@@ -24,7 +24,7 @@ fn command_starts_after_three_round_trips() {
     let with_resp2: RoundTrips<'_> =
         [&["AUTH", "SELECT"], &["INFO", "CONFIG", "CONFIG", "CONFIG"], &["EVAL"]];
     for (protocol, round_trips) in [("resp3", with_resp3), ("resp2", with_resp2)] {
-        // A new server knows no script.
+        // Start a new server for each protocol, so that its script cache is empty.
         let server = Redis::start(&["--requirepass", "s3cr3t"]).unwrap();
         let (place, listener) = (Place::new(), TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
         let address = listener.local_addr().unwrap();
@@ -36,8 +36,8 @@ fn command_starts_after_three_round_trips() {
     }
 }
 
-/// Lets the server see the commands of a round trip only when all have arrived, and nothing after the last one. So a
-/// client that needs an answer earlier, or one more, never gets it.
+/// Forwards the commands of each round trip only when all of them have arrived, and forwards nothing after the last
+/// round trip. A client that needs an additional round trip therefore hangs.
 fn pass_on(listener: &TcpListener, server: SocketAddr, round_trips: RoundTrips<'_>) {
     listener.set_nonblocking(true).unwrap();
     let (client, _) = eventually("the client connects", || listener.accept().ok());

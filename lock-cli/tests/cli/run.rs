@@ -69,7 +69,7 @@ fn a_busy_lock_is_reported_only_by_the_exit_code() {
         (&["n", "--no-wait"][..], 75),
         (&["n", "-n", "-E", "3"], 3),
         (&["n", "--wait=200ms"], 76),
-        // Long enough for a spinner, which is for terminals only.
+        // This wait is long enough for the spinner, which must not appear without a terminal.
         (&["n", "--wait=0.8", "-E", "0"], 0),
     ] {
         let output = place.run(&[arguments, &["--", "touch", "ran"]].concat()).output().unwrap();
@@ -134,7 +134,7 @@ fn a_path_as_the_name_of_a_private_lock_is_warned_of() {
     assert_eq!(errors(&["--local"]), "");
 }
 
-/// A script that passes on a missing variable must not lock on each machine for itself.
+/// If a script passes an unset variable as the URL, polylock must not fall back to local locks.
 #[test]
 fn an_empty_url_is_no_local_lock() {
     let output = Place::new().run(&["n", "--", "true"]).env("POLYLOCK_URL", "").output().unwrap();

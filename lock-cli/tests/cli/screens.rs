@@ -13,7 +13,7 @@ use crate::support::{Place, Process, Redis, polylock, run_at, text, until};
 const JOB: &str = "nightly-database-backup";
 const POD: &str = "backup-7d9f8c6b5d-x2k9p:1";
 
-/// The standard output at a terminal of 80 columns, after checking that it fits.
+/// Runs polylock at a terminal of 80 columns, checks that its standard output fits, and returns that output.
 fn at_terminal(url: &str, arguments: &[&str]) -> String {
     let terminal = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
     rustix::io::fcntl_setfd(&terminal, rustix::io::FdFlags::CLOEXEC).unwrap();

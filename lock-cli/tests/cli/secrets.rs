@@ -115,7 +115,7 @@ fn of(pid: Pid, what: &str) -> String {
     let mut text = String::new();
     until(&path, || {
         text = String::from_utf8_lossy(&fs::read(&path).unwrap()).into_owned();
-        // Empty for a moment while a process executes another file.
+        // Retry, because the file in `/proc` is briefly empty while the process calls `exec`.
         !text.is_empty()
     });
     text

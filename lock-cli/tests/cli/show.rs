@@ -28,7 +28,7 @@ fn guarantees_are_listed_for_every_backend_of_this_build() {
     }
 }
 
-/// The backends that this build was asked for.
+/// Returns the backends that this build's features enable.
 fn backends_of_this_build() -> Vec<&'static str> {
     let all = [
         ("file", true),
@@ -51,7 +51,7 @@ fn a_servers_guarantees_are_those_of_its_configuration() {
     let redis = Redis::start();
     let shown = stdout(polylock().args(["guarantees", &redis.url()]));
     assert!(shown.lines().next().unwrap().trim() == "redis", "{shown}");
-    // Read from the server: without it, a notification of a release cannot be promised.
+    // polylock can promise notifications of releases only after it has asked the server.
     assert!(shown.contains("are notified"), "{shown}");
     assert!(shown.contains("exclusion despite server restart: set `appendonly yes`"), "{shown}");
     let require = |guarantee: &str| {

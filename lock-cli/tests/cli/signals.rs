@@ -7,7 +7,7 @@ use rustix::process::Signal;
 
 use crate::support::{Place, Process, hold, pid_in, polylock, runs, until};
 
-/// Writes the name of every signal it gets, and ends on TERM, after a while.
+/// A script that logs the name of every signal that it receives, and exits shortly after TERM.
 const LISTENER: &str = r#"
 for name in INT HUP QUIT USR1 USR2 WINCH CONT; do trap "echo $name >> got" $name; done
 trap 'echo TERM >> got; sleep 0.2; echo done >> got; exit 7' TERM

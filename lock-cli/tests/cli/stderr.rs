@@ -12,7 +12,7 @@ use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 
 use crate::support::{Place, Process, Redis, code, pid_in, run_at, runs, text, until};
 
-/// Works for some leases of four seconds.
+/// A script that runs for longer than two leases of four seconds.
 const WORK: &str = "exec 2> /dev/null; echo $$ > pid; sleep 9; exit 9";
 
 #[test]
@@ -95,7 +95,7 @@ fn what_a_file_is_called_does_not_steer_the_terminal() {
     }
 }
 
-/// A pipe that is full, and that nobody reads.
+/// Returns a pipe that is full, and that nobody reads.
 fn full_pipe() -> (std::io::PipeReader, PipeWriter) {
     let (reader, writer) = pipe().unwrap();
     let flags = fcntl_getfl(writer.as_fd()).unwrap();

@@ -55,7 +55,7 @@ fn killed_runs_lose_no_update_of_others_on_a_directory() {
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn killed_runs_lose_no_update_of_others_on_redis() {
     let (place, redis) = (Place::new(), Redis::start());
-    // Every killed holder costs the others a lease.
+    // Each time a holder is killed, the other runs must wait for its lease to expire.
     let storm = Storm::new(&place, &redis.url(), "3s", 100);
     storm.run(&[Victim::Any, Victim::Any, Victim::Any, Victim::Holder].repeat(3));
 }
@@ -106,12 +106,12 @@ impl<'a> Storm<'a> {
         assert!((completed..=total).contains(&counter), "{counter} of {completed}");
         assert!(killed > 0 || counter == total);
         let pause = self.longest_pause();
-        // The next holder may be a victim too, before its command has started.
+        // Allow two leases, because the next holder may also be killed before its command has started.
         let longest = if killed == 0 { self.lease + Duration::from_secs(1) } else { self.lease * 2 };
         assert!(pause < longest, "nobody ran for {pause:?}");
     }
 
-    /// Kills a run now and then.
+    /// Kills the victims at random intervals, and returns how many runs were killed.
     fn kill(&mut self, victims: &[Victim]) -> usize {
         let seed = seed();
         eprintln!("seed {seed}: POLYLOCK_SEED={seed} repeats the choice of victims");
@@ -142,7 +142,7 @@ impl<'a> Storm<'a> {
             .count()
     }
 
-    /// The longest time between the starts of two commands, which followed each other.
+    /// Returns the longest time between the starts of two consecutive commands.
     fn longest_pause(&self) -> Duration {
         let mut starts: Vec<u64> =
             self.place.read("starts").lines().map(|nanoseconds| nanoseconds.parse().unwrap()).collect();
@@ -189,7 +189,7 @@ fn seed() -> u64 {
     })
 }
 
-/// xorshift64
+/// A xorshift64 random number generator.
 struct Random(u64);
 
 impl Random {

@@ -18,7 +18,7 @@ use nix::unistd;
 use rustix::process::{Pid, Signal};
 use tempfile::TempDir;
 
-/// Longer than anything here takes on a busy machine.
+/// The timeout for each wait, which is long enough for a busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 const HAS_PROC: bool = cfg!(all(target_os = "linux", not(polylock_portable)));
@@ -203,14 +203,14 @@ pub(crate) fn pid_in(path: &Path) -> Pid {
     })
 }
 
-/// The process that supervises a run's COMMAND.
+/// Returns the process that supervises a run's COMMAND.
 pub(crate) fn supervisor_of(run: Pid) -> Pid {
     child_of(run, |_| true)
 }
 
-/// COMMAND itself, which leads a process group but no session.
+/// Returns the process of COMMAND itself, which leads a process group but no session.
 pub(crate) fn command_of(supervisor: Pid) -> Pid {
-    // rustix panics in a PID namespace that the leader of the session is not in.
+    // Use nix, because rustix panics if the session's leader is in another PID namespace.
     child_of(supervisor, |pid| {
         let pid = unistd::Pid::from_raw(pid.as_raw_nonzero().get());
         unistd::getsid(Some(pid)).is_ok_and(|session| session != pid)
@@ -259,7 +259,7 @@ pub(crate) fn is_stopped(pid: Pid) -> bool {
     stat(pid).first().is_some_and(|state| state.starts_with('T'))
 }
 
-/// The exit code that a shell shows: 128+n after signal n.
+/// Returns the exit code as a shell shows it, which is 128+n after signal n.
 pub(crate) fn shown(status: ExitStatus) -> i32 {
     status.code().or_else(|| Some(128 + status.signal()?)).unwrap()
 }

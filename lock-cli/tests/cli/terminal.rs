@@ -23,10 +23,10 @@ use crate::support::{Place, Process, hold, is_stopped, pid_in, until};
 fn a_command_reads_the_terminal_and_the_shell_has_it_back_afterwards() {
     let mut shell = Shell::start();
     shell.types("polylock run n -- sh -c 'echo run''ning; cat'\n");
-    // Input that is typed earlier is not echoed.
+    // Wait until COMMAND runs, because input that is typed earlier is not echoed.
     shell.shows("running\r\n");
     shell.types("first line\n");
-    // Once as the terminal's echo, once as cat's.
+    // The line appears twice: the terminal echoes it, and cat prints it.
     shell.shows("first line\r\nfirst line\r\n");
     shell.types("\x04");
     shell.types("echo code:$?\n");
@@ -90,7 +90,7 @@ fn control_z_stops_the_job_and_fg_continues_it_under_the_lock() {
     let mut shell = Shell::start();
     // Use `exec`, because a child could still read our input after the shell has seen COMMAND stop.
     shell.types("polylock run n -- sh -c 'echo run''ning; exec cat'\n");
-    // Input that is typed earlier is not echoed.
+    // Wait until COMMAND runs, because input that is typed earlier is not echoed.
     shell.shows("running\r\n");
     shell.types("one\n");
     shell.shows("one\r\none\r\n");
@@ -139,7 +139,7 @@ fn a_job_whose_command_alone_is_stopped_and_continued_keeps_its_lock() {
         kill_process_group(command, Signal::CONT).unwrap();
         thread::sleep(Duration::from_millis(300));
     }
-    // Longer than the lease.
+    // Wait for longer than the lease.
     thread::sleep(Duration::from_secs(6));
     std::fs::write(shell.place.path("enough"), "").unwrap();
     shell.shows("whole\r\n");
@@ -157,7 +157,7 @@ fn a_command_that_makes_a_group_of_its_own_if_it_leads_none_has_the_terminal() {
     shell.shows("Stopped");
     shell.prompts();
     shell.types("fg\n");
-    // polylock gives the terminal to the command before it continues it.
+    // Wait until COMMAND continues. By then, polylock has given it the terminal.
     let command = pid_in(&shell.place.path("pid"));
     until("the job is continued", || !is_stopped(command));
     shell.types("\x03");
@@ -182,7 +182,7 @@ fn a_terminal_that_is_held_does_not_keep_command_from_starting() {
     shell.shows("running\r\n");
     shell.types("export TERM=xterm; polylock run n --ttl 3s -- touch started\n");
     shell.shows("waiting for \"n\"");
-    // Ctrl-S
+    // Ctrl-S stops the terminal's output.
     shell.types("\x13");
     std::fs::write(shell.place.path("enough"), "").unwrap();
     until("COMMAND has run", || shell.place.path("started").exists());
@@ -248,7 +248,7 @@ fn a_closed_terminal_hangs_command_up() {
     assert!(place.run(&["n", "--", "true"]).status().unwrap().success());
 }
 
-/// bash at a terminal of its own.
+/// A bash process with a terminal of its own.
 struct Shell {
     keyboard: File,
     screen: Arc<Mutex<String>>,

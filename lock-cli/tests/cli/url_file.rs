@@ -4,7 +4,7 @@ use std::{fs, process::Output};
 
 use crate::support::{Place, Process, Redis, code, polylock, text, until};
 
-/// `polylock key` shows which URL was read, and needs no server.
+/// Runs `polylock key` with a URL file that has these contents. The key shows which URL was read, and needs no server.
 fn key_with(place: &Place, contents: &[u8]) -> Output {
     fs::write(place.path("url"), contents).unwrap();
     polylock().args(["key", "n", "--url-file", "url"]).current_dir(place.path("")).output().unwrap()

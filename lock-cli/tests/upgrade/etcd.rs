@@ -93,7 +93,7 @@ mod full {
         let server = Etcd::start().unwrap();
         follows(&url(&server, ""), V0_1_0, Current);
         excludes(&url(&server, ""), V0_1_0, Current);
-        // With a prefix, the two use different keys, and do not exclude each other.
+        // With a prefix, 0.1.0 and this version use different keys, and do not exclude each other.
         follows(&url(&server, "/app/locks"), V0_1_0, Current);
     }
 }

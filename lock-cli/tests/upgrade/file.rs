@@ -86,7 +86,8 @@ fn readers_share_the_files_of_0_1_0_and_0_1_1() {
 #[test]
 fn an_interrupted_conversion_is_completed() {
     let sample = Sample::read("0.1.0/file.txt");
-    // The new grant is written first, then the old one, and then the lease.
+    // A conversion writes the new grant, the old grant and the lease, in that order. Simulate an interruption after
+    // each of the first two writes.
     for written_pages in [1, 2] {
         let directory = restore(&sample);
         let old = fs::read(free_file(&directory)).unwrap();
@@ -119,14 +120,14 @@ fn an_unused_file_of_format_1_is_not_removed() {
     File::open(free_file(&directory)).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
     let lock = Lock::new(&url(&directory), "other");
     let mut run = lock.hold(Current, &[]);
-    // A cleanup ends by giving this file the present time.
+    // The last step of a cleanup sets the modification time of `.floor` to the present.
     let cleaned_up = || directory.path().join(".floor").metadata().and_then(|file| file.modified());
     run.until("has cleaned up", |_| cleaned_up().is_ok_and(|time| time > SystemTime::UNIX_EPOCH));
     run.succeeds();
     assert_eq!(formats(&directory), ["polylock 1"; 3]);
 }
 
-/// A cleanup has removed the file, and 0.1.0 has begun it again with the token 1.
+/// A cleanup has removed the state file, and 0.1.0 has recreated it with the token 1.
 #[test]
 fn tokens_of_a_file_of_format_1_continue_above_the_floor() {
     let directory = restore(&Sample::read("0.1.0/file.txt"));
@@ -146,7 +147,7 @@ fn opens(file: &str) -> TempDir {
     directory
 }
 
-/// Moves the leases of these files into this boot, where they begin now.
+/// Edits the leases in these files so that they belong to the current boot and begin now.
 fn lease_for(directory: &TempDir, files: &[String], length: Duration) {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
     let uptime = fs::read_to_string("/proc/uptime").unwrap();
@@ -199,7 +200,8 @@ fn replace(json: &mut Value, field: &str, value: &Value) {
     }
 }
 
-/// Records and claims are one line. The other files have pages.
+/// Formats a line as `file` stores it. Record and claims files contain a plain line, while other files pad it to a
+/// page.
 fn stored(file: &str, line: &str) -> String {
     if file.ends_with(".record") || file.ends_with(".claims") { format!("{line}\n") } else { page(line) }
 }
@@ -220,7 +222,7 @@ fn free_file(directory: &TempDir) -> PathBuf {
     directory.path().join("orders%2F42.lock")
 }
 
-/// How each page of the free lock begins.
+/// Returns the format version at the beginning of each page in the free lock's state file.
 fn formats(directory: &TempDir) -> Vec<String> {
     let text = fs::read_to_string(free_file(directory)).unwrap();
     text.lines().step_by(2).map(|line| line[.."polylock 2".len()].into()).collect()
@@ -277,7 +279,7 @@ mod full {
         managed_jobs::check_side_by_side(release, &urls[0]);
     }
 
-    /// The leases are longer than a test waits.
+    /// The flags of a reader whose lease is longer than any test waits.
     const READER: &[&str] = &["--shared", "--ttl=5m"];
 
     #[test]
@@ -313,7 +315,7 @@ mod full {
         assert!(lock.history().starts_with("begin 1\nend\n"), "{}", lock.history());
     }
 
-    /// A run is killed when it is dropped.
+    /// The test kills the readers by dropping their `Run` values.
     #[test]
     #[ignore = "slow: run `cargo xtask test --full`"]
     fn a_writer_of_0_1_1_gets_the_lock_of_killed_readers() {
@@ -329,11 +331,11 @@ mod full {
         });
         first.succeeds();
         lock.assert_busy(V0_1_1);
-        // One process is left, so its end frees the lock at once.
+        // Only one reader is left, so killing its process frees the lock at once.
         drop(second);
         writer.succeeds();
 
-        // With several processes, their leases decide.
+        // If readers in several processes are killed, 0.1.1 must wait for their leases to end.
         drop([(); 2].map(|()| lock.hold(Current, &["--shared", "--ttl=9s"])));
         lock.wait(V0_1_1, &[]).succeeds();
         let history = lock.history();

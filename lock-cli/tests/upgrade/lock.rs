@@ -15,10 +15,10 @@ use crate::version::Version;
 /// The exit code if another process holds the lock.
 const BUSY: i32 = 75;
 
-/// Longer than anything here takes on a busy machine.
+/// The timeout for each wait, which is long enough for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Writes to the history, and goes on while the file `hold` exists. `$0` is the folder of the run.
+/// A script that writes to the history, and runs while the file `hold` exists. `$0` is the folder of the run.
 const JOB: &str = r#"echo "begin $POLYLOCK_FENCING_TOKEN" >> "$0/../history"; : > "$0/began"
 while [ -e "$0/hold" ]; do sleep 0.05; done; echo end >> "$0/../history""#;
 
@@ -99,7 +99,7 @@ impl Lock {
         run.log()
     }
 
-    /// The lines `begin TOKEN` and `end` that the jobs have written.
+    /// Returns the lines `begin TOKEN` and `end` that the jobs have written.
     pub(crate) fn history(&self) -> String {
         fs::read_to_string(self.folder.path().join("history")).unwrap()
     }

@@ -7,7 +7,7 @@ use crate::{
     version::Version::{self, Current},
 };
 
-/// In seconds.
+/// The length of a day in seconds.
 const DAY: u64 = 24 * 3600;
 
 const NEXT_KEY: &[&str] = &["--once", "v2"];

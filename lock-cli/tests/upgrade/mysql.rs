@@ -9,7 +9,7 @@ use crate::{
     version::Version::Current,
 };
 
-/// The first step of the conversion, as a client that was interrupted after it leaves it.
+/// The first statement of the conversion. Running it alone simulates a client that was interrupted while converting.
 const FIRST_STEP: &str = "ALTER TABLE polylock ADD used DATE NOT NULL DEFAULT '9999-12-31', \
     ADD nonce CHAR(16) CHARACTER SET ascii COLLATE ascii_bin NULL, ADD called BIGINT UNSIGNED NULL, \
     COMMENT='polylock, between formats 1 and 2'";
@@ -19,7 +19,7 @@ fn the_tables_of_all_releases_open_on_mariadb() {
     check_samples(&Mysql::mariadb(&[]).unwrap());
 }
 
-/// One server for all checks, because it takes longer to start than they take.
+/// Runs all checks on one server, because starting a server takes longer than the checks.
 fn check_samples(server: &Mysql) {
     the_tables_of_0_1_2_open(server);
     the_tables_of_0_1_1_open(server);
@@ -108,7 +108,8 @@ fn nothing_is_converted_beside_a_foreign_table(server: &Mysql) {
     assert_eq!(database.sql("SHOW CREATE TABLE polylock; SHOW CREATE TABLE polylock_queue"), before);
 }
 
-/// A database, and a user with the same name. It has no password, because the releases differ in how they send one.
+/// A database, and a user with the same name. The user has no password, because the releases differ in how they send
+/// passwords.
 struct Database<'a> {
     server: &'a Mysql,
     name: &'a str,

@@ -33,18 +33,18 @@ impl Sample {
         &self.text
     }
 
-    /// The fields of all lines but comments.
+    /// Returns the fields of each line, skipping comments.
     pub(crate) fn rows(&self) -> impl Iterator<Item = Vec<&str>> {
         self.text.lines().filter(|line| !line.starts_with("--")).map(|line| line.split('\t').collect())
     }
 
-    /// The last token that the release gave out for this lock.
+    /// Returns the last token that the release gave out for this lock.
     pub(crate) fn token(&self, name: &str) -> u64 {
         let comment = format!("-- last token of {name}: ");
         self.text.lines().find_map(|line| line.strip_prefix(&comment)).unwrap().parse().unwrap()
     }
 
-    /// The last token of all its locks.
+    /// Returns the largest token of the locks `FREE`, `HELD` and `JOB`.
     pub(crate) fn largest_token(&self) -> u64 {
         [FREE, HELD, JOB].map(|name| self.token(name)).into_iter().max().unwrap()
     }
@@ -94,17 +94,17 @@ pub(crate) fn check_history(url: &str) {
     assert_eq!(column(&jobs[0]["runs"], "exit_code"), json!([0, 3]));
     assert_eq!(column(&jobs[0]["runs"], "attempt"), json!([2, 1]));
     assert_eq!(column(&jobs[0]["runs"], "key"), json!(["v1", "v1"]));
-    // The beginnings of 2026 and 2027.
+    // These timestamps are the beginnings of 2026 and 2027.
     assert_eq!(column(&jobs[1]["runs"], "slot"), json!([1_767_225_600]));
     assert_eq!(jobs[1]["next"]["at"], 1_798_761_600);
 }
 
-/// One field of each object of an array.
+/// Returns the value of `field` from each object of an array.
 pub(crate) fn column(rows: &Value, field: &str) -> Value {
     rows.as_array().unwrap().iter().map(|row| row[field].clone()).collect()
 }
 
-/// Checks that the job of a sample stays done, and that another one of the same lock runs.
+/// Checks that the job of a sample stays done, and that the same lock still runs a job with another key.
 pub(crate) fn check_job(url: &str) {
     let lock = Lock::new(url, JOB);
     lock.assert_done(Current, &["--once", "v1"]);

@@ -1,4 +1,4 @@
-//! What the command of a release and that of this version must do together, on any backend.
+//! Checks that an earlier release and this version work together, on any backend.
 
 use std::{thread, time::Duration};
 
@@ -10,7 +10,7 @@ use crate::{
     version::Version::{self, Current},
 };
 
-/// Longer than a test waits. So a lock that is not released makes the test fail.
+/// A ttl that is longer than any test waits, so that a lock that is not released makes the test fail.
 const LONG_TTL: &str = "--ttl=2m";
 
 const SHORT_TTL: Duration = Duration::from_secs(9);
@@ -59,7 +59,7 @@ pub(crate) fn check_cleanup(
     }
     order.check_history();
 
-    // `copy` leaves such a token if the clock of the other server was ahead.
+    // Move the token five days ahead, as `polylock copy` does if the source server's clock was ahead.
     sql(&format!("UPDATE {table} SET {token} = {token} + 5 * {DAY} WHERE name = 'order'"));
     let copied: u64 = two_days_later().trim().parse().expect("the row is kept");
     order.take(release);
@@ -115,7 +115,7 @@ pub(crate) fn check_periods(release: Version, url: &str) {
             assert_eq!(run(versions[1], "exit 3").status.code(), Some(3));
             let outputs = versions.map(|version| run(version, "echo $POLYLOCK_SLOT"));
             assert!(outputs.iter().all(|output| output.status.success()), "{zone} {period}: {outputs:?}");
-            // A period may end meanwhile.
+            // A period may end between the runs, so allow several runs as long as their slots differ.
             let slots: Vec<_> =
                 outputs.iter().map(|output| &output.stdout).filter(|slot| !slot.is_empty()).collect();
             assert!(!slots.is_empty() && slots.is_sorted_by(|a, b| a < b), "{zone} {period}: {outputs:?}");
@@ -183,7 +183,7 @@ pub(crate) fn check_sharing(url: &str) {
     reader.succeeds();
 }
 
-/// `second` opens what `first` has stored, and gets a larger token.
+/// Checks that `second` can use the data that `first` has stored, and gets a larger token.
 pub(crate) fn follows(url: &str, first: Version, second: Version) {
     let lock = lock(url, "follows", &[first, second]);
     for version in [first, first, first, second, second] {
@@ -192,7 +192,7 @@ pub(crate) fn follows(url: &str, first: Version, second: Version) {
     lock.check_history();
 }
 
-/// The lock is busy for `second` until `first` has released it.
+/// Checks that the lock is busy for `second` until `first` has released it.
 pub(crate) fn excludes(url: &str, first: Version, second: Version) {
     let lock = lock(url, "excludes", &[first, second]);
     let holder = lock.hold(first, &[LONG_TTL]);
@@ -202,7 +202,7 @@ pub(crate) fn excludes(url: &str, first: Version, second: Version) {
     lock.check_history();
 }
 
-/// `first` keeps the lock for longer than one lease while `second` waits, and then hands it over.
+/// Checks that `first` keeps the lock for longer than one lease while `second` waits, and then hands it over.
 pub(crate) fn waits_through_renewals(url: &str, first: Version, second: Version) {
     let lock = lock(url, "waits", &[first, second]);
     let ttl = format!("--ttl={SHORT_TTL:?}");
@@ -218,14 +218,14 @@ fn mixed_queue(url: &str, first: Version, waiting: [Version; 2]) {
     let lock = lock(url, "queue", &[first, waiting[0], waiting[1]]);
     let holder = lock.hold(first, &[LONG_TTL]);
     let waiters = waiting.map(|version| lock.wait(version, &[LONG_TTL]));
-    // Some backends have no order, so either may be next.
+    // Let the jobs of all waiters end, because some backends do not serve waiters in order.
     waiters.iter().for_each(|waiter| waiter.end_job());
     holder.succeeds();
     waiters.into_iter().for_each(|waiter| waiter.succeeds());
     lock.check_history();
 }
 
-/// A lock for one check. Every backend has to escape a part of its name.
+/// Returns a lock for one check. Its name contains characters that every backend has to escape.
 fn lock(url: &str, check: &str, versions: &[Version]) -> Lock {
     Lock::new(url, &format!("orders/ä {{{check}}} {versions:?}"))
 }

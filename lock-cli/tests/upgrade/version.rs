@@ -1,4 +1,4 @@
-//! The commands of the releases, and that of this version.
+//! The `polylock` binaries of earlier releases and of this version.
 
 use std::{
     env,

@@ -22,7 +22,7 @@ use polylock::{
 
 use crate::output::exit::Failure;
 
-/// The variables that hold a URL, or the path of a file that does.
+/// The environment variables that contain the URL and the path of a URL file.
 pub(crate) const URL: &str = "POLYLOCK_URL";
 const URL_FILE: &str = "POLYLOCK_URL_FILE";
 
@@ -44,7 +44,7 @@ pub(crate) enum Source {
     Configured,
 }
 
-/// A backend and where it is.
+/// A backend's driver, together with the URL to connect to.
 #[derive(Clone, Debug)]
 pub(crate) struct Location {
     pub(crate) driver: &'static Driver,
@@ -69,8 +69,8 @@ impl Location {
     fn configured() -> Result<Self, Failure> {
         if let Some(url) = env::var_os(URL) {
             if url.to_string_lossy().trim().is_empty() {
-                // A script has probably expanded an unset variable. Falling back to local locks would not exclude other
-                // machines.
+                // Reject an empty URL, which probably comes from a script that has expanded an unset variable. Falling
+                // back to local locks would not exclude other machines.
                 let text = format!(
                     "{URL} is empty; set it to the server of the locks, or use --local to lock only here"
                 );
@@ -114,7 +114,7 @@ impl Location {
         let (url, line) = url_file::read(path)?;
         let named_by = named_by.map(|source| format!(" ({source})")).unwrap_or_default();
         let mut location = Self::parse(&url, Some(format!("{}, line {line}{named_by}", path.display())))?;
-        // A pipe can be read only once.
+        // Watch for a changed URL only in a regular file, because a pipe can be read only once.
         if path.is_file() {
             location.url = follow_url_file(location.url, path, read_again);
         }
@@ -135,7 +135,7 @@ impl Location {
                  with it; remove it on all machines, or write {end} in its place"
             );
         }
-        // This helps users who are looking for a lock on the wrong server.
+        // Log the URL and its origin, to help users who are looking for a lock on the wrong server.
         tracing::info!(%url, found_in = origin, "using the locks of");
         Ok(Self { driver, url, options, found_in })
     }
@@ -164,7 +164,8 @@ fn validate(text: &str) -> polylock::Result<(&'static Driver, Url, Options)> {
     Ok((driver, url, options))
 }
 
-/// Returns the white space at the end of a URL, percent-encoded, if it would give the locks other keys.
+/// Returns the trailing white space of a URL, percent-encoded, if removing that white space changes the keys of the
+/// locks.
 fn end_that_moves_locks(text: &str) -> Option<String> {
     let url = text.trim_end();
     let end = percent_encode(&text.as_bytes()[url.len()..], RESERVED).to_string();
@@ -216,7 +217,8 @@ fn default_url(state: Option<OsString>, home: Option<OsString>) -> Result<String
         Failure::usage(format!("{problem}; name a directory for the locks, such as --url file://{other}"))
     };
     let state = state.ok_or_else(|| unusable("HOME is not set to an absolute path".into()))?;
-    // With another user's home, as after `sudo -E`, root would leave directories there that this user cannot enter.
+    // As root, create nothing in another user's home (as after `sudo -E`), because that user could not enter the new
+    // directories.
     let owner = state.ancestors().find_map(|path| path.metadata().ok()).map(|found| found.uid());
     if !rustix::process::geteuid().is_root() || owner == Some(0) {
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&state);

@@ -43,12 +43,13 @@ pub(super) fn read(path: &Path) -> Result<(String, usize), Failure> {
         (None, &[(_, value, number)]) => {
             match url_in_variable(value).map_err(|problem| at(number, problem))? {
                 url if url.contains("://") || driver_for(url).is_ok() => Ok((url.into(), number)),
-                // The parser's error would repeat the beginning of a password as a scheme.
+                // Do not pass the value to the URL parser. If it is a password, the parser's error would quote its
+                // beginning as the scheme.
                 _ => Err(at(number, "this variable has no URL, such as redis://127.0.0.1")),
             }
         }
         (None, _) => {
-            // A line of Base64 looks like a variable without a value, and may be a secret.
+            // Do not show the name of a variable without a value, because the line may really be a secret in Base64.
             let names = others.iter().map(|(name, value, number)| match value.trim_matches('=') {
                 "" => format!("line {number}"),
                 _ => format!("{name} (line {number})"),
@@ -78,7 +79,7 @@ enum Line<'a> {
 
 impl<'a> Line<'a> {
     fn parse(line: &'a [u8]) -> Result<Self, &'static str> {
-        // A comment may be in any encoding.
+        // Recognise comments before checking for UTF-8, because a comment may be in any encoding.
         if line.trim_ascii_start().starts_with(b"#") {
             return Ok(Self::Empty);
         }
@@ -94,7 +95,8 @@ impl<'a> Line<'a> {
 
 fn url_in_variable(value: &str) -> Result<&str, &'static str> {
     let url = url(value)?;
-    // A shell that sources this file would expand the variable, and so lock somewhere else.
+    // Reject `$` outside single quotes. A shell that sources this file would expand the variable, and so use a
+    // different URL.
     if url.contains('$') && !value.starts_with('\'') {
         return Err("variables are not expanded here; for a $ itself, put the URL into single quotes");
     }

@@ -1,4 +1,4 @@
-//! Linux: `/proc`, a subreaper and a death signal.
+//! Process handling for Linux, which uses `/proc`, a subreaper and the parent-death signal.
 
 mod procfs;
 

@@ -26,13 +26,13 @@ impl Stat {
     /// Parses `1 (name) S parent group session …`, where the name may contain any character.
     fn parse(line: &str) -> Option<Self> {
         let mut fields = line.rsplit_once(')')?.1.split_whitespace().skip(1);
-        // All three are -1 while the process is just being reaped.
+        // Treat a negative ID as missing. The parent, group and session are all -1 while the process is being reaped.
         let mut pid = || fields.next()?.parse().ok().map(|raw: i32| Pid::from_raw(raw.max(0)));
         Some(Self { parent: pid()?, group: pid()?, session: pid()? })
     }
 }
 
-/// Returns the number of this process in `/proc`.
+/// Returns the ID under which this process appears in `/proc`.
 pub(super) fn own_number() -> Option<Pid> {
     fs::read_link("/proc/self").ok()?.to_str()?.parse().ok().and_then(Pid::from_raw)
 }

@@ -26,7 +26,7 @@ pub(crate) struct Plan {
     /// them.
     pub(crate) hold: Hold,
     pub(crate) wait: Wait,
-    /// Replaces the exit codes for a lock that stays busy.
+    /// The exit code to use instead of the default if the lock stays busy.
     pub(crate) busy_code: Option<u8>,
     /// The exit code for a job that is done, paused or has a new schedule.
     pub(crate) skip_code: u8,
@@ -35,7 +35,8 @@ pub(crate) struct Plan {
 /// The settings that only a repeating plan has.
 #[derive(Debug, Default)]
 pub(crate) struct Repetition {
-    /// Whether a run releases the lock before COMMAND starts, so that it does not delay the next one.
+    /// Whether a run releases the lock before COMMAND starts, so that the next run can start while COMMAND is still
+    /// running.
     pub(crate) overlaps: bool,
     /// The shell command to run after a failed attempt.
     pub(crate) on_failure: Option<String>,

@@ -47,7 +47,8 @@ impl Trigger {
 
     pub(crate) fn repeating(schedule: Schedule, zone: Option<&str>, retries: Retries) -> Result<Self> {
         let schedule = configure(schedule, zone, retries)?;
-        // This fails if the time zone of the machine is needed and cannot be loaded.
+        // Compute a slot now, to fail early if the schedule needs the machine's time zone and that zone cannot be
+        // loaded.
         schedule.slot()?;
         Ok(Self::Repeating(schedule))
     }

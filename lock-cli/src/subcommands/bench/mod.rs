@@ -25,7 +25,7 @@ pub(crate) fn bench(args: &Bench, verbose: u8) -> Result<u8, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::internal("cannot start the async runtime", &error))?;
     let result = runtime.block_on(measure(&plan, verbose, outputs));
-    // A driver that hangs must not hold up the exit.
+    // Limit the shutdown, so that a driver that hangs cannot hold up the exit.
     runtime.shutdown_timeout(Duration::from_millis(500));
     result
 }
@@ -50,7 +50,7 @@ fn plan(args: &Bench) -> Result<Plan, Failure> {
 
 async fn measure(plan: &Plan, verbose: u8, outputs: Outputs) -> Result<u8, Failure> {
     let mut signals = Signals::ending()?;
-    // A bar and messages would write over each other.
+    // Show no progress bar with `-v`, because the bar and the log messages would overwrite each other.
     let progress: Box<dyn Progress> = if verbose == 0 { Box::new(Bar::new()) } else { Box::new(Silent) };
     let mut stopped = None;
     let stop = async { stopped = Some(signals.next().await) };

@@ -7,11 +7,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{clients::Clients, names, round::fault};
 
-/// How long the waiter gets to subscribe after its first answer, in addition to two requests.
+/// How long the waiter gets to subscribe to notifications after the server's first answer. The duration of two requests
+/// is added to this.
 const TIME_TO_SUBSCRIBE: Duration = Duration::from_millis(100);
 
-/// How long a hand-over may take, in addition to ten requests. With the default ttl, a waiter that has missed its
-/// notification takes ten seconds.
+/// How long a hand-over may take, in addition to the duration of ten requests. With the default ttl, a waiter that has
+/// missed its notification takes ten seconds.
 const PROMPT: Duration = Duration::from_secs(3);
 
 /// Hands a lock from `first` to `second`. Returns a finding if the waiter did not notice the release in time.
@@ -57,7 +58,8 @@ pub(super) async fn run(clients: &Clients, first: &Locks, second: &Locks) -> Res
     Ok(finding)
 }
 
-/// Acquires the lock without relying on a notification. The abandoned waiter's claim may hold it for another moment.
+/// Acquires the lock by polling, without relying on a notification. One try is not enough, because the claim of the
+/// cancelled waiter may still hold the lock briefly.
 async fn poll(lock: &Lock) -> Result<Guard> {
     loop {
         if let Some(guard) = lock.try_acquire().await? {

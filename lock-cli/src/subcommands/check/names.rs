@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 /// lease of a check that was killed.
 const OWN_LOCKS: u32 = 16;
 
-/// How many fresh names one check races for.
+/// How many fresh names, which the server has never seen, one check races for.
 const FRESH_PER_CHECK: u32 = 2;
 
 /// How many fresh names all checks together may use on a backend that keeps released locks.

@@ -1,4 +1,5 @@
-//! Tests exclusion: independent clients race for a used name, and then for fresh ones.
+//! Tests exclusion: independent clients race repeatedly for one lock name, and then for names that the server has never
+//! seen.
 
 use std::{iter, time::Duration};
 
@@ -15,8 +16,8 @@ use crate::output::exit;
 
 const CLIENTS: usize = 3;
 
-/// The race for the used name ends after `MAX_ROUNDS` or `DURATION`, whichever comes first. It takes `MIN_ROUNDS` to
-/// see the lock change hands.
+/// The race for the reused name ends after `MAX_ROUNDS` or `DURATION`, whichever comes first. At least `MIN_ROUNDS` are
+/// needed to see the lock change hands.
 const MIN_ROUNDS: u32 = 2;
 const MAX_ROUNDS: u32 = 100;
 const DURATION: Duration = Duration::from_secs(3);
@@ -79,7 +80,8 @@ impl Race {
         self.needs_fresh_names = source != Fresh::NotNeeded;
         let (own, _guard) = names::acquire_own(first, clients.lease()).await?;
         while clients.all.len() < CLIENTS {
-            // A user whose connections are limited may still have room for two clients.
+            // If a client cannot connect, race with fewer clients. A user with a connection limit may still have room
+            // for two.
             if self.used.tolerate(clients.connect().await)?.is_none() {
                 break;
             }
@@ -193,7 +195,7 @@ mod tests {
         }
     }
 
-    /// Also verifies that the race leaves no lock held.
+    /// Runs a race on a server with this flaw, and verifies that the race leaves no lock held.
     async fn race(flaw: &str) -> Result<Race> {
         let server = Memory::named(flaw);
         let driver = &Driver {

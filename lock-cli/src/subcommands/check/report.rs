@@ -197,7 +197,8 @@ fn makes_setting_of(remedy: &str, advice: &str) -> bool {
     setting.is_some_and(|setting| remedy.contains(setting))
 }
 
-/// Returns `true` for a remedy that people copy whole, such as `GRANT …` or `etcdctl …`. A line break would end it.
+/// Returns `true` if the remedy is a command, such as `GRANT …` or `etcdctl …`. People copy commands, so they must not
+/// be wrapped.
 fn is_command(remedy: &str) -> bool {
     let first = remedy.split(' ').next().unwrap_or_default();
     first.ends_with("ctl") || first.starts_with("redis-") || first.chars().all(|c| c.is_ascii_uppercase())

@@ -8,13 +8,14 @@ use tokio::task::JoinSet;
 pub(super) struct Rounds {
     /// Rounds in which the server granted the lock to one client and refused it to another.
     pub(super) decided: u32,
-    /// Grants whose token was larger than that of the grant before.
+    /// The number of grants whose token was larger than the previous grant's token.
     pub(super) tokens: u32,
     /// Records that one client wrote and another one read.
     pub(super) records: u32,
     /// The last error that kept a round from being verified.
     pub(super) obstacle: Option<Error>,
-    /// Set as soon as two holders are seen, so that cancelling the cleanup cannot hide them.
+    /// The error that reports two simultaneous holders. It is stored before their locks are released, so that it
+    /// survives a cancellation of the round.
     pub(super) overlap: Option<Error>,
     played: usize,
     last_grant: Option<(usize, FencingToken)>,
@@ -32,10 +33,12 @@ impl Rounds {
     /// Plays a round. Returns an error only if the server has broken a rule or cannot serve the lock at all.
     pub(super) async fn play(&mut self, clients: &[Locks], subject: &Subject) -> Result<()> {
         let (winners, losers) = self.contend(clients, &subject.name).await?;
-        // Nobody has released yet. On a slow server, however, a lease can end before the last answer arrives.
+        // Count only the winners that still hold the lock. None has released it yet, but on a slow server a lease can
+        // end before the last answer arrives.
         let holders: Vec<_> = winners.iter().filter(|(_, guard)| guard.is_held()).collect();
         let verified = match holders[..] {
-            // The clients can split the votes of a Redis quorum, or another check may hold the lock.
+            // A round without a holder is not a fault. The clients can split the votes of a Redis quorum, or another
+            // check may hold the lock.
             [] => Ok(()),
             [(client, guard)] => {
                 self.decided += u32::from(losers > 0);
@@ -46,7 +49,7 @@ impl Rounds {
                     fault(format!("{} clients held {:?} at the same time", holders.len(), subject.name));
                 self.overlap = Some(error.clone());
                 for (_, guard) in winners {
-                    // The record marks a fresh name as used, so that the next check takes another one.
+                    // Write a record to mark the name as used, so that the next check picks another fresh name.
                     if subject.has_record {
                         let _ = guard.write_record(value(guard.fencing_token())).await;
                     }
@@ -64,7 +67,8 @@ impl Rounds {
         Ok(())
     }
 
-    /// Notes an error that says nothing about exclusion, such as a timeout, and passes on all others.
+    /// Records an error that says nothing about exclusion, such as a timeout, and returns `None` for it. Any other
+    /// error is passed on.
     pub(super) fn tolerate<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
         match result {
             Err(error) if is_obstacle(&error) => {
@@ -96,7 +100,7 @@ impl Rounds {
         Ok((winners, losers))
     }
 
-    /// Compares the winner's token and record with those of the last winner, and writes a record for the next.
+    /// Checks the winner's token and record against the previous winner's, and writes a record for the next winner.
     async fn verify(&mut self, locks: &Locks, client: usize, guard: &Guard, subject: &Subject) -> Result<()> {
         let (name, token) = (&subject.name, guard.fencing_token());
         if let Some((_, last)) = self.last_grant.replace((client, token)) {
@@ -111,7 +115,7 @@ impl Rounds {
             return Ok(());
         }
         if let Some((writer, written)) = self.last_write {
-            // A newer record comes from a write whose answer was lost.
+            // Also accept a record that is newer than expected. It comes from a write whose answer was lost.
             let record = locks.lock(name)?.read_record().await?;
             if !record.is_some_and(|record| {
                 record.version >= written && record.value == value(FencingToken::new(record.version.token))

@@ -15,7 +15,7 @@ use crate::output::exit;
 const EXCLUSION: &str = "exclusion";
 const HANDOVER: &str = "hand-over";
 
-/// Runs the steps, up to the first failure that the others depend on.
+/// Runs the steps of the check. After a step fails, the steps that depend on it are left out.
 pub(super) async fn run(clients: &mut Clients, report: &mut Report) {
     let (driver, lease) = (clients.location.driver, clients.lease());
     let Some((locks, backend)) = report.step("connect", clients.connect()).await else { return };
@@ -30,7 +30,7 @@ pub(super) async fn run(clients: &mut Clients, report: &mut Report) {
         }
         report.step("release", release(guard)).await;
     }
-    // Ask even after a failure, because the answer may name a missing permission.
+    // Ask for the server's information even after a failed step, because the answer may name a missing permission.
     report.server = report.step("server info", locks.server_info()).await.unwrap_or_default();
     let guarantees = locks.guarantees();
     if guarantees.scope == Scope::Process {

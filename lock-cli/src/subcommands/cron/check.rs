@@ -27,7 +27,7 @@ fn describe(line: &Line, plan: &Plan) -> Vec<String> {
         let times = schedule.times_after(SystemTime::now()).take(NEXT_TIMES);
         text.extend(times.map(|time| format!("  {}", zone.for_people(time))));
     }
-    // These two are not wrapped, because their spaces matter.
+    // The command and its input are not wrapped, because their spaces matter.
     text.push(format!("  command: {}", stderr::escape(&line.command)));
     text.extend(line.input.as_ref().map(|input| format!("  input: {input:?}")));
     let ours = || "that of polylock".to_owned();

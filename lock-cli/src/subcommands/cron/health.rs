@@ -21,7 +21,8 @@ use crate::{
 /// The pause between two checks, unless `--ttl` is shorter.
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// How many checks in a row must agree. Just after an outage, a new client can be faster than the running one.
+/// How many checks in a row must call for a restart. One is not enough, because just after an outage a new client can
+/// connect before the running client has recovered.
 const CONFIRMATIONS: u32 = 3;
 
 const NEW_CLIENT_WORKS: &str = "its requests fail although a new connection works; the URL file may name another server or other options now";
@@ -59,9 +60,10 @@ async fn reason_to_restart(replica: &Replica, source: Source, hold: &Hold) -> Op
     }
 }
 
-/// Returns an error if the client cannot even connect.
+/// Returns whether a newly connected client can read from the server, or an error if it cannot even connect.
 ///
-/// `--ttl` sets the request timeout. Without it, the new client could outwait a slow server, unlike a restarted replica.
+/// The client applies `--ttl`, which determines the request timeout. Otherwise it could wait longer for a slow server
+/// than a restarted replica would.
 async fn new_client_works(location: Location, hold: &Hold) -> Result<bool, Failure> {
     let locks = hold.apply_to(location.options.clone());
     let options =
@@ -72,7 +74,8 @@ async fn new_client_works(location: Location, hold: &Hold) -> Result<bool, Failu
     Ok(works)
 }
 
-/// Reads one record of the lock that every replica needs for the list of jobs.
+/// Returns `true` if the client can read a record of `polylock.jobs`, the lock that every replica needs for the list of
+/// jobs.
 async fn works(locks: Option<&Locks>) -> bool {
     let Some(Ok(lock)) = locks.map(|locks| locks.lock("polylock.jobs")) else { return false };
     lock.last_completion().await.is_ok()

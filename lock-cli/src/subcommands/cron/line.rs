@@ -19,14 +19,14 @@ pub(super) struct Line {
     pub(super) time_zone: Option<String>,
     /// The user column of a system crontab.
     pub(super) user: Option<String>,
-    /// That user's account, unless polylock runs as that user itself.
+    /// The account of `user`, or `None` if polylock already runs as that user.
     pub(super) account: Option<Account>,
     /// The working directory of the command, or `None` to inherit it from polylock.
     pub(super) directory: Option<PathBuf>,
     /// Shell code that runs before a command whose first word might be a user name.
     pub(super) program_check: Option<String>,
     pub(super) command: String,
-    /// What follows the first `%`.
+    /// The standard input of the command, which is the text after the first `%`.
     pub(super) input: Option<String>,
     pub(super) variables: Environment,
     /// The options from the line's comments, with the flags of `polylock cron` as defaults.
@@ -36,7 +36,7 @@ pub(super) struct Line {
 impl Line {
     /// Gives the command the identity, the variables and the home of a user, as cron does.
     pub(super) fn log_in(&mut self, account: Account) {
-        // Accounts of services often have no home.
+        // Fall back to `/`, because service accounts often have no home directory.
         self.directory
             .get_or_insert_with(|| if account.home.is_dir() { account.home.clone() } else { "/".into() });
         if self.variables.get("HOME").is_none() {
@@ -53,8 +53,8 @@ impl Line {
     }
 
     pub(super) fn plan(&self, cron: &Cron) -> Result<Plan, Failure> {
-        // Unlike `Schedule::cron`, this does not quote the whole expression in its error. If the line has too few
-        // fields, the expression includes a part of the command.
+        // Validate the schedule first, because an error from `Schedule::cron` would quote the whole expression. If the
+        // line has too few fields, the expression includes a part of the command.
         Schedule::validate(&self.schedule)?;
         let LineOptions { attempts, retry_after: delay, timeout, catch_up, overlap, .. } = self.options;
         let schedule = catch_up.into_iter().fold(Schedule::cron(&self.schedule)?, Schedule::with_catch_up);

@@ -28,7 +28,7 @@ use tokio::{
 use super::replica::Replica;
 use crate::output::exit::{self, Failure};
 
-/// Clients must not use up the file descriptors that the jobs need.
+/// The maximum number of HTTP connections, so that clients cannot use up the file descriptors that the jobs need.
 const MAX_CONNECTIONS: usize = 64;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -101,7 +101,8 @@ impl Endpoint {
         let is_read = [Method::GET, Method::HEAD].contains(request.method());
         let (status, body) = match request.uri().path() {
             _ if !is_read => (StatusCode::METHOD_NOT_ALLOWED, String::new()),
-            // This thread also starts the jobs, so an answer shows that it is not stuck.
+            // The thread that answers the probe also starts the jobs, so any answer shows that this thread is not
+            // stuck.
             "/healthz" => match *self.replica.needs_restart.lock() {
                 Some(reason) => {
                     (StatusCode::SERVICE_UNAVAILABLE, format!("restart this replica: {reason}\n"))

@@ -17,7 +17,7 @@ use crate::{
 
 #[derive(Default)]
 pub(super) struct Replica {
-    /// Set once polylock has connected.
+    /// The client, which is set once polylock has connected.
     pub(super) locks: OnceLock<Locks>,
     /// Why the replica needs a restart, if it does.
     pub(super) needs_restart: Mutex<Option<&'static str>>,

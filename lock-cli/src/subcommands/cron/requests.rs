@@ -43,7 +43,7 @@ impl Requests {
         Ok(Self { signals, stop_signal, first: None })
     }
 
-    /// Waits for the next request. None is lost if the future is dropped.
+    /// Waits for the next request. If the future is dropped, no request is lost.
     pub(super) async fn next(&mut self) -> Request {
         loop {
             let signal = match self.signals.next().await {
@@ -61,7 +61,8 @@ impl Requests {
                 }
                 signal => signal,
             };
-            // The same signal often arrives twice: for the process group, and passed on by a parent.
+            // Only a different signal escalates the stop, because one signal often arrives twice: once for the process
+            // group, and once forwarded by a parent.
             let follows_another = *self.first.get_or_insert(signal) != signal;
             return Request::Stop(match signal {
                 Signal::INT if self.stop_signal != Some(signal) => signal,

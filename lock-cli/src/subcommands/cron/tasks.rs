@@ -23,10 +23,11 @@ use crate::{
     },
 };
 
-/// How long a job waits after the server has refused it, and before it is restarted.
+/// How long to wait before retrying a job that the server has refused, or restarting a job whose loop has failed.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// How long the exit waits for output. A process that a job has left in the background keeps its pipes open.
+/// How long the exit waits for output. The wait is limited because a process that a job has left in the background
+/// keeps its pipes open.
 const LAST_OUTPUT: Duration = Duration::from_secs(1);
 
 pub(super) struct Tasks {
@@ -50,7 +51,8 @@ impl Tasks {
         }
     }
 
-    /// Switches to these jobs. Unchanged lines are not disturbed, and the others finish their current runs.
+    /// Switches to the jobs of this crontab. Unchanged jobs are not disturbed. Changed and removed jobs finish their
+    /// current runs first.
     pub(super) fn replace(&mut self, crontab: Crontab) {
         self.replica.load(&crontab);
         let mut jobs = crontab.jobs;
@@ -80,7 +82,7 @@ impl Tasks {
         let mut request = Request::Stop(signal);
         loop {
             if let Request::Stop(signal) = request {
-                // Nobody listens if the file has no jobs.
+                // Ignore the error, which occurs if the crontab has no jobs to receive the signal.
                 let _ = self.signals.send(signal);
             }
             tokio::select! {

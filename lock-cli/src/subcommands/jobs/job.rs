@@ -25,7 +25,7 @@ pub(super) struct Job {
 }
 
 impl Job {
-    /// Returns `None` if the server has no record of the job.
+    /// Reads the job's history. Returns `None` if the server has no record of the job.
     pub(super) async fn read(lock: &Lock) -> polylock::Result<Option<Self>> {
         let (history, past_times) = history_and_past_times(lock).await?;
         if history == History::default() {
@@ -33,7 +33,8 @@ impl Job {
         }
         let last_missed = past_times.as_ref().and_then(|times| last_missed(&history, times));
         let next_due = match history.next {
-            // Only a reset leaves a job waiting for a first attempt. Cron may not start it before its next slot.
+            // A job waits for its first attempt only after a reset. Treat it as due at its next slot, because cron may
+            // not start it sooner.
             Some(Next::Attempt { number: 1, .. }) => {
                 past_times.map(|times| times.end).or_else(|| time_after_last_run(&history))
             }
@@ -67,7 +68,7 @@ fn last_missed(history: &History, past_times: &Range<SystemTime>) -> Option<Syst
     let times = iter::successors(Some(latest), |time| time_before(&schedule, *time));
     for time in times.take_while(|time| past_times.contains(time) && Some(*time) >= oldest_known) {
         let mut runs = history.runs.iter().filter(|run| run.slot == Some(time));
-        // The latest time may still succeed once it has been started.
+        // The latest scheduled time does not count as missed once a run has started, because the job may still succeed.
         if !runs.any(|run| run.outcome == Outcome::Done || time == latest) {
             return Some(time);
         }

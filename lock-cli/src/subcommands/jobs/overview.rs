@@ -23,7 +23,7 @@ pub(super) struct Overview {
     pub(super) jobs: Vec<Job>,
     /// The jobs whose records cannot be read, or are missing although they should exist.
     pub(super) unreadable: Vec<Name>,
-    /// `None` if the list of jobs was not read.
+    /// Whether the server's list of jobs is full, or `None` if the list was not read.
     pub(super) is_list_full: Option<bool>,
 }
 
@@ -48,7 +48,7 @@ impl Overview {
                     }
                     Ok(None) => {}
                     Err(error) if is_worth_retrying(&error) => return Err(error),
-                    // One job that cannot be read must not hide all others.
+                    // Report the error and continue, so that one unreadable job does not hide the other jobs.
                     Err(error) => {
                         exit::complain(&exit::chain(&error));
                         overview.unreadable.push(name);

@@ -21,7 +21,7 @@ pub(super) fn jobs(out: &mut dyn Write, jobs: &[Job], now: SystemTime) -> io::Re
         vec![name.to_string(), result, when, took, on, next(history, now), schedule(history)]
     });
     let table = table(&["JOB", "LAST RESULT", "WHEN", "TOOK", "ON", "NEXT", "SCHEDULE"], rows);
-    // The end of a label tells the pods of one deployment apart.
+    // If the labels in the column "ON" are too long, keep their ends, which tell the pods of one deployment apart.
     table.with_notes(screen::width()).shorten(4, screen::width()).write(out, screen::width())
 }
 
@@ -52,7 +52,7 @@ fn next(history: &History, now: SystemTime) -> String {
         Some(Next::Attempt { number, of }) => {
             let of = of.map(|most| format!(" of {most}")).unwrap_or_default();
             let when = match history.retry_at.and_then(|at| at.duration_since(now).ok()) {
-                // We cannot know when cron will start the job again.
+                // Show no time, because we cannot know when cron will start the job again.
                 _ if !history.repeats && history.runs.first().is_some_and(|run| run.key.is_none()) => {
                     " if started".into()
                 }

@@ -53,7 +53,8 @@ pub(super) async fn dry_run(args: &Run, plan: &Plan, server: &Server) -> Result<
     let pause = match &verdict {
         Verdict::Skipped(Skip::Paused(pause)) => Some(pause.clone()),
         Verdict::Due(_) => None,
-        // Another reason can hide a pause. A job runs even if its history cannot be read, so that is no error here.
+        // The job may also be paused, although the verdict gives another reason. Ignore errors, because a job runs even
+        // if its history cannot be read.
         _ => lock
             .history()
             .await

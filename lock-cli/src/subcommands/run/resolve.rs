@@ -44,7 +44,7 @@ pub(super) fn connect_options(args: &Run, plan: &Plan, location: &Location) -> C
         Some(slot) => slot.time_left_to_start().map_or(timeout, |left| timeout.min(left)).max(locks.ttl),
         None => timeout,
     };
-    // A terminal or the log of a container can take the message, but cron would mail it.
+    // Report a retry only at a terminal or for a repeating job, because cron would mail the message.
     let reports_retry = plan.trigger.repeats() || io::stderr().is_terminal();
     ConnectOptions { locks, is_for_jobs: plan.trigger.is_job(), retry_for, reports_retry }
 }

@@ -14,7 +14,7 @@ use crate::{
 pub(super) fn print(args: &Run, plan: &Plan, location: &Location) {
     let name = &plan.name;
     warn_of_cron_tz(args, plan);
-    // A job without a URL is refused when it connects.
+    // Jobs need no warning, because a job without a URL is refused when it connects.
     if location.found_in.is_none() && name.starts_with('/') && !plan.trigger.is_job() {
         exit::complain(&format!(
             "{name:?} is only a name: polylock does not lock this file, and other users do not see the lock. To share \

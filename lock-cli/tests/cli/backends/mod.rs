@@ -15,7 +15,8 @@ use crate::{
     support::{Place, Process, polylock, run_at, text, until},
 };
 
-/// A module of tests for one server. A slot is long enough for a lease to end and the next machine to do the job.
+/// Defines a module of tests for one server. A slot must be long enough for a lease to end and the next machine to do
+/// the job.
 macro_rules! on {
     ($backend:ident: $start:expr $(, slots of $seconds:literal s)?) => {
         mod $backend {
@@ -65,7 +66,7 @@ mod a_job_runs_once_per_slot {
     }
 }
 
-/// Twenty commands with `--one-of`.
+/// Runs twenty commands with `--one-of` on real servers.
 mod full {
     use super::*;
     use crate::one_of::four_of_twenty_work;

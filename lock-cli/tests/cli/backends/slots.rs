@@ -28,7 +28,7 @@ const WORK: &str = r#"
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     Lives,
-    /// Its command fails.
+    /// The machine's command fails.
     Fails,
     /// `polylock` and all that it started are killed.
     Dies(Duration),
@@ -56,7 +56,7 @@ pub(crate) fn once_per_slot(url: &str, period: Duration) {
                 let mut jobs = Vec::new();
                 for slot in first..first + count {
                     let start = Duration::from_secs(slot * period.as_secs());
-                    // Up to a fifth of the slot late.
+                    // Start at a random time within the first fifth of the slot.
                     sleep_until(start + period.mul_f64(random() / 5.0));
                     let fate = fate(machine, slot, period);
                     let failing = if fate == Fate::Fails { "fails" } else { "works" };
@@ -103,7 +103,7 @@ pub(crate) fn once_per_slot(url: &str, period: Duration) {
             eprintln!("slot {slot} was missed, because machine {survivor} lost its lock:\n{errors}");
             continue;
         };
-        // A machine that was interrupted between the work and the mark may also have done the slot.
+        // Do not count interrupted machines, which may have done the work without recording the slot as done.
         let complete = by.iter().filter(|machine| !interrupted.contains(&(slot, (*machine).clone()))).count();
         assert!(complete <= 1, "slot {slot} was done by {by:?}:\n{log}");
         repeated += by.len() - 1;
@@ -112,7 +112,7 @@ pub(crate) fn once_per_slot(url: &str, period: Duration) {
     eprintln!("{count} slots: {interrupted} runs interrupted, {repeated} jobs repeated because of that");
 }
 
-/// The machine that is neither killed nor made to fail in this slot.
+/// Returns the machine that is neither killed nor made to fail in this slot.
 fn survivor(slot: u64) -> u64 {
     slot % MACHINES
 }
@@ -134,7 +134,7 @@ fn meet(mut run: Child, fate: Fate) -> bool {
     let mut killed = false;
     if let Fate::Dies(when) | Fate::CommandDies(when) = fate {
         thread::sleep(when);
-        // `polylock`, its supervisor, COMMAND, and what that has started.
+        // Collect the processes to kill from `polylock`, its supervisor, COMMAND, and COMMAND's descendants.
         let mut family = descendants(pid);
         match fate {
             Fate::Dies(_) => family.insert(0, pid),
@@ -145,7 +145,7 @@ fn meet(mut run: Child, fate: Fate) -> bool {
         }
     }
     let status = run.wait().unwrap();
-    // 79: the lock was lost, on a busy machine.
+    // Exit code 79 means that the lock was lost, which can happen on a busy machine.
     killed || status.code() == Some(79)
 }
 

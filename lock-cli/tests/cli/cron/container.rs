@@ -77,7 +77,7 @@ fn raw_lines_stay_whole_if_both_streams_share_a_pipe() {
         Process::at(cron(&place.url(), &place).args(flags).stdout(both.try_clone().unwrap()).stderr(both));
     // Small reads keep the pipe full.
     let lines = BufReader::with_capacity(64, output).lines().map(Result::unwrap);
-    // On a slow machine, polylock adds warnings of its own.
+    // Count only the jobs' lines, because polylock adds warnings of its own on a slow machine.
     let lines = lines.filter(|read| read.contains("xxx")).take(40);
     assert_eq!(lines.filter(|read| *read == line).count(), 40);
 }
@@ -168,7 +168,7 @@ mod full {
         crond.args(["--mount", "sh", "-c", script]).arg(place.path("tabs"));
         let mut crond = Process::start(crond.stdin(std::process::Stdio::null()));
         let _replica = start(cron(&place.url(), &place).arg("--dialect=busybox"), &place);
-        // Nothing starts before the next minute.
+        // Wait for a minute, because crond starts no job before the next minute begins.
         thread::sleep(Duration::from_secs(61));
         assert!(crond.is_running(), "only the package busybox-static has crond: {}", crond.errors());
         let seen = |log| place.read(log).lines().map(String::from).collect::<std::collections::BTreeSet<_>>();

@@ -17,7 +17,7 @@ fn status(place: &Place, path: &str) -> u16 {
 fn connected(url: &str, flags: &[&str]) -> (Place, Process) {
     let place = Place::new();
     fs::write(place.path("url"), url).unwrap();
-    // Each replica has a job of its own.
+    // Put the directory into the command, so that each replica's job has a different name.
     fs::write(place.path("crontab"), format!("* * * * * * echo ran in {}", place.path("").display()))
         .unwrap();
     let replica = start(cron(url, &place).args(FLAGS).args(flags), &place);
@@ -75,7 +75,7 @@ async fn a_server_that_is_too_slow_for_the_ttl_does_not_fail_the_probe() {
     let relay = Relay::through(redis.url().replace("redis://", ""), |mut client, mut server| async move {
         let mut request = Vec::with_capacity(65536);
         while client.read_buf(&mut request).await? > 0 {
-            // The request timeout is a sixth of the ttl.
+            // Delay the request beyond its timeout, which is a sixth of the ttl.
             tokio::time::sleep(Duration::from_millis(250)).await;
             server.write_all(&request).await?;
             request.clear();

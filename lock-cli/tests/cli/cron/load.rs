@@ -14,7 +14,7 @@ fn run_together(jobs: usize, soft: u32, hard: u32) {
     assert!(!place.read("err").contains("open files"), "{}", place.read("err"));
 }
 
-/// Each line has its own timeout, so that a slow machine passes.
+/// Waits for this many lines of output. The timeout restarts for each line, so that a slow machine passes.
 fn wait_for_lines(place: &Place, lines: usize) {
     for count in 1..=lines {
         until("another job has started", || place.read("out").lines().count() >= count);

@@ -34,7 +34,8 @@ fn an_overlapping_run_counts_as_a_success_only_when_it_has_ended() {
 #[test]
 fn a_run_that_catch_up_drops_shows_as_missed() {
     let place = Place::new();
-    // The first replica must stop before the scheduled time, so a slow machine gets a later one.
+    // The first replica must stop before the scheduled time. If the machine is too slow for that, retry with a later
+    // time.
     let mut seconds = 1_i64;
     let (due, schedule) = eventually("the job waits for its time", || {
         let _ = fs::remove_dir_all(place.path("locks"));

@@ -200,7 +200,7 @@ mod full {
         }
     }
 
-    /// The last job moves from the even seconds to the odd ones.
+    /// Writes the crontab. `first_second_of_last` selects whether the job `edited` runs at even or odd seconds.
     fn write(place: &Place, first_second_of_last: u8) {
         let line = |name: &str| {
             let first = if name == "edited" { first_second_of_last } else { 0 };

@@ -74,7 +74,8 @@ fn the_conformance_suite_works_as_in_every_release() {
     run_commands("conformance");
 }
 
-/// These workloads take many seconds, so their figures are read from the list and written again.
+/// Running the slow workloads would take many seconds, so this test only parses their stored figures and serialises
+/// them again.
 #[cfg(feature = "bench")]
 #[test]
 fn the_figures_of_slow_workloads_keep_their_fields() {
@@ -89,7 +90,7 @@ fn the_figures_of_slow_workloads_keep_their_fields() {
     }
 }
 
-/// A line has a URL, and then options to add to it one at a time.
+/// Each line of the list's section has a URL, followed by options to add to it one at a time.
 #[cfg(feature = "all")]
 #[test]
 fn the_url_options_of_every_release_have_an_effect() {
@@ -106,7 +107,7 @@ fn the_url_options_of_every_release_have_an_effect() {
     }
 }
 
-/// A line has the name of a driver, and then URLs that it must take.
+/// Each line of the section `[urls]` has the name of a driver, followed by URLs that the driver must accept.
 #[cfg(feature = "all")]
 #[test]
 fn the_urls_of_every_release_are_taken() {
@@ -171,7 +172,7 @@ fn run_commands(title: &str) {
     assert_ne!(commands, 0, "no list has the section [{title}]");
 }
 
-/// The lines of a section, without comments and empty lines.
+/// Returns the lines of a section, without comments and empty lines.
 fn section<'a>(list: &'a str, title: &str) -> Vec<&'a str> {
     let header = format!("[{title}]");
     let lines = list.lines().skip_while(|line| *line != header).skip(1);
@@ -181,7 +182,7 @@ fn section<'a>(list: &'a str, title: &str) -> Vec<&'a str> {
         .collect()
 }
 
-/// `sh -c`, with today's `polylock` first in its `PATH`.
+/// Builds an `sh -c` command with the `polylock` under test first in its `PATH`.
 fn shell(place: &Place, redis: &Redis) -> Command {
     let programs = Path::new(polylock().get_program()).parent().unwrap().display().to_string();
     let mut shell = Command::new("sh");

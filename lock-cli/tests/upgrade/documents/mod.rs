@@ -18,7 +18,8 @@ fn refreshed(document: &str) -> Value {
     document
 }
 
-/// Ends the lease. Without this field, it counts from when the server has stored the document.
+/// Returns the document with an expired lease. Without the field `renewed`, the lease would begin when the server
+/// stores the document.
 fn expired(document: &str) -> Value {
     let mut document = refreshed(document);
     document["holder"]["renewed"] = 1000.into();

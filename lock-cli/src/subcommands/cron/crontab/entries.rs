@@ -30,7 +30,7 @@ pub(super) fn read(text: &str, dialect: Option<Dialect>) -> Result<(Vec<Entry>, 
     let mut lines = (1..).zip(text.split('\n'));
     while let Some((number, line)) = lines.next() {
         let mut line = line.to_owned();
-        // BusyBox continues comments, too.
+        // In BusyBox, a trailing backslash joins the next line to this one, even in a comment.
         while dialect == Some(Dialect::Busybox) && line.ends_with('\\') {
             line.pop();
             let Some((_, next)) = lines.next() else { break };
@@ -164,7 +164,8 @@ impl Reader {
             return Err("@reboot is not supported; run this command before you start polylock".into());
         }
         let comments = self.comments.take().unwrap_or_default();
-        // The comments may belong to either job, and a wrong guess would give this one the wrong history.
+        // Refuse to guess whether the comments belong to this job or to the commented-out job above it. A wrong guess
+        // would give this job the wrong history.
         if comments.is_of_retired_job {
             return Err(format!(
                 "a job that is commented out stands between this one and the comment in line {}; move that comment \

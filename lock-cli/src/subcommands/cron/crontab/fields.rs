@@ -12,7 +12,7 @@ const WEEKDAYS: &str = "sunday monday tuesday wednesday thursday friday saturday
 
 /// Splits a line into the fields of its schedule and the rest. Returns `None` if there is no rest.
 pub(super) fn split(line: &str, dialect: Option<Dialect>) -> Option<(Vec<String>, &str)> {
-    // In cronie, `-` keeps a job out of the log.
+    // Skip a leading `-`, which in cronie keeps a job out of the log.
     let (mut rest, mut fields) = (line.strip_prefix('-').unwrap_or(line), Vec::new());
     let required = if rest.starts_with('@') { 1 } else { 5 };
     loop {
@@ -143,7 +143,8 @@ const MONTH: Cycle = Cycle { first: 1, length: 12, names: MONTHS };
 const WEEKDAY: Cycle = Cycle { first: 0, length: 7, names: WEEKDAYS };
 
 impl Cycle {
-    /// Returns `None` if the field means the same to cron, or is not valid in BusyBox.
+    /// Translates a BusyBox field to cron's syntax. Returns `None` if the field has the same meaning in cron, or is not
+    /// valid in BusyBox.
     fn translate(&self, field: &str) -> Option<String> {
         let (mut offsets, mut differs) = (BTreeSet::new(), false);
         for item in field.split(',') {
@@ -151,7 +152,8 @@ impl Cycle {
             let (from, to) = range.split_once('-').unwrap_or((range, range));
             let (from, to) =
                 if range == "*" { (0, self.length - 1) } else { (self.offset(from)?, self.offset(to)?) };
-            // A step after a single value has no effect.
+            // BusyBox differs from cron if a range wraps around, or if a step follows a single value. BusyBox ignores
+            // such a step.
             differs |= from > to || (from == to && range != item);
             let end = if from > to { to + self.length } else { to };
             let step: usize = step.parse().ok().filter(|step| *step > 0)?;

@@ -94,7 +94,8 @@ struct Reader<'a> {
 impl<'a> Reader<'a> {
     fn read(cron: &'a Cron, dialect: Option<Dialect>, text: &str) -> Result<Self, Remark> {
         let (entries, warnings) = entries::read(text, dialect)?;
-        // Only a file with user names needs the accounts, and it is refused without them.
+        // Continue if the accounts cannot be read. Only a crontab with user names needs them, and such a crontab is
+        // refused later.
         let accounts =
             Accounts::read().inspect_err(|error| exit::complain(&error.to_string())).unwrap_or_default();
         let words: Vec<_> = entries.iter().map(|entry| FirstWord::of(entry, &accounts)).collect();
@@ -253,7 +254,8 @@ impl<'a> Reader<'a> {
             Name::new(name).map_err(|error| error.to_string())?;
             format!("{}{name}", self.cron.prefix)
         } else {
-            // The same command may have several lines.
+            // Derive the name from the command. If several lines have the same command, the later lines get a numeric
+            // suffix.
             let first = format!("{}{}", self.cron.prefix, name::of_command(user, command));
             if is_taken(&first) {
                 let warning =
@@ -303,7 +305,8 @@ impl<'a> Reader<'a> {
         if !programs.exists(line.shell()) {
             self.warn(format!("the shell {} does not exist, or is not executable", line.shell()));
         }
-        // A mistake in quoting can make a secret look like a program, so this stays out of the log of a replica.
+        // Report a missing program only with `--check`, never in a replica's log, because a mistake in quoting can make
+        // a secret look like a program.
         if self.cron.check
             && let Some(program) = programs.first_missing(&line.command)
         {

@@ -48,7 +48,7 @@ mod tests {
 
     #[test]
     fn a_name_shows_the_program_and_no_secret() {
-        // Jobs would lose their histories if this changed.
+        // The derived name must never change, or existing jobs would lose their histories.
         assert_eq!(of_command(None, "foobar"), "foobar-85944171");
         for (command, program) in [
             ("/usr/bin/backup.sh --password=s3cr3t", "backup.sh"),

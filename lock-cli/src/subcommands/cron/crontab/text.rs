@@ -17,6 +17,6 @@ pub(super) fn read(path: &Path) -> Result<String, String> {
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
         bytes => String::from_utf8_lossy(bytes).into_owned(),
     };
-    // Concatenated files can have a byte order mark at the beginning of each part.
+    // Remove byte order marks everywhere, because concatenated files can have one at the beginning of each part.
     Ok(text.replace('\u{feff}', "").replace("\r\n", "\n").replace('\r', "\n"))
 }

@@ -40,7 +40,7 @@ impl FirstWord {
         // With one of these characters, the shell acts on a part of the line even if it does not find the first word.
         let does_more = entry.rest.contains([';', '&', '|', '>', '`', '(']);
         let Some((word, command)) = split(&entry.rest) else {
-            // The BSDs also have `user:group`, and the flags `-q` and `-s`.
+            // Also recognise the syntax of the BSDs, which allows `user:group` and the flags `-q` and `-s`.
             let (word, rest) = first_word(without_flag(&entry.rest));
             let user = word.split_once(':').map_or(word, |(user, _)| user);
             let has_form =

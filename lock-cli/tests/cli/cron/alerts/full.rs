@@ -17,7 +17,7 @@ use super::*;
 #[ignore = "slow: run `cargo xtask test --full`"]
 fn nothing_fires_in_a_healthy_run_a_rolling_restart_an_edit_or_a_pause() {
     let (mut app, start) = (Deployment::start(5, ""), Instant::now());
-    // This is longer than the delay of any rule.
+    // Observe the deployment for 25 seconds, which is longer than the delay of any alert rule.
     let observe = |app: &Deployment| {
         app.prometheus.wait_for(&format!(
             "polylock_job_list_timestamp_seconds > {}",

@@ -20,7 +20,7 @@ struct Deployment {
 }
 
 impl Deployment {
-    /// Returns when the job, which runs every `seconds`, has succeeded and no alert fires.
+    /// Starts a deployment whose job runs every `seconds`, and waits until the job has succeeded and no alert fires.
     fn start(seconds: u32, options: &str) -> Self {
         let addresses = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
         let (prometheus, redis, place) = (Prometheus::start(&addresses), Redis::start(), Place::new());
