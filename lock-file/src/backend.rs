@@ -73,7 +73,7 @@ impl FileBackend {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Unavailable`] if the process has no descriptor left.
+    /// Returns [`ErrorKind::Unavailable`] if the process has no descriptor left.
     pub fn liveness(&self) -> Result<OwnedFd> {
         self.store.liveness.duplicate()
     }
@@ -86,7 +86,8 @@ impl FileBackend {
         request: fn(&Store, &Claim, &Caller) -> Result<T, RequestError>,
     ) -> Result<T> {
         let (timeout, claim) = (timeout_of(claim), claim.clone());
-        // Most requests wait only for a moment, and need not delay others.
+        // Do not claim precedence right away, because most requests wait only for a moment and need not delay other
+        // requests.
         let began = Moment::now();
         let (first_from, last_attempt) = (began + timeout / 4, Arc::new(Mutex::new(began)));
         let request = move |store: &Store, caller: &Caller| {
@@ -138,7 +139,7 @@ impl FileBackend {
     async fn sleep(&self, pause: Duration) {
         let random = (RandomState::new().hash_one(0) % 1024) as u32;
         let sleep = {
-            // The application's runtime may have no timers.
+            // Create the timer on the background runtime, because the application's runtime may have no timers.
             let _inside = self.background.runtime().enter();
             tokio::time::sleep(pause / 2 + pause / 2048 * random)
         };
@@ -215,7 +216,8 @@ impl Backend for FileBackend {
         let mut names = Vec::new();
         for file in self.run(LONGEST_TIMEOUT, |store, _| store.state_files()).await? {
             let used = match self.run(LONGEST_TIMEOUT, move |store, _| store.used_lock(&file)).await {
-                // One foreign file must not make the whole listing fail.
+                // Skip a file that is damaged or belongs to another program, so that it does not make the whole listing
+                // fail.
                 Err(error) if error.kind() == ErrorKind::ForeignData => continue,
                 used => used?,
             };

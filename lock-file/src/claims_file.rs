@@ -46,7 +46,8 @@ impl<'a> ClaimsFile<'a> {
         };
         let (path, bytes) =
             (self.directory.path_of(&self.name), self.directory.read(&self.name, file, MAX_BYTES)?);
-        // A loss of power can leave an empty file, or zeros.
+        // Skip the version check if the file is empty or begins with a zero, because a power failure can leave such a
+        // file.
         if bytes.first().is_some_and(|first| *first != 0) {
             format::check_version(&bytes).map_err(|corrupt| foreign(&path, corrupt))?;
         }
@@ -74,7 +75,7 @@ impl<'a> ClaimsFile<'a> {
 /// did not write it.
 pub(crate) fn remove_if_free(directory: &Directory, name: &str, boot: &str) -> Result<bool> {
     let state_file = file_name::with_suffix(name, file_name::SUFFIX);
-    // If this creates the state file, a later cleanup removes it again.
+    // Locking the state file may require creating it. A later cleanup removes it again.
     let Ok(locked) = StateFile::open_or_create(directory, &state_file) else { return Ok(false) };
     match locked.try_lock() {
         Ok(true) => {}

@@ -37,7 +37,7 @@ const NEW_FLOOR: &str = ".floor.new";
 
 /// State files and temporary files are removed after they have not been modified for this long.
 const UNUSED_AFTER: Duration = Duration::from_secs(3600);
-/// How often the processes that use a directory look for such files.
+/// How often the processes that use a directory look for unused files.
 const INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -168,7 +168,8 @@ fn remove_unused_files(directory: &Weak<Directory>, boot: &str) -> Result<()> {
         } else if name.ends_with(file_name::RECORD_SUFFIX) {
             removed += u32::from(record_file::remove_if_old(&locks, name)?);
         } else if name.ends_with(file_name::TEMPORARY_SUFFIX) {
-            // A killed process has left this temporary file behind, or the file is an expired precedence notice.
+            // Remove the file, which is either a temporary file of a killed process or an expired notice from the
+            // module `precedence`.
             let _ = locks.remove(name);
         }
     }
@@ -194,7 +195,8 @@ fn remove_if_free(directory: &Directory, name: &str, boot: &str) -> Result<bool>
     let floor = floor(directory)?;
     let Some(next) = state.next_token(floor) else { return Ok(false) };
     if !state.is_new() && next - 1 > floor {
-        // The time 1970 keeps a cleanup due, so another process finishes the work if this process exits early.
+        // Date the floor's file to 1970 so that a cleanup stays due. If this process exits early, another process then
+        // finishes the work.
         set_floor(directory, next - 1, SystemTime::UNIX_EPOCH)?;
     }
     directory.remove(name).map_err(|e| failed("remove", &directory.path_of(name), e))?;

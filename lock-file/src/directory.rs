@@ -72,7 +72,7 @@ impl Directory {
         Ok(Self { handle, path, group: sharing.group, reserved: Mutex::default() })
     }
 
-    /// Opens a directory in this one, or creates it.
+    /// Opens a subdirectory, and creates it if it does not exist.
     pub(crate) fn subdirectory(&self, name: &str) -> Result<Self> {
         let path = self.path.join(name);
         let create = |name: &str| rustix::fs::mkdirat(&self.handle, name, Mode::RWXU);
@@ -106,10 +106,10 @@ impl Directory {
 
     /// Opens a regular file, without following symbolic links. Returns `None` if it does not exist.
     pub(crate) fn open_file(&self, name: &str, flags: OFlags) -> Result<Option<File>> {
-        // NONBLOCK, because opening a named pipe would block.
+        // Use NONBLOCK, because opening a named pipe would otherwise block.
         let flags = flags | OFlags::NOFOLLOW | OFlags::CLOEXEC | OFlags::NONBLOCK;
         let once = || rustix::fs::openat(&self.handle, name, flags, Mode::RUSR | Mode::WUSR).map(File::from);
-        // If several processes create a file at the same time, macOS can return `ENOENT` to the losers of the race.
+        // Retry after `ENOENT`, which macOS can return if several processes create a file at the same time.
         let has_lost = |opened: &_| flags.contains(OFlags::CREATE) && matches!(opened, Err(Errno::NOENT));
         let open = || (0..3).map(|_| once()).find(|opened| !has_lost(opened)).unwrap_or(Err(Errno::NOENT));
         let opened = match open() {
@@ -128,7 +128,8 @@ impl Directory {
         if !found.is_file() {
             return Err(foreign(&self.path_of(name), "is not a regular file"));
         }
-        // A umask can remove the owner's permissions, and the holder could then not reopen the file to renew its lock.
+        // Restore the owner's permissions if the umask has removed them. Otherwise the holder could not reopen the file
+        // to renew its lock.
         if flags.contains(OFlags::CREATE) && found.mode() & 0o600 != 0o600 {
             rustix::fs::fchmod(&file, Mode::RUSR | Mode::WUSR)
                 .map_err(|e| failed("create", &self.path_of(name), e))?;
@@ -150,7 +151,7 @@ impl Directory {
     /// Opens a regular file, and creates it if it does not exist.
     pub(crate) fn create_file(&self, name: &str, flags: OFlags) -> Result<File> {
         let create = if self.group.is_some() { OFlags::empty() } else { OFlags::CREATE };
-        // Another process may remove a shared file before it is opened.
+        // Loop, because another process may remove a shared file after we create it and before we open it.
         loop {
             if let Some(file) = self.open_file(name, flags | create)? {
                 return Ok(file);
@@ -190,7 +191,8 @@ impl Directory {
         created
     }
 
-    /// Reserves descriptors for the next request, in case the process has no others left then.
+    /// Reserves spare descriptors, so that the next request works even if the process has reached its limit on open
+    /// files.
     pub(crate) fn reserve_descriptors(&self) {
         let mut reserved = self.reserved.lock();
         while reserved.len() < RESERVED_DESCRIPTORS
@@ -218,7 +220,7 @@ impl Directory {
         self.group
     }
 
-    /// Returns `true` if this open file still has this name.
+    /// Returns `true` if `name` still refers to the open `file`.
     pub(crate) fn is_current(&self, name: &str, file: &File) -> io::Result<bool> {
         let opened = rustix::fs::fstat(file)?;
         match rustix::fs::statat(&self.handle, name, AtFlags::SYMLINK_NOFOLLOW) {
@@ -249,7 +251,7 @@ impl Directory {
         temporary: &str,
         write: impl FnOnce(&mut File) -> io::Result<()>,
     ) -> Result<File> {
-        // An interrupted write may have left the temporary file behind, and another user may own it.
+        // Remove any temporary file that an interrupted write has left behind, because another user may own it.
         let _ = self.remove(temporary);
         let mut file = self.create_file(temporary, OFlags::WRONLY)?;
         let written = write(&mut file)

@@ -4,7 +4,7 @@ use std::{io, path::Path};
 
 use lock_core::backend::read_limited;
 
-/// How many bytes a table may have. That is enough for 100,000 users.
+/// The maximum size of a file such as `/etc/passwd`, which is enough for 100,000 users.
 const MAX_TABLE: u64 = 16 * 1024 * 1024;
 
 pub(crate) fn table(path: &str) -> io::Result<String> {

@@ -15,7 +15,8 @@ const MAX_LENGTH: usize = 200;
 /// How many bytes of a shortened name are kept in front of its hash.
 const PREFIX: usize = 160;
 
-/// Outside Linux, most file systems ignore case, so capitals are escaped, too.
+/// The characters that are percent-encoded in file names. Outside Linux, they include capitals, because most file
+/// systems there ignore case.
 const ESCAPED: &AsciiSet = &{
     let (mut escaped, mut capital) = (NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.'), b'A');
     while crate::IS_PORTABLE && capital <= b'Z' {
@@ -49,7 +50,7 @@ pub(crate) fn of_record(name: &Name, key: &str) -> String {
 /// must also check the file's contents.
 pub(crate) fn may_be_record_of(name: &Name) -> impl Fn(&&str) -> bool {
     let (without_key, mut beginning) = (of_record(name, ""), encode(name) + "+");
-    // The prefix is shorter if it would end inside a `%XX`.
+    // Compare two bytes less than `PREFIX`, because a shortened name is cut earlier if it would end inside a `%XX`.
     beginning.truncate(PREFIX - 2);
     move |file| *file == without_key || file.starts_with(&beginning) && file.ends_with(RECORD_SUFFIX)
 }
@@ -105,7 +106,7 @@ mod tests {
         of(&Name::new(name).unwrap())
     }
 
-    /// The name as the file system compares it.
+    /// Returns the name in the form in which the file system compares it.
     fn as_compared(file: &str) -> String {
         if crate::IS_PORTABLE { file.to_lowercase() } else { file.into() }
     }

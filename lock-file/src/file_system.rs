@@ -7,16 +7,16 @@ pub(crate) enum FileSystem {
     Disk(Option<&'static str>),
     /// overlayfs, which is usually the writable layer of a container.
     Overlay,
-    /// In memory, so empty after a reboot.
+    /// A file system in memory, which is empty after a reboot.
     Memory,
-    /// Shared between machines, or possibly so.
+    /// A file system that may be shared between machines.
     Network(&'static str),
 }
 
 impl FileSystem {
     #[cfg(target_os = "macos")]
     pub(crate) fn of(directory: impl AsFd) -> rustix::io::Result<Self> {
-        /// From sys/mount.h.
+        /// The mount flag of a local volume, from sys/mount.h.
         const MNT_LOCAL: u32 = 0x1000;
         let is_local = rustix::fs::fstatfs(directory)?.f_flags & MNT_LOCAL != 0;
         Ok(if is_local { Self::Disk(None) } else { Self::Network("a volume that is not local") })
@@ -28,8 +28,8 @@ impl FileSystem {
         Ok(Self::from_magic(rustix::fs::fstatfs(directory)?.f_type as u32))
     }
 
-    /// `magic` is the `f_type` of `statfs(2)`. The numbers are from linux/magic.h and the sources of the file
-    /// systems.
+    /// Identifies a file system by the `f_type` of `statfs(2)`. The numbers are from linux/magic.h and the sources of
+    /// the file systems.
     #[cfg_attr(target_os = "macos", allow(dead_code))]
     fn from_magic(magic: u32) -> Self {
         match magic {
@@ -42,7 +42,8 @@ impl FileSystem {
             0x00c3_6400 => Self::Network("Ceph"),
             0x0bd0_0bd0 => Self::Network("Lustre"),
             0x5346_414f | 0x6b41_4653 => Self::Network("AFS"),
-            // These include sshfs, GlusterFS, virtiofs and clients of object stores.
+            // FUSE counts as a network file system, because it is used by sshfs, GlusterFS, virtiofs and clients of
+            // object stores.
             0x6573_5546 => Self::Network("FUSE"),
             0x7375_7245 => Self::Network("Coda"),
             0x7461_636f => Self::Network("OCFS2"),
@@ -94,7 +95,7 @@ mod tests {
         for (magic, name) in network {
             assert_eq!(FileSystem::from_magic(magic), FileSystem::Network(name));
         }
-        // ext4, XFS, Btrfs, ZFS, F2FS, overlayfs.
+        // These are the magic numbers of ext4, XFS, Btrfs, ZFS, F2FS and overlayfs.
         for magic in [0xef53, 0x5846_5342, 0x9123_683e, 0x2fc1_2fc1, 0xf2f5_2010, 0x794c_7630] {
             assert!(FileSystem::from_magic(magic).is_durable(), "{magic:x}");
         }

@@ -18,7 +18,7 @@ const MAGIC: &str = "polylock 2 ";
 /// The beginning of a line in every version of the format.
 const ANY_FORMAT: &str = "polylock ";
 
-/// What is wrong with a file. Completes "PATH …".
+/// Describes what is wrong with a file. In an error message, the text follows the file's path.
 pub(crate) type Corrupt = &'static str;
 
 pub(crate) const FOREIGN: Corrupt = "was not written by polylock";

@@ -50,7 +50,7 @@ impl Store {
         Ok(self.inspect(&file_name::of(name))?.map(|snapshot| snapshot.claims).unwrap_or_default())
     }
 
-    /// Returns `None` if the state file does not exist.
+    /// Reads a snapshot of a lock without changing any file. Returns `None` if the state file does not exist.
     fn inspect(&self, file: &str) -> Result<Option<Snapshot>, RequestError> {
         let Some(opened) = StateFile::open(&self.directory, file)? else { return Ok(None) };
         // First read without locking the file, so that writers are not delayed. If that fails, the read may have

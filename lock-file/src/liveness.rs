@@ -14,7 +14,7 @@ use crate::{directory::Directory, error::failed};
 /// The directory of the liveness files.
 const DIRECTORY: &str = ".alive";
 
-/// How long the file of a dead process is kept: longer than any lease that may name it.
+/// How long the liveness file of a dead process is kept. This is longer than any lease that may refer to the file.
 const KEEP_FOR: Duration = Duration::from_secs(72 * 3600);
 
 /// Shows other processes that this process is alive, by holding an `flock` on a *liveness file*. The kernel releases
@@ -55,7 +55,7 @@ impl Liveness {
         Ok(Self { processes: Arc::new(processes), id, file })
     }
 
-    /// Returns a second descriptor. The process counts as alive until both are closed.
+    /// Duplicates the descriptor of the liveness file. The process counts as alive until both descriptors are closed.
     pub(crate) fn duplicate(&self) -> Result<OwnedFd> {
         let duplicate = self.file.try_clone();
         Ok(duplicate.map_err(|e| failed("duplicate", &self.processes.directory.path_of(&self.id), e))?.into())
@@ -175,7 +175,7 @@ mod tests {
             thread::sleep(Duration::from_millis(5));
             drop(process);
         });
-        // Up to 20 seconds, because the other thread may wait for a busy machine.
+        // Allow up to 20 seconds, because a busy machine may delay the other thread.
         assert!(observer.processes.dies_within(20_000, "process"));
         dying.join().unwrap();
         assert!(!observer.processes.dies_within(50, &observer.id));

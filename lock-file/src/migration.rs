@@ -32,7 +32,7 @@ pub(crate) fn convert(magic: &str, json: &str) -> Option<Value> {
     Some(Value::Object(fields))
 }
 
-/// Format 2 says when a lease began. 0 means that this is unknown.
+/// Adds the field `since`, in which format 2 stores when a lease began. The value 0 means that the time is unknown.
 fn add_beginning_of_lease(fields: &mut Fields) {
     if fields.contains_key("until") {
         fields.insert("since".into(), 0.into());

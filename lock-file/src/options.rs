@@ -31,8 +31,8 @@ impl FileOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the path is not absolute, if there
-    /// is a host other than `localhost`, or if an option is unknown.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the path is not absolute, if there is
+    /// a host other than `localhost`, or if an option is unknown.
     pub fn from_url(mut url: Url) -> Result<Self> {
         let mut options = Self::new(path(&url)?);
         options.allow_network = take_flag(&mut url, "force_network")?;

@@ -49,7 +49,7 @@ pub(crate) fn give_way(
 
 fn time_left(directory: &Directory, file: &str, now: impl FnOnce() -> Moment) -> Duration {
     let left = read(directory, file).map(|until| until.saturating_since(now()));
-    // A deadline that is further away than `LONGEST` was written before a reboot.
+    // Ignore a deadline that is further away than `LONGEST`, because it was written before a reboot.
     left.filter(|left| *left <= LONGEST).unwrap_or_default()
 }
 

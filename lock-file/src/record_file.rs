@@ -26,7 +26,7 @@ pub(crate) struct Stored {
     pub(crate) key: String,
     pub(crate) token: u64,
     pub(crate) write: u32,
-    /// Percent-encoded.
+    /// The record's value, percent-encoded.
     pub(crate) value: String,
 }
 
@@ -54,7 +54,7 @@ pub(crate) fn remove_if_old(directory: &Directory, file: &str) -> Result<bool> {
     let Some(opened) = open_if_old(directory, file)? else { return Ok(false) };
     let name = Stored::read(directory, file, opened).and_then(|stored| Name::new(stored.name));
     let Ok(state_file) = name.map(|name| file_name::of(&name)) else { return Ok(false) };
-    // If this creates the state file, a later cleanup removes it again.
+    // Locking the state file may require creating it. A later cleanup removes it again.
     let Ok(locked) = StateFile::open_or_create(directory, &state_file) else { return Ok(false) };
     match locked.try_lock() {
         Ok(true) if open_if_old(directory, file)?.is_some() => {

@@ -41,7 +41,8 @@ impl Store {
         Ok(keys)
     }
 
-    /// Returns `None` if there is no record yet, or no file notifications.
+    /// Subscribes to changes of a record. Returns `None` if the record does not exist yet, or file notifications are
+    /// unavailable.
     pub(crate) fn watch_record(
         &self,
         name: &Name,
@@ -61,7 +62,7 @@ impl Store {
     ) -> Result<Written, RequestError> {
         let file = file_name::of(&claim.name);
         precedence::give_way(&self.directory, &file, Moment::now)?;
-        // Until the end of the function, nobody else can take the lock.
+        // The state file stays locked until this function returns, so nobody else can take the lock meanwhile.
         let Some((locked, state)) = self.lock_existing(&file)? else { return Ok(Written::NotHeld) };
         let mut claims = self.snapshot(claim, &locked, state)?.claims;
         let holds =

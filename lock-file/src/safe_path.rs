@@ -1,4 +1,4 @@
-//! Follows the path of the lock directory, creates what is missing, and refuses it if it is not safe.
+//! Follows the path of the lock directory, creates missing directories, and refuses a path that is not safe.
 
 use std::{
     cell::LazyCell,
@@ -50,7 +50,7 @@ pub(crate) fn create(path: &Path, sharing: Sharing) -> Result<()> {
     let root = fs::metadata(&current).and_then(|found| Access::of(&current, &found));
     let root = root.map_err(|e| failed("examine", &current, e))?;
     let trust = Trust {
-        // The owner of `/` is as powerful as root. In a user namespace it is not user 0.
+        // Also trust the owner of `/`, who is as powerful as root but, in a user namespace, is not user 0.
         users: vec![0, geteuid().as_raw(), root.owner],
         group: sharing.group,
         unmapped: system::unmapped_user().filter(|user| *user == root.owner),
@@ -144,9 +144,9 @@ fn components(path: &Path) -> Vec<OsString> {
 
 fn create_one(path: &Path) -> io::Result<Metadata> {
     match DirBuilder::new().mode(0o700).create(path) {
-        // A umask can take away the owner's permissions.
+        // Set the mode explicitly, because a umask can remove the owner's permissions.
         Ok(()) => fs::set_permissions(path, Permissions::from_mode(0o700))?,
-        // Another process may have created it.
+        // Another process may have created the directory in the meantime.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         Err(error) => return Err(error),
     }
@@ -171,7 +171,8 @@ fn refused(path: &Path, sharing: Sharing, first: &Problem, all: &[Problem]) -> E
         matches!(problem.threat, Threat::Writable(_)) && problem.owner == geteuid().as_raw()
     };
     let remedy = if all.iter().all(is_ours) {
-        // The group that shares the locks must keep its permission.
+        // For a shared lock directory, advise `o-w` instead of `go-w`, because the group must keep its write
+        // permission.
         let is_open = |problem: &Problem| problem.path == path && sharing.group.is_some();
         let paths: Vec<_> = all.iter().map(|problem| advice::quoted(&problem.path)).collect();
         format!(

@@ -16,11 +16,12 @@ const TEMPORARY: [&str; 5] = ["/tmp", "/var/tmp", "/private/tmp", "/private/var/
 /// Other programs keep their own files called `NAME.lock` in these directories.
 const SHARED: [&str; 4] = ["/run", "/run/lock", "/var/run", "/var/lock"];
 
-/// Precedes any advice to move the locks, because processes that use different directories do not exclude each other.
+/// The text that precedes any advice to move the locks, because processes that use different directories do not exclude
+/// each other.
 const BEFORE_MOVING: &str =
     "stop every process that uses these locks, copy tokens and job results with `polylock copy`, and";
 
-/// With fewer free bytes, the next large write of another program may fill the disk.
+/// The number of free bytes below which the check warns, because another program's next large write may fill the disk.
 const LITTLE_SPACE: u64 = 16 * 1024 * 1024;
 
 impl Store {
@@ -30,7 +31,7 @@ impl Store {
         info.findings.extend(directories.into_iter().filter_map(Directory::missing_permissions));
         let better = advice::persistent_directory(geteuid().as_raw(), self.directory.group());
         info.findings.extend(risky_file_system(self.file_system, &better));
-        // One of the parent directories may be a symbolic link.
+        // Resolve the path first, because one of the parent directories may be a symbolic link.
         let path = self.directory.path().canonicalize().unwrap_or_else(|_| self.directory.path().into());
         info.findings.extend(risky_path(&path, &better));
         info.findings.extend(erased::finding(&self.directory));

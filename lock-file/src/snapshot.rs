@@ -59,7 +59,8 @@ impl Snapshot {
         let has_claims_file = !matches!(contents, Contents::Missing);
         let mut claims = match (holder, contents) {
             (Some(all), Contents::Whole(mut claims)) if is_shared => {
-                // An older polylock evicts holders by marking only the common lease.
+                // Apply an eviction of the common lease to each holder, because an older polylock marks only the common
+                // lease.
                 claims.holders.iter_mut().for_each(|holder| holder.lease.evicted |= all.lease.evicted);
                 claims
             }
@@ -69,7 +70,7 @@ impl Snapshot {
                 Claims { holders, waiting: Vec::new() }
             }
             (holder, Contents::Whole(claims)) => Claims { holders: Vec::from_iter(holder), ..claims },
-            // Without the file, the waiters only lose their places.
+            // If the claims file is missing or damaged, use an empty queue. The waiters only lose their places.
             (holder, _) => Claims { holders: Vec::from_iter(holder), waiting: Vec::new() },
         };
         let mut is_dead = HashMap::new();
@@ -98,7 +99,7 @@ impl Snapshot {
     pub(crate) fn write(mut self, locked: &StateFile<'_>) -> Result<()> {
         let lease = self.claims.common_lease(self.token);
         if !self.is_shared {
-            // An exclusive holder is in the state file.
+            // Leave an exclusive holder out of the claims file, because the state file already stores it.
             self.claims.holders.clear();
         }
         // This order of writes ensures that a shared lock's lease always has its claims file, even if the process is

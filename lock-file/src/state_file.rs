@@ -18,8 +18,7 @@ use crate::{
     system,
 };
 
-/// An open state file. It is changed only while it is locked with `flock`. The lock ends when this is
-/// dropped.
+/// An open state file. The file is changed only while it is locked with `flock`, and dropping this value unlocks it.
 #[derive(Debug)]
 pub(crate) struct StateFile<'a> {
     directory: &'a Directory,
@@ -95,7 +94,7 @@ impl<'a> StateFile<'a> {
     }
 
     fn bytes(&self) -> Result<Vec<u8>> {
-        // One byte more than a valid file has, to notice that a file is too long.
+        // Read one byte more than a valid file has, to detect a file that is too long.
         let mut bytes = vec![0; SIZE + 1];
         let mut filled = 0;
         loop {
@@ -113,7 +112,8 @@ impl<'a> StateFile<'a> {
     /// Locks the file. Returns `false` if the file has been removed or replaced since it was opened.
     pub(crate) fn try_lock(&self) -> Result<bool, RequestError> {
         match self.file.try_lock() {
-            // Another process may have replaced the file, and locked the new one.
+            // Check that the name still refers to our file, because another process may have replaced the file and
+            // locked the replacement.
             Ok(()) => {
                 let is_current = self.directory.is_current(self.name, &self.file);
                 Ok(is_current.map_err(|e| failed("examine", &self.path(), e))?)
@@ -132,7 +132,8 @@ impl<'a> StateFile<'a> {
 
     /// Gives a new file its full size, and syncs the file and its directory entry.
     pub(crate) fn initialize(&self) -> Result<()> {
-        // On a full disk, the write alone would leave the file modified but empty, as if it had been truncated.
+        // Set the length first. On a full disk, the write alone would leave the file modified but empty, as if it had
+        // been truncated.
         self.file.set_len(SIZE as u64).map_err(|e| failed("create", &self.path(), e))?;
         let written = self.file.write_all_at(&[0; SIZE], 0).and_then(|()| self.file.sync_all());
         written.and_then(|()| self.directory.sync()).map_err(|e| failed("create", &self.path(), e))
@@ -157,7 +158,7 @@ impl<'a> StateFile<'a> {
             }
             file.write_all_at(&format::format_page(lease)?, (LEASE_PAGE * PAGE) as u64)
         })?;
-        // Unlocks the old file in the same way as `drop`.
+        // Unlock the old file explicitly, because a child of `fork` may still have its descriptor.
         let _ = std::mem::replace(&mut self.file, new).unlock();
         Ok(())
     }
@@ -201,7 +202,8 @@ impl<'a> StateFile<'a> {
 
 impl Drop for StateFile<'_> {
     fn drop(&mut self) {
-        // Closing the file would not end the lock while a child of `fork` has the descriptor, too.
+        // Unlock explicitly, because closing the file does not release the `flock` while a child of `fork` also has the
+        // descriptor.
         let _ = self.file.unlock();
     }
 }

@@ -57,7 +57,7 @@ struct Wait {
 }
 
 impl Store {
-    /// Opens the directory. File notifications are read on the runtime.
+    /// Opens the directory. The task that reads file notifications runs on `runtime`.
     pub(crate) fn open(
         options: &FileOptions,
         threads: Arc<Connections<ThreadPool>>,
@@ -258,7 +258,8 @@ impl Store {
             locked.initialize()?;
             self.cleanup.start_if_due();
         } else if state.is_shared() {
-            // The last holder may have been killed after it replaced the file, but before it synced the directory.
+            // Sync the directory, because the last holder may have been killed after it replaced the file but before it
+            // synced the directory.
             locked.sync_name()?;
         }
         locked.write_grant(grant)?;

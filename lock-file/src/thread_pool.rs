@@ -60,7 +60,7 @@ impl ThreadPool {
         let mut state = self.0.state.lock();
         state.queue.push_back(Box::new(job));
         if state.queue.len() > state.idle && state.threads < MAX_THREADS {
-            // If no thread can be started, the running ones do the work later.
+            // If no thread can be started, an existing thread runs the job later.
             let _ = self.0.start_thread(&mut state);
         }
         drop(state);
@@ -95,7 +95,8 @@ impl Shared {
         loop {
             if let Some(job) = state.queue.pop_front() {
                 drop(state);
-                // The panic closes the channel on which the caller waits for the result.
+                // Catch a panic so that the thread survives. The caller notices the panic because its result channel
+                // closes.
                 let _ = catch_unwind(AssertUnwindSafe(job));
                 state = self.state.lock();
                 continue;

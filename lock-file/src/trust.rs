@@ -100,7 +100,7 @@ mod tests {
         Access { mode: 0o120_777, ..directory(owner, owner, 0) }
     }
 
-    /// The first threat on a path below `/`.
+    /// Returns the first threat on a path below `/`.
     fn threat(trust: &Trust, path: &[&Access]) -> Option<Threat> {
         let path: Vec<_> =
             [directory(0, 0, 0o755)].into_iter().chain(path.iter().copied().cloned()).collect();

@@ -17,7 +17,7 @@ pub(crate) struct Users {
     pub(crate) users: String,
     /// The text of `/etc/group`.
     pub(crate) groups: String,
-    /// Whether there are no users besides those of the tables.
+    /// Whether `/etc/passwd` and `/etc/group` are the only source of users and groups.
     pub(crate) is_complete: bool,
     pub(crate) own_user: u32,
     pub(crate) own_groups: Vec<u32>,

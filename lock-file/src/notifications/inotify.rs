@@ -60,7 +60,7 @@ struct Inotify {
 
 #[derive(Debug, Default)]
 struct WatchedFile {
-    /// The process, if this is a liveness file.
+    /// The ID of the file's process, if the watched file is a liveness file.
     process: Option<String>,
     subscribers: HashMap<u64, Arc<Notify>>,
 }
@@ -206,7 +206,7 @@ impl Drop for Subscription {
             file.subscribers.remove(&self.id);
             if file.subscribers.is_empty() {
                 watched.remove(watch);
-                // This fails if the file was removed, because the watch ends with the file.
+                // Ignore errors, because the watch has already ended if its file was removed.
                 let _ = inotify::remove_watch(self.inotify.instance.get_ref(), *watch);
             }
         }

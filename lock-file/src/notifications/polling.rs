@@ -5,7 +5,7 @@ use tokio::runtime::Handle;
 
 use crate::{directory::Directory, liveness::Processes, thread_pool::ThreadPool};
 
-/// Notifies nobody, so waiters poll.
+/// A watcher that sends no notifications, so that waiters poll.
 #[derive(Debug)]
 pub(crate) struct Watcher;
 

@@ -56,10 +56,11 @@ enum Page<T> {
 impl State {
     /// Parses a state file. An empty one means that the lock was never granted.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, Corrupt> {
-        // A damaged page still begins with its old or its new contents.
+        // Check the version even of damaged pages, because an interrupted write leaves a page with either its old or
+        // its new beginning.
         bytes.chunks(PAGE).filter(|page| !page.starts_with(&[0])).try_for_each(check_version)?;
         if bytes.len() != SIZE {
-            // A process that was killed while it created the file has left zeros.
+            // Treat a short file of zeros as new. It comes from a process that was killed while creating the file.
             let unfinished = ZEROS[..SIZE - 1].starts_with(bytes);
             let nothing = Self { newest: None, is_damaged: false, is_outdated: false, lease: Page::Empty };
             return if unfinished { Ok(nothing) } else { Err(FOREIGN) };
@@ -136,7 +137,7 @@ impl State {
             Page::Damaged if grant.boot == boot => return Err("is damaged: its lease cannot be read"),
             // The lease was never written, or was damaged by a power failure, which no holder survives.
             Page::Damaged | Page::Empty => return Ok(None),
-            // Without a beginning, only the boot ID shows that a lease is from before a reboot.
+            // If a lease has no start time, only the boot ID can show that it is from before a reboot.
             Page::Whole(lease) if lease.since == 0 && grant.boot != boot => return Ok(None),
             Page::Whole(lease) => lease,
         };

@@ -1,4 +1,4 @@
-//! macOS: there is no `/proc`, and ACLs are not read.
+//! System support for macOS, which has no `/proc`. ACLs are not read.
 
 use std::{
     fs::File,

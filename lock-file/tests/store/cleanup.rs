@@ -37,7 +37,8 @@ async fn clean_up(locks: &Path) {
     make_old(&floor);
     let wait = async {
         while !is_new(&floor) {
-            // Only one backend at a time does a cleanup, and the previous one may still be running.
+            // Keep connecting new backends, because a backend skips its cleanup while an earlier cleanup is still
+            // running.
             let _backend = connect(locks).await;
             sleep(Duration::from_millis(5)).await;
         }
@@ -90,7 +91,7 @@ async fn a_raised_token_counts_for_new_names_and_outlasts_the_state_file() {
     let name = Name::new("raised").unwrap();
     assert_eq!(next_token("raised").await, 1);
     backend.raise_token(&name, FencingToken::new(1001)).await.unwrap();
-    // A loss of power during that write would have left the last grant whole.
+    // Raising the token must not overwrite the last grant, which a power failure during the write could then damage.
     let text = fs::read_to_string(locks.state_file("raised")).unwrap();
     assert!(text.contains(r#""token":1,"#) && text.contains(r#""token":1002,"#), "{text}");
     assert_eq!(next_token("new").await, 1002);
@@ -174,7 +175,7 @@ async fn child_that_cleans_up() {
     let Some(path) = env::var_os("LOCK_FILE_TEST") else { return };
     let (path, state_file) = (Path::new(&path), Path::new(&path).join("x.lock"));
     std::thread::spawn(move || {
-        // The pipe closes when the test ends.
+        // Block until the parent test ends and closes our standard input.
         let _ = std::io::stdin().read(&mut [0]);
         std::process::exit(0);
     });

@@ -144,7 +144,8 @@ async fn a_user_whom_an_acl_lets_write_is_noticed() {
     make(&locks.path(), 0o755);
     let other = rustix::process::geteuid().as_raw() + 1;
     let allow = |bits: u8| {
-        // The owner, the other user, the group, the mask and the rest, as `setfacl` writes them.
+        // These are the ACL entries for the owner, the other user, the group, the mask and everybody else, as `setfacl`
+        // writes them.
         let entries = [(1, 7, !0), (2, bits, other), (4, 5, !0), (0x10, 7, !0), (0x20, 5, !0)];
         let entries = entries.map(|(tag, bits, id)| [[tag, 0, bits, 0], id.to_le_bytes()].concat());
         let acl = [vec![2, 0, 0, 0], entries.concat()].concat();

@@ -43,7 +43,7 @@ async fn a_waiter_is_notified_and_gets_the_lock_when_the_holder_is_killed() {
     holder.kill();
     timeout(TIMEOUT, waiting.notification.expect("an inotify instance is left")).await.unwrap();
     assert_eq!(held(&backend, &claim).await.token.value(), holder.token + 1);
-    // Far less than the lease.
+    // The takeover must take far less time than the lease.
     assert!(Moment::now().saturating_since(started) < Duration::from_secs(10));
 }
 
@@ -189,7 +189,7 @@ fn child_without_threads() {
     let backend = runtime.block_on(connect(Path::new(&path)));
     setrlimit(Resource::Nproc, Rlimit { current: Some(1), maximum: Some(1) }).unwrap();
     if geteuid().is_root() {
-        // The limit does not apply to root.
+        // Switch to another user, because the limit on processes does not apply to root.
         let nobody = rustix::fs::Uid::from_raw(65534);
         set_thread_res_uid(nobody, nobody, nobody).unwrap();
     }
@@ -223,7 +223,7 @@ fn child_of_another_user() {
     let [user, group] =
         ["USER", "GROUP"].map(|id| env::var(format!("LOCK_FILE_TEST_{id}")).unwrap().parse().unwrap());
     let (user, group) = (Uid::from_raw(user), Gid::from_raw(group));
-    // The threads that are started later inherit this.
+    // Threads that start later inherit this thread's user and groups.
     set_thread_groups(&[]).unwrap();
     set_thread_res_gid(group, group, group).unwrap();
     set_thread_res_uid(user, user, user).unwrap();
@@ -243,7 +243,7 @@ fn child_of_another_user() {
         let write = RecordWrite::new("", *b"x", RecordVersion::new(token, 1));
         assert_eq!(backend.write_record(&claim, &write).await.unwrap(), Written::Written);
         println!("holding {token}");
-        // The pipe closes when the test ends.
+        // Block until the parent test ends and closes our standard input.
         let _ = std::io::stdin().read(&mut [0]);
     });
 }
@@ -325,12 +325,12 @@ async fn child_without_descriptors() {
     for claim in readers.iter().chain([&claim]) {
         held(&backend, claim).await;
     }
-    // The cleanup opens files, too, and could take the descriptor that is kept in reserve.
+    // Wait for the cleanup to finish, because it also opens files and could use up a reserved descriptor.
     lock_conformance::support::until("the first cleanup", || Path::new(&path).join(".floor").exists()).await;
     setrlimit(Resource::Nofile, Rlimit { current: Some(64), maximum: Some(64) }).unwrap();
     let mut files = Vec::new();
     for _ in 0..5 {
-        // Uses every descriptor that a renewal leaves free.
+        // Use up every descriptor that a renewal leaves free.
         while let Ok(file) = File::open("/dev/null") {
             files.push(file);
         }

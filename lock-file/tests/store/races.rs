@@ -70,7 +70,7 @@ fn an_acquire_that_was_given_up_writes_nothing_after_the_release() {
     let runtime = Runtime::new().unwrap();
     let backend = runtime.block_on(locks.connect());
     runtime.block_on(async {
-        // The state file is locked for as long as the caller waits.
+        // Create the state file, and keep it locked until the request for `dropped` has been cancelled.
         let (first, dropped) = (claim("x", LONG), claim("x", LONG));
         held(&backend, &first).await;
         backend.release(&first).await.unwrap();
@@ -80,7 +80,7 @@ fn an_acquire_that_was_given_up_writes_nothing_after_the_release() {
         drop(file);
         assert_eq!(backend.release(&dropped).await.unwrap(), Release::Absent);
     });
-    // Waits for blocking tasks that are still running.
+    // Dropping the runtime waits for blocking tasks that are still running.
     drop(runtime);
     let token = Runtime::new().unwrap().block_on(async { held(&backend, &claim("x", LONG)).await.token });
     assert_eq!(token.value(), 2);

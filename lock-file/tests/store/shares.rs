@@ -108,7 +108,7 @@ async fn a_shared_lock_whose_claims_file_is_lost_stays_busy() {
 
         assert_eq!(backend.renew(&reader).await.unwrap(), Renewal::Lost, "{name}");
         assert_eq!(backend.release(&reader).await.unwrap(), Release::Absent, "{name}");
-        // The second request reads what the first has written.
+        // Ask twice, so that the second request reads the claims file that the first request has written.
         busy(&backend, &reader).await;
         busy(&backend, &reader).await;
         locks.pretend_reboot(name);

@@ -32,7 +32,7 @@ pub(crate) struct Locks {
 impl Locks {
     pub(crate) fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
-        // Whatever the umask is, other users can reach it, and cannot write to it.
+        // Set the mode so that, whatever the umask is, other users can enter the folder but cannot write to it.
         fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o755)).unwrap();
         Self { folder }
     }
@@ -118,12 +118,12 @@ pub(crate) async fn connect(path: &Path) -> FileBackend {
     FileBackend::connect(FileOptions::new(path)).await.unwrap()
 }
 
-/// A new claim that queues.
+/// Returns a new claim that waits in the queue if the lock is busy.
 pub(crate) fn claim(name: &str, lease: Duration) -> Claim {
     Claim::new(Name::new(name).unwrap(), Owner::random().unwrap(), lease).queued(true)
 }
 
-/// A new claim that queues for a part of a lock.
+/// Returns a new claim that queues for a part of a lock.
 pub(crate) fn part(name: &str, shares: Shares) -> Claim {
     claim(name, LONG).sharing(shares)
 }
@@ -171,7 +171,7 @@ pub(crate) fn program(test: &str, locks: &Locks) -> Command {
 
 /// Another process that holds the lock `x`. It runs the ignored test `child` of this program.
 ///
-/// It ends when this is dropped, and when the test process ends.
+/// The process ends when this value is dropped, or when the test process ends.
 pub(crate) struct Holder {
     child: Child,
     _stdin: ChildStdin,
@@ -267,6 +267,6 @@ pub(crate) async fn hold_as_child() {
     let mut out = std::io::stdout();
     let child_pid = child_pid.map_or_else(|| "-".into(), |id| id.to_string());
     writeln!(out, "holding {} {token} {child_pid}", claim.owner.to_hex()).unwrap();
-    // The pipe closes when the test ends.
+    // Block until the parent test ends and closes our standard input.
     let _ = std::io::stdin().read(&mut [0]);
 }

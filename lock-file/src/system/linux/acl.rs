@@ -23,7 +23,8 @@ fn parse_acl(bytes: &[u8], group: u32) -> Option<Vec<(Grantee, u32)>> {
             0x02 => Grantee::User(number),
             0x04 => Grantee::Group(group),
             0x08 => Grantee::Group(number),
-            // The mode repeats the entries of the owner, the mask and the others.
+            // Skip the entries for the owner, the mask and all other users, because the mode contains the same
+            // permissions.
             _ => return None,
         };
         Some((grantee, bits.into()))

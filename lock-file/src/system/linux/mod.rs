@@ -1,4 +1,4 @@
-//! Linux: `/proc` and ACLs.
+//! System support for Linux, which uses `/proc` and reads ACLs.
 
 mod acl;
 mod flock_holder;

@@ -60,7 +60,7 @@ async fn a_stream_of_short_readers_costs_no_reader_its_lock() {
     }
     let mut stream = program("full::precedence::child_with_short_readers", &locks);
     let _stream = KillOnDrop(stream.env("LD_PRELOAD", &library).spawn().unwrap());
-    // Each grant of the stream takes at least 80 ms, so 160 grants take two ttls.
+    // Each grant in the child process takes at least 80 ms, so 160 grants take two ttls.
     let is_over = async || {
         lock.status().await.is_ok_and(|status| {
             status.holders.iter().any(|holder| holder.token.is_some_and(|token| token.value() > 160))
