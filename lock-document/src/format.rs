@@ -126,7 +126,7 @@ pub(crate) fn decode(body: &[u8]) -> Result<Document> {
 }
 
 fn encode_record(entry: &Entry) -> StoredRecord {
-    // JSON needs six bytes for most control characters.
+    // Store a value with control characters as Base64, because JSON needs six bytes for most of them.
     let is_plain = |text: &&str| text.chars().all(|c| c == '\n' || !c.is_control());
     // JSON needs two bytes for each of these characters, so Base64 is shorter if there are many of them.
     let escaped = entry.value.iter().filter(|byte| matches!(byte, b'\n' | b'"' | b'\\')).count();

@@ -25,7 +25,7 @@ impl RenewalsInFlight {
         Renewing { all: self, owner, _ended }
     }
 
-    /// Waits for the end of the claim's renewal. Returns `false` if there is none.
+    /// Waits for this owner's renewal to end. Returns `false` if no renewal is in flight.
     pub(crate) async fn wait_for(&self, owner: Owner) -> bool {
         let Some(mut end) = self.0.lock().get(&owner).cloned() else { return false };
         // Nothing is ever sent, so `changed` returns only when the sender is dropped.

@@ -32,14 +32,14 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer.
+    /// Returns an error if the server refuses the request or does not answer.
     async fn read(&self, name: &Name) -> Result<Option<Snapshot>>;
 
     /// Stores [`Document::to_json`] if the lock has no document. The document never has a holder.
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer.
+    /// Returns an error if the server refuses the request or does not answer.
     async fn create(&self, name: &Name, document: &Document) -> Result<Outcome>;
 
     /// Stores [`Document::to_json`] if the lock's document still has this version. A missing document counts as a
@@ -47,7 +47,7 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer.
+    /// Returns an error if the server refuses the request or does not answer.
     async fn replace(
         &self,
         name: &Name,
@@ -62,7 +62,7 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer. The waiter then falls back to polling.
+    /// Returns an error if the server refuses the request or does not answer. The waiter then falls back to polling.
     async fn watch(&self, name: &Name) -> Result<Option<Box<dyn Watch>>> {
         Ok(None)
     }
@@ -74,7 +74,7 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// The server refused the request or did not answer.
+    /// Returns an error if the server refuses the request or does not answer.
     async fn list(&self, prefix: &str) -> Result<Vec<Snapshot>> {
         Err(Error::new(ErrorKind::Unsupported, "this store does not support a list of locks"))
     }
@@ -83,7 +83,7 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// The server did not answer.
+    /// Returns an error if the server does not answer.
     async fn server_info(&self) -> Result<ServerInfo> {
         Ok(ServerInfo::default())
     }
@@ -100,7 +100,7 @@ pub trait Watch: Send {
     ///
     /// # Errors
     ///
-    /// The connection broke, or the server sent an error.
+    /// Returns an error if the connection breaks or the server reports an error.
     async fn next(&mut self) -> Result<Option<Snapshot>>;
 }
 
@@ -128,8 +128,8 @@ pub enum Outcome {
     Written {
         /// The document's new version, as a read would return it.
         version: Version,
-        /// The [`Snapshot::token_floor`] of that version. Only used after [`Store::create`], where `None` costs a
-        /// further read.
+        /// The [`Snapshot::token_floor`] of the new version. polylock uses it only after [`Store::create`], and reads
+        /// the document again if it is `None`.
         token_floor: Option<u64>,
     },
     /// Nothing was written, because the condition did not hold or another write was in flight.

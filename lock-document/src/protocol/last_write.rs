@@ -48,7 +48,7 @@ impl Protocol {
         let Some(written) = self.replace(&version, &mut document, Change::Annotation).await? else {
             return Ok(false);
         };
-        // If the holder is in this process, its next write needs no read.
+        // If the holder is in this process, cache the new document so that the holder's next write needs no read.
         if let Some((lease, holder)) = own_lease.zip(document.holder()) {
             let (key, now) = ((document.name.clone(), holder.owner), self.clock.now());
             let mut last_writes = self.last_writes.lock();
@@ -83,7 +83,7 @@ impl Protocol {
             .then(|| (held.version.clone(), held.document.clone()))
     }
 
-    /// Returns `true` if an unanswered grant of the claim expects this version.
+    /// Returns `true` if a grant for this claim was sent but not answered, and could still replace this version.
     pub(crate) fn may_be_granted(&self, claim: &Claim, version: &Version) -> bool {
         let mut last_writes = self.last_writes.lock();
         matches!(last_writes.get(&key(claim), self.clock.now()), Some(LastWrite::Unanswered(noted)) if noted == version)
@@ -103,7 +103,8 @@ impl Protocol {
 
     pub(crate) fn remember(&self, claim: &Claim, write: LastWrite) {
         let (mut last_writes, key, now) = (self.last_writes.lock(), key(claim), self.clock.now());
-        // The response to a record write can arrive after the response to a later renewal.
+        // Keep a newer cached write, because the response to a record write can arrive after the response to a later
+        // renewal.
         if !last_writes.get(&key, now).is_some_and(|last| last.is_newer_than(&write)) {
             last_writes.insert(key, write, claim.lease, now);
         }

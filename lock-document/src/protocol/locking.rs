@@ -1,4 +1,4 @@
-//! Acquire, renew and release.
+//! The requests that acquire, renew and release a lock.
 
 use std::{sync::Arc, time::Duration};
 
@@ -57,8 +57,8 @@ impl Protocol {
 
     pub(crate) async fn renew(&self, claim: &Claim) -> Result<Renewal> {
         let _renewing = self.renewals.begin(claim.owner);
-        // A conflict does not prove that the lock is lost. The other write may have been a record, an eviction, or our
-        // own renewal whose response was lost.
+        // Retry after a conflict, which does not prove that the lock is lost. The conflicting write may have been a
+        // record, an eviction, or our own renewal whose response was lost.
         for _ in 0..TRIES {
             let (version, document) = match self.take_held(claim).filter(|held| !held.document.is_evicted()) {
                 Some(held) => (held.version, held.document),

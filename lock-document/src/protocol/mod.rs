@@ -157,7 +157,8 @@ impl Protocol {
             let unchanged = self.unchanged_for(&document.name, &snapshot.version, lease, asked);
             let remaining = match stamp.zip(snapshot.now) {
                 Some((stamp, now)) => {
-                    // If the server's clock has gone back, only this process can tell how old the lease is.
+                    // Treat the lease as at least as old as this process has observed it to be, in case the server's
+                    // clock has gone back.
                     let age = now.duration_since(stamp).unwrap_or_default();
                     let age = age.max(self.options.round_down(unchanged));
                     lease.saturating_add(self.options.tolerance()).saturating_sub(age)

@@ -34,7 +34,8 @@ impl Protocol {
     pub(crate) async fn read_record(&self, name: &Name, key: &str) -> Result<Option<Record>> {
         let held_token = self.held_tokens.get(name, self.clock.now());
         let state = self.read(name).await?;
-        // A holder decides from this read whether its job is done, and no conditional write checks that decision.
+        // Reject a document that is older than our grant. A holder decides from this read whether its job is done, and
+        // no conditional write checks that decision.
         if held_token.is_some_and(|held| state.as_ref().is_none_or(|state| state.document.token < held)) {
             let text = "the server returned a state of the lock from before this process acquired it; either a cache \
                         or a replica answers reads, which you must bypass, or the lock was deleted or restored";

@@ -38,7 +38,7 @@ async fn after_the_clock_goes_back_a_waiter_takes_over_only_from_a_dead_holder()
     sleep(EXPIRY - SECOND).await;
     assert_eq!(busy(&waiter, &claim()).await.retry_within, SECOND);
     sleep(SECOND).await;
-    // A new process has not watched the lock.
+    // A new client still finds the lock busy, because it has not seen the document stay unchanged for a lease.
     assert!(matches!(client(&store).acquire(&claim()).await.unwrap(), Attempt::Busy(_)));
     assert!(held(&waiter, &claim()).await > first);
 }
@@ -59,7 +59,7 @@ async fn findings(change: impl FnOnce(&MemoryStore)) -> Vec<Finding> {
 #[tokio::test(start_paused = true)]
 async fn a_holder_notices_answers_whose_time_disagrees_with_the_stamps() {
     assert_eq!(findings(|store| store.server().lead = SECOND).await, []);
-    // With the second lead, the lease appears to have ended.
+    // If the time in the answers is two leases ahead, the lease appears to have ended.
     for lead in [20 * SECOND, 2 * LEASE] {
         let found = findings(|store| store.server().lead = lead).await;
         assert!(matches!(&*found, [only] if only.is_error && only.problem.contains("s ahead")), "{found:?}");

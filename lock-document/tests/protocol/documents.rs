@@ -14,7 +14,7 @@ use crate::{
     support::{SECOND, claim, held, name, write},
 };
 
-/// Every later release must read this.
+/// A document in format 1, which every later release must be able to read.
 const FORMAT_1: &str = r#"{"polylock":1,"name":"orders/42","nonce":"5f0c","token":7,
 "holder":{"owner":"000102030405060708090a0b0c0d0e0f","label":"web-2:4711","lease":33000,"since":1000,"renewed":2000,
 "evicted":true},"records":{"":{"version":"7.1","written":2000,"text":"a\nb"},

@@ -20,7 +20,7 @@ fn scheduler() -> Occupant {
 #[tokio::test]
 async fn a_lease_outlasts_the_rounding_and_the_skew() {
     let (store, dead) = (MemoryStore::used().await, claim());
-    // The stamp is almost a second too early.
+    // Acquire just before a full second, so that the rounded timestamp is almost a second too early.
     store.pass(Duration::from_millis(999));
     held(&store.client(), &dead).await;
     store.pass(LEASE + SECOND);
@@ -76,7 +76,7 @@ async fn without_a_stamp_a_client_must_watch_for_a_whole_lease() {
     store.pass(EXPIRY);
     busy(&client, &claim()).await;
     tokio::time::sleep(dead.lease).await;
-    // A new version begins the wait again.
+    // Change the document's version, which makes the client wait for a whole lease again.
     store.put(Some(&format!("{} ", store.body())), Occupant::AsInDocument);
     let began = Moment::now();
     while let Attempt::Busy(busy) = client.acquire(&claim()).await.unwrap() {
@@ -116,7 +116,8 @@ async fn the_occupant_overrules_the_document_that_it_has_kept() {
     assert_eq!(client.renew(&own).await.unwrap(), Renewal::Lost);
     assert_eq!(client.release(&own).await.unwrap(), Release::Absent);
     assert!(!client.read_record(&name(), "").await.unwrap().unwrap().writer_holds);
-    // The stamp in the document is that of the old holder.
+    // The other program's lease must not be measured from the timestamp in the document, which belongs to the old
+    // holder.
     assert_eq!(busy(&client, &claim()).await.retry_within, EXPIRY);
 
     store.put(Some(&store.body()), Occupant::Nobody);

@@ -20,7 +20,7 @@ const FAULTS: [WriteFault; 5] = [
     WriteFault::Conflict,
 ];
 
-/// What a client may believe.
+/// What a client may assume about its claim, given the answers that it has received.
 struct Belief {
     claim: Claim,
     token: Option<FencingToken>,

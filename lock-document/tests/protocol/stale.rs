@@ -11,7 +11,8 @@ use crate::{
     support::{claim, held, name, write},
 };
 
-/// A job runs if its holder finds no mark, so this read must not miss the mark of the previous holder.
+/// A job runs if its holder finds no record of a completion, so the holder's read must not miss the previous holder's
+/// record.
 #[tokio::test]
 async fn a_holder_refuses_records_that_are_older_than_its_grant() {
     let (store, first, second) = (MemoryStore::used().await, claim(), claim());

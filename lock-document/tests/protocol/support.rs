@@ -15,7 +15,7 @@ pub(crate) const SECOND: Duration = Duration::from_secs(1);
 /// A lease that never ends by a client's clock during a test.
 pub(crate) const LEASE: Duration = Duration::from_secs(3600);
 
-/// The lease, a second for the rounding and one for the skew.
+/// The time until a lock expires: the lease, plus a second for rounding and a second for clock skew.
 pub(crate) const EXPIRY: Duration = Duration::from_secs(3602);
 
 pub(crate) fn name() -> Name {
@@ -45,7 +45,7 @@ pub(crate) async fn busy(client: &DocumentBackend, claim: &Claim) -> Busy {
 }
 
 impl MemoryStore {
-    /// A store in which the lock was taken and released once, and whose clock stands still.
+    /// Creates a store in which the lock was taken and released once, and whose clock stands still.
     pub(crate) async fn used() -> Self {
         let (store, claim) = (Self::new(SECOND), claim());
         held(&store.client(), &claim).await;
@@ -76,7 +76,7 @@ impl MemoryStore {
         server.apply(write) != Outcome::Conflict
     }
 
-    /// The number of requests since the last call.
+    /// Returns the number of requests since the last call.
     pub(crate) fn requests(&self) -> usize {
         std::mem::take(&mut self.server().requests)
     }

@@ -190,7 +190,7 @@ impl Store for MemoryStore {
             server.requests += 1;
             server.snapshot(name)
         };
-        // Lets other clients get between a read and the write that depends on it.
+        // Yield, so that other clients can run between a read and the write that depends on it.
         tokio::task::yield_now().await;
         Ok(snapshot)
     }
