@@ -21,7 +21,7 @@ const SERVER: &str = "Kubernetes";
 /// Sends requests to the API server, and turns its refusals into errors with advice.
 pub(crate) struct Api {
     client: kube::Client,
-    /// `None` if the client is the application's.
+    /// The client's connections, or `None` if the application supplied the client.
     pub(crate) pool: Option<Arc<Pool>>,
     pub(crate) namespace: String,
     pub(crate) access: Arc<Access>,
@@ -156,7 +156,8 @@ impl Api {
             return Ok(());
         }
         round_trip_done();
-        // Few users may read a namespace, but most may create a Lease.
+        // Test the namespace by creating a Lease in a dry run, because few users may read a namespace but most may
+        // create a Lease.
         let mut answer = self.try_creating().await?;
         // Fall back to reading the namespace. An admission webhook that is down fails every write, including the dry
         // run, and that must not fail the caller's read.
@@ -187,7 +188,8 @@ impl Api {
     /// Returns the error for an unsuccessful answer.
     pub(crate) fn refusal(&self, answer: &Answer, verb: &str) -> Error {
         let (namespace, said) = (&self.namespace, answer.message());
-        // A server that has just started refuses everybody, until it has read the roles.
+        // Treat the refusal as temporary if the verb was allowed before, because a server that has just started refuses
+        // everybody until it has read the roles.
         let may_be_temporary = !answer.is_final && self.access.last_allowed(verb).is_some();
         let denied = if may_be_temporary { ErrorKind::Unavailable } else { ErrorKind::Denied };
         let (kind, text) = match answer.status.as_u16() {

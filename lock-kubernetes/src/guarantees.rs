@@ -24,7 +24,8 @@ pub(crate) fn store_options() -> StoreOptions {
     ]);
     guarantees.wakeup = Wakeup::Push;
     let mut options = StoreOptions::new(guarantees);
-    // No two states of a Lease have the same `resourceVersion`, unless etcd was restored meanwhile.
+    // An acquire may skip its read even long after our last release, because no two states of a Lease have the same
+    // `resourceVersion`, unless etcd was restored meanwhile.
     options.reuse_for = Duration::from_secs(5 * 60);
     options
 }

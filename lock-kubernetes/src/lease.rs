@@ -155,7 +155,7 @@ impl Write {
                 "holderIdentity": holder.identity(),
                 "leaseDurationSeconds": i32::try_from(holder.lease.as_secs() + MARGIN).unwrap_or(i32::MAX),
                 "acquireTime": format_time(holder.since),
-                // client-go ignores annotations, and sees a renewal only here.
+                // Update `renewTime`, because client-go ignores annotations and sees a renewal only in this field.
                 "renewTime": format_time(SystemTime::now()),
             }),
             _ => json!({ "holderIdentity": null }),

@@ -51,7 +51,7 @@ impl KubernetesOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid.
     pub fn from_url(mut url: Url) -> Result<Self> {
         let mut options = Self::new();
         let namespace = url.rest().trim_matches('/');
@@ -76,7 +76,8 @@ impl KubernetesOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if no namespace can have this name.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the name is not valid for a
+    /// namespace.
     pub fn namespace(mut self, namespace: impl Into<String>) -> Result<Self> {
         self.namespace = Some(valid_namespace(namespace.into())?);
         Ok(self)
@@ -124,8 +125,8 @@ impl KubernetesOptions {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the prefix has more than 100 characters, or
-    /// is not a valid beginning for a Lease's name.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the prefix has more than 100
+    /// characters, or is not a valid beginning for a Lease's name.
     pub fn prefix(mut self, prefix: impl Into<String>) -> Result<Self> {
         self.prefix = Prefix::new(prefix.into())?;
         Ok(self)

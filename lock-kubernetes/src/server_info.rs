@@ -12,7 +12,7 @@ use crate::{
     page::{PAGE, Page},
 };
 
-/// The verbs on Leases, whether locks need them, and what follows if they are missing.
+/// Each entry has a verb on Leases, whether locking requires it, and what happens if the user lacks that permission.
 const VERBS: &[(&str, bool, &str)] = &[
     ("get", true, "no lock can be acquired"),
     ("create", true, "a lock without a Lease cannot be acquired"),
@@ -42,7 +42,7 @@ pub(crate) async fn read(api: &Api) -> Result<ServerInfo> {
     Ok(info)
 }
 
-/// Asks for the version, which every user may do.
+/// Returns the server's version. The request needs no special permission.
 pub(crate) async fn version(api: &Api) -> Result<Option<String>> {
     let version: Value = api.parse(&api.request(Method::GET, "/version", None).await?, "get")?;
     Ok(version["gitVersion"]

@@ -57,7 +57,7 @@ impl Store for Leases {
     }
 
     async fn read(&self, name: &Name) -> Result<Option<Snapshot>> {
-        // Without a `resourceVersion`, the answer does not come from a stale cache.
+        // Send no `resourceVersion`, so that the server does not answer from a stale cache.
         let lease = self.prefix.lease(name);
         let answer = self.api.request_as(("get", &lease), Method::GET, &self.path(&lease), None).await?;
         if answer.lacks("leases") {

@@ -17,7 +17,7 @@ use secrecy::ExposeSecret;
 
 use super::files;
 
-/// How many bytes a kubeconfig may have. That is enough for a thousand clusters with their certificates.
+/// The maximum size of a kubeconfig, which is enough for a thousand clusters with their certificates.
 const MAX_KUBECONFIG: u64 = 16 * 1024 * 1024;
 
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -66,11 +66,13 @@ fn select(mut kubeconfig: Kubeconfig, paths: &[PathBuf], context: Option<String>
     if config.root_cert.as_ref().is_some_and(|certificates| !certificates.is_empty()) {
         config.root_cert_file = authority.filter(|path| path.is_file());
     }
-    // `kube` applies `HTTPS_PROXY` to every server, including loopback addresses and the hosts in `NO_PROXY`.
+    // Drop the proxy for an exempt server, because `kube` applies `HTTPS_PROXY` even to loopback addresses and the
+    // hosts in `NO_PROXY`.
     if is_exempt_from_proxies(&config.cluster_url) {
         config.proxy_url.take_if(|proxy| !own_proxies.contains(proxy));
     }
-    // A pipe can be read only once, and the program may change its working directory.
+    // Remember absolute paths, because the program may change its working directory. Do not remember a pipe, which can
+    // be read only once.
     let lasting = |path: &PathBuf| path::absolute(path).ok().filter(|path| path.is_file() || !path.exists());
     Ok(Found { config, context, paths: paths.iter().map(lasting).collect() })
 }
@@ -101,10 +103,10 @@ fn read(path: &Path) -> Result<Kubeconfig, KubeconfigError> {
     let bytes =
         read_limited(path, MAX_KUBECONFIG).map_err(|e| KubeconfigError::ReadConfig(e, path.into()))?;
     let kubeconfig = if path.is_file() {
-        // This also resolves the relative paths in the file.
+        // Let `kube` read the file again, because `read_from` also resolves the relative paths in it.
         Kubeconfig::read_from(path)
     } else {
-        // A pipe can be read only once.
+        // Parse the bytes that we already have, because a pipe can be read only once.
         Kubeconfig::from_yaml(&String::from_utf8_lossy(&bytes))
     };
     kubeconfig.map(without_empty_fields)
@@ -182,7 +184,7 @@ fn is_exempt_from_proxies(server: &Uri) -> bool {
 
 fn unusable(error: KubeconfigError) -> Error {
     Error::invalid_input(match error {
-        // The parser's error quotes the file.
+        // Report only the line number, because the parser's error quotes the file, which may contain secrets.
         KubeconfigError::Parse(error) => {
             let line = error.location().map(|at| format!(" in line {}", at.line())).unwrap_or_default();
             format!("the kubeconfig is not valid{line}")

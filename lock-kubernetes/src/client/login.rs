@@ -46,9 +46,9 @@ pub(super) struct Login {
 
 #[derive(Default)]
 struct State {
-    /// `None` before the first login.
+    /// The credential in use, or `None` before the first login.
     current: Option<Arc<Credential>>,
-    /// When to begin the next refresh; `None` for never.
+    /// When to begin the next refresh, or `None` if no refresh is planned.
     due: Option<Timestamp>,
     /// When the last refresh ended.
     refreshed: Timestamp,
@@ -160,7 +160,8 @@ impl Login {
     fn load(&self, is_first: bool) -> Result<Credential> {
         let config = if is_first { self.source.original.clone() } else { self.source.current()? };
         let Some(plugin) = plugin_of(&config.auth_info) else { return self.load_token(&config.auth_info) };
-        // After the first login, the terminal belongs to the program.
+        // Only the first login may prompt the user, and so run without a timeout. Afterwards, the terminal belongs to
+        // the application.
         let timeout = if is_first {
             (!plugin::may_ask(plugin)).then_some(self.connect_timeout)
         } else {

@@ -87,7 +87,7 @@ fn wait(child: &mut Child, deadline: Option<Instant>) -> io::Result<(ExitStatus,
     let left =
         || deadline.map_or(Duration::MAX, |deadline| deadline.saturating_duration_since(Instant::now()));
     let (pipe, (sender, read)) = (child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?, mpsc::channel());
-    // A child of the plugin may keep the pipe open, so nobody waits for this thread.
+    // Read the output on a thread that is never joined, because a child of the plugin may keep the pipe open.
     thread::Builder::new().spawn(move || {
         let mut output = Vec::new();
         let _ = sender.send(pipe.take(files::MAX_BYTES).read_to_end(&mut output).map(|_| output));
@@ -106,7 +106,7 @@ fn wait(child: &mut Child, deadline: Option<Instant>) -> io::Result<(ExitStatus,
 }
 
 fn parse(output: &[u8]) -> Result<Credential> {
-    // client-go takes YAML as well as JSON.
+    // Parse the output as YAML, because client-go accepts YAML as well as JSON.
     let Output { status } = serde_saphyr::from_slice(output)
         .map_err(|_| failure("has printed no ExecCredential with a status"))?;
     let given = |field: Option<String>| field.filter(|text| !text.trim().is_empty());

@@ -95,7 +95,7 @@ impl Pool {
         exchange.since = None;
         if head.status == StatusCode::UNAUTHORIZED {
             self.connector.login.refused(&credential);
-            // The certificate of these connections may have expired.
+            // Close the idle connections too, because their client certificate may have expired.
             self.discard_idle();
         } else if connection.ready().await.is_ok() {
             self.put(connection);

@@ -50,7 +50,8 @@ impl Source {
         let (old, new) = (&*self.original, &found.config);
         let tls = |config: &Config| (config.accept_invalid_certs, config.tls_server_name.clone());
         let changes = [
-            // Clients that have switched to the new location would not exclude clients that still use the old one.
+            // Refuse another server or namespace, because clients that switched to it would not exclude the clients
+            // that did not.
             (new.cluster_url != old.cluster_url, "another server"),
             (
                 self.options.namespace.is_none() && new.default_namespace != old.default_namespace,

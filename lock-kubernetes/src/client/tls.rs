@@ -27,7 +27,7 @@ pub(super) async fn load(config: Arc<Config>, of_plugin: Option<Identity>) -> Re
         of_plugin => of_plugin,
     };
     let Some(Identity { chain, key }) = identity else { return Ok(connector) };
-    // The parser's errors may quote the key.
+    // Discard the parser's errors, because they may quote the private key.
     let chain = CertificateDer::pem_slice_iter(&chain).collect::<Result<Vec<_>, _>>().ok();
     let chain = chain
         .filter(|chain| !chain.is_empty())

@@ -30,7 +30,7 @@ fn config(server: &Kubernetes) -> Config {
 
 #[tokio::test]
 async fn a_second_acquire_and_release_send_two_requests_through_the_applications_client() {
-    // An application with two providers must choose one. This fails harmlessly if another test has already done so.
+    // An application with two rustls providers must choose one. Ignore the error if another test has already done so.
     #[allow(deprecated, reason = "rustls prefers aws-lc-rs, but polylock uses ring")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let (server, methods) = (namespace(), Arc::new(Mutex::new(Vec::new())));

@@ -23,7 +23,7 @@ use crate::support::{
     admin, assert_error, claim, connect, eventually, grant, lease, name, namespace, with_kubeconfig,
 };
 
-/// Set in a process that runs one test again.
+/// The environment variable that marks a child process in which one test runs again.
 const IN_CHILD: &str = "POLYLOCK_TEST_IN_CHILD";
 
 fn passes(child: &mut Command) {
@@ -34,7 +34,7 @@ fn passes(child: &mut Command) {
     );
 }
 
-/// The administrator's kubeconfig, with a change.
+/// Returns options that use the administrator's kubeconfig, as edited by `change`.
 fn changed(server: &Kubernetes, change: impl FnOnce(&mut Value)) -> KubernetesOptions {
     let path = server.kubeconfig(Kubernetes::ADMIN_TOKEN, None).unwrap();
     let mut kubeconfig = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
@@ -51,7 +51,7 @@ fn with_cluster(server: &Kubernetes, field: &str, value: Value) -> KubernetesOpt
     changed(server, |kubeconfig| kubeconfig["clusters"][0]["cluster"][field] = value)
 }
 
-/// A user whose login plugin prints this status, and exits with this code.
+/// Returns a user whose login plugin prints this status, and exits with this code.
 fn plugin(status: &Value, code: u8) -> Value {
     let version = "client.authentication.k8s.io/v1";
     let output = json!({ "apiVersion": version, "kind": "ExecCredential", "status": status }).to_string();
@@ -99,7 +99,8 @@ async fn the_context_chooses_the_namespace_unless_the_options_do() {
 async fn every_login_works_and_installs_no_provider_of_rustls() {
     let server = namespace();
     if env::var_os(IN_CHILD).is_none() {
-        // Other tests install a provider. The child uses the server of this process.
+        // Run the test in a child process, because other tests install a rustls provider. The child uses the server of
+        // this process.
         let mut child = Command::new(env::current_exe().unwrap());
         return passes(
             child.args(["--exact", "kubeconfig::every_login_works_and_installs_no_provider_of_rustls"]),
@@ -165,7 +166,7 @@ async fn tokens_are_chosen_and_trimmed_as_kubectl_does() {
     }
 }
 
-/// The test runs again in a process with this `KUBECONFIG`, and with lines on its standard input.
+/// The test runs again in a child process that has its own `KUBECONFIG`, and lines on its standard input.
 #[tokio::test]
 async fn files_are_merged_as_kubectl_does_and_a_plugin_gets_no_input() {
     const INPUT: &str = "a line for the program\n";

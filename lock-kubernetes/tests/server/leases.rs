@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::support::{admin, claim, claim_for, connect, lease, name, namespace, options, request};
 
-/// What client-go writes when it leads. Its clock is wrong.
+/// Returns the `spec` that client-go writes as the leader, on a machine whose clock is wrong.
 fn led_by_another_program(seconds: u32) -> Value {
     json!({ "holderIdentity": "other", "leaseDurationSeconds": seconds, "renewTime": "2001-01-01T00:00:00.000000Z" })
 }
@@ -38,7 +38,7 @@ async fn a_new_client_takes_over_from_a_dead_holder_at_the_first_try() {
     held(&admin(&server).await, &claim_for("ours", 1)).await;
     let theirs = json!({ "metadata": { "name": "theirs" }, "spec": led_by_another_program(1) });
     request(&server, "POST", &server.leases(), &theirs);
-    // The lease, and a second for the rounding of the server's times.
+    // Wait for the lease, plus a second for the rounding of the server's times.
     tokio::time::sleep(Duration::from_secs(2)).await;
     for lock in ["ours", "theirs"] {
         held(&admin(&server).await, &claim(lock)).await;

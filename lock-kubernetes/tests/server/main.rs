@@ -1,4 +1,4 @@
-//! What the backend does on a real kube-apiserver. The tests share one, and each has a namespace.
+//! Tests the backend on a real kube-apiserver. The tests share one server, and each test has its own namespace.
 //!
 //! Only `cargo xtask test --full` runs the tests in a module `full`.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]

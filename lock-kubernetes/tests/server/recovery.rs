@@ -156,11 +156,12 @@ async fn a_new_connection_uses_the_current_certificates_or_the_last_valid_ones()
 #[tokio::test]
 async fn a_kubeconfig_that_is_incomplete_or_names_another_place_is_not_followed() {
     let ((log, _guard), mut setup) = (Log::start(), Setup::new().await);
-    // The files are read on another thread.
+    // Capture the log of all threads, because the kubeconfig is read on another thread.
     tracing::dispatcher::set_global_default(tracing::dispatcher::get_default(Clone::clone)).unwrap();
     let backend = setup.connect().await;
     held(&backend, &claim("a")).await;
-    // The server would refuse this token, which is meant for the other place.
+    // The server would refuse this token, so the test fails if the client adopts the credentials of a changed
+    // kubeconfig.
     setup.set(USER, json!({ "token": "s3cr3t" }));
     let original = setup.kubeconfig.clone();
     let mut unverified = original["clusters"][0]["cluster"].clone();

@@ -32,7 +32,7 @@ pub(crate) fn name(name: &str) -> Name {
     Name::new(name).unwrap()
 }
 
-/// A claim whose lease outlasts the test.
+/// Returns a claim whose lease outlasts the test.
 pub(crate) fn claim(lock: &str) -> Claim {
     claim_for(lock, 600)
 }

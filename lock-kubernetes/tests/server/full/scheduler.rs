@@ -44,7 +44,8 @@ async fn the_lock_passes_to_a_scheduler_and_back() {
         has_said("attempting to acquire leader lease")
     })
     .await;
-    // Each side keeps the Lease for longer than it lasts without renewals.
+    // First polylock and then the scheduler hold the Lease for 12 seconds, which is longer than it lasts without
+    // renewals.
     for _ in 0..12 {
         tokio::time::sleep(Duration::from_secs(1)).await;
         renew().await;
