@@ -65,7 +65,8 @@ impl S3Backend {
                 let probed = open()?;
                 let server = Server::connect(&probed, keys.clone(), Some(endpoint)).await?;
                 if server.has_several_drives() {
-                    // Never skip the read. Without a quorum, MinIO accepts any write, and only a read detects that.
+                    // Always read before a grant. If MinIO lacks a quorum of drives, it accepts any write, and only a
+                    // read detects the missing quorum.
                     protocol.reuse_for = Duration::ZERO;
                 }
                 // The application's runtime reuses the probe's client, which has already fetched credentials.

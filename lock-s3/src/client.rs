@@ -69,7 +69,7 @@ impl Environment {
 }
 
 impl Client {
-    /// Checks the settings and reads the certificates. Sends nothing.
+    /// Checks the settings and reads the certificates, without sending any request.
     pub(crate) async fn new(bucket: &str, options: &S3Options, environment: Environment) -> Result<Self> {
         let Environment { settings: mut builder, ca_bundle } = environment;
         for (key, value) in [(Key::S3Endpoint, &options.endpoint), (Key::Region, &options.region)] {
@@ -103,7 +103,8 @@ impl Client {
         let mut trusted = options.login.tls.clone();
         trusted.ca = trusted.ca.or(ca_bundle);
         trusted.mode = trusted.mode.filter(|mode| *mode != TlsMode::Off);
-        // The services that give out credentials may use TLS although the store does not.
+        // Also load certificates if a service issues the credentials, because that service may use TLS although the
+        // store does not.
         let asks_service = [Key::WebIdentityTokenFile, Key::ContainerCredentialsFullUri].map(setting);
         let needs_tls = tls != TlsMode::Off || asks_service.iter().any(Option::is_some);
         let connector = Connector::new(options.login.clone(), needs_tls.then_some(trusted)).await?;
@@ -163,7 +164,7 @@ fn is_virtual_hosted(
              you choose `false`",
         )),
         (None, Some(true)) => Err(Error::invalid_input("`bucket_in_endpoint` needs an endpoint")),
-        // On AWS, both styles reach the same objects.
+        // On AWS, obeying the variable is safe, because path-style and virtual-hosted requests reach the same objects.
         (None, _) => Ok(is_set),
     }
 }

@@ -65,7 +65,8 @@ impl SeveralDrives {
         let hazard = match timeout_except_lookups(limit, ask).await.flatten() {
             Some(Some(drives)) => (drives > 1).then_some(Hazard::SeveralDrives),
             Some(None) => (product == Product::Minio).then_some(Hazard::UnknownDrives),
-            // Without an answer, assume the worst. Markers do no harm on other stores.
+            // Without an answer, assume that the store has several drives. The marker objects do no harm on other
+            // stores.
             None => Some(Hazard::UnknownDrives),
         };
         hazard.map(|hazard| Self { hazard, seen: Mutex::default() })

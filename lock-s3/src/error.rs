@@ -73,7 +73,7 @@ pub(crate) enum KeyService {
 }
 
 impl Context {
-    /// Repeats a recent refusal of the login, unless the keys have changed since.
+    /// Returns an error if the store has recently refused the login, unless the keys have changed since.
     pub(crate) async fn admit(&self) -> Result<(), Error> {
         match (self.logins.admit(&self.place), &self.given_keys) {
             (Err(_), Some(keys)) if keys.have_changed().await => Ok(()),
@@ -99,7 +99,8 @@ impl Context {
         let is_transport = causes().any(|cause| cause.is::<HttpError>());
         let last_cause = causes().last().map(ToString::to_string).unwrap_or_default();
         let last_cause = match causes().find_map(|cause| cause.downcast_ref::<Error>()) {
-            // A new error would lose the mark that makes a refusal worth retrying.
+            // Return our own error unchanged, because a new error would lose the flag that marks a refusal as worth
+            // retrying.
             Some(ours) if !is_transport || !ours.is_transient() && is_worth_retrying(ours) => {
                 return ours.clone();
             }

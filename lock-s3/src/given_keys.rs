@@ -21,7 +21,7 @@ pub(crate) struct GivenKeys {
 }
 
 impl GivenKeys {
-    /// Returns `None` if the options have no keys.
+    /// Takes the keys from the options. Returns `None` if the options have no keys.
     pub(crate) fn of(options: &S3Options) -> Option<Self> {
         options.login.password.is_some().then(|| Self {
             keys: Credentials::new(options.login.clone(), |url| Ok(S3Options::from_url(url)?.login)),

@@ -106,12 +106,13 @@ impl Service {
                     if let Some(address) = new_address {
                         route.answered(address);
                     }
-                    // MinIO closes the connection after it has refused a write, and does not announce that.
+                    // Do not reuse the connection after a refused write, because MinIO closes it without announcing
+                    // that.
                     let is_kept = !is_write || response.status().is_success();
                     turn.answered(is_kept.then_some((route, connection)));
                     return Ok(response);
                 }
-                // The server has closed the idle connection.
+                // The server closed the idle connection before the request was sent, so retry on another connection.
                 Err(Failure { unsent: Some(unsent), .. }) if new_address.is_none() => request = *unsent,
                 Err(Failure { cause, .. }) => break route.broken(cause),
             }

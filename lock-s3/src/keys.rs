@@ -5,7 +5,7 @@ use sha2::{Digest, Sha256};
 /// The maximum number of characters of a lock's name that appear in its key.
 const SHOWN: usize = 64;
 
-/// The longest prefix in bytes. A key may have 1024, and MinIO allows 255 between two slashes.
+/// The maximum length of a prefix in bytes. A key may have 1024 bytes, but MinIO allows only 255 between two slashes.
 const MAX_PREFIX: usize = 255;
 
 /// The keys of polylock's objects, which all are directly below one prefix.

@@ -27,7 +27,7 @@ use crate::{
     timeout::timeout_except_lookups,
 };
 
-/// A larger object is not polylock's, and is not downloaded.
+/// The maximum size of an object. A larger object was not written by polylock, and is not downloaded.
 const MAX_SIZE: u64 = 1 << 20;
 
 /// The maximum number of requests that the application's tasks have in flight. A store processes all of its requests
@@ -108,7 +108,7 @@ impl Objects {
         self.is_failing.load(Relaxed)
     }
 
-    /// Returns `None` if the store says that there is no such object.
+    /// Reads an object. Returns `None` if the store says that there is no such object.
     pub(crate) async fn get(&self, key: &Path) -> Result<Option<Object>> {
         let request = || {
             let (store, key) = (Arc::clone(&self.store), key.clone());

@@ -20,7 +20,7 @@ pub struct S3Options {
     pub(crate) endpoint: Option<String>,
     pub(crate) bucket_in_endpoint: Option<bool>,
     pub(crate) region: Option<String>,
-    /// The user is the access key, and the password the secret key.
+    /// The login settings, in which the user is the access key and the password is the secret key.
     pub(crate) login: Login,
     pub(crate) session_token: Option<Password>,
     pub(crate) protocol: StoreOptions,
@@ -91,10 +91,10 @@ impl S3Options {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error repeats no
-    /// secret.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error
+    /// contains no secret.
     pub fn from_url(mut url: Url) -> Result<Self> {
-        // A secret key may have slashes.
+        // Find the bucket after the last `@`, because a secret key may contain slashes.
         let authority = url.authority_after_last_at()?;
         if !is_plain_name(&authority.servers) {
             return Err(url.invalid(
@@ -130,8 +130,8 @@ impl S3Options {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if it has more than 255 bytes, a control
-    /// character, or a part that is empty, `.` or `..`.
+    /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the prefix has more than 255 bytes, a
+    /// control character, or a part that is empty, `.` or `..`.
     pub fn prefix(mut self, prefix: impl AsRef<str>) -> Result<Self> {
         self.keys = Keys::new(prefix.as_ref())?;
         Ok(self)
@@ -161,7 +161,7 @@ impl S3Options {
 
     /// Signs requests with these keys. URL: in front of the bucket, or the secret key in `password_file`.
     ///
-    /// A file is read for each request.
+    /// If the secret key is in a file, that file is read for each request.
     #[must_use]
     pub fn credentials(mut self, access_key: impl Into<String>, secret_key: Password) -> Self {
         (self.login.user, self.login.password) = (Some(access_key.into()), Some(secret_key));

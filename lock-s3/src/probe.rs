@@ -54,7 +54,7 @@ pub(crate) async fn probe(objects: &Objects, key: &Path) -> Result<Dialect> {
 }
 
 async fn try_true_condition(objects: &Objects, key: &Path) -> Result<Dialect> {
-    // Each form is tried twice, because the write may conflict with another client's probe.
+    // Try each way of quoting the ETag twice, because the write may conflict with another client's probe.
     for quoting in [Quoting::Kept, Quoting::Kept, Quoting::Removed, Quoting::Removed] {
         let object = objects.get(key).await?.ok_or_else(|| {
             let text = format!("{objects:?} says that the object {key} exists, but does not return it");

@@ -35,7 +35,7 @@ pub(crate) struct S3Store {
 #[derive(Debug)]
 pub(crate) struct Server {
     keys: Keys,
-    /// `None` if the application supplied the store.
+    /// The server's endpoint, or `None` if the application supplied the store.
     endpoint: Option<Endpoint>,
     dialect: Dialect,
     drives: Option<SeveralDrives>,
@@ -80,7 +80,8 @@ impl S3Store {
         };
         let mut snapshot = Snapshot::new(self.version(meta.e_tag)?, Some(body));
         (snapshot.now, snapshot.token_floor) = (Some(now), token_floor(now));
-        // object_store gives 1970 for a missing `Last-Modified`, which would end every lease.
+        // Ignore the time 1970, which object_store reports for a missing `Last-Modified`. It would make every lease
+        // look expired.
         snapshot.stamp = Some(meta.last_modified.into()).filter(|stamp| *stamp > SystemTime::UNIX_EPOCH);
         Ok(Some(snapshot))
     }
@@ -127,7 +128,8 @@ impl Store for S3Store {
         change: Change,
     ) -> Result<Outcome> {
         let (key, dialect) = (self.server.keys.lock(name), self.server.dialect);
-        // MinIO ignores `If-Match` for a missing object, so a renewal would bring back a lock that was deleted.
+        // Check that the object still exists. MinIO ignores `If-Match` for a missing object, so a renewal would bring
+        // back a lock that was deleted.
         if change == Change::Renewal && dialect.product == Product::Minio {
             if self.objects.get(&key).await?.is_none() {
                 return Ok(Outcome::Conflict);
@@ -141,7 +143,7 @@ impl Store for S3Store {
     }
 
     async fn list(&self, prefix: &str) -> Result<Vec<Snapshot>> {
-        // One failure among thousands of requests must not end the list.
+        // Retry temporary failures, so that one failure among thousands of requests does not abort the listing.
         let store = &Self { objects: self.objects.retrying(), ..self.clone() };
         let (start, mut snapshots, mut next) = (Keys::shown(prefix), Vec::new(), None);
         loop {
@@ -167,7 +169,7 @@ impl Store for S3Store {
             (self.objects.retrying(), self.server.keys.probe(), &self.server.endpoint);
         let origin = objects.get(&key).await?.map(|probe| probe.origin).unwrap_or_default();
         let mut info = ServerInfo::new(origin.product, endpoint.as_ref().map(|endpoint| endpoint.tls));
-        // Nothing is below this key, so the list is short.
+        // Test the permission by listing below the probe's key, where there are no objects to return.
         match objects.list(&key, "", None).await {
             Err(error) if error.kind() == ErrorKind::Denied => {
                 let problem = "these credentials cannot list locks, and on AWS cannot acquire new ones";

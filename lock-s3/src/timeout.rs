@@ -10,7 +10,8 @@ const STEP: Duration = Duration::from_millis(100);
 /// The maximum extra time for slow DNS lookups. A limit is needed because those lookups may belong to another client.
 const FOR_LOOKUPS: Duration = Duration::from_secs(60);
 
-/// Returns `None` if the request takes longer than `limit`, not counting slow DNS lookups, which have their own timeout.
+/// Awaits the request, and returns `None` if it takes longer than `limit`. Slow DNS lookups do not count, because they
+/// have their own timeout.
 pub(crate) async fn timeout_except_lookups<T>(
     mut limit: Duration,
     request: impl Future<Output = T> + Send,

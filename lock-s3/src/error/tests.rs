@@ -80,7 +80,8 @@ async fn read(store: AmazonS3, context: Arc<Context>) -> Result<(), Error> {
     Objects::built(store, context)?.connecting().get(&"a".into()).await.map(drop)
 }
 
-/// Renewals have their own store, which asks for its keys later.
+/// A token file can also be found missing after startup, because renewals have their own store, which fetches its keys
+/// later.
 #[tokio::test]
 async fn a_missing_token_file_is_final_only_at_startup() {
     let (file, context) = (tempfile::NamedTempFile::new().unwrap(), context());

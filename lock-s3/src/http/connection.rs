@@ -57,7 +57,7 @@ impl Connection {
         let (idle_since, activity) = watch::channel(None);
         tokio::spawn(async move {
             tokio::select! {
-                // A request on a broken connection returns the error itself.
+                // Ignore the driver's result, because a request on a broken connection returns the error itself.
                 _ = driver => {}
                 Some(()) = until_unused(activity) => {}
             }

@@ -33,7 +33,7 @@ use super::{
 pub(super) struct Route {
     server: Uri,
     proxy: Option<Intercept>,
-    /// The server and the proxy, for errors.
+    /// A description of the server and any proxy, for use in error messages.
     name: String,
     login: Login,
     tls: Option<Arc<Reloading>>,

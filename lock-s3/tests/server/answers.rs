@@ -67,7 +67,7 @@ async fn a_bucket_that_demands_a_checksum_is_refused_with_the_remedy() {
     assert_says(&connect(&url).await.unwrap_err(), ErrorKind::InvalidInput, "AWS_CHECKSUM_ALGORITHM");
 }
 
-/// After a 503, the write may still take effect, and the protocol must know of it.
+/// After a 503, the write may still take effect, so the store must report the error instead of silently retrying.
 #[tokio::test]
 async fn the_write_of_a_lock_is_repeated_only_after_429() {
     for (status, code, is_repeated) in [(429, "TooManyRequests", true), (503, "SlowDown", false)] {
@@ -75,7 +75,7 @@ async fn the_write_of_a_lock_is_repeated_only_after_429() {
         let url = stub(move |request| {
             probed(request).unwrap_or_else(|| match request {
                 _ if request.starts_with("get") => refusal(404, "NoSuchKey"),
-                // The grant, which follows the creation of the object at once.
+                // Refuse the second write, which is the grant that follows the creation of the object.
                 _ if writes.fetch_add(1, SeqCst) == 1 => refusal(status, code),
                 _ => (200, String::new()),
             })
@@ -91,7 +91,7 @@ async fn a_write_that_meets_another_is_a_conflict_and_no_error() {
     let url = stub(move |request| {
         probed(request).unwrap_or_else(|| match request {
             _ if request.starts_with("get") => refusal(404, "NoSuchKey"),
-            // The first attempt to create the object, and the first to replace it.
+            // Refuse the first attempt to create the object, and the first attempt to replace it.
             _ if [0, 2].contains(&writes.fetch_add(1, SeqCst)) => refusal(409, "ConditionalRequestConflict"),
             _ => (200, String::new()),
         })

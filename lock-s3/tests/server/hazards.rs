@@ -36,7 +36,8 @@ async fn an_object_without_a_read_quorum_is_not_taken_for_missing() {
         fs::rename(&drive, drive.with_extension("away")).unwrap();
         fs::write(drive, "").unwrap();
     }
-    // Two others have missed the last write of one lock, and all writes of the other.
+    // Make two other drives look as if they had missed the last write of the lock `a`, and all writes of the lock
+    // `young`.
     for key in [key(&server, "a"), key(&server, "young"), key(&server, "young") + ".used"] {
         for drive in [server.drive(0), server.drive(1)] {
             fs::remove_dir_all(drive.join(Minio::BUCKET).join(&key)).unwrap();
@@ -54,7 +55,7 @@ async fn an_object_without_a_read_quorum_is_not_taken_for_missing() {
     assert!(other.status(&claim("never used", LONG).name).await.unwrap().holders.is_empty());
 }
 
-/// The probe's object is older than the setting, and so has no version.
+/// The probe's object was written before versioning was enabled, so only a lock's object reveals the setting.
 #[tokio::test]
 async fn versioning_is_reported_as_soon_as_a_lock_has_a_version() {
     let server = Minio::start().unwrap();

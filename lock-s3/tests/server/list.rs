@@ -8,7 +8,7 @@ use lock_s3::DRIVER;
 
 use crate::support::{LONG, connect, probed, stub};
 
-/// A real store would need thousands of locks for three pages.
+/// This test uses a stub, because a real store would need thousands of locks for three pages.
 #[tokio::test]
 async fn a_list_follows_its_pages_and_the_status_of_one_lock_needs_none() {
     const HOLDER: &str = r#"{"owner":"000102030405060708090a0b0c0d0e0f","label":"web","lease":600000,"since":0,"evicted":false}"#;

@@ -7,7 +7,7 @@ use lock_core::backend::{Backend, Release, Renewal};
 
 use crate::support::{LONG, claim, connect, refusal, relay, try_acquire};
 
-/// Some versions of Ceph, and DigitalOcean Spaces.
+/// Some versions of Ceph, and DigitalOcean Spaces, refuse a quoted ETag in `If-Match`.
 #[tokio::test]
 async fn locks_work_on_a_store_that_refuses_an_etag_in_quotes() {
     let server = Minio::start().unwrap();

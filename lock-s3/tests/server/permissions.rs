@@ -6,7 +6,7 @@ use lock_core::{
 
 use crate::support::{LONG, assert_says, claim, connect, try_acquire};
 
-/// The policy of the README, for this bucket and prefix.
+/// Returns the policy from the README, adapted to the test's bucket and prefix.
 fn policy() -> String {
     let block = include_str!("../../README.md").split("```json").nth(1).unwrap().split("```").next().unwrap();
     block.replace("my-bucket/locks", "locks/suite").replace("my-bucket", "locks")

@@ -15,7 +15,7 @@ use lock_conformance::{
 
 use crate::support::{connect, read_request, relay, serve};
 
-/// Set in a process that runs the test again, to the URL that it connects to.
+/// The environment variable that passes the URL to a child process in which the test runs again.
 const URL: &str = "POLYLOCK_TEST_PROXIED_URL";
 
 fn forward(mut client: TcpStream, server: SocketAddr) -> io::Result<()> {
@@ -32,7 +32,7 @@ async fn each_kind_of_proxy_is_used() {
     }
     let files = Certificates::with_authority_p256().unwrap();
     let (plain, secure) = (Minio::start().unwrap(), Minio::start_with_tls(&files).unwrap());
-    // The endpoint hangs up, so only a proxy leads to a store.
+    // The endpoint closes every connection, so the client can reach a store only through a proxy.
     let (endpoint, store) = (serve(|_| Ok(())), secure.wire().unwrap());
     let is_logged_in = |request: &str| request.contains("proxy-authorization: basic bwu6c2vjcmv0");
     let http = relay(plain.wire().unwrap(), move |request| {

@@ -84,7 +84,7 @@ async fn a_url_file_supplies_new_temporary_keys_but_no_other_prefix() {
         assert_eq!(backend.names("").await.unwrap().len(), 1);
     }
 
-    // The secret keys of AWS contain slashes.
+    // Use a wrong key with a slash, because the secret keys of AWS contain slashes.
     fs::write(&file, server.url(None).replace(Minio::SECRET_KEY, "1/wrong")).unwrap();
     assert_says(&backend.names("").await.unwrap_err(), Denied, "SignatureDoesNotMatch");
 }

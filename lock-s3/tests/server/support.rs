@@ -24,7 +24,7 @@ pub(crate) fn claim(name: &str, lease: Duration) -> Claim {
     Claim::new(Name::new(name).unwrap(), Owner::random().unwrap(), lease)
 }
 
-/// The key of a lock below the prefix of `server.url`.
+/// Returns the key of a lock below the prefix of `server.url`.
 pub(crate) fn key(server: &Minio, name: &str) -> String {
     (DRIVER.key)(&Url::parse(&server.url(None)).unwrap(), &Name::new(name).unwrap()).unwrap()
 }
@@ -45,7 +45,7 @@ pub(crate) fn assert_says(error: &Error, kind: lock_core::ErrorKind, words: &str
     );
 }
 
-/// An answer with the body that S3 gives to an error.
+/// Returns an answer with this status, and an error body in the format of S3.
 pub(crate) fn refusal(status: u16, code: &str) -> (u16, String) {
     let echo = "<CanonicalRequest>x-amz-security-token:s3cr3t</CanonicalRequest>";
     (status, format!("<Error><Code>{code}</Code><Message>no</Message>{echo}</Error>"))
@@ -56,7 +56,7 @@ pub(crate) fn stub(answer: impl Fn(&str) -> (u16, String) + Send + Sync + 'stati
     stub_with_headers("Server: AmazonS3", answer)
 }
 
-/// As [`stub`], with these lines in each answer. Every object has the ETag `"1"`.
+/// Like [`stub`], but adds these header lines to each answer. Every object has the ETag `"1"`.
 pub(crate) fn stub_with_headers(
     headers: &'static str,
     answer: impl Fn(&str) -> (u16, String) + Send + Sync + 'static,
@@ -68,7 +68,7 @@ pub(crate) fn stub_with_headers(
     format!("s3://dummy-key:dummy-secret@locks?endpoint=http://{address}")
 }
 
-/// What a sound store answers to a request of the probe. `None` for any other request.
+/// Returns a correct store's answer to a request of the probe, or `None` for any other request.
 pub(crate) fn probed(request: &str) -> Option<(u16, String)> {
     let is_accepted = request.starts_with("get") || request.contains("\nif-match: \"1\"");
     let answer = if is_accepted { (200, "{}".into()) } else { refusal(412, "PreconditionFailed") };
