@@ -11,7 +11,8 @@ pub(crate) struct Backend {
     pub(crate) name: &'static str,
     /// The programs and files that the tests need, each with its Debian package.
     pub(crate) debian: &'static [(Part, &'static str)],
-    /// The server, if Debian lacks it. `cargo xtask test` leaves such a backend out unless it is named.
+    /// The server from conda-forge, if Debian has none. `cargo xtask test` skips such a backend unless the command line
+    /// names the backend.
     pub(crate) conda: Option<Server>,
     /// Further servers for `--full`, from other suites of Debian.
     pub(crate) unpacked: Option<Unpacked>,
@@ -67,7 +68,7 @@ pub(crate) const ALL: &[Backend] = &[
             (Program("mariadb-dump"), "mariadb-client"),
             (File("/usr/lib/galera/libgalera_smm.so"), "galera-4"),
         ],
-        // This comes from a Debian suite that changes often, so it is sometimes unavailable.
+        // MySQL 9 comes from a Debian suite that changes often, so the package is sometimes unavailable.
         unpacked: Some(Unpacked::new(
             "mysql-9",
             include_str!("servers/mysql9.sh"),
@@ -78,8 +79,8 @@ pub(crate) const ALL: &[Backend] = &[
     },
     Backend {
         name: "postgres",
-        // The first program shows that a server is installed. The server's own programs are not on the PATH, but in a
-        // folder for each version.
+        // Look for `pg_ctlcluster` to detect a server. The server's own programs are not on the PATH, but in a folder
+        // for each version.
         debian: &[
             (Program("pg_ctlcluster"), "postgresql"),
             (Program("pgbouncer"), "pgbouncer"),
@@ -104,7 +105,7 @@ pub(crate) const ALL: &[Backend] = &[
         name: "s3",
         debian: &[(Program("curl"), "curl")],
         conda: Some(Server::new("minio-server", "minio", "minio", "POLYLOCK_MINIO")),
-        // A store that polylock must refuse, and one that must fail `polylock check`.
+        // The tests expect polylock to refuse Garage, and SeaweedFS to fail `polylock check`.
         further: &[
             Server::new("garage", "garage", "garage", "POLYLOCK_GARAGE"),
             Server::new("seaweedfs=4.09", "seaweedfs", "weed", "POLYLOCK_SEAWEEDFS"),
@@ -117,7 +118,7 @@ pub(crate) fn names() -> impl Iterator<Item = &'static str> {
     ALL.iter().map(|backend| backend.name)
 }
 
-/// The backends with these names, or all if there are none.
+/// Returns the backends with these names, or all backends if `names` is empty.
 pub(crate) fn chosen(names: &[String]) -> impl Iterator<Item = &'static Backend> {
     ALL.iter().filter(|backend| names.is_empty() || names.iter().any(|name| name == backend.name))
 }

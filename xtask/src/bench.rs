@@ -8,11 +8,12 @@ use crate::{
     workspace,
 };
 
-/// Both steps select the same packages and features, so that the benchmark and the command share their dependencies.
+/// The Cargo arguments for building and for running the benchmark. Both steps select the same packages and features, so
+/// that the benchmark and the command share their dependencies.
 const TARGETS: &str = "--profile bench -p lock-bench -p polylock-cli --bench suite \
                        --features lock-bench/all,lock-bench/kubernetes,lock-bench/peers,lock-bench/suite,polylock-cli/etcd";
 
-/// Adds the peer that `bench/Cargo.toml` keeps out of other builds.
+/// The compiler flag that enables the lock library which `bench/Cargo.toml` keeps out of other builds.
 const FLAGS: (&str, &str) = ("RUSTFLAGS", "--cfg polylock_all_peers");
 
 /// Builds `bench/benches/suite` and the command, and runs the suite with these arguments.
@@ -29,7 +30,7 @@ pub(crate) fn run(arguments: &[String]) -> Result {
         }
     }
     bench.env("POLYLOCK_PROGRAM", workspace::output()?.with_file_name("release").join("polylock"));
-    // Cargo runs the benchmark in the folder of its package.
+    // Pass on the user's working directory, because Cargo runs the benchmark in the folder of its package.
     bench.env("POLYLOCK_CURRENT_DIR", std::env::current_dir()?);
     if let Some(commit) = commit() {
         bench.env("POLYLOCK_COMMIT", commit);

@@ -19,7 +19,7 @@ pub(crate) fn lint() -> Result {
     let clippy = |targets| {
         run("clippy", &mut cargo(&format!("clippy --workspace --all-features {targets} -- -D warnings")))
     };
-    // `--all-targets` leaves out the test programs with `test = false`.
+    // Run clippy twice, because `--all-targets` leaves out the test programs with `test = false`.
     report.step("clippy", |_| ["--all-targets", "--test *"].into_iter().try_for_each(clippy));
     report.step("rustdoc", |_| rustdoc::check());
     report.step("ruff and mypy", |_| python());

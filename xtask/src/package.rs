@@ -13,7 +13,8 @@ use crate::{
     workspace,
 };
 
-/// Packages that depend on each other are taken from this workspace, as if they were published already.
+/// The Cargo arguments that build all packages. Cargo resolves dependencies among the packages within this workspace,
+/// as if they were already published.
 const PACKAGE: &str = "package --workspace --exclude xtask --exclude polylock-manual --exclude polylock-python --exclude polylock-simulation --all-features --allow-dirty";
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -36,7 +37,7 @@ pub(crate) fn unpack_all(target: &Path, folder: &Path) -> Result<PathBuf> {
         stdout_of(
             Command::new("tar").args(["--extract", "--touch", "--file"]).arg(archive).current_dir(folder),
         )?;
-        // Nothing depends on the command, and Cargo warns of an unused patch.
+        // Add no patch entry for `polylock-cli`. Nothing depends on it, so Cargo would warn of an unused patch.
         if name != "polylock-cli" {
             manifest += &format!("{name} = {{ path = \"{name}-{VERSION}\" }}\n");
         }
@@ -47,7 +48,7 @@ pub(crate) fn unpack_all(target: &Path, folder: &Path) -> Result<PathBuf> {
     Ok(folder.join(format!("polylock-cli-{VERSION}")))
 }
 
-/// The names of the workspace's packages, without those that have `publish = false`.
+/// Returns the names of the workspace's packages, except for packages with `publish = false`.
 pub(crate) fn published() -> Result<Vec<String>> {
     let metadata: Value =
         serde_json::from_str(&stdout_of(&mut cargo("metadata --no-deps --format-version 1"))?)?;

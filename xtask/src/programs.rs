@@ -33,7 +33,8 @@ pub(crate) struct Server {
 }
 
 pub(crate) fn build() -> Result<Vec<Program>> {
-    // Only `--test *` builds the programs with `test = false`, and Cargo ignores it beside `--tests`.
+    // Build twice, because only `--test *` builds the programs with `test = false`, and Cargo ignores that flag if it
+    // is combined with `--tests`.
     let mut programs = built_by(&mut cargo("test --workspace --all-features"))?;
     programs.extend(built_by(&mut cargo("test --workspace --all-features --test *"))?);
     programs.sort_by(|one, other| {
@@ -48,7 +49,8 @@ pub(crate) fn build() -> Result<Vec<Program>> {
     Ok(programs)
 }
 
-/// Builds the tests of `file:` and of the command into this folder, with the code that macOS gets.
+/// Builds the tests of `file:` and of the command into this folder, using the portable code that normally runs on
+/// macOS.
 pub(crate) fn build_portable(folder: &Path) -> Result<Vec<Program>> {
     let mut build = cargo("test -p lock-file -p polylock-cli --no-default-features --features");
     build.arg("polylock-cli/file,polylock-cli/memory,polylock-cli/redis");
@@ -69,7 +71,8 @@ impl Program {
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.path);
         if cfg!(target_os = "linux") {
-            // A shell's `&` and `nohup` make their programs ignore signals, which the command's tests send.
+            // Restore the default handling of signals. A shell's `&` and `nohup` make programs ignore signals that the
+            // command's tests need to send.
             command = Command::new("env");
             command.arg("--default-signal").arg(&self.path);
         }
@@ -94,7 +97,7 @@ impl Program {
         self.target == "conformance"
     }
 
-    /// Asks a conformance program for its servers. The first is the plain one.
+    /// Asks a conformance program for its servers. The default server comes first.
     pub(crate) fn servers(&self) -> Result<Vec<Server>> {
         let lines = stdout_of(self.command().arg("--list-servers"))?;
         let server = |line: &str| Server {

@@ -1,4 +1,4 @@
-//! The end of a run: how long each step took, how many tests ran, and what failed.
+//! Prints the summary of a run: how long each step took, how many tests ran, and what failed.
 
 use std::{
     fmt,

@@ -39,7 +39,8 @@ fn dead_links(folder: &Path) -> Result<Vec<String>> {
                 relative_links(&page, " href=\"", '"').chain(relative_links(&page, "<img src=\"", '"'))
             {
                 let file = link.split_once('#').map_or(link, |(file, _)| file);
-                // The text that a page inherits from a dependency's trait has unresolved links such as `crate::Span`.
+                // Check only links that look like file paths. Text that a page inherits from a dependency's trait has
+                // unresolved links such as `crate::Span`.
                 if file.contains(['.', '/']) && !folder.join(file).is_file() {
                     dead.push(format!("{}: {link}", path.display()));
                 }

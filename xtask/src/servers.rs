@@ -13,7 +13,7 @@ use crate::{
     workspace,
 };
 
-/// The function that the scripts call.
+/// The definition of the shell function `unpack`, which each server's script calls.
 const UNPACK: &str = include_str!("servers/unpack.sh");
 
 /// The script that installs Debian packages, relative to the workspace's root.
@@ -30,7 +30,7 @@ pub(crate) struct Unpacked {
     pub(crate) name: &'static str,
     pub(crate) script: &'static str,
     program: &'static str,
-    /// Passes the path of the program to the tests.
+    /// The environment variable that passes the program's path to the tests.
     pub(crate) variable: &'static str,
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn install_program(program: &'static str, package: &str) -> Result {
     packages(&[(Part::Program(program), package)])
 }
 
-/// Where servers from outside the machine's Debian release are kept.
+/// Returns the folder for servers that do not come from the machine's Debian release.
 pub(crate) fn folder() -> Result<PathBuf> {
     Ok(workspace::output()?.join("../servers"))
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask servers`: installs what the tests of the chosen backends start as their own child processes.
+//! `cargo xtask servers`: installs the servers and tools that the tests of the chosen backends start.
 
 use std::{path::PathBuf, process::Command};
 
@@ -14,22 +14,22 @@ const PROTOC: &[(Part, &str)] = &[
     (Part::File("/usr/include/google/protobuf/descriptor.proto"), "libprotobuf-dev"),
 ];
 
-/// What all tests need.
+/// The programs that all tests need, each with its Debian package.
 const COMMON: &[(Part, &str)] = &[
-    // Ends the servers of a test that is killed.
+    // `setpriv` makes a test's servers exit if the test is killed.
     (Part::Program("setpriv"), "util-linux"),
-    // Makes the certificates.
+    // `openssl` generates the certificates for tests with TLS.
     (Part::Program("openssl"), "openssl"),
 ];
 
-/// What the tests of `deploy/` and of `polylock cron` need.
+/// The programs that the tests of `deploy/` and of `polylock cron` need.
 const DEPLOY: &[(Part, &str)] = &[
     (Part::Program("systemd-analyze"), "systemd"),
     (Part::Program("cron"), "cron"),
     (Part::Program("busybox"), "busybox-static"),
 ];
 
-/// The name of the Python tests on the command line, beside the backends.
+/// The argument that selects the Python tests, in the same way that a backend's name selects its tests.
 pub(crate) const PYTHON: &str = "python";
 
 /// Installs everything that any test needs, and prints the variables for tests that are run by hand.
@@ -48,7 +48,8 @@ pub(crate) fn install_protoc() -> Result {
     packages(protoc_parts())
 }
 
-/// Installs the missing packages for the tests of these backends and of [`PYTHON`], or without names, of all backends.
+/// Installs the missing packages for the named tests. Each name is a backend or [`PYTHON`], and an empty list selects
+/// all backends.
 pub(crate) fn install(names: &[String]) -> Result {
     let mut parts = [protoc_parts(), COMMON, if names.is_empty() { DEPLOY } else { &[] }].concat();
     let mut names = names.to_vec();
@@ -80,7 +81,7 @@ pub(crate) fn unpack(backends: &[String]) -> Result<Places> {
     Ok(places)
 }
 
-/// Installs the servers of those backends that have none in Debian.
+/// Installs the servers of the named backends from conda-forge, if Debian does not package them.
 pub(crate) fn install_from_conda(names: &[impl AsRef<str>]) -> Result<Places> {
     let named = backends::ALL.iter().filter(|backend| names.iter().any(|name| name.as_ref() == backend.name));
     named
@@ -89,12 +90,14 @@ pub(crate) fn install_from_conda(names: &[impl AsRef<str>]) -> Result<Places> {
         .collect()
 }
 
-/// Returns [`PROTOC`], or nothing if a system without apt has `protoc`, whose files may be in another place there.
+/// Returns [`PROTOC`], or an empty list if the system has `protoc` but no apt. Such a system may keep the compiler's
+/// files in another place.
 fn protoc_parts() -> &'static [(Part, &'static str)] {
     if on_path("apt-get") || !on_path("protoc") { PROTOC } else { &[] }
 }
 
-/// The tests need 7.0, for its `--enable-debug-command`; Ubuntu 22.04 and Debian 11 have 6.0.
+/// Checks for Redis 7.0 or later, because the tests need `--enable-debug-command`. Ubuntu 22.04 and Debian 11 have
+/// Redis 6.0.
 fn redis_is_new_enough() -> Result {
     let output = Command::new("redis-server").arg("--version").output()?;
     let text = String::from_utf8_lossy(&output.stdout);

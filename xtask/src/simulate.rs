@@ -17,8 +17,8 @@ pub(crate) fn simulate(arguments: &[String]) -> Result {
     run("simulation", command("run").arg("--").args(arguments))
 }
 
-/// Builds the simulation and plays the fixed seeds, with the processor time that other tests leave. Load cannot change
-/// the result, because the time is simulated.
+/// Builds the simulation and runs the fixed seeds at the lowest CPU priority. Load cannot change the result, because
+/// time is simulated.
 pub(crate) fn play_fixed_seeds() -> io::Result<Output> {
     wrapped("nice", &["-n", "19"], &command("run")).output()
 }
@@ -32,7 +32,7 @@ pub(crate) fn test(output: Output, count: &mut Count) -> Result {
     if output.status.success() { Ok(()) } else { Err("`cargo xtask simulate` failed".into()) }
 }
 
-/// `cargo build` or `cargo run` for the simulation.
+/// Returns the `cargo build` or `cargo run` command for the simulation.
 pub(crate) fn command(verb: &str) -> Command {
     let mut command = cargo(&format!("{verb} --quiet --package polylock-simulation --profile simulation"));
     command.env("RUSTFLAGS", FLAGS);

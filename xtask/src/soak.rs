@@ -17,24 +17,26 @@ use crate::{
     workspace,
 };
 
-/// The program that judges a history with Porcupine, and its exit code if it rejects one.
+/// The program that checks a history with Porcupine. It exits with `REJECTED` if Porcupine rejects the history.
 const JUDGE: &str = "check-history";
 const REJECTED: i32 = 1;
 
-/// A law mutant, and the server and the seed of a soak that finds it at once. No client shares a lock in that round.
+/// The name of a deliberate fault, with the server and the seed of a soak that finds the fault immediately. No client
+/// shares a lock in that round.
 const MUTANT: (&str, &str, u64) = ("token-of-the-last-grant", "redis", 3);
 
-/// What to run.
+/// The options of `cargo xtask soak`.
 pub(crate) struct Soak {
-    /// The backends to run. If empty, all backends run, but no server groups.
+    /// The backends or servers to test. If the list is empty, every backend runs, but not on further servers such as
+    /// `redis-cluster`.
     pub(crate) backends: Vec<String>,
     pub(crate) length: String,
     pub(crate) seed: Option<u64>,
-    /// How many backends at once.
+    /// How many backends are tested at the same time.
     pub(crate) jobs: usize,
 }
 
-/// A server of a conformance program. The plain one has the name of its backend.
+/// A server to run a soak on. A backend's default server has the same name as the backend.
 struct Target<'a> {
     name: String,
     server: String,
@@ -122,7 +124,7 @@ fn check_the_judge(targets: &VecDeque<Target<'_>>) -> Result {
     Ok(())
 }
 
-/// Returns the path for a history, and removes the earlier one, so that it is not judged in place of the new one.
+/// Returns the path for a history file. Removes any old file there, so that Porcupine cannot check a stale history.
 fn new_history(name: &str) -> Result<PathBuf> {
     let path = workspace::output()?.join("soak").join(format!("{name}.jsonl"));
     if path.exists() {

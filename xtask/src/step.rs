@@ -7,7 +7,7 @@ pub(crate) const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 pub(crate) type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
-/// `cargo` with these arguments, in the workspace's root.
+/// Returns a command that runs `cargo` with these arguments in the workspace's root.
 pub(crate) fn cargo(arguments: &str) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(arguments.split_whitespace()).current_dir(ROOT);
@@ -52,7 +52,7 @@ pub(crate) fn wrapped(program: &str, options: &[&str], command: &Command) -> Com
     wrapper
 }
 
-/// Runs a step; what it prints passes through.
+/// Runs a step without capturing its output.
 pub(crate) fn run(title: &str, command: &mut Command) -> Result {
     run_as(title, &shown(command), command)
 }
@@ -85,7 +85,7 @@ pub(crate) fn succeeds(command: &mut Command) -> bool {
     command.output().is_ok_and(|output| output.status.success())
 }
 
-/// The command as one would type it.
+/// Formats the command as you would type it in a shell.
 pub(crate) fn shown(command: &Command) -> String {
     let variables = command.get_envs().filter(|(key, _)| *key != "PATH").filter_map(|(key, value)| {
         Some(format!("{}={}", key.to_string_lossy(), quoted(&value?.to_string_lossy())))

@@ -14,7 +14,7 @@ pub(crate) fn cargo_with(tool: &str, arguments: &str) -> Result<Command> {
     let folder = workspace::output()?.join("../tools").join(tool);
     let programs = folder.join("bin");
     if !on_path(tool) && conda::install_package(tool, tool, &folder).is_err() {
-        // An optimised build of the tool would cost more time than it saves.
+        // Use `--debug`, because optimising the tool would cost more time than it saves.
         run(tool, cargo(&format!("install --debug --locked {tool} --root")).arg(&folder))?;
     }
     let path = env::var_os("PATH").unwrap_or_default();

@@ -15,7 +15,7 @@ use crate::{
 /// A virtual environment of Python in the build folder.
 pub(crate) struct Environment(PathBuf);
 
-/// `cargo xtask wheel`: the optimized module and the static program. `arguments` are for maturin.
+/// Builds the wheel with the optimized module and the static program, and passes `arguments` to maturin.
 pub(crate) fn build(arguments: &[String]) -> Result {
     let (program, output) = dist::static_program()?;
     let uses_zig = arguments.iter().any(|argument| argument == "--zig");
@@ -54,7 +54,7 @@ pub(crate) fn maturin(tools: &Environment, program: &Path, output: &Path) -> Res
     Ok(maturin)
 }
 
-/// The folder for everything that is built for Python.
+/// Returns the folder for everything that is built for Python.
 pub(crate) fn folder() -> Result<PathBuf> {
     let folder = workspace::output()?.join("../python");
     fs::create_dir_all(&folder)?;
@@ -72,7 +72,7 @@ impl Environment {
         Ok(tools)
     }
 
-    /// An empty environment.
+    /// Creates an empty virtual environment.
     pub(crate) fn new(name: &str) -> Result<Self> {
         Self::at(folder()?.join(name))
     }

@@ -10,22 +10,22 @@ use serde_json::Value;
 
 use crate::step::{ROOT, Result, cargo, stdout_of};
 
-/// `k8s-openapi` builds only for a version that the application chooses. This variable chooses the same as the command
-/// does, for a library that is built without it.
+/// `k8s-openapi` builds only if the application chooses a Kubernetes version. When a library is built alone, this
+/// environment variable chooses the version that `polylock-cli` uses.
 pub(crate) const KUBERNETES_VERSION: (&str, &str) = ("K8S_OPENAPI_ENABLED_VERSION", "1.32");
 
-/// The workspace's root folder.
+/// Returns the workspace's root folder.
 pub(crate) fn root() -> &'static Path {
     Path::new(ROOT)
 }
 
-/// Where cargo puts this profile's output: beside this program.
+/// Returns Cargo's output folder for the current profile, which is the folder that contains this program.
 pub(crate) fn output() -> Result<PathBuf> {
     let program = std::env::current_exe()?;
     Ok(program.parent().ok_or("this program has no folder")?.to_owned())
 }
 
-/// The facade's features, without `default`.
+/// Returns the features of the crate `polylock`, except for `default`.
 pub(crate) fn features() -> Result<Vec<String>> {
     let manifest = fs::read_to_string(root().join("Cargo.toml"))?;
     let section = manifest.split("\n[features]\n").nth(1).ok_or("Cargo.toml has no [features]")?;
@@ -34,7 +34,7 @@ pub(crate) fn features() -> Result<Vec<String>> {
     Ok(names.filter(|name| name != "default").collect())
 }
 
-/// The packages that run the conformance suite.
+/// Returns the packages that run the conformance suite.
 pub(crate) fn fixtures() -> Result<Vec<String>> {
     let runs = |package: &String| root().join(package).join("tests/conformance.rs").exists();
     Ok(names(root(), "")?.into_iter().filter(runs).collect())

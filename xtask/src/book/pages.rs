@@ -48,7 +48,7 @@ fn copy_page(from: &Path, to: &Path) -> Result {
     for link in relative_links(&original, "](", ')') {
         let file = from.with_file_name(link);
         if file.is_file() && !link.ends_with(".md") {
-            // Browsers display a `.txt` file, but would download a `.rs` file.
+            // Append `.txt` to the name of a source file, so that browsers display the file instead of downloading it.
             let copy = if link.ends_with(".svg") { link.to_owned() } else { format!("{link}.txt") };
             write(&to.with_file_name(&copy), read(&file)?)?;
             text = text.replace(&format!("]({link})"), &format!("]({copy})"));

@@ -11,7 +11,7 @@ use serde::Deserialize;
 /// The time in which a client had a lock. Times are in nanoseconds.
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub(crate) struct Hold {
-    /// The line of the grant.
+    /// The number of the line in the history file that records the grant.
     #[serde(skip)]
     line: usize,
     client: u32,

@@ -27,7 +27,7 @@ struct Arguments {
     file: PathBuf,
 }
 
-/// How many holds before the rejected one are shown.
+/// How many earlier holds are printed along with a hold that Porcupine rejects.
 const CONTEXT: usize = 5;
 
 #[derive(Debug, PartialEq, Eq)]

@@ -38,7 +38,7 @@ enum Request {
 impl Model for FencedMutex {
     type State = Self;
     type Op = Request;
-    /// The position of the hold.
+    /// The index of the operation's hold among the holds of its lock.
     type Metadata = usize;
 
     fn init() -> Self {
@@ -52,7 +52,8 @@ impl Model for FencedMutex {
                 if shares == ALL {
                     (taken <= ALL && token > lock.token, Self { taken, token, exclusive_token: token })
                 } else {
-                    // Shared holders may learn of their grants in any order.
+                    // Compare only with the largest exclusive token, because shared holders may learn of their grants
+                    // in any order.
                     let next = Self { taken, token: token.max(lock.token), ..*lock };
                     (taken <= ALL && token > lock.exclusive_token, next)
                 }
@@ -82,8 +83,8 @@ pub(crate) fn first_rejected(holds: &[Hold]) -> Option<usize> {
     None
 }
 
-/// An acquire takes effect between its call and its return. A release takes effect when the hold ends, which is the
-/// earliest time at which another client may get the lock.
+/// Converts a hold into an acquire and a release. The acquire takes effect between its call and its return. The release
+/// takes effect when the hold ends, which is the earliest time at which another client may get the lock.
 fn operations((position, hold): (usize, &Hold)) -> [Operation<FencedMutex>; 2] {
     let Hold { shares, token, asked, granted, .. } = *hold;
     // A shared grant takes effect when its call returns. This accepts no additional histories, and saves Porcupine from

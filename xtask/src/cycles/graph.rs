@@ -34,7 +34,7 @@ pub(super) fn cycles(folder: &Path, imports: &[Import]) -> Vec<Cycle> {
     let mut parents = BTreeMap::<&[String], Siblings<'_>>::new();
     for import in imports {
         let Import { from, to, .. } = import;
-        // The paths never diverge if one module contains the other.
+        // Find the siblings at which the two paths diverge. There are none if one module contains the other.
         if let Some(depth) = from.iter().zip(to).position(|(from, to)| from != to) {
             let siblings = parents.entry(&from[..depth]).or_default();
             siblings.entry((&from[depth], &to[depth])).or_default().push(import);

@@ -26,7 +26,8 @@ const ADVICE: &str = "Move what these modules share into a module that imports n
                       API requires a cycle, add it to ALLOWED in xtask/src/cycles/mod.rs.";
 
 struct Allowed {
-    /// The name of the cycle, as the check prints it. It lists every module, so no other one can join unnoticed.
+    /// The name of the cycle, as the check prints it. The name lists every module, so no module can join the cycle
+    /// unnoticed.
     cycle: &'static str,
     reason: &'static str,
 }

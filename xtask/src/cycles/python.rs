@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::graph::Import;
 
-/// Includes the imports inside functions and those that only the type checker follows.
+/// Returns the module's imports, including imports inside functions and imports that only the type checker follows.
 pub(super) fn imports(module: &str, file: &Path, source: &str) -> Vec<Import> {
     let mut imports = Vec::new();
     let mut lines = source.lines().map(|line| line.split('#').next().unwrap_or(line).trim());
@@ -13,7 +13,7 @@ pub(super) fn imports(module: &str, file: &Path, source: &str) -> Vec<Import> {
         else {
             continue;
         };
-        // `ruff format` gives each name of a long list a line of its own.
+        // Read up to the closing parenthesis, because `ruff format` puts each name of a long list on its own line.
         let items: String = if items == "(" {
             lines.by_ref().take_while(|line| *line != ")").collect()
         } else {

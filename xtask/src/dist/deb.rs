@@ -49,7 +49,7 @@ pub(crate) fn pack(program: &Path, output: &Path) -> Result<PathBuf> {
     fs::write(place("usr/share/doc/polylock/copyright")?, licences)?;
 
     let architecture = stdout_of(Command::new("dpkg").arg("--print-architecture"))?;
-    // Debian sorts `1.0.0~rc1` before `1.0.0`, as Cargo does `1.0.0-rc1`.
+    // Mark a pre-release with `~`, because Debian sorts `1.0.0~rc1` before `1.0.0`.
     let (version, architecture) = (VERSION.replace('-', "~"), architecture.trim());
     fs::write(place("DEBIAN/control")?, control(&version, architecture, size))?;
     // The file modes must not depend on the builder's umask.
@@ -60,7 +60,7 @@ pub(crate) fn pack(program: &Path, output: &Path) -> Result<PathBuf> {
     Ok(package)
 }
 
-/// The program is static, so it depends on nothing.
+/// Returns the text of the package's control file. It lists no dependencies, because the program is statically linked.
 fn control(version: &str, architecture: &str, bytes: u64) -> String {
     let kibibytes = bytes.div_ceil(1024);
     format!(

@@ -7,7 +7,8 @@ use crate::step::Result;
 /// The ELF type of a position-independent executable. A program with a fixed address has `ET_EXEC`, which is 2.
 const ET_DYN: u16 = 3;
 
-/// rustc falls back to a fixed address if the linker lacks `-static-pie`, so a successful build does not prove this.
+/// Checks that the program is position-independent. A successful build is no proof, because rustc falls back to a fixed
+/// address if the linker lacks `-static-pie`.
 pub(super) fn check_position_independent(program: &Path) -> Result {
     let mut header = [0; 18];
     File::open(program)?.read_exact(&mut header)?;

@@ -17,13 +17,15 @@ pub(super) fn try_program(program: &Path, root: &Path) -> Result {
     resolve_a_host_name(root)
 }
 
-/// Before version 2.34, a static glibc loads a library to resolve any name.
+/// Checks that the program can resolve a host name without shared libraries. Before version 2.34, even a static glibc
+/// loads a library to do so.
 fn resolve_a_host_name(root: &Path) -> Result {
     fs::write(root.join("etc/nsswitch.conf"), "hosts: files\n")?;
     fs::write(root.join("etc/hosts"), "127.0.0.1 locks.test\n")?;
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let port = listener.local_addr()?.port();
-    // Nobody answers, so the check fails. Its connection stays in the listener's queue.
+    // `polylock check` fails, because the listener never answers. If the name was resolved, the connection is still in
+    // the listener's queue afterwards.
     let output = polylock(root, &format!("check redis://locks.test:{port}?connect_timeout=3s")).output()?;
     listener.set_nonblocking(true)?;
     if listener.accept().is_err() {

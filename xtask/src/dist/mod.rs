@@ -20,10 +20,10 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 const IS_LINUX: bool = cfg!(target_os = "linux");
 
-/// Whether rustc links a static program as a position-independent executable. Its target for ARM with glibc does not.
+/// Whether rustc links a static program as a position-independent executable. It does not do so for ARM with glibc.
 const HAS_STATIC_PIE: bool = IS_LINUX && cfg!(target_arch = "x86_64");
 
-/// The program must run without /dev/urandom.
+/// The compiler flag that makes `getrandom` use only the system call, so that the program runs without /dev/urandom.
 pub(crate) const FLAGS: Option<(&str, &str)> =
     if IS_LINUX { Some(("RUSTFLAGS", "--cfg getrandom_backend=\"linux_getrandom\"")) } else { None };
 
@@ -39,7 +39,8 @@ pub(crate) fn build() -> Result {
 
 /// Builds and tests the program. Returns its path, and the folder for the packages.
 pub(crate) fn static_program() -> Result<(PathBuf, PathBuf)> {
-    // Only the last step is static, so the wheel's module can use the same build of all dependencies.
+    // Pass the flag for static linking only to the final crate, so that the wheel's module can reuse the build of all
+    // dependencies.
     let mut build =
         cargo("rustc --locked --package polylock-python --bin polylock-program --profile dist --");
     if IS_LINUX {

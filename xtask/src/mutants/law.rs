@@ -1,4 +1,4 @@
-//! The wrappers that break one law each, on every backend.
+//! Lists the law mutants: wrappers that each make a backend break one law of the `Backend` trait.
 
 use super::trial::{Fault, Mutant};
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     workspace,
 };
 
-/// The servers on which mutants run besides the plain one of each backend.
+/// The servers on which mutants run in addition to each backend's default server.
 const OTHER_SERVERS: [(&str, &str); 2] = [("lock-redis", "redis-volatile"), ("lock-mysql", "oracle-mysql")];
 
 pub(crate) fn mutants() -> Result<Vec<Mutant>> {

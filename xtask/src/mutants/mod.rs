@@ -20,7 +20,7 @@ use trial::{Mutant, Verdict};
 /// The number of nights that the nightly workflow takes to run all mutants.
 const PARTS: usize = 14;
 
-/// What has to catch the mutants.
+/// The kind of test that must catch the mutants.
 #[derive(Clone, Copy)]
 pub(crate) enum Judge {
     /// The test that each mutant names.

@@ -1,4 +1,4 @@
-//! Patches, applied to a copy of the tree so that yours never contains a broken lock.
+//! Applies patches to a copy of the source tree, so that your checkout never contains a broken lock.
 //!
 //! A patch starts with the line `# CASE`, the case of the crate's conformance suite that must fail. A case of
 //! another test program is written `# PROGRAM CASE`. With a line `# soak BACKEND SEED`, a soak must find it, too.
@@ -16,7 +16,7 @@ use crate::{
     workspace,
 };
 
-/// Checks that every patch still applies, without changing a file. The error names all that do not.
+/// Checks that every patch still applies, without changing a file. The error lists each patch that does not apply.
 pub(crate) fn check_patches() -> Result {
     let mut failures = String::new();
     for (.., patch) in files()? {
@@ -56,7 +56,7 @@ pub(crate) fn soaks() -> Result<Vec<Mutant>> {
     Ok(mutants)
 }
 
-/// Returns a mutant for each patch of the crates that the simulation runs, to be caught by it.
+/// Returns a mutant for each patch of the simulated crates, to be caught by the simulation.
 pub(crate) fn simulated() -> Result<Vec<Mutant>> {
     let patches =
         patches()?.into_iter().filter(|patch| ["lock-core", "lock-document"].contains(&&*patch.package));
@@ -74,7 +74,7 @@ fn for_simulation(package: String, name: String, fault: Fault) -> Mutant {
     }
 }
 
-/// The backend and the seed of the soak that a patch names.
+/// Returns the backend and the seed from a patch's `# soak` line.
 fn soak(text: &str) -> Option<(&str, &str)> {
     let mut head = text.lines().take_while(|line| line.starts_with('#'));
     head.find_map(|line| line.strip_prefix("# soak "))?.trim().split_once(' ')
@@ -123,7 +123,8 @@ fn apply(tree: &Path, patch: &Path, text: &str) -> Result<Vec<Patched>> {
     let read = |paths: &[PathBuf]| paths.iter().map(fs::read_to_string).collect::<std::io::Result<Vec<_>>>();
     let sound = read(&paths).map_err(|e| format!("{}: {e}", patch.display()))?;
     let mut git = Command::new("git");
-    // The copy lies inside the repository, where git would look for the paths from the repository's root.
+    // Hide the repository that encloses the copy. Otherwise git would resolve the patch's paths from that repository's
+    // root.
     git.env("GIT_CEILING_DIRECTORIES", tree.parent().unwrap_or(tree)).current_dir(tree);
     let applied = git.args(["apply", "--whitespace=nowarn"]).arg(patch).output()?;
     if !applied.status.success() {

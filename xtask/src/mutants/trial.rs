@@ -20,7 +20,7 @@ pub(crate) const SOAK: &str = "soak";
 /// The kind of the mutants that the simulation must find.
 pub(crate) const SIMULATION: &str = "simulation";
 
-/// Whether the simulation has passed without a fault. That is the same run for all mutants.
+/// Whether the simulation has passed without a fault. One such run serves as the baseline for all mutants.
 static SIMULATION_HAS_PASSED: AtomicBool = AtomicBool::new(false);
 
 /// The exit code of `timeout` when the command times out.
@@ -40,9 +40,9 @@ pub(crate) struct Mutant {
 
 /// How the fault gets into the program.
 pub(crate) enum Fault {
-    /// A variable that the suite reads.
+    /// An environment variable makes the conformance suite wrap the backend in a law mutant.
     Law { server: Option<&'static str> },
-    /// Files that replace those in a copy of the tree, which is built in a separate target directory.
+    /// Patched files replace the originals in a copy of the tree, which is built in a separate target directory.
     Patch { tree: PathBuf, output: PathBuf, patched: Vec<Patched> },
 }
 
@@ -55,9 +55,9 @@ pub(crate) struct Patched {
 
 #[derive(PartialEq)]
 pub(crate) enum Verdict {
-    /// Passes without the fault, fails with it.
+    /// The case passes without the fault, and fails with it.
     Caught,
-    /// Passes with the fault.
+    /// The case passes despite the fault.
     Missed,
     /// The trial is inconclusive for this reason.
     Void(String),
@@ -114,7 +114,7 @@ impl Mutant {
         Ok(is_missing.then_some("there is no such case"))
     }
 
-    /// Runs the case, with the fault or without; `None` if it does not build.
+    /// Runs the case with or without the fault. Returns `None` if the build fails.
     fn case_with(&self, fault: bool, places: &Places) -> Result<Option<Output>> {
         let patched = match &self.fault {
             Fault::Patch { patched, .. } if fault => &patched[..],
@@ -144,7 +144,7 @@ impl Mutant {
         }
         let mut run = match self.kind {
             SIMULATION => limited(&run, "600"),
-            // The last round may begin just before the minute is over.
+            // Allow much more than the soak's minute, because the last round may begin just before that minute is over.
             SOAK => limited(run.args(["--", "--soak", "1m", "--seed", &self.case]), "600"),
             _ => limited(run.args(["--", "--include-ignored", "--exact", &self.case]), "120"),
         };
@@ -162,7 +162,7 @@ impl Mutant {
         cargo(&format!("test --package {package} {target} {flags}"))
     }
 
-    /// Tells a command where the mutant is.
+    /// Points `command` to the mutant's server or source tree. If `fault` is set, this also enables a law mutant.
     fn place(&self, command: &mut Command, fault: bool) {
         match &self.fault {
             Fault::Law { server } => {

@@ -12,7 +12,7 @@ pub(crate) struct Server {
     pub(crate) package: &'static str,
     folder: &'static str,
     program: &'static str,
-    /// Passes the path of the program to the tests.
+    /// The environment variable that passes the program's path to the tests.
     pub(crate) variable: &'static str,
 }
 

@@ -29,7 +29,7 @@ disable() {
     esac
 }
 
-# Also runs after a failure or an interruption, when some of the packages may be installed.
+# This function also runs after a failure or an interruption, when some of the packages may be installed.
 finish() {
     status=$?
     set +e

@@ -7,7 +7,7 @@ folder=$(realpath -m "${1:?a folder}")
 root="$folder/root"
 
 unpack() {
-    # The mirror that this machine's apt uses already.
+    # Download from the mirror that this machine's apt already uses.
     local mirror home="$folder/apt" package
     mirror=$(apt-get indextargets --format '$(REPO_URI)' | grep -v security | sort -u | sed -n 1p)
     mkdir -p "$home"/{lists/partial,archives/partial,state} "$root"
@@ -29,7 +29,7 @@ CONF
     APT_CONFIG="$home/apt.conf" apt-get update -qq
     APT_CONFIG="$home/apt.conf" DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --download-only "$2"
     for package in "$home"/archives/*.deb; do
-        # Only helper scripts want Perl.
+        # Skip Perl and its libraries, which only the package's helper scripts need.
         case ${package##*/} in perl* | libperl* | libgdbm* | libdb5*) continue ;; esac
         dpkg -x "$package" "$root"
     done

@@ -11,7 +11,7 @@ pub(super) fn check() -> Result {
     first_command()
 }
 
-/// Lints the facade without features, and with each feature alone.
+/// Lints the crate `polylock` without features, and with each feature alone.
 fn lint() -> Result {
     let clippy = |title: &str, features: &str| {
         let arguments =

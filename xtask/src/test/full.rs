@@ -90,7 +90,7 @@ impl Part {
                 };
                 runner::run(jobs(Tests::FullTier)?, &places?, count)
             }
-            // One at a time, because several overload the machine.
+            // Run one soak at a time, because concurrent soaks overload the machine.
             Self::Soaks => {
                 Soak { backends: backends.into(), length: "20s".into(), seed: Some(1), jobs: 1 }.run()
             }

@@ -34,13 +34,14 @@ const NEEDS: &[(&str, &str)] = &[
 pub(super) struct Ignored(HashMap<String, String>);
 
 impl Ignored {
-    /// Reads the reasons of these ignored tests. libtest shows them only in a run, which skips them all.
+    /// Reads the reasons why these tests are ignored. libtest prints the reasons only when it is asked to run the
+    /// tests, which it then skips.
     pub(super) fn read(program: &Program, names: &[String]) -> Result<Self> {
         if names.is_empty() {
             return Ok(Self(HashMap::new()));
         }
         let output = stdout_of(program.command().arg("--exact").args(names))?;
-        // A mistyped reason would otherwise keep a test from ever running.
+        // Reject unknown reasons, so that a typing mistake cannot keep a test from ever running.
         if let Some((name, reason)) = skipped(&output).find(|(_, reason)| !is_known(reason)) {
             return Err(
                 format!("{name} is ignored for an unknown reason, {reason:?}; see CONTRIBUTING.md").into()
@@ -53,14 +54,14 @@ impl Ignored {
         self.0.get(name).is_none_or(|reason| !reason.starts_with(NOT_A_TEST))
     }
 
-    /// Returns `true` if some of these tests are ignored, and all of those can run here.
+    /// Returns `true` if `names` includes ignored tests, and this machine can run every one of those ignored tests.
     pub(super) fn can_run(&self, names: &[String]) -> bool {
         let mut reasons = names.iter().filter_map(|name| self.0.get(name)).peekable();
         reasons.peek().is_some() && reasons.all(|reason| is_granted(reason))
     }
 }
 
-/// The tests that libtest's output reports as ignored, with their reasons.
+/// Returns the tests that libtest's output reports as ignored, with their reasons.
 pub(super) fn skipped(output: &str) -> impl Iterator<Item = (&str, &str)> {
     let tests = output.lines().filter_map(|line| line.strip_prefix("test ")?.split_once(" ... ignored"));
     tests.map(|(name, reason)| (name, reason.trim_start_matches(", ")))

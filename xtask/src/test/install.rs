@@ -14,7 +14,8 @@ use crate::{
     workspace,
 };
 
-/// One backend shows that the files are complete. The parts `features` and `packages` build the others.
+/// The Cargo arguments that install the command. One backend is enough to show that no file is missing, and
+/// `--full=features,packages` builds the other backends.
 const INSTALL: &str = "install --locked --no-default-features --features file";
 
 const PROGRAM: &str = r#"#[tokio::main(flavor = "current_thread")]
@@ -40,7 +41,7 @@ pub(super) fn check() -> Result {
     install.library_with_git()?;
     install.with_packages()?;
     install.with_pip()?;
-    // After a failure the folder stays, so that you can repeat the step.
+    // Remove the folder only after a success, so that you can repeat a failed step by hand.
     Ok(fs::remove_dir_all(&install.outside)?)
 }
 
@@ -54,7 +55,7 @@ struct Install {
 }
 
 impl Install {
-    /// Returns the installed program.
+    /// Installs the command from git and runs a job with it. Returns the path of the installed program.
     fn with_git(&self) -> Result<PathBuf> {
         let root = self.outside.join("git");
         let mut install = self.cargo(&format!("{INSTALL} --profile quick"));
@@ -68,7 +69,7 @@ impl Install {
         let root = self.outside.join("packaged");
         run(
             "the command from its package",
-            // A package does not contain the profiles of its workspace.
+            // Use `--debug`, because a package lacks the workspace's profile `quick`.
             self.cargo(INSTALL).args(["--debug", "--path"]).arg(command).arg("--root").arg(&root),
         )?;
         self.run_job(&root)
@@ -123,7 +124,7 @@ impl Install {
         self.expect_hello(job.args(["run", "hello", "--", "printenv", "POLYLOCK_NAME"]))
     }
 
-    /// Runs a program that prints the name of its lock.
+    /// Runs a program, and checks that it prints the name of its lock, `hello`.
     fn expect_hello(&self, command: &mut Command) -> Result {
         let url = format!("file://{}", self.outside.join("locks").display());
         let said = stdout_of(command.env("POLYLOCK_URL", url).current_dir(&self.outside))?;
@@ -146,7 +147,7 @@ pub(super) fn commit_tree(folder: &Path) -> Result<String> {
     for arguments in ["init --initial-branch main", "add --all", "commit --message files"] {
         let mut git = Command::new("git");
         git.args(["-c", "user.name=xtask", "-c", "user.email=xtask@example.invalid"]);
-        // The user's settings might ask for a signature.
+        // Ignore the user's git configuration, which might require signed commits.
         stdout_of(git.args(arguments.split(' ')).env("GIT_CONFIG_GLOBAL", "/dev/null").current_dir(folder))?;
     }
     Ok(format!("file://{}", folder.display()))

@@ -1,7 +1,7 @@
 //! Divides the tests into jobs, each of which is one process.
 //!
-//! The cases of the conformance suite on one server are one job, so that they share the server, and so are the other
-//! tests on Kubernetes in its crate. Any other test is a job of its own.
+//! The conformance cases for one server form a single job, so that they share the server. The server tests of
+//! `lock-kubernetes` also form a single job. Every other test is a job of its own.
 
 use std::process::Command;
 
@@ -28,7 +28,7 @@ const HEAVY_CASES_AT_ONCE: usize = 3;
 /// A job with this many places leaves no room for a suite, or for another job of its size.
 const ONE_AT_A_TIME: usize = PLACES - SUITE + 1;
 
-/// The test program whose tests share a server, because that takes many seconds to start.
+/// The test program whose tests share one server, because that server takes many seconds to start.
 const SHARES_A_SERVER: &str = "lock-kubernetes/server";
 
 /// Tests that keep the processor busy, by a part of their name, and how many places each takes. The first match counts.
@@ -40,7 +40,7 @@ const DEMANDING: &[(&str, usize)] = &[
     ("overload::a_burst", ONE_AT_A_TIME),
     ("recovery::an_outage_shorter", PLACES / 4),
     ("conformance on etcd", ONE_AT_A_TIME),
-    // This suite needs less than the others, because it mostly waits for whole seconds to pass.
+    // This suite takes fewer places than other suites, because it mostly waits for whole seconds to pass.
     ("conformance on memcached", PLACES / 4),
     // Each check races three clients as fast as the server answers.
     ("cli check::", PLACES / 4),
@@ -57,9 +57,10 @@ const DEMANDING: &[(&str, usize)] = &[
     ("quorum_model::", PLACES),
     // Each of these tests starts a JVM.
     ("lock-zookeeper/server", 2),
-    // Each starts a kube-apiserver.
+    // Each of these tests starts a kube-apiserver.
     ("::kubernetes::", SUITE),
-    // etcd checks each password for a second of processor time, and gives up if that takes too long.
+    // This test runs alone, because etcd needs a second of CPU time to check each password, and gives up if the check
+    // takes too long.
     ("a_login_that_takes_longer_than_a_request_succeeds", PLACES),
     ("full::precedence::", PLACES / 2),
     ("many_locked_rows", PLACES / 2),
@@ -73,9 +74,9 @@ const DEMANDING: &[(&str, usize)] = &[
 pub(super) enum Tests {
     /// All tests that no other variant selects.
     Usual,
-    /// The servers that a suite has only in full runs, and tests in a module `full`.
+    /// The conformance suites on servers that are reserved for full runs, and the tests in a module `full`.
     Slow,
-    /// The conformance suite at full length, on the plain server of each backend.
+    /// The conformance suite at full length, on the default server of each backend.
     FullTier,
     /// The tests in a module `full` of the program `upgrade`. They get the commands of earlier releases.
     Upgrades,
@@ -92,7 +93,7 @@ pub(super) struct Job {
     pub(super) places: usize,
     /// Whether the job runs many tests, and so takes longer than other jobs.
     pub(super) is_suite: bool,
-    /// An example prints no result. It counts as one test.
+    /// Whether the job runs an example. An example prints no test results, and counts as one test.
     pub(super) is_example: bool,
 }
 
@@ -111,7 +112,7 @@ pub(super) fn list(programs: &[Program], tests: Tests, backends: &[String]) -> R
                 jobs.extend(suites(program, tests)?);
             }
         } else if program.is_example {
-            // The examples of a backend need the URL of a server.
+            // Skip the examples of the backend crates, because they need the URL of a server.
             if tests == Tests::Usual && backends.is_empty() && program.backend().is_none() {
                 let job = Job::single(format!("example {}", program.target), program.command());
                 jobs.push(Job { is_example: true, ..job });
@@ -148,7 +149,7 @@ impl Job {
     }
 }
 
-/// The jobs of a conformance program: one for each server, and one for each demanding case.
+/// Returns the jobs of a conformance program: a job for each server, and a job for each demanding case.
 fn suites(program: &Program, tests: Tests) -> Result<Vec<Job>> {
     let mut jobs = Vec::new();
     for (number, server) in program.servers()?.into_iter().enumerate() {
@@ -178,7 +179,7 @@ fn suites(program: &Program, tests: Tests) -> Result<Vec<Job>> {
             jobs.push(if is_heavy { Job { places: PLACES, ..job } } else { job });
         }
         let threads = if is_heavy { HEAVY_CASES_AT_ONCE } else { CASES_AT_ONCE };
-        // Without a server, the suite's own default is higher.
+        // In ordinary runs, the backends without a server keep their suite's own, higher number of threads.
         if is_heavy || !matches!(program.backend(), Some("memory" | "file")) {
             suite.arg(format!("--test-threads={threads}"));
         }
@@ -207,7 +208,8 @@ fn kind(program: &Program, test: &str) -> Tests {
     }
 }
 
-/// A test is about a backend if it is in that backend's crate, or elsewhere in a module with its name.
+/// Returns `true` if the test concerns one of these backends, because it is in the backend's crate or in a module that
+/// is named after the backend.
 fn is_about(program: &Program, test: &str, backends: &[String]) -> bool {
     if program.package() == "lock-sql" {
         return backends.is_empty()

@@ -1,4 +1,4 @@
-//! `cargo xtask test`: what every change must pass, in minutes. With `--full`, everything else.
+//! `cargo xtask test`: runs the tests that every change must pass. With `--full`, it runs the remaining, slower checks.
 
 mod features;
 mod full;
@@ -26,7 +26,8 @@ use crate::{
     step::{Result, cargo, shown},
 };
 
-/// Runs the tests of these backends and of Python, or without names, all tests that need only packages of Debian.
+/// Runs the tests that `names` selects, where each name is a backend or `python`. If `names` is empty, runs all tests
+/// that need only Debian packages.
 pub(crate) fn run(names: &[String]) -> Result {
     let mut report = Report::default();
     let install = |_: &mut Count| setup::install(names).and_then(|()| setup::install_from_conda(names));

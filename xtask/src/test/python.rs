@@ -16,8 +16,9 @@ use crate::{
     workspace,
 };
 
-/// With the whole workspace and its examples, cargo selects the features of `cargo xtask test`, and reuses its build.
-/// As a target of its own, `lock-macros` would get other debug settings, and so would be built again.
+/// The Cargo arguments that build the Python module. They cover the whole workspace and its examples, so that Cargo
+/// selects the features of `cargo xtask test` and reuses that build. `lock-macros` is excluded, because as a direct
+/// target it would get other debug settings and be built again.
 const BUILD: &str = "build --workspace --exclude lock-macros --all-features --lib --bin polylock --examples \
                      --message-format=json-render-diagnostics";
 
@@ -28,13 +29,15 @@ const REPLAY: &str = r#"#!/bin/sh
 CARGO=$REAL_CARGO exec "$REAL_CARGO" "$@"
 "#;
 
-/// What the tests import or start.
+/// The Python packages that the tests import or start.
 const PACKAGES: &str = "pytest pytest-socket celery django eventlet fastapi gevent gunicorn hypothesis prometheus-client psycopg[binary] redis sqlalchemy uvicorn";
 
-/// Names a wheel to test instead of a debug build, such as that of `cargo xtask wheel`.
+/// The environment variable that names a wheel to test instead of a debug build, such as the output of `cargo xtask
+/// wheel`.
 const OTHER_WHEEL: &str = "POLYLOCK_WHEEL";
 
-/// The oldest and the newest supported Python. `constraints.txt` gives the oldest one an old `anyio` as well.
+/// The oldest and the newest supported Python, each with the tests to exclude. On the oldest Python, `constraints.txt`
+/// also selects an old `anyio`.
 const VERSIONS: [(&str, &[Exclusion]); 2] = [("3.10", &[]), ("3.15", &[NOISY_EVENTLET])];
 
 const NOISY_EVENTLET: Exclusion = (

@@ -49,7 +49,7 @@ pub(super) fn python_folders() -> Result<Vec<(&'static str, PathBuf)>> {
         .collect()
 }
 
-/// Compares the API of all libraries with that of the last release.
+/// Checks that the API of each library is compatible with the last release.
 pub(super) fn check_semver() -> Result {
     let ([.., (last, commit)], folder) = (RELEASES, folder()?);
     let old = describe_api(&source(&folder, last, commit)?, &folder)?;
@@ -90,7 +90,8 @@ fn folder() -> Result<PathBuf> {
     Ok(folder.canonicalize()?)
 }
 
-/// Unpacks the files of a release. They get today's date, so that cargo does not take another release's build for theirs.
+/// Unpacks the files of a release. The files get the current time, so that Cargo does not reuse the build of another
+/// release.
 fn source(folder: &Path, release: &str, commit: &str) -> Result<PathBuf> {
     let source = folder.join(release).join("source");
     fs::create_dir_all(&source)?;

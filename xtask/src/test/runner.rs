@@ -22,7 +22,7 @@ use crate::{
 /// A job that has written nothing for this long is ended. A test that hangs should fail by itself much earlier.
 const SILENCE: Duration = Duration::from_mins(15);
 
-/// A job that took longer than this gets a line although it passed.
+/// A job that takes longer than this is listed in the output even if it passes.
 const LONG: Duration = Duration::from_secs(15);
 
 struct Running {
@@ -32,7 +32,7 @@ struct Running {
     start: Instant,
 }
 
-/// Runs all jobs with these environment variables, also after one has failed.
+/// Runs all jobs with these environment variables, and continues if a job fails.
 pub(super) fn run(mut waiting: Vec<Job>, variables: &[(&str, PathBuf)], count: &mut Count) -> Result {
     eprintln!("\n=== {} jobs", waiting.len());
     let logs = workspace::output()?.join(format!("../tmp/logs-{}", std::process::id()));
@@ -66,7 +66,8 @@ impl Running {
         Ok(Self { job, child, log: log.into(), start: Instant::now() })
     }
 
-    /// Returns `None` while the job is running.
+    /// Returns the job's exit status, or `None` while the job is running. Kills a job that has been silent for too
+    /// long.
     fn status(&mut self) -> Result<Option<ExitStatus>> {
         if fs::metadata(&self.log)?.modified()?.elapsed().is_ok_and(|silence| silence > SILENCE) {
             self.child.kill()?;
@@ -78,7 +79,7 @@ impl Running {
     fn end(self, status: ExitStatus, total: &mut Count) -> Result<Option<String>> {
         let output = String::from_utf8_lossy(&fs::read(&self.log)?).into_owned();
         let (title, time) = (self.job.title, self.start.elapsed());
-        // Child processes write their own results before that of the program.
+        // Use the last result line, because any earlier ones come from the program's child processes.
         let result = output.rfind("test result: ").map_or("", |start| &output[start..]);
         let mut count = Count::read(result);
         count.passed += usize::from(self.job.is_example && status.success());

@@ -46,7 +46,7 @@ pub(super) fn oldest_compiler() -> Result {
     let schema = workspace::root().join("lock-postgres/src/statements/schema");
     let files = ["tables.sql", "fence.sql"].map(|file| schema.join(file));
     run("a program with the library from git", old_cargo("run --").args(files).current_dir(&outside))?;
-    // After a failure the folder stays, so that you can repeat the step.
+    // Remove the folder only after a success, so that you can repeat a failed step by hand.
     Ok(fs::remove_dir_all(outside)?)
 }
 
@@ -65,7 +65,8 @@ pub(super) fn newest_dependencies(backends: &[String]) -> Result {
     let kept = workspace::output()?.with_file_name("newest");
     let tree = kept.join("source");
     workspace::copy_tree(&tree)?;
-    // Cargo would otherwise choose the dependencies that suit the oldest `rust-version` in the workspace.
+    // Edit the manifests, so that the oldest `rust-version` in the workspace does not hold back Cargo's choice of
+    // dependencies.
     for folder in workspace::names(&tree, "")?.into_iter().chain([".".into(), "tests/manual".into()]) {
         let manifest = tree.join(folder).join("Cargo.toml");
         if manifest.is_file() {

@@ -18,7 +18,8 @@ pub(super) fn imports(root: &Path, read: Read<'_>) -> Result<Vec<Import>> {
     let mut imports = Vec::new();
     for (from, module) in &modules {
         for (file, path) in &module.mentions {
-            // Naming a module imports nothing yet, because its items may all be re-exports.
+            // Count only paths to items. A path to a module is not an import, because the module's items may all be
+            // re-exports.
             for target in resolver.path(from, path) {
                 if let Target::Item(to, item) = target {
                     imports.push(Import { file: file.clone(), from: from.clone(), to, item });
@@ -37,19 +38,21 @@ enum Target {
 
 struct Resolver<'a> {
     modules: &'a Modules,
-    /// The names that are being looked up. Globs and `use name::name` would otherwise recurse for ever.
+    /// The names that are being looked up. Tracking them keeps globs and `use name::name` from causing endless
+    /// recursion.
     in_progress: Vec<(ModulePath, String)>,
 }
 
 impl Resolver<'_> {
-    /// Returns what a path means in the module `scope`. That is nothing for an item of another crate, and can be
-    /// several things because of `cfg`, or because a function has the name of a module.
+    /// Resolves a path in the module `scope`. The result is empty for an item of another crate. It can contain several
+    /// targets because of `cfg`, or because a function has the same name as a module.
     fn path(&mut self, scope: &[String], path: &[String]) -> Vec<Target> {
         let mut targets = vec![Target::Module(scope.into())];
         for name in path {
             let step = |target| match target {
                 Target::Module(module) => self.name(module, name),
-                // The rest of the path is a variant or an associated item. A function has neither.
+                // Stop at a type or trait, because the rest of the path is a variant or an associated item. A path
+                // cannot continue after a function.
                 Target::Item(_, ref item) if item.starts_with(char::is_uppercase) => vec![target],
                 Target::Item(..) => Vec::new(),
             };

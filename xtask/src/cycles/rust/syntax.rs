@@ -26,7 +26,8 @@ pub(super) struct Names {
 }
 
 impl Names {
-    /// Adds the names in `code`. It reads tokens, because a visitor would skip the arguments of macros and attributes.
+    /// Adds the names in `code`. This method reads raw tokens, because a syn visitor would skip the arguments of macros
+    /// and attributes.
     pub(super) fn scan(&mut self, code: TokenStream) -> syn::Result<()> {
         let scan_all = |input: ParseStream<'_>| {
             while !input.is_empty() {
@@ -49,7 +50,7 @@ impl Names {
         } else if input.parse::<Option<Token![.]>>()?.is_some()
             || input.parse::<Option<Token![::]>>()?.is_some()
         {
-            // A field, a method or another crate follows.
+            // Skip the path after `.` or a leading `::`, because it names a field, a method or another crate.
             path(input)?;
         } else if let TokenTree::Group(group) = input.parse()? {
             self.scan(group.stream())?;

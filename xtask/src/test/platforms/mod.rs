@@ -1,4 +1,4 @@
-//! `--full=platforms`: what Linux can show about macOS, Windows and ARM.
+//! `--full=platforms`: checks the code for macOS, Windows and ARM, as far as that is possible on Linux.
 
 mod toolchain;
 mod wine;
@@ -22,7 +22,8 @@ const MACOS: &str = "aarch64-apple-darwin";
 const ARM: &str = "aarch64-unknown-linux-gnu";
 const WINDOWS: &str = "x86_64-pc-windows-gnu";
 
-/// The Python package has the command and every backend. The tests are those that the workflow runs on macOS.
+/// The packages to check for other Unix systems. The Python package includes the command and every backend. The other
+/// packages contain the tests that CI runs on macOS.
 const ON_UNIX: &str = "-p polylock-python -p polylock-cli -p lock-file -p xtask --all-targets";
 
 pub(super) fn check(count: &mut Count) -> Result {
@@ -46,14 +47,14 @@ pub(super) fn check(count: &mut Count) -> Result {
     let mut clippy = toolchain.cargo(&format!(
         "clippy --keep-going --locked --target {WINDOWS} -p polylock --features {features} -- -D warnings"
     ))?;
-    // For this target, clippy suggests `const` even where the code already has it.
+    // Disable this lint, because for Windows it suggests `const` even where the code already has it.
     clippy.args(["-A", "clippy::missing_const_for_thread_local"]);
     run(&format!("clippy for {WINDOWS}"), clippy.envs([workspace::KUBERNETES_VERSION]))?;
     wine::check(&toolchain)?;
     portable(count)
 }
 
-/// Runs the tests of `file:` and of the command on the code that macOS gets.
+/// Runs the tests of `file:` and of the command with the portable code that normally runs on macOS.
 fn portable(count: &mut Count) -> Result {
     let programs = programs::build_portable(&folder()?.join("portable"))?;
     runner::run(job::list(&programs, Tests::Usual, &[])?, &Vec::new(), count)

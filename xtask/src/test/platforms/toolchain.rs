@@ -1,4 +1,4 @@
-//! A Rust with the standard libraries of other systems, and their C compilers.
+//! Installs a Rust toolchain with the standard libraries and C compilers for other systems.
 
 use std::{env, fs, path::PathBuf, process::Command};
 
@@ -78,7 +78,7 @@ impl Toolchain {
         command.args(arguments.split(' ')).current_dir(workspace::root());
         command.env("PATH", env::join_paths(path)?).env("CARGO", programs.join("cargo"));
         command.env("CARGO_TARGET_DIR", folder()?.join("target"));
-        // conda-forge's Rust expects conda-forge's compiler.
+        // Link with the system's `cc`. By default, conda-forge's Rust looks for conda-forge's C compiler.
         command
             .env(format!("CARGO_TARGET_{}_UNKNOWN_LINUX_GNU_LINKER", env::consts::ARCH.to_uppercase()), "cc");
         Ok(lean(command))

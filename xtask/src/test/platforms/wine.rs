@@ -14,7 +14,7 @@ use crate::{
     workspace,
 };
 
-/// Wine 8 lacks this library, from which Rust takes its random numbers.
+/// The C source of a replacement for the DLL from which Rust takes its random numbers. Wine 8 lacks that DLL.
 const RANDOM: &str = "#include <windows.h>
 BOOLEAN NTAPI SystemFunction036(PVOID, ULONG);
 __declspec(dllexport) BOOL WINAPI ProcessPrng(PBYTE bytes, SIZE_T count) { return SystemFunction036(bytes, count); }
