@@ -4,7 +4,8 @@
 //! makes each step atomic, but is never held between two requests.
 //!
 //! Acquire and release each call a stored procedure. While nobody waits, the procedure runs one guarded `UPDATE`, or
-//! one `INSERT` for a new name. A busy connection skips the procedure, and sends that step as a prepared statement.
+//! one `INSERT` for a new name. A frequently used connection skips the procedure, and sends that step as a prepared
+//! statement.
 //!
 //! A claim that has to wait gets a row in the table `queue`, with a *ticket* that gives its position. A release hands
 //! the lock to the unexpired claim with the lowest ticket, and wakes that claim's process with `NOTIFY`. PostgreSQL

@@ -85,9 +85,9 @@ use crate::{
 ///
 /// 1. **Named by the caller.** The lock's name and the owner must be enough to find everything that the server stores
 ///    for a claim. A backend may keep state in memory only to work faster, or to follow law 7.
-/// 2. **Idempotent.** While a claim exists on the server, repeating a request returns the same answer and the same
-///    fencing token. After the claim's lease has ended, the same owner can be granted the lock again, with a larger
-///    token.
+/// 2. **Idempotent.** While a claim exists on the server, repeating a request creates no second claim, and a holder
+///    keeps its fencing token. After the claim's lease has ended, the same owner can be granted the lock again, with a
+///    larger token.
 /// 3. **Never waits for another owner.** If the lock is busy, `acquire` returns immediately, and polylock waits on the
 ///    returned [`Notification`]. The backend must subscribe before it checks the lock, so that it cannot miss a release
 ///    between these two steps. A notification may arrive early, late or never. When polylock drops the notification,
@@ -105,9 +105,9 @@ use crate::{
 ///    release from the runtime that sent the unanswered request, unless a later request was already answered there. The
 ///    case `recovery::a_request_that_arrives_late_takes_no_lock` tests this. As an exception, a server crash may undo a
 ///    release that left the lock free. The lock then stays taken until its lease ends.
-/// 8. **Alive.** After `renew`, and after an `acquire` that holds the lock or joins the queue, the server keeps the
-///    claim for another lease. If [`claim.queue`](Claim::queue) is `false`, an `acquire` that finds the lock busy
-///    leaves nothing on the server.
+/// 8. **Alive.** After a `renew` that returns `Kept`, and after an `acquire` that holds the lock or joins the queue,
+///    the server keeps the claim for another lease. If [`claim.queue`](Claim::queue) is `false`, an `acquire` that
+///    finds the lock busy leaves nothing on the server.
 ///
 /// # Timeouts, retries and concurrency
 ///

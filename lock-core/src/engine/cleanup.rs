@@ -7,12 +7,13 @@
 //!
 //! What happens to a dropped claim depends on its [`Delivery`]:
 //!
-//! - **Not on the server.** The claim was never sent, or the server has confirmed that it is gone. It needs no release.
+//! - **Not on the server.** The claim was never sent, or the server has confirmed that it is gone and no earlier
+//!   acquire can still arrive. The claim needs no release.
 //! - **Sent.** The server has answered the latest acquire, and may have the claim as a holder or a waiter. The release
 //!   is sent from the background runtime.
-//! - **In doubt.** The latest acquire is unanswered and may still arrive. The release is sent from the application's
-//!   runtime, as the acquire was, so that the backend can keep the two requests in order (law 7 of `Backend`). If that
-//!   runtime shuts down, the background runtime takes over.
+//! - **In doubt.** The latest acquire has failed or is unanswered, and may still take effect. The release is sent from
+//!   the application's runtime, as the acquire was, so that the backend can keep the two requests in order (law 7 of
+//!   `Backend`). If that runtime shuts down, the background runtime takes over.
 //!
 //! A failed release is retried until the claim's lease has ended, when the server removes the claim anyway. A permanent
 //! error stops the retries only for a claim that never held the lock.

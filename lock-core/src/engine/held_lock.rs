@@ -10,7 +10,7 @@
 //!   task skips this state.
 //! - **Held.** The holder may work. Each confirmed renewal sets a new deadline.
 //! - **Closing.** `Locks::close` was called. The holder sees [`Loss::Closed`], but the lock is still renewed and can
-//!   still write records, so that the holder can finish safely.
+//!   still write records until `close` times out, so that the holder can finish safely.
 //! - **Ended.** The lock was released or lost. This can happen in any other state, and is final.
 //!
 //! # Invariants

@@ -6,7 +6,7 @@
 //!
 //! 1. **New.** The renewer waits in a shared list for up to [`START_AFTER`]. Most locks are released by then and never
 //!    need a task. A lock skips this state if its first renewal or its `max_hold` is due sooner.
-//! 2. **Renewing.** A task sends a renewal each time a third of the usable lease has passed, and whenever the backend
+//! 2. **Renewing.** A task sends a renewal after at most a third of the usable lease, and whenever the backend
 //!    sends a [`RenewSignal`]. After an error, the task retries with backoff until the lock's deadline.
 //! 3. **Ended.** The lock was released or lost, and renewals stop. If the server may still have the claim of a lost
 //!    lock, the task lives on until the guard is dropped, so that it can release the claim if `Locks::close` times out
@@ -18,7 +18,8 @@
 //!   cannot overlap it.
 //! - An error alone never ends a lock, because the last confirmed lease is still valid.
 //! - A renewal that hangs cannot delay the report of a loss, because each request races against the deadline.
-//! - Losing a lock does not release it. The holder may still be working, and needs the grace period to stop.
+//! - Losing a lock does not release it. The holder may still be working, and needs the grace period to stop. The
+//!   exceptions are a lock that no caller has accepted, and a `Locks::close` that has timed out.
 //! - Dropping a renewer ends its lock, so a guard never appears to be held after its renewal task has disappeared.
 
 use std::{
