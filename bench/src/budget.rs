@@ -13,7 +13,7 @@ const ONE_PER_TASK: usize = 140;
 /// Half of the connections that the server had free at the start, shared out among the contenders.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Budget {
-    /// `None` if the server reports no limit.
+    /// The number of free connections, or `None` if the server reports no limit.
     free: Option<u32>,
     /// The option `connections` of an SQL server's URL. Other backends have no pools.
     wanted_pool: Option<usize>,
@@ -27,8 +27,8 @@ impl Budget {
         Self { free, wanted_pool }
     }
 
-    /// Returns the pool size for polylock and *raw*. Three pools can be full at once: either one pool for each of three
-    /// contenders, or polylock's pools for requests, renewals and background releases.
+    /// Returns the pool size for polylock and for the *raw* contender. Three pools can be full at once: either one pool
+    /// for each of three contenders, or polylock's pools for requests, renewals and background releases.
     pub(crate) fn pool(self) -> usize {
         (self.total().saturating_sub(OVERHEAD) / 3).max(2).min(self.wanted_pool.unwrap_or(Self::USUAL_POOL))
     }
@@ -38,7 +38,8 @@ impl Budget {
         self.total().saturating_sub(OVERHEAD + 2 * self.pool()).clamp(1, ONE_PER_TASK)
     }
 
-    /// Returns the reason if the workload does not fit, even with the smallest pools.
+    /// Returns an explanation if the workload needs more connections than the budget allows, even with the smallest
+    /// pools.
     pub(crate) fn refusal(self, workload: Workload) -> Option<String> {
         let needed = match workload {
             Workload::Uncontended => 6,
@@ -50,8 +51,8 @@ impl Budget {
             .then(|| format!("at least {needed} connections are needed, but {}", self.rule()))
     }
 
-    /// Returns the reason if other libraries must be left out. They may open a connection for each task. The peer on SQL
-    /// servers has a pool of polylock's size instead.
+    /// Returns an explanation if the budget is too small for other lock libraries, which may open a connection for each
+    /// task. This does not apply to SQL servers, where the other library uses a pool of the same size as polylock's.
     pub(crate) fn refusal_of_peers(self) -> Option<String> {
         (self.wanted_pool.is_none() && self.total() < 2 * ONE_PER_TASK)
             .then(|| format!("other libraries were left out, because {}", self.rule()))

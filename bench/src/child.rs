@@ -38,7 +38,7 @@ pub(crate) enum Instruction {
     HoldOne { ttl: Duration },
 }
 
-/// A message from a child. Each takes one line.
+/// A message from a child process, which is sent as one line of JSON.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
     Ready,
@@ -91,7 +91,7 @@ impl Program {
     }
 }
 
-/// This program as a child process.
+/// A child process that runs a copy of this program.
 pub(crate) struct Child(Program);
 
 impl Child {

@@ -53,7 +53,7 @@ impl<E: Error> From<E> for Failure {
         let mut source = error.source();
         while let Some(cause) = source {
             let cause_text = cause.to_string();
-            // Some errors print their cause themselves.
+            // Skip a cause that the message already includes.
             if !text.contains(&cause_text) {
                 text = format!("{text}: {cause_text}");
             }

@@ -103,7 +103,7 @@ struct Process {
 }
 
 impl Pinned {
-    /// Returns `None` if one of the processes cannot be pinned.
+    /// Pins this process and the processes `servers` to one core. Returns `None` if a process cannot be pinned.
     pub(crate) fn new(servers: &[u32]) -> Option<Self> {
         let own = sched_getaffinity(None).ok()?;
         let core = (0..CpuSet::MAX_CPU).find(|core| own.is_set(*core))?;
@@ -147,7 +147,8 @@ impl Process {
 impl Drop for Pinned {
     fn drop(&mut self) {
         for process in &self.0 {
-            // A process that started while its parent was pinned, such as a session of PostgreSQL, has inherited the core.
+            // Restore new child processes too, such as PostgreSQL sessions, because they have inherited the pinning
+            // from their parent.
             let mut family = crate::process::with_children(&[process.id]);
             family.retain(|id| *id == process.id || self.0.iter().all(|known| known.id != *id));
             // List the threads twice, because a thread that is still pinned may start another one.

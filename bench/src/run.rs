@@ -51,7 +51,8 @@ pub async fn compare(
 #[derive(Clone, Copy)]
 pub(crate) struct Scope {
     pub(crate) contenders: fn(&Target, bool) -> Vec<Box<dyn Contender>>,
-    /// Returns the workloads in which a contender has shorter turns, given the name of the server's backend.
+    /// Returns the workloads in which a contender is measured for a shorter time, given the name of the server's
+    /// backend.
     pub(crate) shortened: fn(&str, &results::Contender) -> &'static [Workload],
     /// Whether the URL leads to a relay. The server is then treated as remote, so it is not pinned and its CPU time is
     /// not read.
@@ -131,7 +132,8 @@ pub(crate) async fn run_in(
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The time for a trial lock, which may have to create tables or wait for a Redis quorum that has just started.
+/// The timeout for the first lock of a run, which may have to create tables or wait for a Redis quorum that has just
+/// started.
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(90);
 
 const DENIED: &str = "could not be tested, because the user lacks a permission";
@@ -154,7 +156,8 @@ async fn connect(
     let describing = async {
         let mut probe = backends::probe(target).await?;
         let server = match probe.describe().await {
-            // Recent versions of etcd show their status only to an administrator.
+            // Fall back to the backend's own description, because recent versions of etcd show their status only to an
+            // administrator.
             Err(failure) if is_denial(failure.text()) => store::describe(target, "not told").await?,
             described => described?,
         };
@@ -219,7 +222,8 @@ async fn one(
     if let Some(absent) = harness.left_out(workload) {
         return absent;
     }
-    // From here on, each workload opens its own connections, and needs the whole budget for them.
+    // Close the contenders' connections, because each remaining workload opens its own and needs the whole connection
+    // budget.
     if workload >= Workload::HandoverBetween {
         harness.disconnect().await;
     }
@@ -261,7 +265,7 @@ fn add(results: &mut Results, target: &Target, server: usize, workload: Workload
         let outcome = match outcome {
             Outcome::Failed(text) if is_denial(&text) && !text.starts_with("could not be tested") => {
                 let text = format!("{DENIED}: {}", target.redact(&text));
-                // The run is still useful without the other contenders.
+                // Only a denial of polylock is a failure, because the run is still useful without the other contenders.
                 if contender.kind == Kind::Ours { Outcome::Failed(text) } else { Outcome::Absent(text) }
             }
             Outcome::Failed(text) => Outcome::Failed(target.redact(&text)),

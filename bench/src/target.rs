@@ -43,7 +43,7 @@ impl Target {
         if target.find(&parsed).is_some() {
             return Ok(target);
         }
-        // Connecting fails immediately, with an error that lists the available schemes and the missing
+        // Call `connect` only for its error, which is immediate and lists the available schemes and the missing
         // feature.
         match polylock::connect(url).now_or_never() {
             Some(Err(error)) => Err(error),
@@ -140,7 +140,7 @@ impl Target {
                 url.authority_after_last_at()?
             }
             "etcd" => {
-                // Each endpoint may have a scheme in front and a slash behind it.
+                // Remove the scheme and the trailing slash that each endpoint may have.
                 let without = |rest: String, scheme: &str| {
                     rest.replace(&format!("/,{scheme}"), ",").replace(scheme, "")
                 };

@@ -16,7 +16,7 @@ use crate::{
 /// Takes one lock, and notes in the target whether a pooler shares the server's sessions among its clients.
 pub(crate) async fn lock(target: &mut Target) -> Result {
     let mut url = Url::parse(target.ours())?;
-    // With this option, the PostgreSQL backend would not look for a pooler.
+    // Remove the option `listen`, which would keep the PostgreSQL backend from looking for a pooler.
     url.take_option("listen");
     let options = url.take_core_options(Options::default())?;
     let locks = Locks::with_options((target.driver()?.connect)(url).await?, options)?;
@@ -52,7 +52,8 @@ pub(crate) async fn deletion(scratch: &Scratch) -> Result {
         .map_err(|failure| Failure::new(format!("{failure}; check that the user has {permission}")))
 }
 
-/// Adds the backend's findings to a denial, because Redis 7.0 does not say which command of a script it has denied.
+/// Adds the backend's diagnosis to a `Denied` error, because Redis 7.0 does not say which command of a script it has
+/// denied.
 async fn explain(error: Error, locks: &Locks) -> Failure {
     if error.kind() != ErrorKind::Denied {
         return error.into();

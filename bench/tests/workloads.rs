@@ -48,7 +48,7 @@ fn main() -> ExitCode {
         Trial::test("full::stopped_early_it_tells_what_it_has_and_tidies_up", stopped),
     ];
     let mut arguments = Arguments::from_args();
-    // Concurrent tests would distort each other's measurements.
+    // Run one test at a time, because concurrent tests would distort each other's measurements.
     arguments.test_threads = Some(1);
     libtest_mimic::run(&arguments, trials).exit_code()
 }
@@ -92,7 +92,7 @@ fn memory() -> Result<(), Failed> {
 
 #[cfg(feature = "file")]
 fn directory() -> Result<(), Failed> {
-    // A busy disk can take longer than these short leases.
+    // Prefer a folder in memory, because a write to a busy disk can outlast these short leases.
     let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir())?;
     let results = run(&quick(&format!("file://{}", folder.path().display())));
     judge(&results);
@@ -128,7 +128,7 @@ fn redis() -> Result<(), Failed> {
             panic!("no figures");
         };
         assert!(server_cpu_percent.is_some());
-        // A thousand locks, each renewed every second.
+        // The client holds a thousand locks, and renews each one every second.
         let rate = commands_per_second.unwrap();
         assert!(rate > 300.0, "{rate}");
     }
@@ -162,13 +162,13 @@ fn tls() -> Result<(), Failed> {
     (plan.rounds, plan.seconds, plan.workloads) = (1, 0.02, [Workload::Uncontended].into());
     let results = run(&plan);
     assert_eq!(results.servers[0].durability, "appendonly no");
-    // polylock, raw, cheapest, and Redisson's scheme on the bare driver.
+    // Four contenders support TLS: polylock, *raw*, *cheapest* and the imitation of Redisson.
     assert_eq!(results.measurements.iter().filter(|it| is_measured(it)).count(), 4, "{results:?}");
     for peer in results.measurements.iter().filter(|it| !is_measured(it)) {
         assert!(matches!(&peer.outcome, Outcome::Absent(why) if why.contains("TLS")), "{peer:?}");
     }
     assert!(!serde_json::to_string(&results)?.contains("r3t"));
-    // Without the authority, the server cannot be verified.
+    // Without the CA certificate, the client cannot verify the server.
     plan.urls = vec![url];
     assert_eq!(run(&plan).servers[0].version, "unknown");
     Ok(())
@@ -244,7 +244,7 @@ fn postgres() -> Result<(), Failed> {
 fn few_connections() -> Result<(), Failed> {
     use lock_conformance::Server;
 
-    /// Once the benchmark has counted the free connections, an application takes half of them.
+    /// Imitates an application that takes half of the free connections after the benchmark has counted them.
     struct Application(lock_conformance::servers::Postgres);
 
     impl lock_bench::Progress for Application {
@@ -275,7 +275,7 @@ fn few_connections() -> Result<(), Failed> {
     Ok(())
 }
 
-/// Runs the workloads of a store of documents, and counts the requests of a pair through a link.
+/// Runs the workloads on a document store, and uses a relay to count the requests of an acquire and a release.
 #[cfg(any(feature = "kubernetes", feature = "s3"))]
 fn store(server: &impl lock_conformance::Server) -> Result<(), Failed> {
     use lock_bench::suite::{Link, requests_of_a_pair};
@@ -354,7 +354,7 @@ fn failing() -> Result<(), Failed> {
     let mut plan = quick(&server.url(None));
     plan.urls.insert(0, "redis://me:s3cr3t@127.0.0.1:1".into());
     plan.workloads = [Workload::Uncontended].into();
-    // Not every machine has the peers installed.
+    // Leave out the other lock libraries, because not every machine has them installed.
     plan.peers = false;
     let results = run(&plan);
     let of = |index| results.measurements.iter().filter(move |m| m.server == index);
@@ -460,7 +460,7 @@ fn judge(results: &Results) {
             }
             Figures::Waiting { client_cpu_percent, by_kind, commands_per_second, .. } => {
                 assert!(*client_cpu_percent >= 0.0, "{who}");
-                // MySQL and MariaDB count some statements as two kinds.
+                // Skip this check on MySQL and MariaDB, which count some statements under two kinds.
                 if !["mysql", "mariadb"].contains(&&*results.servers[*server].backend) {
                     assert!(
                         by_kind.values().sum::<f64>() <= commands_per_second.unwrap_or(0.0) * 1.01,
@@ -507,7 +507,7 @@ fn passwords() -> Result<(), Failed> {
             plan.workloads.clear();
             run(&plan).servers.remove(0).version
         };
-        // To 127.0.0.1, a password needs no verified server.
+        // Connect to 127.0.0.2, because polylock sends a password to 127.0.0.1 even without verifying the server.
         let (url, real) = (server.url(None).replace("127.0.0.1", "127.0.0.2"), server.version().unwrap());
         assert!(version(&url).starts_with(&real));
         assert!(!version(&url.replace("tls=off", "connections=2")).starts_with(&real), "it has logged in");

@@ -14,12 +14,12 @@ use tokio::time::timeout;
 
 use crate::{Result, block_on, servers::Backend, text};
 
-// The section "Many clients" of the page states these three values.
+// The section "Many clients" of `docs/benchmarks.md` states these three values.
 const CLIENTS: [usize; 2] = [20, 200];
 const SETTLE: Duration = Duration::from_secs(20);
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// Only a fleet that hangs reaches this limit.
+/// The time limit for measuring a fleet. Only a fleet that hangs reaches it.
 const LIMIT: Duration = Duration::from_secs(600);
 
 /// Returns the loads of the fleets for each of the backends.
@@ -31,7 +31,8 @@ pub(crate) fn measure(backends: &[Backend]) -> Vec<Result<Vec<FleetLoad>>> {
 
 /// Measures one fleet in this process.
 pub(crate) fn measure_one(backend: Backend, clients: usize) -> Result<FleetLoad> {
-    // The clients and their relay need thousands of sockets. If the system refuses, the clients fail to connect.
+    // Raise the limit on open files, because the clients and their relay need thousands of sockets. If the system
+    // refuses, the clients fail to connect.
     let maximum = getrlimit(Resource::Nofile).maximum;
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
     eprintln!("bench: {backend}, {clients} clients");

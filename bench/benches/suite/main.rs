@@ -24,7 +24,7 @@ use session::Session;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
-/// Where the run that writes the page saves its results.
+/// The file in which a run saves the results that it uses for `docs/benchmarks.md`.
 const SAVED: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/benchmarks.json");
 
 /// Measures polylock, the bare drivers and other libraries, and writes docs/benchmarks.md.
@@ -80,7 +80,7 @@ enum Part {
 }
 
 impl Part {
-    /// Returns the title of the page's section, if the part can rewrite that section alone.
+    /// Returns the title of this part's section in `docs/benchmarks.md`, if the part can rewrite that section alone.
     fn section(self) -> Option<&'static str> {
         match self {
             Self::NewNames => Some("New names"),
@@ -168,12 +168,12 @@ impl Arguments {
     }
 }
 
-/// Returns the plan for the figures that the page shows.
+/// Returns the plan for the figures in `docs/benchmarks.md`.
 fn default_plan() -> Plan {
     let mut plan = Plan::new(Vec::<String>::new());
     plan.workloads.retain(|workload| !matches!(workload, Workload::HandoverWithin | Workload::Holding));
     (plan.rounds, plan.seconds, plan.peers) = (5, 2.0, true);
-    // Each lock is renewed once in a third of its ttl.
+    // Hold the locks for a third of the ttl, so that each lock is renewed once.
     plan.holding = plan.ttl / 3;
     plan.commit = env::var("POLYLOCK_COMMIT").ok();
     plan.note = Path::new("/dev/shm").is_dir().then(|| "data in memory (tmpfs)".to_owned());

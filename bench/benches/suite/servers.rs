@@ -40,12 +40,12 @@ pub(crate) enum Backend {
 /// A backend's server, which stops when this is dropped.
 pub(crate) struct Running {
     pub(crate) backend: Backend,
-    /// `None` for `memory:`.
+    /// The server, or `None` for the memory backend.
     server: Option<Box<dyn Server>>,
 }
 
 impl Backend {
-    /// Returns the backends that the page shows, which excludes the Redis topologies with several servers.
+    /// Returns the backends that `docs/benchmarks.md` shows, which excludes the Redis topologies with several servers.
     pub(crate) fn on_the_page() -> Vec<Self> {
         let is_single =
             |it: &Self| !matches!(it, Self::RedisSentinel | Self::RedisCluster | Self::RedisQuorum);
@@ -191,7 +191,8 @@ impl Running {
         self.server.as_ref()?.wire()
     }
 
-    /// Starts a link to the server, and returns it with the URL that leads through it.
+    /// Starts a relay that adds `delay` to each round trip to the server. Returns the relay, and a URL that connects
+    /// through it.
     pub(crate) fn behind(&self, delay: Duration) -> Result<(Link, String)> {
         let link = Link::to(self.address().ok_or("the server has no address")?, delay)?;
         let url = self.url(Some(&link));

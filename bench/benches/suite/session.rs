@@ -25,7 +25,7 @@ use crate::{
 
 const ROUND_TRIP: Duration = Duration::from_millis(1);
 
-/// The workloads that are repeated with a link and with a disk.
+/// The workloads that are repeated with added network latency, and with the server's data on disk.
 const COMPARED: [Workload; 3] = [Workload::Uncontended, Workload::Throughput, Workload::HandoverBetween];
 
 pub(crate) struct Session {
@@ -33,7 +33,7 @@ pub(crate) struct Session {
     /// Whether the command line leaves workloads out.
     pub(crate) is_partial: bool,
     pub(crate) parts: Vec<Part>,
-    /// A folder on a disk.
+    /// The folder in which servers keep their data for the measurements on disk.
     pub(crate) disk: PathBuf,
     /// The files that get the results after each part, so that an interrupted run keeps them.
     pub(crate) files: Vec<PathBuf>,
@@ -80,7 +80,8 @@ impl Session {
         if self.parts.contains(&Part::Fleet) { self.fleets(backends) } else { Ok(()) }
     }
 
-    /// Records each part as failed until it has been measured, so that an interrupted run cannot become the page.
+    /// Records each part as failed until it has been measured, so that the results of an interrupted run cannot be
+    /// published in `docs/benchmarks.md`.
     fn mark_pending(&mut self, backends: &[Backend]) {
         for backend in backends.iter().filter(|backend| backend.missing().is_none()) {
             let parts = self.parts.iter().filter(|part| backend.has(**part)).map(Part::to_string);
@@ -96,7 +97,8 @@ impl Session {
     /// Runs `measure`, records its error or panic, and saves the results. Returns an error only if saving fails.
     fn attempt(&mut self, backend: Backend, what: &str, measure: impl FnOnce(&mut Self) -> Result) -> Result {
         let (part, begin) = (format!("{backend}, {what}"), Instant::now());
-        // A part that failed may lack any of its workloads, so repeating only some of them is not enough.
+        // Clear an earlier failure only if the whole part is repeated, because the results of any of its workloads may
+        // be missing.
         if !(self.is_partial && matches!(what, "local" | "link" | "disk")) {
             self.results.failures.remove(&part);
         }
@@ -126,7 +128,8 @@ impl Session {
         self.run(running.backend, Setting::Local, &plan)?;
         let minio = self.results.local.servers.iter_mut().find(|server| server.backend == "s3");
         if let Some(minio) = minio.filter(|_| running.backend == Backend::S3) {
-            // MinIO does not report its version in its responses.
+            // Take the version from the server that we started, because MinIO does not report its version in its
+            // responses.
             minio.version = format!("MinIO {}", running.version().unwrap_or_default());
         }
         if running.backend.is_store() && plan.workloads.contains(&Workload::Uncontended) {
@@ -248,7 +251,8 @@ impl Session {
     }
 }
 
-/// Returns `polylock run`, and the program that people use on this server for the same purpose.
+/// Returns the programs to compare: `polylock run`, and the usual tool for running a command under a lock on this
+/// server.
 fn programs(polylock: &Path, running: &Running, link: Option<&Link>) -> Vec<Program> {
     let mut ours = Command::new(polylock);
     ours.args(["run", "bench", "--url", &running.url(link), "--", "true"]);

@@ -20,13 +20,14 @@ pub(crate) fn on(target: &Target, peers: bool) -> Vec<Box<dyn Contender>> {
     in_rust(target, peers).into_iter().chain(libraries).collect()
 }
 
-/// Returns polylock, the cheapest lock and the peers in Rust.
+/// Returns the contenders for a direct comparison: polylock, the minimal lock called *cheapest*, and other Rust lock
+/// libraries.
 #[cfg(feature = "suite")]
 pub(crate) fn rivals(target: &Target, peers: bool) -> Vec<Box<dyn Contender>> {
     in_rust(target, peers).into_iter().filter(|contender| contender.identity().kind != Kind::Raw).collect()
 }
 
-/// Returns a warning if contenders are left out because the target offers them no session.
+/// Returns a warning if contenders are left out because they cannot have their own SQL session, as behind a pooler.
 pub(crate) fn without_sessions(target: &Target) -> Option<String> {
     let text = "the contenders that need a session were skipped, because session locks are unsafe through a pooler \
                 or proxy, and missing on some clusters";
@@ -36,7 +37,7 @@ pub(crate) fn without_sessions(target: &Target) -> Option<String> {
 fn in_rust(target: &Target, peers: bool) -> Vec<Box<dyn Contender>> {
     let kind = target.kind();
     let drivers = find(&kind).map_or(&[][..], |backend| backend.drivers);
-    // These libraries open their own connections.
+    // These libraries open their own connections, so they are measured only on servers that need no login or TLS.
     let libraries: &[Driver] = match &*kind {
         #[cfg(all(feature = "peers", feature = "redis"))]
         "redis" => peers::REDIS,

@@ -58,7 +58,8 @@ struct Peer {
 impl Peer {
     fn python(name: &'static str, module: &str, source: &str) -> Self {
         let ask = format!("import {module}; print({module}.__version__)");
-        // Debian's packages are for Debian's interpreter, which may not be the first in the path.
+        // Try several interpreters. Debian's packages work only with Debian's Python, which may not be first on the
+        // PATH.
         let answer = |program: &str| {
             let output = Blocking::new(program).args(["-c", &ask]).stderr(Stdio::null()).output().ok()?;
             let version = String::from_utf8_lossy(&output.stdout).trim().to_owned();
@@ -81,7 +82,7 @@ impl Peer {
 
     fn curator() -> Self {
         let jars = CURATOR.map(|jar| format!("{JARS}/{jar}.jar"));
-        // Debian also installs the JAR under a name that includes its version.
+        // Read the version from a file name. Debian also installs the JAR under a name that includes its version.
         let version = fs::read_dir(JARS).into_iter().flatten().flatten().find_map(|file| {
             Some(
                 file.file_name().to_str()?.strip_prefix("curator-recipes-")?.strip_suffix(".jar")?.to_owned(),

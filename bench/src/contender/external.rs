@@ -1,4 +1,5 @@
-//! Drives a peer's program line by line. `bench/peers/loops.py` describes the commands.
+//! Controls the process of a lock library in another language, which is called a peer. `bench/peers/loops.py` describes
+//! the commands.
 
 use std::{ops::Range, process::Stdio, sync::Arc, time::Duration};
 
@@ -43,7 +44,8 @@ impl PeerProcess {
 }
 
 impl ExternalClient {
-    /// Starts a peer whose files are in a folder, and waits until it is ready.
+    /// Starts a peer, and waits until it is ready. `folder` contains the peer's files, and is kept as long as the
+    /// process.
     pub(crate) async fn start(mut command: Command, folder: TempDir) -> Result<Self> {
         let mut process =
             PeerProcess { program: Program::start(command.stderr(Stdio::null()))?, _folder: folder };
@@ -61,7 +63,7 @@ impl ExternalClient {
         self.count_pairs("throughput", name, tasks, span).await
     }
 
-    /// Like [`throughput`](Self::throughput), for any of the peer's commands that counts pairs.
+    /// Like [`throughput`](Self::throughput), for any of the peer's commands that counts acquire-release pairs.
     pub(crate) async fn count_pairs(
         &self,
         command: &str,

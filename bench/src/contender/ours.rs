@@ -1,4 +1,4 @@
-//! polylock itself.
+//! The contender that measures polylock itself.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -112,7 +112,8 @@ struct Seen {
 impl Renewals {
     /// Preallocates resident memory for `claims` claims.
     pub(crate) fn with_room(claims: usize) -> Result<Self> {
-        // A growing map would free resident memory, which the locks could then use without being counted.
+        // Fill the map once in advance. If the map grew during the measurement, it would free resident memory that the
+        // locks could then use without being counted.
         let mut leases = HashMap::with_capacity(claims);
         for _ in 0..claims {
             leases.insert(Owner::random()?, Lease::new(Moment::now(), Duration::ZERO));
@@ -198,7 +199,8 @@ mod tests {
         let options = Options::default().with_ttl(Duration::from_secs(30));
         let asked = Duration::from_secs(33);
         let begin = Moment::from_start(Duration::from_secs(100));
-        // Takes the length of the granted lease, and the time at which the renewal is answered.
+        // This closure returns how late a renewal is, given the length of the granted lease and the time of the
+        // renewal's reply.
         let lateness = |length: Duration, answered: Duration| {
             let renewals = Renewals::default();
             let claim = Claim::new(Name::new("a").unwrap(), Owner::random().unwrap(), asked);

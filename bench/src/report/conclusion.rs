@@ -13,7 +13,7 @@ const LEADS: [&str; 3] = ["the lowest latency", "the highest throughput", "the f
 /// A server on which polylock has passed all its measurements.
 pub(super) struct Candidate {
     pub(super) name: String,
-    /// Latency, throughput and hand-over, as far as they were measured.
+    /// The costs for latency, throughput and hand-over. A cost is `None` if it was not measured.
     pub(super) costs: [Option<Cost>; 3],
     pub(super) guarantees: Option<Guarantees>,
 }
@@ -27,7 +27,8 @@ pub(super) struct Cost {
 }
 
 impl Cost {
-    /// `rounds` only gives the relative spread, so it can be in another unit than `typical`.
+    /// Creates a cost from its typical value. `rounds` only gives the relative spread, so its unit may differ from the
+    /// unit of `typical`.
     pub(super) fn new(typical: f64, rounds: Vec<f64>) -> Option<Self> {
         let (best, worst) =
             (rounds.iter().copied().reduce(f64::min)?, rounds.iter().copied().reduce(f64::max)?);
@@ -44,7 +45,8 @@ impl Cost {
     }
 }
 
-/// Returns the sentence without its full stop. It recommends a server only if no other one is better in any respect.
+/// Returns the report's conclusion, without a full stop. The conclusion recommends a server only if no other server is
+/// better in any respect.
 pub(super) fn conclusion(candidates: &[Candidate], rounds: usize) -> String {
     match candidates {
         [] => return "No server can be recommended".into(),
@@ -87,7 +89,8 @@ pub(super) fn conclusion(candidates: &[Candidate], rounds: usize) -> String {
     format!("{advice}: {}", clauses.join("; "))
 }
 
-/// Returns the candidates that no other one clearly beats in a cost, or `None` unless at least two have that cost.
+/// Returns the candidates that are not clearly beaten in the cost at `index`. Returns `None` if that cost was measured
+/// for fewer than two candidates.
 fn fastest(candidates: &[Candidate], index: usize) -> Option<Vec<&str>> {
     let costs: Vec<_> =
         candidates.iter().filter_map(|it| Some((it.name.as_str(), it.costs[index]?))).collect();
@@ -96,7 +99,7 @@ fn fastest(candidates: &[Candidate], index: usize) -> Option<Vec<&str>> {
 }
 
 /// Returns the safest candidates, or `None` if any guarantees are unknown. Only the candidates with the widest scope
-/// are considered, and the safest must survive every fault that any of those survives.
+/// are compared. To be safest, a candidate must survive every fault that any compared candidate survives.
 fn safest(candidates: &[Candidate]) -> Option<Vec<&str>> {
     let mut all: Vec<_> =
         candidates.iter().map(|it| Some((it.name.as_str(), it.guarantees?))).collect::<Option<_>>()?;

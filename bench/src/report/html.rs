@@ -46,7 +46,7 @@ fn anchor(title: &str) -> String {
     title.to_lowercase().replace([' ', ','], "-")
 }
 
-/// Compares the contenders of each server that has more than one.
+/// Writes plots that compare the contenders on each server, unless only one contender was measured there.
 fn contests(out: &mut String, rows: &[Row]) {
     for rows in rows.chunk_by(|one, other| one.server == other.server) {
         let measured: Vec<_> = rows.iter().filter(|row| !row.cells.is_empty()).collect();

@@ -37,7 +37,7 @@ impl Section {
 
 pub(crate) struct Table {
     pub(crate) columns: Vec<Column>,
-    /// Each line has one cell per column.
+    /// The rows of the table, each with one cell per column.
     pub(crate) lines: Vec<Vec<String>>,
 }
 

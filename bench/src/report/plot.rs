@@ -69,7 +69,7 @@ fn plot(out: &mut String, figure: &str, lines: &[Line]) {
     let step = ((last - first) / STEPS).ceil() as usize;
     for power in (first as i32..=last as i32).step_by(step) {
         let (x, y, text) = (x(f64::from(power)), bottom + 14, power_of_ten(power));
-        // A centred label at either end would be clipped.
+        // Align the labels at the ends of the axis inwards, because they would be clipped if they were centred.
         let anchor = if x < 20.0 {
             "start"
         } else if x > WIDTH - 20.0 {

@@ -3,8 +3,8 @@
 use super::cell::Cell;
 use crate::results::{Figures, Kind, Measurement, Outcome, Results, Workload};
 
-/// Compares a measurement with the cheapest locking sequence. That sequence cannot always wait, so hand-overs
-/// are compared with the fastest other lock that never had two holders.
+/// Compares a measurement with the minimal lock called *cheapest*. That lock cannot always wait, so hand-overs are
+/// compared with the fastest other lock that never had two holders.
 pub(crate) fn ratio(results: &Results, measurement: &Measurement) -> Option<Cell> {
     let (figure, unit) = match measurement.workload {
         Workload::Uncontended => ("time of a pair", "to the cheapest"),
@@ -30,15 +30,15 @@ pub(crate) struct Spread {
 }
 
 impl Spread {
-    /// Returns `None` unless the figure and at least one round are finite.
+    /// Computes the spread. Returns `None` unless `overall` and at least one of the rounds are finite.
     pub(crate) fn new(overall: f64, rounds: &[f64]) -> Option<Self> {
         let finite = || rounds.iter().copied().filter(|round| round.is_finite());
         let (least, most) = (finite().reduce(f64::min)?, finite().reduce(f64::max)?);
         overall.is_finite().then_some(Self { overall, least, most })
     }
 
-    /// Divides the figures that the tables print, so that a reader can check the ratio. Its range compares the turns of
-    /// the same round, because they have a similar background load.
+    /// Returns the ratio of two measurements. The overall ratio divides the figures that the tables print, so that a
+    /// reader can check it. The range compares figures from the same round, because they had a similar background load.
     pub(crate) fn of_ratio(one: &Measurement, other: &Measurement) -> Option<Self> {
         let ((one, own_rounds), (other, other_rounds)) = (main_figure(one)?, main_figure(other)?);
         let ratios: Vec<f64> = own_rounds.iter().zip(other_rounds).map(|(one, other)| one / other).collect();

@@ -14,7 +14,7 @@ pub(crate) struct Row {
     pub(crate) server: String,
     pub(crate) contender: String,
     pub(crate) kind: Kind,
-    /// Empty if nothing was measured. The note gives the reason.
+    /// The row's figures. If nothing was measured, this list is empty and `note` gives the reason.
     pub(crate) cells: Vec<Cell>,
     pub(crate) note: String,
 }

@@ -22,7 +22,7 @@ use crate::{
 /// The default of Spring's `idleBetweenTries`.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Each statement has two parameters: the owner in hexadecimal, and then the name.
+/// The SQL statements for a lease row. Each has two parameters: the owner in hexadecimal, and then the lock's name.
 #[derive(Clone)]
 pub(super) struct Statements {
     /// Inserts the row of a free lock, unless the lock has a row.
@@ -46,7 +46,8 @@ pub(super) fn client<C: Session>(pool: Arc<Pool<C>>, statements: Statements) -> 
             name: format!("{name}-row"),
             owner: Owner::random()?.to_hex(),
             has_row: false,
-            // The waiters of a workload start together. If they also polled together, few of them would find the lock free.
+            // Randomize the first pause. The waiters start together, and if they also polled together, few would find
+            // the lock free.
             next_pause: PAUSE.mul_f64(fastrand::f64()),
         })
     }))

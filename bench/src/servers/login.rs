@@ -21,7 +21,7 @@ pub(crate) fn of(target: &Target) -> Result<Login> {
         }
         return Ok(polylock::backend::redis::RedisOptions::from_url(url)?.login().clone());
     }
-    // An endpoint of etcd may have a scheme of its own.
+    // Also search the rest of the URL for `https://`, because each etcd endpoint may have its own scheme.
     let is_secure = matches!(url.scheme(), "etcds" | "https" | "zookeepers")
         || url.rest().to_lowercase().contains("https://");
     let mut login = Login::new(Duration::ZERO).read(&mut url, &target.authority()?, &[])?;

@@ -40,7 +40,7 @@ pub(super) async fn ask(target: &crate::target::Target, address: &Address, reque
     stream.write_all(request.as_bytes()).await.ok()?;
     stream.flush().await.ok()?;
     let mut answer = Vec::new();
-    // A server may close the connection without ending TLS first.
+    // Ignore errors, because a server may close the connection without ending TLS first.
     let _ = stream.read_to_end(&mut answer).await;
     Some(String::from_utf8_lossy(&answer).into_owned())
 }

@@ -13,18 +13,18 @@ use crate::{
 const WARM_UP: usize = 2;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A program's name on the page, and its command line.
+/// A program's name in `docs/benchmarks.md`, and its command line.
 pub type Program = (&'static str, std::process::Command);
 
 /// Runs the programs in turn, and returns the median time of each from its start to its end, in milliseconds.
 ///
 /// # Errors
 ///
-/// A program cannot be started, fails or hangs.
+/// Returns an error if a program cannot start, fails or hangs.
 ///
 /// # Cancel safety
 ///
-/// The program that runs is killed.
+/// Dropping the future kills the program that is running.
 pub async fn time_programs(programs: Vec<Program>, runs: usize) -> Result<Vec<(&'static str, f64)>> {
     let timed = |(name, command): Program| (name, Command::from(command), Latencies::new());
     let mut programs: Vec<_> = programs.into_iter().map(timed).collect();

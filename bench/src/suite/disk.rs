@@ -1,4 +1,4 @@
-//! The time of a write that is synced to a disk.
+//! Measures the time of a write that is synced to a disk.
 
 use std::{
     io::{self, Write},
@@ -16,7 +16,7 @@ const TMPFS: rustix::fs::FsWord = 0x0102_1994;
 ///
 /// # Errors
 ///
-/// The folder is in memory, or cannot be written.
+/// Returns an error if the folder is in memory or cannot be written.
 pub fn sync_time(folder: &Path) -> io::Result<f64> {
     if rustix::fs::statfs(folder)?.f_type == TMPFS {
         return Err(io::Error::other("it is in memory, not on a disk"));

@@ -23,10 +23,10 @@ use crate::{
     target::Target,
 };
 
-/// The clients start to wait one after another, as the instances of an application do.
+/// The delay between two clients starting to wait. They start one after another, as the instances of an application do.
 const START_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A series of hand-overs ends after this number, or after [`HANDOVER_TIME`] if that comes first.
+/// The maximum number of hand-overs in a series. The series ends earlier if [`HANDOVER_TIME`] has passed.
 const HANDOVERS: u32 = 200;
 const HANDOVER_TIME: Duration = Duration::from_secs(8);
 
@@ -48,11 +48,11 @@ impl Fleet {
     ///
     /// # Errors
     ///
-    /// A client cannot acquire or keep the lock, or the server does not report its requests.
+    /// Returns an error if a client cannot acquire or keep the lock, or if the server does not report its requests.
     ///
     /// # Cancel safety
     ///
-    /// The lock may stay held until its lease ends.
+    /// If you drop the future, the lock may stay held until its lease ends.
     pub async fn measure(
         self,
         server: SocketAddr,
@@ -101,7 +101,8 @@ impl Fleet {
     }
 }
 
-/// Waits until no other process of this program measures hand-overs, and makes the others wait until the file is closed.
+/// Takes a file lock, so that only one process of this program measures hand-overs at a time. Closing the returned file
+/// releases the lock.
 ///
 /// Hand-overs that compete for the CPU take longer, so they would include more of the waiters' regular requests.
 async fn take_turn() -> Result<File> {
@@ -147,7 +148,8 @@ impl Waiters {
 
 struct Counter {
     relay: Arc<Relay>,
-    /// The clients of etcd and ZooKeeper send requests without waiting for replies, so only the server can count them.
+    /// Reads the request count from the server for etcd and ZooKeeper. The relay cannot count their requests, because
+    /// their clients do not wait for each reply.
     probe: Option<Box<dyn Probe>>,
 }
 

@@ -28,7 +28,7 @@ impl Link {
     ///
     /// # Errors
     ///
-    /// The relay cannot be started.
+    /// Returns an error if the relay cannot start.
     pub fn to(server: SocketAddr, delay: Duration) -> io::Result<Self> {
         let mut command = Command::new(std::env::current_exe()?);
         let process = command.arg(RELAY).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
@@ -48,7 +48,7 @@ impl Link {
     ///
     /// # Errors
     ///
-    /// A relay does not answer.
+    /// Returns an error if either relay does not answer.
     pub fn times(&mut self) -> io::Result<LinkTimes> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let link = Self::to(listener.local_addr()?, self.delay)?;

@@ -34,13 +34,13 @@ use crate::{
 pub enum Setting {
     /// On this machine, with its data in memory.
     Local,
-    /// The same server, behind a [`Link`].
+    /// On this machine, with its data in memory, behind a [`Link`] that adds latency.
     Link,
     /// On this machine, with every write synced to a disk.
     Disk,
 }
 
-/// Like [`run`](crate::run), but with shorter turns for the secondary figures of the page.
+/// Like [`run`](crate::run), but spends less time on the secondary figures of `docs/benchmarks.md`.
 ///
 /// With a link or a disk, only the locks that polylock is compared with take part.
 pub async fn run(
@@ -55,9 +55,10 @@ pub async fn run(
         .results
 }
 
-/// Returns the workloads in which a contender's figure is secondary. The section "Method" of the page lists them.
+/// Returns the workloads in which a contender's figure is secondary. The section "Method" of `docs/benchmarks.md` lists
+/// them.
 ///
-/// The contenders share the rounds of the uncontended workload, so only polylock's entry shortens those.
+/// All contenders run together in the uncontended workload, so only polylock's entry can shorten that workload.
 fn shortened(backend: &str, contender: &Contender) -> &'static [Workload] {
     match (backend, contender.kind) {
         ("mariadb" | "postgres", Kind::Cheapest) => &[Workload::HandoverBetween],

@@ -20,16 +20,16 @@ enum Names {
     New,
 }
 
-/// Measures each contender of the throughput workload except *raw*, with one task and with 64. The names stay on the
-/// server, so it should not be used for anything else.
+/// Measures each contender of the throughput workload except *raw*, with one task and with 64. The locks' data is not
+/// removed, so do not use the server for anything else.
 ///
 /// # Errors
 ///
-/// A contender cannot connect or lock.
+/// Returns an error if a contender fails to connect or to lock.
 ///
 /// # Cancel safety
 ///
-/// Some locks may stay held.
+/// If you drop the future, some locks may stay held.
 pub async fn new_names(url: &str, plan: &Plan) -> Result<Vec<NameRates>> {
     let mut target = Target::new(url)?;
     target.isolate()?;

@@ -109,7 +109,7 @@ impl Relay {
 
     async fn forward(self: Arc<Self>, mut client: TcpStream) -> io::Result<()> {
         let (connection, mut due) = unbounded_channel();
-        // The handshake of TCP takes a round trip, too.
+        // Delay the connection by one round trip, to simulate the TCP handshake.
         self.hold(Vec::new(), &connection);
         due.recv().await;
         let mut server = TcpStream::connect(self.server).await?;
@@ -128,7 +128,8 @@ impl Relay {
         };
         let replies = async {
             let mut buffer = vec![0; BUFFER];
-            // After a reset, the client still gets what the server sent before it.
+            // Treat a reset like the end of the stream, so that the client still gets the data that the server sent
+            // earlier.
             while let Ok(length @ 1..) = from_server.read(&mut buffer).await {
                 is_answered.store(true, Relaxed);
                 self.replies.fetch_add(1, Relaxed);
@@ -163,7 +164,7 @@ async fn deliver(mut queue: UnboundedReceiver<Delayed>, timer: AsyncFd<OwnedFd>)
             timerfd_settime(&timer, TimerfdTimerFlags::ABSTIME, &once)?;
             timer.readable().await?.clear_ready();
         }
-        // The client may have gone.
+        // Ignore the error, because the client may have disconnected.
         let _ = connection.send(bytes);
     }
     Ok(())

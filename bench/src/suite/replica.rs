@@ -1,4 +1,4 @@
-//! The memory of a replica of `polylock cron` with the largest crontab.
+//! Measures the memory that a `polylock cron` process needs for the largest crontab.
 
 use std::{fs, path::Path, process::Stdio, time::Duration};
 
@@ -14,8 +14,6 @@ const TIMEOUT: Duration = Duration::from_mins(4);
 
 /// Runs 1,000 short jobs, all due in the same minute, in one `polylock cron` process. Returns the peak resident memory
 /// of that process in megabytes, without the commands and their supervisors.
-///
-/// The commands and the processes that supervise them are not included.
 ///
 /// # Errors
 ///

@@ -1,4 +1,4 @@
-//! How many requests a lock sends to a server that speaks HTTP.
+//! Counts the requests that a lock sends to an HTTP server.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +15,11 @@ const PAIRS: u32 = 20;
 ///
 /// # Errors
 ///
-/// A contender cannot connect or lock.
+/// Returns an error if a contender fails to connect or to lock.
 ///
 /// # Cancel safety
 ///
-/// The locks stay on the server.
+/// If you drop the future, the locks are not removed from the server.
 pub async fn requests_of_a_pair(url: &str, link: &mut Link) -> Result<BTreeMap<String, f64>> {
     let mut target = Target::new(url)?;
     let scratch = target.isolate()?;
@@ -33,7 +33,7 @@ async fn count(target: &Target, link: &mut Link) -> Result<BTreeMap<String, f64>
     for contender in contenders::on(target, false) {
         let client = contender.open(target).await?;
         let mut lock = client.lock(&target.name("requests"))?;
-        // The first pair also connects, and creates the lock.
+        // Do not count the first acquire and release, which also connect and create the lock.
         lock.pair().await?;
         let before = link.requests()?;
         for _ in 0..PAIRS {

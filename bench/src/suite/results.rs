@@ -26,7 +26,7 @@ pub struct SuiteResults {
     /// The time of a synced write, as measured before each server.
     #[serde(default)]
     pub sync_ms: BTreeMap<String, f64>,
-    /// The programs that run a command under a lock.
+    /// The running times of the programs that run a command under a lock.
     #[serde(default)]
     pub commands: BTreeMap<String, Vec<CommandTime>>,
     /// The peak memory of `polylock cron` with 1,000 jobs on Redis.
@@ -37,7 +37,7 @@ pub struct SuiteResults {
     /// The load on the server for each fleet size.
     #[serde(default)]
     pub fleets: BTreeMap<String, Vec<FleetLoad>>,
-    /// The rates on used and on new names.
+    /// The locks per second on names that were used before, and on new names.
     #[serde(default)]
     pub new_names: BTreeMap<String, Vec<NameRates>>,
     /// Why a part was not measured to its end. The key names the backend and the part.
@@ -45,7 +45,7 @@ pub struct SuiteResults {
     pub failures: BTreeMap<String, String>,
 }
 
-/// What a link adds to a request.
+/// The latency and the CPU time that a link adds to a request.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct LinkTimes {
     /// The median time for one byte to an echo server and back, without load.
@@ -57,7 +57,7 @@ pub struct LinkTimes {
 /// The median time of a program from its start to its end.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CommandTime {
-    /// `polylock run`, `flock`, …
+    /// The program's name, such as `polylock run` or `flock`.
     pub program: String,
     /// The time in [`Setting::Local`].
     pub local_ms: f64,
@@ -72,9 +72,9 @@ pub struct NameRates {
     pub contender: Contender,
     /// The number of tasks.
     pub tasks: usize,
-    /// Each task always locks the same name.
+    /// The rates when each task always locks the same name.
     pub used: Vec<f64>,
-    /// No name is locked twice.
+    /// The rates when no name is locked twice.
     pub new: Vec<f64>,
 }
 
@@ -83,11 +83,11 @@ pub struct NameRates {
 pub struct FleetLoad {
     /// The number of clients.
     pub clients: usize,
-    /// Each client has used a lock once, and now does nothing.
+    /// The load while all clients are idle, after each has used a lock once.
     pub idle: Load,
-    /// One client holds a lock, and all others wait for it.
+    /// The load while one client holds a lock and all other clients wait for it.
     pub waiting: Load,
-    /// The clients pass the lock on as fast as they can.
+    /// The load while the clients pass the lock on as fast as they can.
     pub handover: Load,
 }
 
@@ -130,7 +130,7 @@ impl SuiteResults {
             .filter_map(|(title, results)| Some((title, results.filter(|it| !it.servers.is_empty())?)))
     }
 
-    /// Adds results. They replace those of the same backend and workload in this setting.
+    /// Adds results, replacing any earlier results for the same backend, workload and setting.
     pub fn merge(&mut self, setting: Setting, new: Results) {
         let empty = || Results { servers: Vec::new(), measurements: Vec::new(), ..new.clone() };
         let old = match setting {

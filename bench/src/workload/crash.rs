@@ -42,7 +42,8 @@ async fn turns(harness: &Harness<'_>) -> Result<Figures> {
         let mut holder = Child::start(harness.target, Instruction::HoldOne { ttl: TTL }).await?;
         holder.receive(TIMEOUT).await?.lease()?;
         let lock = locks.lock(harness.target.name("crash"))?;
-        // The set aborts the waiter if the run is stopped. Otherwise it would take the lock after the cleanup.
+        // The `JoinSet` aborts the waiter if the run is stopped. Otherwise the waiter would take the lock after the
+        // cleanup.
         let mut waiter = JoinSet::new();
         waiter.spawn(async move { (lock.acquire().await, Moment::now()) });
         // Let the waiter start, and then kill between two renewals. A renewal in flight would extend the

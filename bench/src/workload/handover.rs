@@ -17,7 +17,7 @@ const PROCESSES: usize = 4;
 /// code.
 const WARM_UP: Duration = Duration::from_millis(200);
 
-/// The holds of one turn.
+/// The holds that one contender made in one round.
 struct Turn {
     holds: Vec<Hold>,
     begin: u64,
@@ -42,7 +42,7 @@ pub(crate) async fn within(harness: &Harness<'_>) -> Outcomes {
     rounds(harness, Workload::HandoverWithin, turn, figures).await
 }
 
-/// Spreads the same number of waiters over four processes.
+/// Spreads the waiters over four processes.
 pub(crate) async fn between(harness: &Harness<'_>) -> Outcomes {
     if let Some(absent) = harness.one_process() {
         return harness.ours(absent);
@@ -88,7 +88,8 @@ async fn between_turn(harness: &Harness<'_>, participant: &Participant, round: u
     for process in 0..PROCESSES {
         let instruction = Instruction::Contend {
             contender: participant.identity.name.clone(),
-            // etcd reads through a lock's deleted keys, so with one name each round would be slower than the last.
+            // Use a new name in each round. etcd reads through a lock's deleted keys, so with one name each round would
+            // be slower than the last.
             name: harness.target.name(&format!("handover-{round}")),
             spare: harness.target.name("handover-first"),
             waiters: process * each..(process + 1) * each,

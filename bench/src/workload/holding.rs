@@ -86,7 +86,7 @@ pub(crate) async fn hold_many(
     let cpu = cpu_time();
     tokio::time::sleep(span).await;
     let cpu = cpu_time() - cpu;
-    // Read last, so that it includes the renewal task of every lock and the memory that renewals need.
+    // Measure the memory last, so that the figure includes each lock's renewal task and the memory that renewals need.
     let bytes_per_lock = resident()?.saturating_sub(before) as f64 / locks as f64;
     let lost = guards.iter().filter(|guard| !guard.is_held()).count();
     parent

@@ -47,7 +47,7 @@ pub(crate) struct Participant {
     pub(crate) contender: Box<dyn Contender>,
     /// The contender's client, or the reason why it is not connected.
     pub(crate) client: Result<Arc<dyn Client>>,
-    /// The workloads in which this contender's turns have a quarter of the planned length.
+    /// The workloads in which this contender is measured for only a quarter of the planned time.
     pub(crate) shortened: &'static [Workload],
 }
 
@@ -109,7 +109,8 @@ impl From<Without> for Outcome {
     }
 }
 
-/// For Curator, this includes the start of a JVM, which takes more than ten seconds on a busy machine.
+/// The timeout for connecting a contender. For Curator, it must cover the start of a JVM, which takes more than ten
+/// seconds on a busy machine.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for one acquire and release, which is longer than any expected wait.
 const PAIR: Duration = Duration::from_secs(20);
@@ -231,7 +232,7 @@ impl Harness<'_> {
         format!("{}: {}", self.target.kind(), workload.title())
     }
 
-    /// Returns outcomes that contain only this outcome for polylock.
+    /// Returns a list whose only entry assigns `outcome` to polylock.
     fn ours(&self, outcome: Outcome) -> Outcomes {
         self.participants.first().map(|ours| (ours.identity.clone(), outcome)).into_iter().collect()
     }

@@ -57,7 +57,7 @@ async fn run(locks: Vec<Box<dyn Lock>>, span: Duration) -> Result<(Vec<Box<dyn L
     for mut lock in locks {
         tasks.push(async move {
             let mut count = 0;
-            // At least one pair, so that every task has its connection after the warm-up.
+            // Lock at least once, so that every task has its connection after the warm-up.
             while count == 0 || now() < end {
                 lock.acquire().await?;
                 lock.release().await?;

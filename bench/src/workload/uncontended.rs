@@ -15,7 +15,7 @@ use crate::{
 
 struct Runner {
     lock: Box<dyn Lock>,
-    // Closes the connection when dropped.
+    // This field keeps the client alive, because dropping the client closes its connection.
     _client: Arc<dyn Client>,
     acquire: Latencies,
     release: Latencies,
@@ -41,7 +41,7 @@ pub(crate) async fn uncontended(harness: &Harness<'_>) -> (Outcomes, bool) {
     harness.progress.begin(&harness.title(Workload::Uncontended), harness.plan.rounds as u64 + 1);
     harness.progress.step("warming up");
     alternate(&mut runners, harness.plan.warm_up(harness.target.backend()), |_, _, _| {}).await;
-    // The contenders share each round, and polylock is always the first of them.
+    // All contenders run together, so use the round length of polylock, which is always the first participant.
     let span = harness.participants[0].span(harness.plan, Workload::Uncontended);
     for round in 0..harness.plan.rounds {
         harness.progress.step(&format!(
@@ -62,8 +62,8 @@ pub(crate) async fn uncontended(harness: &Harness<'_>) -> (Outcomes, bool) {
     )
 }
 
-/// Repeatedly runs one pair per contender. The order is shuffled each time, so that no contender always
-/// follows the one that leaves the caches cold.
+/// Repeatedly lets each contender acquire and release its lock once. The order is shuffled each time, so that no
+/// contender always follows a rival that leaves the caches cold.
 async fn alternate(
     runners: &mut [std::result::Result<Runner, Without>],
     span: Duration,

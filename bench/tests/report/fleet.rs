@@ -1,4 +1,4 @@
-//! The connections and requests of many clients: how they are counted, and their section of the page.
+//! Tests how the connections and requests of many clients are counted, and their section of `docs/benchmarks.md`.
 
 use std::fs;
 
@@ -52,7 +52,7 @@ mod redis {
             fleet.measure(redis.wire().unwrap(), url).await.unwrap();
         assert_eq!([idle, waiting, handover].map(|load| load.connections), [5; 3]);
         assert_eq!(idle.requests, 0.0);
-        // One request releases the lock, and the other joins the queue again.
+        // A hand-over takes two requests: the holder releases the lock, and then joins the queue again.
         assert_eq!(handover.requests.round(), 2.0);
     }
 }

@@ -1,4 +1,4 @@
-//! The short page in polylock's documentation, and its charts.
+//! Tests the generated page `docs/benchmarks.md` and its charts.
 
 use lock_bench::{
     report::manual,
@@ -46,7 +46,7 @@ fn bars_are_as_long_as_their_figures() {
     results.measurements.retain(|it| it.workload == Workload::Uncontended);
     let files = manual(&results.clone().into());
     let chart = parsed(&files[1].1);
-    // The first two are the legend.
+    // Skip the first two rectangles, which belong to the legend.
     let bars = elements(&chart, "rect").skip(2).map(|bar| {
         let figure = bar.next_sibling_element().and_then(|text| text.text()).unwrap().replace(',', "");
         (bar.attribute("width").unwrap().parse::<f64>().unwrap(), figure.parse::<f64>().unwrap())

@@ -1,4 +1,4 @@
-//! Locks on names that are used only once: how they are measured, and their section of the page.
+//! Tests the measurement of lock names that are used only once, and its section of `docs/benchmarks.md`.
 
 use std::fs;
 
@@ -41,7 +41,7 @@ mod redis {
     async fn each_new_name_leaves_a_counter() {
         let redis = Redis::start(&[]).unwrap();
         let url = redis.url(None) + "?ttl=1h&connect_timeout=1m";
-        // In so short a turn, each task locks exactly once.
+        // The measurement is so short that each task locks exactly once.
         let plan = Plan { rounds: 1, seconds: 1e-9, ..Plan::new([&url]) };
         let rates = new_names(&url, &plan).await.unwrap();
         let measured: Vec<_> = rates.iter().map(|rates| (&*rates.contender.name, rates.tasks)).collect();

@@ -1,4 +1,4 @@
-//! The page: what it loads, who can read it, and its plots.
+//! Tests the HTML report: the resources that it loads, its accessibility and its plots.
 
 use lock_bench::{
     report::{html, markdown, table},

@@ -1,4 +1,4 @@
-//! The results of `cargo xtask bench`: how they are merged, and the tables that span their parts.
+//! Tests how the results of `cargo xtask bench` are merged, and the tables that combine several parts.
 
 use lock_bench::{
     report::{manual, write_manual},

@@ -1,4 +1,4 @@
-//! The table and the sentence that open a report.
+//! Tests the table and the sentence that open a report.
 
 use lock_bench::{
     Comparison,

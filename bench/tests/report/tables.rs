@@ -88,7 +88,7 @@ fn hand_overs_are_compared_with_the_best_other_lock() {
             |line: &str| line.contains(&format!("| {name} |")) && line.contains(&format!("| {ratio} |"));
         assert!(markdown.lines().any(has), "{name} {ratio}\n{markdown}");
         assert!(page.contains(ratio), "{name} {ratio}");
-        // A terminal may break it at its space.
+        // Look for each word separately, because the terminal report may wrap a ratio at its space.
         assert!(ratio.split(' ').all(|part| terminal.contains(part)), "{name} {ratio}\n{terminal}");
     }
     let alone = markdown.lines().find(|line| line.starts_with("| mysql | polylock |")).unwrap();

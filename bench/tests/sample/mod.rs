@@ -153,7 +153,7 @@ fn backend(results: &mut Results, server: usize, pair: f64) {
         let outcome = Outcome::Measured(figures);
         results.measurements.push(Measurement { server, workload, contender: contender.clone(), outcome });
     };
-    // These are out of order on purpose, to test that the reports sort them.
+    // These measurements are out of order on purpose, to test that the reports sort them.
     add(Workload::Uncontended, &cheapest, uncontended(pair * 0.91));
     add(Workload::Uncontended, &raw, uncontended(pair));
     add(Workload::Uncontended, &ours, uncontended(pair * 1.08 + 1.5));

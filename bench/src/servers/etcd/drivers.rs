@@ -46,8 +46,9 @@ pub(crate) const ALL: [driver::Driver; 3] = [
     },
 ];
 
-/// The waiting workload ends by cancelling all its waiters. That can deadlock the watch stream that all Lock calls on a
-/// member share, after which no client's waiting call returns: <https://github.com/etcd-io/etcd/issues/20716>.
+/// Excludes etcd's Lock call from the waiting workload, which ends by cancelling all its waiters. The cancellations can
+/// deadlock the watch stream that all Lock calls on a member share, after which no client's waiting call returns:
+/// <https://github.com/etcd-io/etcd/issues/20716>.
 fn would_deadlock(workload: Workload) -> Option<&'static str> {
     (workload == Workload::Waiting)
         .then_some("cancelling many Lock calls at once can deadlock etcd's lock service")
@@ -123,7 +124,8 @@ impl Leases {
     }
 }
 
-/// Takes a lock whose queue is empty, and compares the owner to release it.
+/// A lock that sends the same transactions as polylock. An acquire succeeds if the queue is empty, and a release checks
+/// the owner.
 struct Queued {
     kv: KvClient,
     lease: i64,
@@ -187,8 +189,8 @@ impl Lock for Put {
     }
 }
 
-/// The server's own Lock call. The revision of its key could serve as a fencing token. The lease identifies
-/// the holder, so each contender for a name needs its own.
+/// A lock that uses etcd's own Lock call. The revision of its key could serve as a fencing token. The lease identifies
+/// the holder, so each task that competes for a name needs its own lease.
 struct Call {
     leases: Leases,
     name: String,

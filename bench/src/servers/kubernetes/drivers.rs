@@ -37,7 +37,7 @@ async fn cheapest(target: &Target) -> Result<Arc<dyn Client>> {
 struct Cheapest {
     leases: Api<Lease>,
     name: String,
-    /// The result of the last write. Its version is the condition of the next one.
+    /// The Lease that the last write returned. The next write is conditional on this Lease's version.
     last: Option<Lease>,
 }
 
@@ -49,7 +49,7 @@ impl Cheapest {
         };
         let spec = lease.spec.get_or_insert_default();
         (spec.holder_identity, spec.lease_duration_seconds) = (holder, Some(LEASE.as_secs().try_into()?));
-        // The server keeps the managed fields if a write omits them.
+        // Leave the managed fields out of the request. The server keeps them if a write omits them.
         lease.metadata.managed_fields = None;
         self.last = Some(self.leases.replace(&self.name, &PostParams::default(), &lease).await?);
         Ok(())

@@ -32,7 +32,8 @@ pub(crate) async fn dial(target: &Target) -> Result<Api<Lease>> {
 #[async_trait]
 impl Probe for Kubernetes {
     async fn describe(&mut self) -> Result<results::Server> {
-        // This runs before `dial`, whose errors could repeat a part of an invalid kubeconfig.
+        // Connect through polylock's backend before anything calls `dial`, whose errors could reveal part of an invalid
+        // kubeconfig.
         store::describe(&self.0, "that of its etcd").await
     }
 }

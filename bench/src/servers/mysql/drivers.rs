@@ -76,7 +76,7 @@ impl Lock for RawLock {
         self.owner = *Owner::random()?.as_bytes();
         let mut lent = self.pool.lend().await?;
         if !self.take(&mut lent.connection).await? {
-            // A lock has no row before its first use.
+            // Insert the row and try again, because a lock has no row before its first use.
             let insert = sqlx::query(AssertSqlSafe(self.insert.clone())).bind(self.name.as_bytes());
             insert.execute(&mut lent.connection).await?;
             if !self.take(&mut lent.connection).await? {

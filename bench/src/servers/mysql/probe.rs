@@ -90,8 +90,8 @@ impl Probe for Mysql {
         })
     }
 
-    /// The total counts client statements. The counts by kind add up to more, because prepared statements
-    /// count twice.
+    /// Counts the statements that clients have sent. The counts by kind add up to more than the total, because they
+    /// include prepared statements twice.
     async fn commands(&mut self) -> Option<Commands> {
         let told = self
             .pairs("SHOW GLOBAL STATUS WHERE Variable_name = 'Questions' OR Variable_name LIKE 'Com\\_%'")

@@ -55,7 +55,7 @@ const RELEASE: &str = "UPDATE polylock.locks SET owner = NULL, label = '', deadl
 
 struct RawLock {
     pool: Arc<Pool<PgConnection>>,
-    /// `None` once the lock has a row.
+    /// The statement that creates the lock's row, or `None` once the row exists.
     create: Option<Arc<str>>,
     acquire: Arc<str>,
     release: Arc<str>,

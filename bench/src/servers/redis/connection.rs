@@ -36,7 +36,7 @@ pub(crate) async fn dial_with(
     log_in(stream, &login, database(target)?, config).await
 }
 
-/// Connects to each of the [`holders`].
+/// Connects to each server that stores locks, as listed by [`holders`].
 pub(super) async fn dial_all(target: &Target) -> Result<Vec<MultiplexedConnection>> {
     if target.kind() == "redis" {
         return Ok(vec![dial(target).await?]);
@@ -44,8 +44,8 @@ pub(super) async fn dial_all(target: &Target) -> Result<Vec<MultiplexedConnectio
     let (login, mut connections) = (login::of(target)?, Vec::new());
     for address in holders(target).await? {
         let stream = match stream::tcp(&address, &address.host, &login).await {
-            // The nodes of a hosted cluster announce IP addresses, but their certificates are issued for the host name
-            // in the URL.
+            // Retry with the URL's host name. The nodes of a hosted cluster announce IP addresses, but their
+            // certificates are issued for that name.
             Err(_) if target.kind() == "redis-cluster" => {
                 stream::tcp(&address, &first(target, PORT)?.host, &login).await?
             }
@@ -111,7 +111,7 @@ async fn log_in(
         .set_protocol(ProtocolVersion::RESP3)
         .set_skip_set_lib_name();
     if let Some(user) = &login.user {
-        // Without a password, the driver would skip the login and act as the user `default`.
+        // Set an empty password. Without any password, the driver would skip the login and act as the user `default`.
         info = info.set_username(user).set_password("");
     }
     if let Some(password) = &login.password {

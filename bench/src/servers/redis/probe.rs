@@ -57,7 +57,7 @@ impl Probe for Redis {
     async fn describe(&mut self) -> Result<results::Server> {
         let about = self.info("server").await?;
         let field = |name: &str| about.lines().find_map(|line| line.strip_prefix(name));
-        // Valkey also reports the version of Redis that it was forked from.
+        // Prefer `valkey_version`, because Valkey's `redis_version` is the version of Redis that it was forked from.
         let valkey = field("valkey_version:").map(|version| format!("{version} (Valkey)"));
         let version = valkey.as_deref().or_else(|| field("redis_version:"));
         let append = self.setting("appendonly").await;
@@ -75,7 +75,7 @@ impl Probe for Redis {
         })
     }
 
-    /// The count includes commands that scripts call.
+    /// Counts the commands that the servers have run, including the commands that scripts call.
     async fn commands(&mut self) -> Option<Commands> {
         let mut commands = Commands::default();
         for connection in &mut self.connections {

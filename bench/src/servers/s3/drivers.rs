@@ -36,7 +36,7 @@ fn cheapest(target: &Target) -> Result<Arc<dyn Client>> {
 struct Cheapest {
     store: AmazonS3,
     key: Path,
-    /// The condition of the next write. The first one, which is part of the warm-up, has none.
+    /// The condition of the next write. The first write, which is part of the warm-up, is unconditional.
     next: PutMode,
 }
 

@@ -20,7 +20,7 @@ pub(crate) fn dial(target: &Target) -> Result<(AmazonS3, Path)> {
     let mut url = target.backend_url()?;
     let authority = url.authority_after_last_at()?;
     let login = Login::new(Default::default()).read(&mut url, &authority, &[])?;
-    // The backend allows plain HTTP if the endpoint asks for it.
+    // Allow endpoints with plain HTTP, as polylock's backend does.
     let mut options = ClientOptions::new().with_allow_http(true);
     let from_variable = || env::var_os("AWS_CA_BUNDLE").filter(|path| !path.is_empty()).map(Into::into);
     if let Some(path) = login.tls.ca.or_else(from_variable) {

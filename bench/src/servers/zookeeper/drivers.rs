@@ -50,7 +50,7 @@ pub(crate) const ALL: [driver::Driver; 3] = [
         lacks: |_| None,
         open: |target| {
             Box::pin(open(target, |driver, acls, path| {
-                // No two handles of a session may share a prefix.
+                // Use a random prefix, because no two lock handles of a session may share one.
                 let prefix = format!("{path}-recipe/{}-lock-", Owner::random()?.to_hex());
                 Ok(Recipe { driver, acls, prefix, held: None })
             }))

@@ -42,7 +42,8 @@ pub(crate) async fn make(client: &Client, path: &str, acls: Acls<'static>) -> Re
 
 impl ZooKeeper {
     pub(crate) async fn connect(target: &Target) -> Result<Self> {
-        // The four-letter commands are optional, so only a session shows that the servers can be reached.
+        // Open a session to check that the servers can be reached, because ZooKeeper's four-letter commands may be
+        // disabled.
         dial(target).await?;
         Ok(Self { target: target.clone() })
     }

@@ -1,4 +1,5 @@
-//! The tables of ratios on the page: polylock beside its strongest rival, on each server and in each setting.
+//! Builds the tables of ratios in `docs/benchmarks.md`, which compare polylock with its fastest rival on each server
+//! and in each setting.
 
 use super::{
     number::number,
@@ -72,7 +73,7 @@ fn figure(measurement: &Measurement) -> Option<String> {
     Some(format!("{} ({}-{})", number(overall), number(least), number(most)))
 }
 
-/// Returns `None` for a lock that was not measured, or that had two holders.
+/// Returns a figure that is larger for a faster lock, or `None` if the lock was not measured or had two holders.
 fn speed(measurement: &Measurement) -> Option<f64> {
     match &measurement.outcome {
         Outcome::Measured(Figures::Uncontended { pair, .. }) => Some(pair.p50.recip()),

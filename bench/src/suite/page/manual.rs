@@ -36,7 +36,7 @@ const HOLDING: [Source; 4] = [
     ("locks lost", Workload::HoldingMany, "lost", ""),
 ];
 
-/// The figures that are also measured with a link and with a disk.
+/// The figures that are also measured with added network latency, and with the server's data on disk.
 const COMPARED: [Source; 4] = [SPEED[0], SPEED[2], SPEED[3], SPEED[4]];
 
 /// One lock on one server, with a row for each workload in which it was measured.
@@ -57,7 +57,7 @@ pub(super) fn files(all: &SuiteResults) -> Vec<(&'static str, String)> {
     };
     let link = |figure: fn(&LinkTimes) -> f64| number(median(all.link_times.values().map(figure).collect()));
     let mut in_memory = speed(results, &contenders, &SPEED);
-    // A server on which only holding is measured would have a line without figures.
+    // Remove lines without figures, which belong to servers that run only a holding workload.
     in_memory.lines.retain(|line| line[2..].iter().any(|cell| !cell.is_empty()));
     let parts = [
         ("{latency_file}", LATENCY.into()),
@@ -150,7 +150,7 @@ impl Contender {
 
 fn speed(results: &Results, contenders: &[Contender], sources: &[Source]) -> Table {
     let line = |contender: &Contender| {
-        // The server's name marks the beginning of its rows.
+        // Show the server's name only in its first row.
         let first = contenders.iter().find(|first| first.server == contender.server);
         let is_first = first.is_some_and(|first| first.name == contender.name);
         let server = server(results, contender.server);
@@ -268,7 +268,8 @@ fn takeover(results: &Results, server: usize) -> Option<String> {
     })
 }
 
-/// Returns polylock's figure on each server that has it, and the largest among the contenders that `is_other` chooses.
+/// Returns two values for each server on which polylock has this figure: polylock's value, and the largest value among
+/// the contenders that `is_other` selects.
 fn groups(
     results: &Results,
     contenders: &[Contender],

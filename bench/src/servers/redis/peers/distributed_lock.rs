@@ -24,7 +24,7 @@ pub(super) const DRIVER: Driver = Driver {
     open: |target| Box::pin(distributed_lock(target)),
 };
 
-/// This library renews locks, but has no fencing.
+/// Connects `distributed-lock-redis`, which renews its locks but has no fencing tokens.
 async fn distributed_lock(target: &Target) -> Result<Arc<dyn Client>> {
     // Open the connection here so that `close` can end it. The provider never closes a connection that it has opened
     // itself.

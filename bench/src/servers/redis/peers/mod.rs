@@ -40,7 +40,8 @@ async fn plain_urls(target: &Target) -> Result<Vec<String>> {
     Ok(holders(target).await?.iter().map(|address| format!("redis://{address}/{database}")).collect())
 }
 
-/// This library polls, and has no fencing or renewal. With several servers it needs a majority.
+/// Connects `rslock`, which polls and has neither fencing tokens nor renewal. With several servers, it needs a
+/// majority.
 async fn rslock(target: &Target) -> Result<Arc<dyn Client>> {
     let manager = LockManager::new(plain_urls(target).await?);
     Ok(Arc::new(Locks(move |name: &str| {
