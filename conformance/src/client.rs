@@ -30,8 +30,8 @@ impl Client {
         AbortOnDropHandle::new(tokio::spawn(async move { client.acquire(&name).await }))
     }
 
-    /// Like `start_waiting`, but returns once the client has sent a request. If the client is otherwise idle,
-    /// that is its first request for the lock.
+    /// Like `start_waiting`, but returns once the client has sent a request. If the client is otherwise idle, that
+    /// request is its first attempt to acquire the lock.
     pub(crate) async fn waiting(self: &Arc<Self>, name: &Name) -> Waiting {
         let before = self.link.requests().total;
         let waiting = self.start_waiting(name);

@@ -55,7 +55,7 @@ impl ClientPool {
                 sleep(Duration::from_millis(5)).await;
             }
         };
-        // Whatever is not released in time is removed with the namespace.
+        // Ignore a timeout, because any remaining locks are removed with the scratch namespace.
         let _ = timeout(CLOSE_TIMEOUT, released).await;
         state.links.iter().for_each(Link::down);
         for backend in &state.backends {

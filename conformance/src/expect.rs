@@ -1,4 +1,4 @@
-//! Assertions for cases. Unlike those of the standard library, they say which value was expected and which was seen.
+//! Assertions for cases. Unlike the standard macros, they say which value was expected and which was seen.
 
 use std::panic::{Location, resume_unwind};
 

@@ -90,7 +90,7 @@ pub trait Fixture: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// Returns any error of the backend.
+    /// Returns an error if the backend cannot determine the key.
     fn key(&self, url: &str, name: &Name) -> Result<String> {
         #[allow(deprecated, reason = "a fixture may implement only that")]
         self.record(url, name)
@@ -100,7 +100,7 @@ pub trait Fixture: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// Returns any error of the backend.
+    /// Returns an error if the backend cannot determine the key.
     #[deprecated = "renamed to `key`"]
     fn record(&self, _url: &str, name: &Name) -> Result<String> {
         Ok(name.as_str().into())
@@ -223,7 +223,7 @@ pub enum Need {
     StepClock,
     /// [`Server::command`] takes Redis commands.
     Commands,
-    /// A server that no other test uses.
+    /// The test gets a server that no other test uses.
     OwnServer,
     /// The backend makes this promise.
     Promised(Promise),

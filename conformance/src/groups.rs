@@ -18,7 +18,7 @@ pub fn chosen(always: &[&str]) -> Vec<&'static str> {
 ///
 /// # Errors
 ///
-/// Returns the output of the process if a case fails.
+/// Returns an error with the output of the process if a case fails.
 pub fn run(
     group: &str,
     (variable, value): (&str, &str),

@@ -111,13 +111,13 @@ struct Harness {
     full: bool,
     /// Whether this process runs one case only.
     exact: bool,
-    /// The server of all cases that do not disturb others.
+    /// The server that is shared by all cases that cannot disturb each other.
     shared: Mutex<Option<Arc<dyn Server>>>,
 }
 
 impl Harness {
-    /// Returns `true` if the case runs a second time with added latency. That would reveal nothing new about server
-    /// faults, or about a second configuration of a server.
+    /// Returns `true` if the case runs a second time with added latency. Cases about server faults and secondary
+    /// configurations of a server are not repeated, because the latency would reveal nothing new.
     fn runs_far(&self, group: &str, case: &Case) -> bool {
         let has_link = Need::Wire.met_by(&*self.fixture) && self.fixture.groups().is_none();
         let is_chosen = FAR.contains(&group) || self.full && FAR_IN_FULL.contains(&group);
@@ -129,8 +129,8 @@ impl Harness {
         let distance = if round_trip.is_zero() { "" } else { "at_20_ms::" };
         let (name, law) = (format!("{distance}{group}::{}", case.name), cases::law_of(group, &case));
         Trial::ignorable_test(name.clone(), move || {
-            // A case with its own server may generate enough load to delay the proxy and renewal threads, which all
-            // cases in a process share.
+            // Give a case with its own server its own process too. Its load could otherwise delay the proxy and renewal
+            // threads, which all cases in a process share.
             let is_apart = case.needs.iter().any(|need| matches!(need, Need::OwnProcess | Need::OwnServer));
             if is_apart && !harness.exact {
                 return harness.play_in_child(&name);

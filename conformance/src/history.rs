@@ -44,7 +44,7 @@ struct Hold {
     told: Option<Moment>,
 }
 
-/// How many settled holds are kept per name, to show what led to a violation.
+/// How many ended and checked holds are kept per name, to show what led to a violation.
 const KEPT: usize = 8;
 
 impl fmt::Display for Hold {
@@ -142,7 +142,7 @@ impl History {
     ///
     /// # Errors
     ///
-    /// Returns a description of the violation and the holds involved.
+    /// If a check fails, returns a description of the violation and of the holds involved.
     pub(crate) fn check(&self) -> Result<(), String> {
         let Holds { known, names, .. } = &*self.holds();
         names.values().try_for_each(|ids| check(&in_order(known, ids)))
@@ -159,7 +159,7 @@ impl History {
         for name in std::mem::take(changed) {
             let ids = names.entry(name).or_default();
             let holds = in_order(known, ids);
-            // The data of an open hold may be stale, so it is checked when it ends.
+            // Check only the holds that have ended, because the data of the other holds may be stale.
             let ended: Vec<_> = holds.iter().copied().filter(|(_, hold)| hold.ended.is_some()).collect();
             check(&ended)?;
             let settled = holds.iter().take_while(|(_, hold)| hold.ended.is_some()).count();
@@ -245,9 +245,11 @@ fn check(holds: &[Known<'_>]) -> Result<(), String> {
         present.push(hold);
 
         let is_alone = hold.shares == Shares::ALL;
-        // Holders that share the lock may learn of their grants in any order.
+        // Compare a shared hold's token only with exclusive holds, because shared holders may learn of their grants in
+        // any order.
         let before = if is_alone { newest } else { newest_alone };
-        // A grant that had already expired when it reached its caller may appear out of order.
+        // Do not check the token of a grant that had already expired when it reached its caller, because such a grant
+        // may appear out of order.
         let valid = hold.acquired < hold.valid_until;
         if let Some(newest) = before.filter(|newest| valid && hold.token <= newest.token) {
             return Err(format!("a later grant's token is not larger:\n{newest}\n{hold}"));
@@ -301,9 +303,9 @@ mod tests {
                 ("a", 3, 7, 17, None),
                 ("a", 9, 17, 20, None),
             ],
-            // The loss was seen late, but the validity had ended before.
+            // The first holder noticed its loss late, but its lease had ended before the second grant.
             &[("a", 1, 0, 10, Some(30)), ("a", 2, 10, 20, None)],
-            // Recorded in another order than granted.
+            // The holds were recorded in a different order than they were granted.
             &[("a", 2, 5, 15, None), ("a", 1, 0, 10, Some(5))],
         ];
         for holds in good {
@@ -341,7 +343,7 @@ mod tests {
             }
             history.check()
         };
-        // Readers, in any order, then a writer, and a reader again.
+        // Two readers get their tokens out of order, and are followed by a writer and another reader.
         let readers = [(None, 2, 0, 10), (None, 1, 1, 10), (Some(1), 3, 10, 20), (None, 4, 20, 30)];
         assert_eq!(shared(&readers), Ok(()));
         assert_eq!(shared(&[(Some(2), 1, 0, 10), (Some(2), 2, 0, 10), (Some(2), 3, 10, 20)]), Ok(()));

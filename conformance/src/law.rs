@@ -1,4 +1,4 @@
-//! What the cases check, in the words of the documentation of `Backend`, `Store` and `Guarantees`.
+//! Lists the laws that the cases check, in the words of the documentation of `Backend`, `Store` and `Guarantees`.
 
 macro_rules! laws {
     ($($law:ident $title:literal $statement:literal)*) => {

@@ -48,7 +48,7 @@ impl Drop for Capture {
     }
 }
 
-// These are global because a process has only one global subscriber.
+// The capture state is global, because a process has only one global subscriber.
 static READERS: AtomicUsize = AtomicUsize::new(0);
 static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
@@ -74,8 +74,8 @@ impl Log {
     /// Captures the current thread's log output until the returned guard is dropped.
     #[must_use]
     pub fn start() -> (Self, DefaultGuard) {
-        // With a single subscriber, tracing caches the interest of the first thread that reaches a callsite.
-        // If that is another test's thread or the background thread, the callsite stays disabled.
+        // Register a second subscriber. With only one, tracing caches the interest of the first thread that reaches a
+        // callsite. If that is another test's thread or the background thread, the callsite stays disabled.
         static SECOND: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::default()));
         LazyLock::force(&SECOND);
         let log = Self::default();

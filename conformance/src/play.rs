@@ -20,9 +20,9 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Passed,
-    /// Says what was expected and what was seen.
+    /// The case failed. The text says what was expected and what was seen.
     Failed(String),
-    /// Says why the case could not be decided.
+    /// The case could not reach a verdict, for this reason.
     Untested(String),
 }
 

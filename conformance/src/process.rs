@@ -54,7 +54,7 @@ pub(crate) fn die_with_parent() {
     if let Err(error) = rustix::process::set_parent_process_death_signal(Some(Signal::KILL)) {
         eprintln!("cannot set the parent-death signal: {error}");
     }
-    // The parent may have exited before the death signal was set.
+    // Exit now if the parent has already exited, which can happen before the death signal is set.
     let parent = rustix::process::getppid().map(|pid| pid.as_raw_nonzero().to_string());
     if env::var(PARENT).ok().is_some_and(|expected| Some(expected) != parent) {
         std::process::exit(1);
@@ -78,7 +78,7 @@ static SPAWNER: LazyLock<Sender<Instruction>> = LazyLock::new(|| {
     let (orders, inbox) = channel::<Instruction>();
     thread::spawn(move || {
         for (mut command, reply) in inbox {
-            // If the caller is gone, nobody needs the child.
+            // Kill the child if the caller is no longer there to receive it.
             if let Err(unwanted) = reply.send(command.spawn())
                 && let Ok(mut child) = unwanted.0
             {
@@ -107,7 +107,7 @@ pub(crate) fn wait_until_stopped(process: u32) {
         let state = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
         state.rsplit_once(") ").is_none_or(|(_, state)| state.starts_with(['T', 'Z', 'X']))
     };
-    // Without this directory the state is unknown, so do not wait.
+    // Do not wait if `/proc` does not list the threads, because their state is then unknown.
     while fs::read_dir(&threads).is_ok_and(|threads| !threads.flatten().all(is_stopped)) {
         thread::sleep(Duration::from_millis(1));
     }

@@ -23,7 +23,7 @@ pub(crate) struct RawClient {
 }
 
 impl RawClient {
-    /// Returns a second handle to this client, which works as long as the first one lives.
+    /// Returns a second handle to this client. The handle works until the original client is dropped.
     pub(crate) fn handle(&self) -> Self {
         Self { backend: self.backend.clone(), link: self.link.handle(), history: self.history.clone() }
     }

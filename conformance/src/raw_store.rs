@@ -14,7 +14,8 @@ pub(crate) struct RawStore {
 }
 
 impl RawStore {
-    /// Returns `None` if the backend is not built on a store. The claim `unused` must never have been sent.
+    /// Returns the store behind the client's backend, or `None` if the backend has no store. The claim `unused` must
+    /// never have been sent.
     pub(crate) async fn behind(client: RawClient, unused: &Claim) -> Result<Option<Self>, Failure> {
         let found = client.answer(|| testing::find_store(&*client.backend, unused)).await?;
         Ok(found.map(|(store, options)| Self { store: mutants::wrap_store(store), options, client }))

@@ -80,7 +80,7 @@ async fn pass(
         if length == 0 {
             return client.shutdown().await;
         }
-        // The relay keeps running after its handle is dropped.
+        // Ignore a closed channel, because the relay keeps running after its handle is dropped.
         let _ = held.wait_for(|held| !held).await;
         client.write_all(&bytes[..length]).await?;
     }

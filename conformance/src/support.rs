@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::{process::wait_until_stopped, servers::free_address};
 
-/// A generous timeout for operations that should succeed. A test fails if it reaches it.
+/// A generous timeout for operations that should succeed. A test fails if an operation takes longer.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 const PAUSE: Duration = Duration::from_millis(10);
@@ -61,7 +61,7 @@ pub fn passed_alone() -> bool {
 ///
 /// # Panics
 ///
-/// Panics on any other answer.
+/// Panics unless the backend grants the lock.
 pub async fn held(backend: &impl Backend, claim: &Claim) -> Grant {
     match backend.acquire(claim).await {
         Ok(Attempt::Held(grant)) => grant,
@@ -73,7 +73,7 @@ pub async fn held(backend: &impl Backend, claim: &Claim) -> Grant {
 ///
 /// # Panics
 ///
-/// Panics on any other answer.
+/// Panics unless the backend answers that the lock is busy.
 pub async fn busy(backend: &impl Backend, claim: &Claim) -> Busy {
     match backend.acquire(claim).await {
         Ok(Attempt::Busy(busy)) => busy,

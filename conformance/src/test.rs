@@ -172,7 +172,7 @@ impl Test {
         store.ok_or_else(|| Failure::untested("the backend is not built on a `Store`"))
     }
 
-    /// Connects without a link.
+    /// Connects directly to `url`, without a link that could inject faults.
     pub(crate) async fn connect(&self, url: &str) -> lock_core::Result<Arc<dyn Backend>> {
         Ok(self.fixture.connect(url).await?.into())
     }

@@ -25,7 +25,8 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_batch_whose_reply_is_lost_is_repeated).checks(Law::Idempotent),
 ];
 
-/// Enough tasks to make a backend batch its requests, but fewer than a new client's limit on requests in flight.
+/// The number of concurrent tasks. It is high enough to make a backend batch its requests, but below a new client's
+/// limit on requests in flight.
 const TASKS: usize = 24;
 
 /// The fixtures whose clients send batches through a proxy.
@@ -138,7 +139,7 @@ fn names(test: &Test, word: &str) -> lock_core::Result<Vec<Name>> {
     (0..TASKS).map(|task| Name::new(format!("{}_{word}{task:02}", test.name().as_str()))).collect()
 }
 
-/// Returns `true` if a request has several names of a [`Scene`], as text or in hexadecimal.
+/// Returns `true` if a request contains several of a [`Scene`]'s lock names, as text or in hexadecimal.
 fn is_batch(request: &[u8]) -> bool {
     let request = String::from_utf8_lossy(request).to_lowercase();
     let is_named = |task: &usize| {

@@ -73,7 +73,7 @@ async fn an_acquire_dropped_at_any_time_leaves_nothing(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Two tasks wait; the first is dropped: the second gets the lock when it is released.
+/// Two tasks wait, and the first is dropped. The second task gets the lock when the holder releases it.
 async fn a_dropped_wait_is_passed_over(test: Test) -> Outcome {
     let (holder, near) = (test.patient_client().await?, Arc::new(test.patient_client().await?));
     let far = Arc::new(test.patient_client().await?);
@@ -182,13 +182,14 @@ async fn a_late_grant_of_a_lock_that_was_used_before_is_released(test: Test) -> 
             client.link.delay(Direction::ToClient, DELAY);
             let given_up = client.try_acquire(&name).await;
             expect!(given_up.is_err(), "{given_up:?}, although the request timeout is 2 s");
-            // A request that needs several round trips may get the lock only now.
+            // Wait before checking, because an acquire that needs several round trips may take the lock after its
+            // caller has given up.
             sleep(DELAY).await;
             drop(test.within(8.0, "a lock that nobody holds", other.acquire(&name)).await??);
             Outcome::Ok(())
         })
     };
-    // On the background thread, the cleanup shares its connections with the request.
+    // Also run the scenario on the background thread, where the cleanup uses the same connections as the acquire.
     let thread = BackgroundThread::shared()?;
     let (here, background) = tokio::join!(late_grant(&Handle::current()), late_grant(thread.runtime()));
     here?.and(background?)
@@ -204,7 +205,7 @@ async fn a_late_grant_of_the_first_request_of_a_client_is_released(test: Test) -
     client.link.delay(Direction::ToClient, DELAY);
     let given_up = client.try_acquire(&name).await;
     expect!(given_up.is_err(), "{given_up:?}, although the request timeout is 2 s");
-    // The second round trip starts only after the caller has given up.
+    // Wait for the second round trip, which starts only after the caller has given up.
     sleep(DELAY).await;
     drop(test.within(8.0, "a lock that nobody holds", other.acquire(&name)).await??);
     Ok(())
@@ -234,7 +235,7 @@ async fn a_fault_at_any_request_leaves_the_lock_to_be_had(test: Test) -> Outcome
         let name = test.name();
         client.link.cut_after_requests(requests.into());
         let held = test.within(12.0, "the lock through a cut", client.acquire(&name)).await??;
-        // If the outcome is unknown, the lock is released in the background.
+        // Ignore the result. If the outcome of the release is unknown, the client releases the lock in the background.
         let _ = held.release().await;
         let next = test.within(12.0, "the lock after a cut", other.acquire(&name)).await??;
         next.release().await?;

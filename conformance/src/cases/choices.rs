@@ -21,7 +21,7 @@ fn names(test: &Test, count: usize) -> Vec<Name> {
     (0..count).map(|_| test.name()).collect()
 }
 
-/// The history checks the holders and their tokens.
+/// The suite checks exclusion and fencing tokens after the case, from the holds that the case records.
 async fn each_choice_has_one_holder_and_every_waiter_gets_one(test: Test) -> Outcome {
     let (names, mut clients) = (names(&test, 2), JoinSet::<Outcome>::new());
     for _ in 0..4 {
@@ -41,7 +41,7 @@ async fn each_choice_has_one_holder_and_every_waiter_gets_one(test: Test) -> Out
     test.within(40.0, "all clients", clients.join_all()).await?.into_iter().collect()
 }
 
-/// There are more choices than a waiter asks for at once.
+/// The waiter chooses among more locks than `lock_any` requests at once.
 async fn a_waiter_gets_the_one_of_many_choices_that_is_released(test: Test) -> Outcome {
     let (names, holder, waiter) =
         (names(&test, 40), test.patient_client().await?, test.patient_client().await?);

@@ -42,7 +42,8 @@ pub(crate) const CASES: &[Case] = &[
     case!(an_owner_whose_lease_has_ended_is_not_shown, INSPECTION).checks(Law::Inspection),
 ];
 
-/// If each of this many requests wrongly added a lease, the sum would exceed the expiry lag of any server.
+/// How often a case repeats a request. If each repetition wrongly added a lease to the deadline, the sum would exceed
+/// the expiry lag of any server.
 const REPEATS: u32 = 10;
 
 /// Returns a claim whose lease outlasts a few requests, and is not a whole number of seconds.
@@ -109,7 +110,7 @@ impl Scene {
         (self.lease, self.answered) = (lease, Moment::now());
     }
 
-    /// Sleeps until a third of the lease is over, so that a request which restarts it makes a difference.
+    /// Sleeps until a third of the lease is over, so that restarting the lease would move its deadline noticeably.
     async fn pass_a_third(&self) {
         sleep((self.lease.since + self.lease.length / 3).saturating_since(Moment::now())).await;
     }
@@ -145,7 +146,8 @@ impl Scene {
                     "expected the lock to be free after its lease of {length:?}, but saw it busy after {after:?}"
                 )));
             }
-            // One more request follows, in case this one was needed to wake up a stalled server.
+            // Allow one more request after the limit, because the first late request may only have woken up a stalled
+            // server.
             was_overdue = after > length + allowance(&self.test) + stalls.worst();
             sleep(length / 25).await;
         }
@@ -212,7 +214,7 @@ async fn repeated_acquires_restart_the_lease_and_do_not_add_up(test: Test) -> Ou
     scene.ends_on_time().await
 }
 
-/// Finds a backend that reads the clock after the reply, even if the suite cannot delay its connection.
+/// Catches a backend that counts the lease from the reply, even if the suite cannot delay that backend's connection.
 async fn a_reply_that_is_read_late_adds_nothing_to_the_lease(test: Test) -> Outcome {
     let mut scene = Scene::new(test).await?;
     let renewal = with_pauses(scene.holder.renew(&scene.claim), scene.lease).await?;
@@ -272,7 +274,7 @@ async fn requests_of_other_claims_move_no_deadline(test: Test) -> Outcome {
     scene.ends_on_time().await
 }
 
-/// Finds a backend that sets the lock's expiry whether or not the attempt has succeeded.
+/// Catches a backend that sets the lock's expiry whether or not the attempt has succeeded.
 async fn a_busy_attempt_does_not_shorten_the_holders_lease(test: Test) -> Outcome {
     let (holder, rival) = (test.raw_client().await?, test.raw_client().await?);
     let claim = test.long_claim(&test.name());
@@ -304,7 +306,7 @@ async fn an_owner_whose_lease_has_ended_writes_no_record(test: Test) -> Outcome 
     scene.has_left_record("in time").await
 }
 
-/// The write carries a long lease, which a backend must ignore.
+/// The record is written with a claim that asks for a long lease. The backend must ignore that lease.
 async fn a_record_moves_no_deadline_and_outlives_it(test: Test) -> Outcome {
     let mut scene = Scene::new(test).await?;
     scene.pass_a_third().await;

@@ -37,12 +37,13 @@ async fn the_defaults_work_on_another_continent(test: Test) -> Outcome {
 /// The timeout applies to each round trip, so a request must succeed even if its round trips together take longer.
 async fn a_server_that_takes_most_of_the_timeout_for_each_answer_works(test: Test) -> Outcome {
     const TIMEOUT: Duration = Duration::from_secs(2);
-    // The timeout of a renewal is a sixth of the ttl.
+    // Choose the ttl so that renewals, which time out after a sixth of the ttl, also get `TIMEOUT`.
     let client =
         test.client_with(Options::default().with_ttl(6 * TIMEOUT).with_request_timeout(TIMEOUT)).await?;
     // Warm up: open all connections, including the one for renewals, and set up the server's storage for records.
     hold_once(&test, &client, &test.name()).await?;
-    // The MySQL backend may have replaced its connection during the setup, and must then prepare its statements again.
+    // Lock once more, because the MySQL backend may have replaced its connection during the setup, and must then
+    // prepare its statements again.
     client.try_acquire(&test.name()).await?.ok_or("a free lock is busy")?.release().await?;
     client.link.delay(Direction::ToClient, TIMEOUT.mul_f64(0.6));
     let name = test.name();

@@ -105,7 +105,7 @@ async fn one_of_twenty_clients_that_start_together_wins(test: Test) -> Outcome {
     for _ in 0..20 {
         clients.push(Arc::new(test.raw_client().await?));
     }
-    // Independent servers may each grant the lock to another client, so that nobody has a majority.
+    // Allow a round without a winner on a Redis quorum, whose servers may each grant the lock to a different client.
     let fewest = usize::from(!Need::Fixture("redis-quorum").met_by(test.fixture()));
     let mut name = test.name();
     for round in 0..test.rounds(10, 100) {
@@ -221,7 +221,7 @@ async fn a_busy_try_leaves_nothing_behind(test: Test) -> Outcome {
         rival.busy(&attempt).await?;
     }
     holder.release(&claim).await?;
-    // A claim that was left in the queue would hold the lock by now.
+    // Give any claim that was wrongly left in the queue time to take the lock.
     test.pass(0.2).await;
     rival.held(&test.claim(&name)).await?;
     Ok(())
@@ -269,8 +269,8 @@ async fn a_killed_process_gives_the_lock_up_at_once(test: Test) -> Outcome {
     Ok(())
 }
 
-/// A holder is stopped past its lease and another takes over. When it resumes, its first check reports the
-/// loss.
+/// A holder is stopped for longer than its lease, and another client takes over. When the old holder resumes, its first
+/// check reports the loss.
 async fn a_stopped_process_does_not_hold_when_it_goes_on(test: Test) -> Outcome {
     let name = test.name();
     let (mut holder, client) = (test.holder().await?, test.patient_client().await?);

@@ -127,7 +127,8 @@ async fn the_guard_has_the_servers_token(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Each holder is cut off until its lease has expired, and then tries to write. The register must refuse the write.
+/// Each holder is cut off until its lease has expired, and then writes to a register that checks fencing tokens. The
+/// register must refuse the write.
 async fn a_stale_holders_write_is_refused(test: Test) -> Outcome {
     let clients = [test.client().await?, test.client().await?, test.client().await?];
     let name = test.name();
@@ -234,7 +235,7 @@ async fn restarted(test: &Test, start: ServerAction<'_>) -> Outcome {
     let name = test.name();
     let bare = test.raw_client().await?;
     let last = grow(&bare, test, &name, 10).await?;
-    // A crash may undo the last release, unless a later grant has flushed it to disk.
+    // Acquire another lock to flush the last release to disk. Otherwise the crash could undo that release.
     bare.held(&test.claim(&test.name())).await?;
     drop(bare);
     test.act(ServerAction::Kill)?;

@@ -122,7 +122,8 @@ async fn the_keys_of_a_lock_are_listed(test: Test) -> Outcome {
     Ok(())
 }
 
-/// A lower floor changes nothing, and a holder keeps its token.
+/// The floor is the value that all later tokens must exceed. Setting a lower floor changes nothing, and the current
+/// holder keeps its token.
 async fn tokens_are_above_a_raised_floor(test: Test) -> Outcome {
     let (client, other, name) = (test.raw_client().await?, test.raw_client().await?, test.name());
     let before = next_token(&test, &client, &name, Shares::ALL).await?;
@@ -149,7 +150,8 @@ async fn tokens_are_above_a_raised_floor(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Floats are not exact beyond 2^53, and many servers have only signed integers.
+/// Tests token floors that a server may be unable to store: floats are not exact beyond 2^53, and many servers have
+/// only signed integers.
 async fn a_high_floor_is_kept_or_refused(test: Test) -> Outcome {
     let (client, name) = (test.raw_client().await?, test.name());
     let guarantees = test.fixture().guarantees();

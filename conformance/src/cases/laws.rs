@@ -94,7 +94,8 @@ async fn never_waits_for_another_owner(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Finds a backend that waits for a while before it gives up. Only the fastest answer counts, so a stall does no harm.
+/// Catches a backend that waits for a while before it reports a busy lock. Only the fastest answer counts, so a stall
+/// of the machine cannot fail the case.
 async fn a_busy_answer_takes_no_longer_than_a_grant(test: Test) -> Outcome {
     let bare = test.raw_client().await?;
     for queue in [false, true] {
@@ -107,7 +108,7 @@ async fn a_busy_answer_takes_no_longer_than_a_grant(test: Test) -> Outcome {
             slowest_grant = slowest_grant.max(granted.saturating_since(start));
             fastest_busy = fastest_busy.min(Moment::now().saturating_since(granted));
         }
-        // Joining a queue can take several round trips.
+        // Use a generous bound, because joining a queue can take several round trips.
         let bound = 10 * slowest_grant + Duration::from_millis(200);
         if fastest_busy > bound {
             return Err(Failure::new(format!("expected the fastest Busy to take at most {bound:?}"))
@@ -203,8 +204,8 @@ async fn droppable(test: Test) -> Outcome {
         let free = other.held_eventually(&test.claim_for(&claim.name, 20.0));
         test.within(4.0, "the end of an abandoned claim", free).await??;
         let after = Moment::now().saturating_since(dropped);
-        // The names are checked one after another, and on a busy machine the requests above may have taken
-        // longer than a takeover.
+        // Extend the bound if this check began late. The names are checked one after another, which can take longer
+        // than a takeover on a busy machine.
         let bound = test.takeover().max(asked) + test.part(1.0) + stalls.worst();
         expect!(after < bound, "an abandoned claim was kept for {after:?}, more than {bound:?}");
     }

@@ -239,7 +239,8 @@ async fn a_late_renewal_revives_nothing(test: Test) -> Outcome {
     Ok(())
 }
 
-/// The stall ends at the deadline while the guard is still alive. The work has the grace period to stop.
+/// The holder's link recovers at the deadline, before the guard is dropped. The lock must stay taken for the grace
+/// period, so that the work can stop.
 async fn after_a_stall_nobody_holds_before_deadline_and_grace(test: Test) -> Outcome {
     let (holder, waiter) = (test.client().await?, test.client().await?);
     let name = test.name();
@@ -322,7 +323,7 @@ async fn work_is_stopped_before_another_holds(test: Test) -> Outcome {
     let work = async { (held.run(pending::<()>()).await, Moment::now()) };
     let next = async { (waiter.acquire(&name).await, Moment::now()) };
     let ((worked, stopped), (next, granted)) =
-        // Poll in this order, because both may be ready at once on a busy machine.
+        // Poll the work before the waiter, because both may be ready at once on a busy machine.
         test.within(8.0, "the take-over", async { tokio::join!(biased; work, next) }).await?;
     expect_eq!(worked, Err(Loss::Expired));
     expect!(stopped <= granted, "the work went on for {:?}", stopped.saturating_since(granted));

@@ -46,7 +46,7 @@ fn names() -> Vec<Name> {
         "ı",
         "I",
         "İ",
-        // Paths and URLs.
+        // These names have a special meaning in paths and URLs.
         "/",
         "//",
         ".",
@@ -107,7 +107,7 @@ fn names() -> Vec<Name> {
         "lock",
         "locks",
         "_",
-        // The edges of Unicode.
+        // These characters are at the boundaries of Unicode's ranges.
         "\u{d7ff}",
         "\u{fff0}",
         "\u{e000}",
@@ -193,7 +193,7 @@ async fn a_release_of_one_name_frees_no_other(test: Test) -> Outcome {
     }
     for (released, claim) in claims.iter().enumerate() {
         expect_eq!(bare.release(claim).await?, Release::Removed, "{:?}", claim.name);
-        // Check the next name and a distant one.
+        // Check that the release has freed neither the next lock in the list nor a lock much further on.
         for other in [released + 1, released + claims.len() / 2].into_iter().filter(|i| *i < claims.len()) {
             bare.busy(&test.claim(&claims[other].name)).await?;
         }
@@ -229,7 +229,7 @@ async fn a_waiter_is_woken_whatever_the_name(test: Test) -> Outcome {
     Ok(())
 }
 
-/// A lock is independent of the names below it, whether they are held, released or waited for.
+/// A lock such as `a` is independent of nested names such as `a/b`, whether they are held, released or waited for.
 async fn a_name_below_another_is_no_contender(test: Test) -> Outcome {
     let options = patient(&test).with_ttl(test.long());
     let (first, second) = (test.client_with(options.clone()).await?, test.client_with(options).await?);

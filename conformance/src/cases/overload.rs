@@ -23,7 +23,7 @@ pub(crate) const CASES: &[Case] = &[
 /// Every granted lock adds renewals to the load, so the client must acquire fewer locks if the server cannot keep up.
 async fn a_burst_of_locks_that_are_kept_loses_none(test: Test) -> Outcome {
     let ttl = Duration::from_secs(4);
-    // With a longer timeout than the default, a grant could arrive when its lease is nearly over.
+    // Keep the default request timeout. With a longer timeout, a grant could arrive when its lease is nearly over.
     let client = test.client_with(Options::default().with_ttl(ttl)).await?;
     let _older = client.acquire(&test.name()).await?;
     // A task keeps its guard until it is joined.
@@ -38,7 +38,7 @@ async fn a_burst_of_locks_that_are_kept_loses_none(test: Test) -> Outcome {
     while Moment::now() < end {
         sleep(ttl / 20).await;
         test.history().step();
-        // No lock is certain to survive if the machine stalls for longer than a renewal may take.
+        // Excuse lost locks if the machine has stalled for longer than the timeout of a renewal.
         stood_still |= stalls.worst() > ttl / 6;
         let statistics = client.locks.statistics();
         expect!(stood_still || statistics.lost == 0, "{statistics:?}");

@@ -66,7 +66,8 @@ async fn one_of_two_interleaved_acquires_wins(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Steps without an `await` between them cannot be paused, so two threads race as often as they can for a second.
+/// Two threads race as often as they can for a second. This covers a backend that cannot be paused between its steps,
+/// because they have no `await` between them.
 async fn racing_clients_never_take_each_others_lock(test: Test) -> Outcome {
     let clients = [test.raw_client().await?, test.raw_client().await?];
     let (name, test, mut racers) = (test.name(), Arc::new(test), JoinSet::new());
@@ -161,8 +162,8 @@ async fn simultaneous_requests_for_many_locks_get_their_own_answers(test: Test) 
         let (client, name) = (client.clone(), test.name());
         let [claim, rival] = [(); 2].map(|()| test.long_claim(&name));
         locks.spawn(async move {
-            // Only a claim's first request may be marked as fresh, so it is not retried. If it fails, the next request
-            // acquires the lock.
+            // Send this request only once, because only a claim's first request may be marked as fresh. If this request
+            // fails, the next one acquires the lock.
             let _ = client.backend.acquire(&claim.clone().fresh(true)).await;
             let token = client.held(&claim).await?.token;
             expect_match!(
@@ -211,7 +212,7 @@ async fn a_dropped_acquire_has_no_effect_after_its_release(test: Test) -> Outcom
             break;
         }
     }
-    // Whatever is still in flight arrives meanwhile.
+    // Give any dropped requests that are still in flight time to reach the server.
     test.pass(1.0).await;
     for name in names {
         client.held(&test.claim(&name)).await?;

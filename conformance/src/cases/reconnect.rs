@@ -115,7 +115,8 @@ async fn every_step_ends_in_time(test: &Test, outage: Outage) -> Outcome {
     in_time("the try", tried_too.1, 0.0);
     expect_eq!(loss, Ended::Lost(Loss::Expired));
     in_time("the loss", lost, 1.0);
-    // On a busy machine the lease may already have expired, which the client can report without the server.
+    // Accept any result but `Released`. On a busy machine the lease may already have expired, which the client can
+    // report without the server.
     expect!(!matches!(given_back.0, Ok(Ended::Released)), "released, without a reply from the server");
     in_time("the release", given_back.1, 0.0);
     let (waiting, took) = waiting?;

@@ -87,7 +87,7 @@ async fn a_write_can_be_repeated_but_replaces_nothing_newer(test: Test) -> Outco
     let client = test.raw_client().await?;
     let claim = test.claim_for(&test.name(), 60.0);
     let token = client.held(&claim).await?.token;
-    // As text, these two versions would have the opposite order.
+    // Use the versions 9 and 10, to catch a backend that compares versions as text.
     let (first, second) = (write(token, 9, "first"), write(token, 10, "second"));
     client.link.lose_next_reply();
     // Ignore the result, because the write may succeed if the driver retries it.
@@ -173,7 +173,7 @@ async fn records_of_names_and_keys_that_look_alike_are_separate(test: Test) -> O
             expect_eq!(answer, Written::Written, "{name} {key}");
             written.push((name.clone(), key.to_owned(), value));
         }
-        // The longest value, and then the shortest.
+        // Write the longest possible value, and then an empty value.
         for (number, value) in [(2, vec![0xff; Record::MAX_LEN]), (3, Vec::new())] {
             let write = RecordWrite::new("length", &*value, RecordVersion::new(token, number));
             expect_eq!(client.backend.write_record(&claim, &write).await?, Written::Written);
@@ -275,7 +275,7 @@ async fn a_record_survives_a_server_restart(test: Test) -> Outcome {
     let token = client.held(&claim).await?.token;
     client.backend.write_record(&claim, &write(token, 1, "kept")).await?;
     client.release(&claim).await?;
-    // A crash may undo the last release, unless a later grant has flushed it to disk.
+    // Acquire another lock to flush the last release to disk. Otherwise the crash could undo that release.
     client.held(&test.claim(&test.name())).await?;
     test.act(ServerAction::Kill)?;
     test.act(ServerAction::Start)?;

@@ -72,7 +72,7 @@ async fn a_burst_of_acquires_costs_no_lock(test: Test) -> Outcome {
     while let Some(ended) = burst.join_next().await {
         ended??;
         test.history().step();
-        // No lock survives if the machine stalls for a whole lease.
+        // Excuse lost locks if the machine has stalled for a whole ttl.
         stood_still |= stalls.worst() > test.ttl();
         if !stood_still {
             all_held(&held, &client, "during the burst");
@@ -132,7 +132,7 @@ async fn served_after(client: &Client, name: &Name, over: &AtomicBool) -> bool {
     matches!(client.lock(name).try_acquire().await, Ok(Some(_))) && over
 }
 
-/// Once the client knows that it has no connection, it sends no claims. So it has none to release afterwards.
+/// Once the client knows that it has no connection, it sends no claims, so it has no claims to release afterwards.
 async fn tries_during_an_outage_need_no_release(test: Test) -> Outcome {
     const TRIES: usize = 20;
     let client = test.client_with(test.options().with_ttl(test.long())).await?;
@@ -143,14 +143,15 @@ async fn tries_during_an_outage_need_no_release(test: Test) -> Outcome {
         let answers = tries.join_all().await;
         expect!(answers.iter().all(Result::is_err), "{answers:?}, without a connection");
     }
-    // The first tries may be sent before the client notices that its connections are closed.
+    // Allow some pending releases, because the first attempts may be sent before the client notices that its
+    // connections are closed.
     let statistics = client.locks.statistics();
     expect!(statistics.releasing <= 2 * TRIES, "{statistics:?}");
     Ok(())
 }
 
-/// A server that continues after a pause has to accept every connection that was opened meanwhile. That delays the
-/// connections for renewals.
+/// The client must open few connections, because a server that resumes after a pause has to accept them all. That would
+/// delay the connections for renewals.
 async fn tries_on_a_silent_server_open_few_connections(test: Test) -> Outcome {
     const TRIES: u64 = 200;
     let client = test.patient_client().await?;

@@ -55,8 +55,8 @@ async fn freed(test: &Test, rival: &RawClient, name: &lock_core::Name) -> Outcom
     Ok(())
 }
 
-/// A holder is cut off until another has the lock. Then its delayed requests arrive, and its guard is
-/// released.
+/// A holder is cut off until another client has the lock. Then the old holder's delayed requests arrive, and it
+/// releases its guard.
 async fn a_stale_guard_does_nothing_to_the_next_owner(test: Test) -> Outcome {
     let (client, next) = (test.client_with(patient(&test)).await?, test.client_with(patient(&test)).await?);
     let third = test.raw_client().await?;
@@ -92,7 +92,8 @@ async fn verbs_on_a_claim_that_is_gone_say_so(test: Test) -> Outcome {
     test.within(6.0, "the take-over", other.held_eventually(&owner)).await??;
     test.within(6.0, "the take-over", other.held_eventually(&guest)).await??;
     expect_eq!(other.release(&guest).await?, Release::Removed);
-    // The lease of `expired` began before the two that have just ended, so only the expiry lag can remain.
+    // Wait only for the expiry lag. The lease of `expired` began before the leases of `taken` and `released`, which
+    // have just ended.
     tokio::time::sleep(test.fixture().guarantees().expiry_lag).await;
     gone.push(("expired", expired));
     if test.fixture().offers().contains(&Need::DeleteRecord) {

@@ -90,7 +90,7 @@ async fn race(test: Arc<Test>) -> Outcome {
 async fn a_lock_taken_again_after_a_loss_is_renewed(test: Test) -> Outcome {
     let (client, rival) = (test.client_with(patient(&test)).await?, test.raw_client().await?);
     let name = test.name();
-    // Keep this out of the history, because deleting the key may reset the token.
+    // Do not record this hold in the history, because deleting the key may reset the fencing token.
     let lost = client.lock(&name).acquire().await?;
     test.delete_key(&name)?;
     expect_eq!(test.within(2.0, "the loss", lost.ended()).await?, Ended::Lost(Loss::Revoked));
@@ -145,7 +145,7 @@ async fn cut(test: &Test, rounds: u64, times: u64) -> Outcome {
     // Wait for the first renewal, which may have to open its connection.
     renewals_reach(test, &client, 1).await?;
     for _ in 0..rounds {
-        // Cut the renewal and its retries.
+        // Cut the link during the renewal and during its retries.
         for _ in 0..times {
             let cuts = client.link.cuts();
             client.link.cut_after_requests(1);
@@ -172,7 +172,8 @@ async fn a_lock_had_after_a_long_wait_has_nearly_a_full_lease(test: Test) -> Out
     });
     released?;
     let next = next?;
-    // A promoted waiter may have only half of its lease left, and then renews immediately.
+    // Use a low bound, because a waiter that is handed the lock may have only half of its lease left. It then renews
+    // immediately.
     let left = next.remaining();
     expect!(left > next.ttl().mul_f64(0.1), "only {left:?} of {:?} are left", next.ttl());
     let renewed = async {

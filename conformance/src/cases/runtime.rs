@@ -40,7 +40,7 @@ pub(crate) const CASES: &[Case] = &[
 ///
 /// The guard is not added to the history, which would watch it on that runtime.
 fn acquire_on(runtime: &Runtime, test: &Test, name: &Name) -> Result<(Client, Guard), Failure> {
-    // These cases are not about time, so the lease outlasts a machine that stands still for seconds.
+    // Use a lease that survives a stall of several seconds, because these cases do not test timing.
     let options = patient(test).with_ttl(patient_ttl(test).max(Duration::from_secs(9)));
     block_in_place(|| {
         runtime.block_on(async {
@@ -81,7 +81,7 @@ async fn a_guard_may_be_dropped_anywhere(test: Test) -> Outcome {
 /// Panics in a thread, in a task, and inside `catch_unwind` on the runtime itself.
 async fn a_panic_that_drops_the_guard_frees_the_lock(test: Test) -> Outcome {
     let (client, other) = (test.patient_client().await?, test.patient_client().await?);
-    // Unwinds as a panic does, without a message on stderr.
+    // This closure unwinds as a panic does, but prints no message to stderr.
     let unwind = |guard: Guard| {
         let _guard = guard;
         resume_unwind(Box::new("on purpose"))
@@ -140,7 +140,7 @@ async fn a_blocked_runtime_keeps_its_locks(test: Test) -> Outcome {
     let name = test.name();
     let runtime = current_thread()?;
     let (client, guard) = acquire_on(&runtime, &test, &name)?;
-    // Nobody drives that runtime now.
+    // No thread drives `runtime` from here on, so it behaves as if it were blocked.
     renewals_reach(&test, &client, 3).await?;
     expect!(guard.is_held() && other.try_acquire(&name).await?.is_none());
     drop(guard);
@@ -272,8 +272,8 @@ async fn locks_lost_in_the_background_do_no_harm(test: Test) -> Outcome {
 /// A hundred clients leak no threads, descriptors or tasks, whether or not they are closed.
 async fn connecting_and_closing_leaves_nothing_behind(test: Test) -> Outcome {
     let cycle = async |number: u32| {
-        // Long enough for a slow server to answer the release. A client that is dropped without a close
-        // retries the release until the lease ends.
+        // The ttl gives a slow server time to answer the release. A client that is dropped without being closed retries
+        // the release until the lease ends.
         let ttl = Duration::from_secs(5);
         let options = test.options().with_ttl(ttl).with_request_timeout(Duration::from_secs(2));
         let client = test.client_with(options).await?;
@@ -297,7 +297,7 @@ async fn connecting_and_closing_leaves_nothing_behind(test: Test) -> Outcome {
     for number in 0..cycles {
         cycle(number).await?;
     }
-    // A real leak would add one per cycle.
+    // Tolerate some growth, because a real leak would add a thread or a descriptor in every cycle.
     let some = cycles as usize / 2;
     let flat = || {
         let counted = |path, before| entries(path).is_ok_and(|now| now < before + some);

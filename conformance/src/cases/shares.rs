@@ -125,7 +125,7 @@ async fn readers_behind_a_writer_that_gives_up_get_the_lock(test: Test) -> Outco
         other.link.sent(|requests| requests.total > before).await;
         behind
     };
-    // The lock stays shared by the first reader.
+    // Cancel the writer while the first reader still holds the lock.
     drop(writer);
     let second = test.within(10.0, "the reader behind the writer", behind).await???;
     expect!(first.is_held() && second.is_held());
@@ -141,7 +141,7 @@ async fn there_are_never_too_many_permits_while_their_number_changes(test: Test)
     }
     client.busy(&test.long_claim(&name).sharing(thirds[0].shares)).await?;
     client.release(&thirds[0]).await?;
-    // One third is free: not enough for a half, but for one permit of four.
+    // One third of the lock is free, which is too little for one of two permits but enough for one of four.
     let half = test.long_claim(&name).sharing(permit(&test, &name, 2).shares);
     client.busy(&half).await?;
     let quarter = permit(&test, &name, 4);
@@ -162,7 +162,8 @@ async fn the_share_of_a_dead_holder_is_free_after_its_lease(test: Test) -> Outco
     client.held(&alive).await?;
     let writer = writer(&test, &name);
     client.busy(&writer).await?;
-    // A waiting writer is not notified of the expiry, because the other reader keeps the lock.
+    // Sleep until the dead reader's lease has expired. The writer is not notified of the expiry, because the other
+    // reader keeps the lock.
     tokio::time::sleep(test.takeover()).await;
     expect_eq!(client.renew(&dead).await?, Renewal::Lost);
     expect_match!(client.renew(&alive).await?, Renewal::Kept(_));

@@ -20,8 +20,8 @@ use crate::{
     raw_store::{RawStore, decided},
 };
 
-/// Defines a case for backends that may be built on a `Store`. That is only known after connecting, but the guarantees
-/// rule out most other backends in advance.
+/// Defines a case for backends that may be built on a `Store`. The suite can detect a store only after connecting, but
+/// the guarantees rule out most other backends in advance.
 macro_rules! store_case {
     ($run:ident $(, $need:expr)?) => {
         case!($run, Need::Promised(Promise::Records), Need::Absent(Promise::Shares), Need::Absent(Promise::Fifo) $(, $need)?)
@@ -57,7 +57,8 @@ async fn created(test: &Test, store: &RawStore) -> Result<(Claim, Version), Fail
     Ok((claim, version))
 }
 
-/// Both clients read before each write, which would fill a cache. One document has nearly the largest size.
+/// Both clients read before each write, so that a store with a cache would return a stale document. One of the
+/// documents has nearly the maximum size.
 async fn a_read_sees_the_last_write_of_any_client(test: Test) -> Outcome {
     let stores = [test.store().await?, test.store().await?];
     let (claim, mut version) = (test.long_claim(&test.name()), None);
@@ -136,7 +137,7 @@ async fn only_winner(store: &RawStore, writes: Vec<(Document, Answer)>) -> Resul
     }
 }
 
-/// Finds a client that checks the condition itself before it writes.
+/// Catches a client that checks the write's condition itself, instead of leaving the check to the server.
 async fn one_of_two_interleaved_writes_succeeds(test: Test) -> Outcome {
     let (first, second) = (test.store().await?, test.store().await?);
     for change in [Change::Release, Change::Grant] {
@@ -157,7 +158,7 @@ async fn one_of_two_interleaved_writes_succeeds(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Finds a server that checks the condition and writes in two steps.
+/// Catches a server that checks the condition and writes in two separate steps.
 async fn one_of_many_simultaneous_writes_succeeds(test: Test) -> Outcome {
     let stores = [Arc::new(test.store().await?), Arc::new(test.store().await?)];
     for _ in 0..test.rounds(8, 100) {
@@ -245,11 +246,12 @@ async fn a_request_without_a_reply_has_a_transient_error(test: Test) -> Outcome 
     Ok(())
 }
 
-/// An age that is too high ends leases early, and one that is too low ends them late.
+/// The store's timestamps must give the true age of a lease. If the age is too high, leases end early, and if it is too
+/// low, they end late.
 async fn the_times_give_the_age_of_a_lease(test: Test) -> Outcome {
     let store = test.store().await?;
     let (claim, mut version) = created(&test, &store).await?;
-    // The clocks of the server and of this machine may run at slightly different rates.
+    // Add a margin, because the clocks of the server and of this machine may run at slightly different rates.
     let tolerance = store.options.resolution + store.options.skew + Duration::from_millis(20);
     let pause = tolerance + Duration::from_millis(300);
     sleep(pause).await;

@@ -41,7 +41,8 @@ async fn acquire_repeatedly(client: &Client, name: &Name, inside: &AtomicUsize, 
     Ok(())
 }
 
-/// Returns `None` if the outcome is unknown. That can happen on a busy machine, and the client cleans up.
+/// Converts an error with an unknown outcome into `None`. Such errors can occur on a busy machine, and the client
+/// cleans up after them.
 fn answered<T>(answer: lock_core::Result<T>) -> lock_core::Result<Option<T>> {
     match answer {
         Err(error) if error.is_transient() => Ok(None),
@@ -52,7 +53,8 @@ fn answered<T>(answer: lock_core::Result<T>) -> lock_core::Result<Option<T>> {
 /// Three clients create and remove the lock's entry in the store as fast as they can.
 async fn locks_that_are_held_for_no_time_never_overlap(test: Test) -> Outcome {
     let (name, inside) = (test.name(), Arc::new(AtomicUsize::new(0)));
-    // With a document for each lock, the rivals' reads and conflicts make each grant cost dozens of requests.
+    // Use fewer rounds on a document store, where the rivals' reads and conflicts make each grant cost dozens of
+    // requests.
     let times = test.rounds(60, if Need::ReadsFirst.met_by(test.fixture()) { 200 } else { 3000 });
     let mut clients = JoinSet::new();
     for _ in 0..3 {

@@ -40,7 +40,7 @@ pub(super) async fn renewals_reach(test: &Test, client: &Client, count: u64) -> 
     Ok(())
 }
 
-/// Returns a ttl that is longer than a loaded machine delays a renewal.
+/// Returns a ttl that is long enough to keep a lock even if a loaded machine delays a renewal.
 pub(super) fn patient_ttl(test: &Test) -> Duration {
     test.part(2.0).max(Duration::from_secs(3))
 }
@@ -110,14 +110,15 @@ pub(super) async fn interleave<A: Send, B: Send>(
     if poll_times(&mut paused, polls).await.is_some() {
         return None;
     }
-    // The paused request may hold something that the other one needs, such as a row lock.
+    // Resume the paused request if `between` does not finish soon. It may be waiting for something that the paused
+    // request holds, such as a row lock.
     Some(match tokio::time::timeout(Duration::from_millis(300), &mut between).await {
         Ok(output) => (paused.await, output),
         Err(_) => tokio::join!(paused, between),
     })
 }
 
-/// Unwraps a list of locks. A store need not support lists, and the case then ends as not tested.
+/// Unwraps a list of lock names. If the store does not support listing, the case ends as not tested.
 pub(super) fn listed(names: lock_core::Result<Vec<Name>>) -> Result<Vec<Name>, Failure> {
     match names {
         Err(error) if error.kind() == ErrorKind::Unsupported => {

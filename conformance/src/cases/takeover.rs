@@ -1,4 +1,4 @@
-//! When a lock passes on after its holder's process is killed or stopped.
+//! Checks when a lock passes on after its holder's process is killed or stopped.
 
 use std::sync::Arc;
 
@@ -48,7 +48,8 @@ async fn a_killed_process_wakes_its_waiters_at_once(test: Test) -> Outcome {
     Ok(())
 }
 
-/// The lock passes from a killed process to a waiting one. When that is killed too, `try_acquire` succeeds.
+/// The lock passes from a killed process to a waiting process. When the second process is killed too, `try_acquire`
+/// succeeds.
 async fn a_killed_process_passes_its_lock_on_at_once(test: Test) -> Outcome {
     let (client, name) = (test.patient_client().await?, test.name());
     let (mut one, mut two) = (lasting_holder(&test).await?, lasting_holder(&test).await?);
@@ -64,8 +65,8 @@ async fn a_killed_process_passes_its_lock_on_at_once(test: Test) -> Outcome {
     Ok(())
 }
 
-/// The lock must not pass on earlier, because the process may resume at any moment. It must not pass on much
-/// later either.
+/// The lock must not pass on before the lease ends, because the process may resume at any moment. It must not pass on
+/// much later either.
 async fn a_stopped_process_is_passed_over_when_its_lease_ends(test: Test) -> Outcome {
     let (mut holder, client) = (test.holder().await?, test.client().await?);
     let name = test.name();

@@ -60,10 +60,12 @@ async fn options_that_cannot_work_are_refused(test: Test) -> Outcome {
     Ok(())
 }
 
-/// The backend returns an error, or a lease of at least that length that can be renewed and released.
+/// The backend must either return an error, or grant a lease of at least the requested length that can be renewed and
+/// released.
 async fn a_lease_of_any_length_is_refused_or_kept(test: Test) -> Outcome {
     let (bare, rival) = (test.raw_client().await?, test.raw_client().await?);
-    // A backend may ask waiters to poll, but an overflow must not make them poll faster.
+    // Find the poll interval for an ordinary lease. A huge lease must not cause an overflow that makes waiters poll
+    // faster.
     let ordinary = test.long_claim(&test.name());
     bare.held(&ordinary).await?;
     let soonest = test.lease().min(rival.busy(&test.claim(&ordinary.name)).await?.retry_within / 4);
@@ -181,7 +183,7 @@ async fn fractions_of_a_millisecond_are_rounded_up(test: Test) -> Outcome {
     let ttl = test.part(1.5) + fraction;
     let client = test.client_with(patient(&test).with_ttl(ttl)).await?;
     let held = client.acquire(&test.name()).await?;
-    // Subtract the default drift and margin, as core does.
+    // Subtract the default drift and margin, as the engine does.
     expect!(held.ttl() >= ttl.mul_f64(0.99) - Duration::from_millis(3), "{:?} of {ttl:?}", held.ttl());
     held_throughout(&test, &held, 2.0).await?;
     expect_eq!(held.release().await?, Ended::Released);
@@ -200,7 +202,7 @@ async fn renewals_are_timed_by_the_effective_ttl(test: Test) -> Outcome {
     // Leave out failed renewals, because they are retried immediately.
     let renewals = statistics.renew.requests - statistics.renewal_failures;
     let thirds = Moment::now().saturating_since(begun).as_secs_f64() / held.ttl().as_secs_f64() * 3.0;
-    // A renewal is at most 10% early, and one more may be in flight. A loaded machine only delays them.
+    // A renewal is at most 10% early, and one more may be in flight. Load on the machine can only lower the count.
     let most = thirds / 0.9 + 1.0;
     expect!(renewals as f64 <= most, "{renewals} renewals in {thirds} thirds");
     expect!(renewals >= 6, "{renewals} renewals in {thirds} thirds");

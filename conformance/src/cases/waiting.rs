@@ -258,8 +258,8 @@ async fn a_waiting_client_asks_three_times_in_a_ttl(test: Test) -> Outcome {
     let (holder, waiter) = (test.client_with(options()).await?, Arc::new(test.client_with(options()).await?));
     let held = holder.acquire(&name).await?;
     wait(&test, &waiter, &name, &mut waiting).await?;
-    // The first requests open connections and prepare statements. A SQL client does so again after ten seconds, when it
-    // gives back the connection that a waiter does not need.
+    // Wait for the steady state. The first requests open connections and prepare statements, and an SQL client repeats
+    // that setup after ten seconds, when it gives back the connection that a waiter does not need.
     tokio::time::sleep(Duration::from_secs(15)).await;
     let (before, since) = (waiter.link.requests().total, Moment::now());
     tokio::time::sleep(ttl * 2).await;

@@ -47,7 +47,7 @@ pub(crate) struct RemoteHold {
 }
 
 impl Holder {
-    /// Starts the process; returns when it has connected.
+    /// Starts the process, and waits until it has connected.
     pub(crate) async fn start(url: &str, ttl: Duration, history: Arc<History>) -> Result<Self, Failure> {
         Self::connected(process::reexecute(ROLE, &Setting { url: url.into(), ttl: Some(ttl) })?, history)
             .await

@@ -16,7 +16,7 @@ use super::{
     state::{Place, Shared, State},
 };
 
-/// A link for backends without a TCP connection. It injects faults between the core and the backend.
+/// A link for backends without a TCP connection. It injects faults between the engine and the backend.
 ///
 /// As with TCP, a delayed request still arrives after its caller has given up.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub(crate) struct Gate {
 type Call<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
 
 impl Gate {
-    /// Puts the link's faults in front of the backend.
+    /// Wraps the backend, so that the link's faults affect its requests.
     pub(crate) fn new(backend: Arc<dyn Backend>, link: &Link) -> Self {
         Self { backend, link: link.shared.clone(), owns_backend: true }
     }
@@ -42,15 +42,16 @@ impl Gate {
     async fn pass<T: Send + 'static>(&self, word: &'static str, name: &Name, call: Call<T>) -> Result<T> {
         self.link.requests.send_modify(|requests| requests.count(word));
         let state = *self.link.state.borrow();
-        // Do not overtake requests that were held back until a moment ago.
+        // Call the backend directly only if no earlier request for this lock is still delayed, so that requests stay in
+        // order.
         if state.is_clear() && self.link.all_passed(name) {
             return call.await;
         }
         if state.refusing {
             return Err(cut());
         }
-        // The request counts as in flight from now, even if its task starts later. A cut in between affects
-        // it, and later requests stay behind it.
+        // Queue the request now, although its task starts later. If the link is cut before then, the request is
+        // affected, and later requests cannot overtake it.
         let place = self.link.place(name);
         let passing = tokio::spawn(through(self.link.clone(), state, place, word, call));
         passing.await.unwrap_or_else(|_| Err(cut()))
@@ -246,7 +247,8 @@ mod tests {
         assert_eq!(gate.release(&claim).await.unwrap(), Release::Removed);
     }
 
-    /// Timers that end in the same millisecond wake their tasks in any order.
+    /// The gate must keep the order itself, because timers that end in the same millisecond wake their tasks in any
+    /// order.
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
     async fn requests_with_the_same_delay_arrive_in_order() {
         for _ in 0..300 {

@@ -47,7 +47,7 @@ impl Request {
     }
 }
 
-/// The placeholder word for traffic that is not a request.
+/// The placeholder that replaces the command name for traffic that is not a request.
 const NOTHING: &str = "-";
 
 /// The first bytes of every HTTP/2 connection.
@@ -59,8 +59,8 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 pub(super) struct Splitter {
     bytes: Vec<u8>,
     http2: bool,
-    /// The connection has begun with another protocol. Its later chunks can look like anything: a MySQL packet of
-    /// 12,586 bytes starts with `*1`.
+    /// Whether the connection began with a protocol other than Redis or HTTP/2. Its later chunks must not be parsed,
+    /// because they can look like Redis arrays: a MySQL packet of 12,586 bytes starts with `*1`.
     is_other: bool,
 }
 
@@ -88,7 +88,8 @@ impl Splitter {
     }
 }
 
-/// Returns the placeholder word and the length of the first HTTP/2 frame, or `None` if the frame is incomplete.
+/// Returns a placeholder for the command name, and the length of the first HTTP/2 frame. Returns `None` if the frame is
+/// incomplete.
 fn frame(bytes: &[u8]) -> Option<(String, usize)> {
     let [a, b, c, kind, ..] = *bytes else { return None };
     let length = u32::from_be_bytes([0, a, b, c]) as usize;

@@ -24,11 +24,11 @@ pub(super) struct Shared {
     last: Mutex<HashMap<Name, oneshot::Receiver<()>>>,
     /// Makes the existing connections of a proxy go silent for ever.
     pub(super) forget: Notify,
-    /// Gets a copy of each request on the wire.
+    /// A channel that receives a copy of each request that the client sends to the proxy.
     pub(super) tap: Mutex<Option<mpsc::UnboundedSender<Tapped>>>,
 }
 
-/// A request's place among those for the same lock. Dropping it lets the next one pass.
+/// A request's place in the queue of requests for one lock. Dropping the place lets the next request pass.
 #[derive(Debug)]
 pub(super) struct Place {
     before: Option<oneshot::Receiver<()>>,
@@ -57,9 +57,10 @@ pub(super) struct State {
     pub(super) heals: u64,
     /// How long after healing the old connections deliver their held data.
     pub(super) late: Duration,
-    /// The next request's reply is to be lost.
+    /// Whether the link must drop the reply to the next request.
     pub(super) lose_reply: bool,
-    /// That request has been forwarded, so the next data from the server is the reply to lose.
+    /// Whether the request that `lose_reply` waited for has been forwarded, so that the link must drop the server's
+    /// next data.
     pub(super) losing: bool,
     pub(super) cut_after: Option<u64>,
     pub(super) hold_from: Option<&'static str>,
@@ -125,7 +126,7 @@ impl Shared {
         Place { before, _passed: passed }
     }
 
-    /// Returns `true` if every request for this lock that took a place has passed or was lost.
+    /// Returns `true` if every queued request for this lock has passed or was lost.
     pub(super) fn all_passed(&self, name: &Name) -> bool {
         let mut all = self.last.lock();
         let passed = all.get_mut(name).is_none_or(|last| last.try_recv() == Err(TryRecvError::Closed));
@@ -136,7 +137,7 @@ impl Shared {
         passed
     }
 
-    /// Sends a copy of a request to the tap, if a case has installed one.
+    /// Sends a copy of a request to the case, if the case has called `Link::tap`.
     pub(super) fn copy_to_tap(&self, request: &[u8]) {
         if let Some(tap) = &*self.tap.lock() {
             // The case may already have dropped the receiver.

@@ -24,7 +24,7 @@ use super::{
     state::{Shared, State},
 };
 
-/// Links have a thread of their own: a case may block or shut down the runtime of its clients.
+/// The runtime of all proxies. It has its own thread, because a case may block or shut down the runtime of its clients.
 static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
     let mut builder = Builder::new_multi_thread();
     builder.worker_threads(1).thread_name("links").enable_all().build()

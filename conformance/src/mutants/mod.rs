@@ -21,7 +21,7 @@ const CHOSEN: &str = "POLYLOCK_LAW_MUTANT";
 pub struct LawMutant {
     /// The fault, in a few words.
     pub name: &'static str,
-    /// The case that catches it: `group::case`.
+    /// The case that must catch the mutant, written as `group::case`.
     pub case: &'static str,
     fault: Target,
 }

@@ -318,7 +318,7 @@ impl Backend for Mutant {
         match self.backend.renew(claim).await {
             Ok(Renewal::Kept(mut lease)) => {
                 server().leases.insert(claim.owner, lease);
-                // The error is exaggerated, so that no server's expiry lag hides it.
+                // Exaggerate the shift of the lease's start, so that no server's expiry lag hides the fault.
                 lease.since = lease.since + 100 * paused;
                 if self.fault == Fault::SinceReply {
                     lease.since = late(claim);

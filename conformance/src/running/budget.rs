@@ -7,7 +7,7 @@ use lock_core::{
     backend::{Driver, Scratch},
 };
 
-/// Two backends are enough for a race. Further clients of a case share them.
+/// The maximum number of backends that a case connects. Two are enough for a race, so any further clients share them.
 pub(super) const BACKENDS_PER_CASE: usize = 2;
 
 const DEFAULT_CONNECTIONS: u32 = 48;

@@ -15,7 +15,7 @@ use lock_core::{
 
 /// The first request of a case that the server has denied.
 ///
-/// The case's own failure does not always show it. For example, a denied renewal appears as a lost lock.
+/// The case's own failure does not always reveal the denial. For example, a denied renewal appears as a lost lock.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Denial(Arc<OnceLock<Error>>);
 

@@ -13,7 +13,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-// These are global because a signal concerns all tests of the process, and Tokio cannot remove a signal handler.
+// This state is global, because a signal concerns all tests of the process, and Tokio cannot remove a signal handler.
 static INTERRUPTED: LazyLock<io::Result<CancellationToken>> = LazyLock::new(listen);
 static RUNS: RwLock<()> = RwLock::new(());
 

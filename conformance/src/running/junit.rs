@@ -21,7 +21,7 @@ impl Report {
     ///
     /// # Errors
     ///
-    /// Returns the error of `output`.
+    /// Returns an error if writing to `output` fails.
     pub fn write_junit(&self, mut output: impl Write) -> io::Result<()> {
         let mut xml = Writer::new_with_indent(Vec::new(), b' ', 2);
         xml.write_event(Event::Decl(BytesDecl::new("1.0", Some("UTF-8"), None)))?;

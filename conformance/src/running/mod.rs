@@ -36,7 +36,7 @@ use crate::{
     play::{Verdict, play},
 };
 
-/// The conformance suite for a server that you already run. `polylock conformance URL` does the same.
+/// Runs the conformance suite on a server that you already run, as `polylock conformance URL` does.
 ///
 /// The suite works in [`Scratch`] namespaces, and removes them whether it passes, fails or is interrupted. It never
 /// restarts, flushes or reconfigures the server. Cases that need such a fault are reported as not tested.
@@ -111,7 +111,7 @@ impl RunningServer {
         if self.ttl.is_some_and(|ttl| !target::TTLS.contains(&ttl)) {
             return Err(Error::invalid_input("the ttl of the cases must be between 100ms and 5s"));
         }
-        // The caller may be an async test, on whose thread no other runtime can run.
+        // Use a new thread, because the caller may be an async test, on whose thread no other runtime can run.
         thread::scope(|scope| scope.spawn(|| self.test_and_clean_up(stop, progress)).join())
             .unwrap_or_else(|panic| resume_unwind(panic))
             .map_err(|error| match error.kind() {
@@ -235,7 +235,8 @@ impl Run<'_> {
                 "the user lacks a permission: {error}; the case ended with: {failure}"
             ));
         }
-        // A server that has gone away has broken no law, and every further case would wait for it.
+        // Give up if the server has become unreachable. The failure then shows no broken law, and every further case
+        // would wait for the server.
         if matches!(verdict, Verdict::Failed(_))
             && let Err(error) = self.runtime.block_on(target.shared.visit())
         {

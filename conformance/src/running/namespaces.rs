@@ -28,7 +28,8 @@ impl<'a> Namespaces<'a> {
         Self { url, choose, progress, created: Mutex::default() }
     }
 
-    /// Creates a namespace by connecting to it. Do not cancel this, or tables could appear after their removal.
+    /// Creates a namespace by connecting to it. Do not cancel this call, or the server could create the tables after
+    /// the cleanup has run.
     pub(super) async fn create(&self) -> Result<Namespace> {
         let namespace = Namespace((self.choose)(self.url)?);
         self.created.lock().push(namespace.0.clone());
@@ -72,14 +73,15 @@ impl Namespace {
             "zookeeper" => "`DELETE` on the URL's path",
             _ => return Ok(()),
         };
-        // The server has just granted a lock, so a denial is the likely cause. S3 does not always report it as one.
+        // Report any failure as a denial. That is the likely cause, because the server has just granted a lock, but S3
+        // does not always say so.
         let explain =
             |error| Error::new(ErrorKind::Denied, format!("{error}; check that the user has {permission}"));
         self.0.remove().await.map_err(failed_trial).map_err(explain)?;
         self.visit().await
     }
 
-    /// Connects and disconnects. It makes a second attempt in case the machine was busy.
+    /// Connects to the namespace and disconnects again. A failed attempt is retried once, in case the machine was busy.
     pub(super) async fn visit(&self) -> Result<()> {
         let url = self.url(None);
         let backend = match connect(self.driver(), &url).await {
@@ -112,6 +114,6 @@ pub(super) async fn connect(driver: &Driver, url: &str) -> Result<Box<dyn Backen
 }
 
 pub(super) async fn close(backend: &dyn Backend) {
-    // Dropping the backend also ends its connections, though not gracefully.
+    // Ignore a timeout, because dropping the backend also ends its connections, though not gracefully.
     let _ = timeout(Duration::from_secs(2), backend.close()).await;
 }

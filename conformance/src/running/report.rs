@@ -14,7 +14,7 @@ pub(super) const DENIED: &str = "some cases could not be tested, because the use
 #[must_use = "a report may contain failures; check `is_ok`"]
 pub struct Report {
     pub(super) server: String,
-    /// Sorted by law.
+    /// The results of the cases, sorted by law.
     pub(super) cases: Vec<CaseResult>,
     pub(super) notes: Vec<String>,
     /// What went wrong outside the cases.

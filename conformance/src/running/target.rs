@@ -24,10 +24,10 @@ use crate::{Fixture, Need, Server, Test, raw_client::SLACK};
 /// The ttls with which the cases work.
 pub(super) const TTLS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(5);
 
-/// Together with the grace, this gives a lease of one second, which is the minimum on several servers.
+/// The shortest default ttl. With the grace, it gives a lease of one second, which is the minimum on several servers.
 const TTL: Duration = Duration::from_millis(900);
 
-/// With the grace, this fits the default `max_lease` of a Redis quorum.
+/// The ttl of long leases on a Redis quorum. With the grace, it stays within the quorum's default `max_lease`.
 const LONG_ON_A_QUORUM: Duration = Duration::from_secs(50);
 
 const QUORUM: &str = "redis-quorum";
@@ -76,7 +76,8 @@ impl Target {
             }
             _ => error,
         };
-        // If locks do not work at all, one error says more than a failure of every case.
+        // Time a few locks, and stop if one fails. If locks do not work at all, one error is clearer than a failure of
+        // every case.
         let mut times = [Duration::ZERO; 5];
         for time in &mut times {
             let (claim, start) = (claim()?, Instant::now());
@@ -86,7 +87,7 @@ impl Target {
         }
         times.sort();
         let has_store = find_store(backend, &claim()?).await?.is_some();
-        // Each request of a store takes several round trips.
+        // Double the ttl on a document store, where each operation takes several round trips.
         let shortest = if has_store { 2 * TTL } else { TTL };
         let ttl = ttl.unwrap_or_else(|| (15 * times[2]).clamp(shortest, *TTLS.end()));
         let guarantees = backend.guarantees();
@@ -115,7 +116,8 @@ impl Fixture for Target {
         self.guarantees
     }
 
-    /// The S3 backend recognises MinIO by the same name, and works around its handling of missing objects.
+    /// Offers `RecreatesKeys` if the server calls itself MinIO. The S3 backend also recognises MinIO by its name, and
+    /// works around its handling of missing objects.
     fn offers(&self) -> &'static [Need] {
         if self.title.starts_with("MinIO") { &[Need::RecreatesKeys] } else { &[] }
     }

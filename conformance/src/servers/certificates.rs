@@ -25,7 +25,8 @@ impl Certificates {
         Self::make_self_signed(RSA)
     }
 
-    /// Uses P-256 keys, which are generated thirty times as fast as RSA keys. This is not public API.
+    /// Like `self_signed`, but with P-256 keys, which are generated thirty times as fast as RSA keys. This is not
+    /// public API.
     #[doc(hidden)]
     pub fn self_signed_p256() -> io::Result<Self> {
         Self::make_self_signed(P256)
@@ -47,7 +48,8 @@ impl Certificates {
         Self::make_with_authority(RSA)
     }
 
-    /// Uses P-256 keys, which are generated thirty times as fast as RSA keys. This is not public API.
+    /// Like `with_authority`, but with P-256 keys, which are generated thirty times as fast as RSA keys. This is not
+    /// public API.
     #[doc(hidden)]
     pub fn with_authority_p256() -> io::Result<Self> {
         Self::make_with_authority(P256)

@@ -9,7 +9,7 @@
 #include <time.h>
 #include <unistd.h>
 
-/* Only system calls here: the server's allocator reads the clock before the C library is ready. */
+/* Use only system calls here, because the server's allocator reads the clock before the C library is ready. */
 static int64_t offset(void) {
     static volatile int64_t *mapped;
     static int looked;

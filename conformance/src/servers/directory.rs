@@ -11,7 +11,7 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Makes the directory; its URL is `scheme://PATH`.
+    /// Creates the directory, whose URL is `scheme://PATH`.
     ///
     /// # Errors
     ///

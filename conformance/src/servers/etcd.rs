@@ -88,7 +88,7 @@ impl Etcd {
         })
     }
 
-    /// Returns the path of etcd 3.5 or later, from `POLYLOCK_ETCD`. The installed one may be older.
+    /// Returns the path of etcd 3.5 or later, from `POLYLOCK_ETCD`. The system's `etcd` may be older.
     ///
     /// # Errors
     ///
@@ -164,7 +164,7 @@ impl Member {
             format!("--initial-advertise-peer-urls=http://{peer}"),
             format!("--initial-cluster={}", cluster.join(",")),
         ];
-        // With the default election timeout of one second, the shortest lease would be two seconds.
+        // Shorten the election timeout. With the default of one second, the shortest lease would be two seconds.
         arguments.extend(owned(&["--heartbeat-interval=50", "--election-timeout=500", "--log-level=error"]));
         arguments.extend(owned(options));
         Ok(Self { clients, program: program.to_owned(), arguments, process })

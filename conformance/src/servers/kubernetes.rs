@@ -24,7 +24,7 @@ use crate::{Need, Server, ServerAction, process::guarded};
 pub struct Kubernetes {
     endpoint: Endpoint,
     namespace: String,
-    /// `None` if the server is shared.
+    /// The server's processes, or `None` if the server is shared with other tests.
     cluster: Option<Cluster>,
 }
 
@@ -156,7 +156,7 @@ impl Kubernetes {
 
 impl Server for Kubernetes {
     fn url(&self, link: Option<SocketAddr>) -> String {
-        // Without a kubeconfig, a client would look for the default cluster of this machine.
+        // Panic rather than omit the kubeconfig, because a client would then look for this machine's default cluster.
         let kubeconfig = self.kubeconfig(Self::ADMIN_TOKEN, link).expect("a kubeconfig can be written");
         format!("kubernetes:{}?kubeconfig={}", self.namespace, kubeconfig.display())
     }
@@ -172,7 +172,8 @@ impl Server for Kubernetes {
             }
             (_, None) => Err(io::Error::new(io::ErrorKind::Unsupported, "this server is shared")),
             (ServerAction::Start, Some(cluster)) => {
-                // Waiting clients flood the server at once, and `/readyz` may fail for as long as they do.
+                // Test readiness by listing Leases, because `/readyz` may keep failing while waiting clients flood the
+                // restarted server.
                 cluster.etcd.act(action).and_then(|()| cluster.run(&format!("{}?limit=1", self.leases())))
             }
             (ServerAction::StartEmpty, Some(cluster)) => {

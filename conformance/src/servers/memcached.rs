@@ -44,8 +44,8 @@ impl Memcached {
         })
     }
 
-    /// Starts a server that takes only connections with TLS and a client certificate. The certificates are those of
-    /// [`Certificates::with_authority`]. [`command`](Server::command) does not work on it.
+    /// Starts a server that requires TLS and a client certificate. Create `files` with
+    /// [`Certificates::with_authority`]. [`command`](Server::command) does not work on this server.
     ///
     /// # Errors
     ///
@@ -59,7 +59,7 @@ impl Memcached {
     fn run(&self) -> io::Result<()> {
         let mut command = guarded(PROGRAM);
         let port = self.address.port().to_string();
-        // The user matters only if the tests run as root.
+        // memcached ignores `--user` unless the tests run as root.
         command.args(["--port", &port, "--listen", "127.0.0.1", "--user", "root", "--memory-limit", "16"]);
         command.args(&self.options);
         let has_tls = self.options.iter().any(|option| option == TLS);
@@ -96,7 +96,8 @@ impl Server for Memcached {
         version_of(PROGRAM)
     }
 
-    /// Returns the lines of the answer. `lru_crawler metadump all` lists the items.
+    /// Sends a memcached command, and returns the lines of the answer. For example, `lru_crawler metadump all` lists
+    /// the items.
     fn command(&self, words: &[&str]) -> io::Result<String> {
         let mut socket = TcpStream::connect_timeout(&self.address, PATIENCE)?;
         socket.set_read_timeout(Some(PATIENCE))?;
@@ -104,7 +105,7 @@ impl Server for Memcached {
         let mut answer = Vec::new();
         for line in BufReader::new(socket).lines() {
             answer.push(line?);
-            // Only lists have more than one line.
+            // Keep reading only within a list of keys or statistics, because other answers have a single line.
             if answer.last().is_some_and(|line| !line.starts_with("key=") && !line.starts_with("STAT ")) {
                 break;
             }

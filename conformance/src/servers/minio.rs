@@ -37,8 +37,7 @@ impl Minio {
         Self::start_with(None, 1)
     }
 
-    /// Starts a server that takes only connections with TLS. The certificates are those of
-    /// [`Certificates::with_authority`].
+    /// Starts a server that requires TLS. Create `files` with [`Certificates::with_authority`].
     ///
     /// # Errors
     ///
@@ -110,7 +109,7 @@ impl Minio {
 
     fn run(&self) -> io::Result<()> {
         let drives: Vec<_> = (0..self.drives).map(|number| self.drive(number)).collect();
-        // MinIO treats each folder on a drive as a bucket.
+        // Create the bucket as a folder on each drive. MinIO treats every such folder as a bucket.
         drives.iter().try_for_each(|drive| fs::create_dir_all(drive.join(Self::BUCKET)))?;
         let mut command = guarded(program()?);
         command.arg("server").args(drives).arg("--certs-dir").arg(self.certificates());
@@ -119,7 +118,7 @@ impl Minio {
         command.envs(["MINIO_UPDATE", "MINIO_BROWSER", "MINIO_CALLHOME_ENABLE"].map(|name| (name, "off")));
         // Without this setting, MinIO refuses to use several drives on the root file system.
         command.env("MINIO_CI_CD", "on");
-        // The tests have more memory to spare than processor time.
+        // Make MinIO collect garbage less often, because the tests have more memory to spare than CPU time.
         command.env("GOGC", "400");
         self.process.start(command, || {
             // Try the health endpoint first, which is much cheaper than starting `curl`.

@@ -73,7 +73,7 @@ fn until(what: &str, mut is_true: impl FnMut() -> io::Result<bool>) -> io::Resul
 ///
 /// # Errors
 ///
-/// Returns the same errors as [`free_addresses`].
+/// Returns an error if [`free_addresses`] fails.
 pub fn free_address() -> io::Result<SocketAddr> {
     Ok(free_addresses(1)?[0])
 }
@@ -104,7 +104,8 @@ pub fn free_addresses(count: usize) -> io::Result<Vec<SocketAddr>> {
     Ok(addresses)
 }
 
-/// Repeats `start`, which chooses free ports, if another process takes one of them before the server does.
+/// Calls `start`, which chooses free ports. Tries again if another process takes one of the ports before the server
+/// does.
 fn on_free_ports<T>(mut start: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     loop {
         match start() {

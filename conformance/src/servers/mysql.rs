@@ -154,7 +154,7 @@ impl Mysql {
         command.arg(format!("--tmpdir={}", root.display()));
         command.arg(format!("--init-file={}", root.join("init.sql").display()));
         command.args(&self.options);
-        // The greeting may come from another server that took the port. Only ours creates the socket file.
+        // Also wait for the socket file, because the greeting could come from another server that has taken the port.
         self.process.start(command, || root.join("socket").exists() && self.greets())
     }
 
@@ -166,19 +166,19 @@ impl Mysql {
             stream.set_read_timeout(Some(limit))?;
             let mut greeting = [0; 64];
             let length = stream.read(&mut greeting)?;
-            // The protocol version follows the length and the sequence number. Error packets have 255 there.
+            // Expect protocol version 10 after the packet's length and sequence number. Error packets have 255 there.
             Ok(length > 4 && greeting[4] == 10)
         };
         greeting().unwrap_or(false)
     }
 
     fn kill_clients(&self) -> io::Result<()> {
-        // MySQL refuses to read `information_schema.processlist` while a running statement contains binary data, such
-        // as an owner ID.
+        // Use `SHOW PROCESSLIST`, because MySQL refuses to read `information_schema.processlist` while a running
+        // statement contains binary data, such as an owner ID.
         let sessions = self.sql("SHOW PROCESSLIST")?;
         for session in sessions.lines() {
             if let [id, "locks", ..] = *session.split('\t').collect::<Vec<_>>() {
-                // The session may have ended already.
+                // Ignore the error, because the session may already have ended.
                 let _ = self.sql(&format!("KILL {id}"));
             }
         }

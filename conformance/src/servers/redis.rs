@@ -88,8 +88,8 @@ impl Redis {
         Self::launch(program, None, options)
     }
 
-    /// Starts a sentinel with this configuration file, and options as in [`start_with`](Self::start_with). It does not
-    /// wait until the sentinel has reached its primary, as [`SentinelGroup`](super::SentinelGroup) does.
+    /// Starts a sentinel with this configuration file, and options as in [`start_with`](Self::start_with). Unlike
+    /// [`SentinelGroup`](super::SentinelGroup), this function does not wait until the sentinel has reached its primary.
     ///
     /// # Errors
     ///

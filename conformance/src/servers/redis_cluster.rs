@@ -31,10 +31,11 @@ impl RedisCluster {
     pub fn start(options: &[&str]) -> io::Result<Self> {
         let node = || {
             Redis::start_with(redis::PROGRAM, |_| {
-                // The cluster bus port defaults to the client port plus 10000, which may be out of range.
+                // Choose the cluster bus port explicitly, because its default, the client port plus 10000, may be out
+                // of range.
                 let port = free_address()?.port().to_string();
                 let cluster = ["--cluster-enabled", "yes", "--cluster-port", &port];
-                // The other nodes keep serving if one fails.
+                // If a node fails, let the other nodes keep serving, and do not promote its replica.
                 let failures =
                     ["--cluster-require-full-coverage", "no", "--cluster-replica-no-failover", "yes"];
                 // Use a short timeout at first, because new nodes wait this long, and at least 2 s, before they are
@@ -46,7 +47,7 @@ impl RedisCluster {
         let cluster = Self { nodes: (0..2 * SLOTS.len()).map(|_| node()).collect::<io::Result<_>>()? };
         cluster.join()?;
         for node in &cluster.nodes {
-            // A stalled machine must not count as a node failure.
+            // Raise the timeout, so that a stall of the machine does not count as a node failure.
             node.command(&["CONFIG", "SET", "cluster-node-timeout", "60000"])?;
         }
         Ok(cluster)
@@ -125,7 +126,7 @@ impl RedisCluster {
         }
         for (number, node) in self.nodes.iter().enumerate() {
             let port = node.address().port().to_string();
-            // "ID HOST:PORT@CLUSTER-PORT myself,master …"
+            // The reply has the form "ID HOST:PORT@CLUSTER-PORT myself,master …".
             let itself = node.command(&["CLUSTER", "NODES"])?;
             let cluster_port = itself.split(['@', ',', ' ']).nth(2).unwrap_or_default();
             // Introduce every pair of nodes directly, because gossip would take seconds.

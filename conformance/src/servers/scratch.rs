@@ -12,7 +12,7 @@ use tempfile::TempDir;
 #[derive(Debug)]
 pub(crate) struct Scratch {
     folder: TempDir,
-    /// Stays locked until the value is dropped or its process ends.
+    /// A file lock that marks the directory as in use, until this value is dropped or the process ends.
     _in_use: File,
 }
 
@@ -27,7 +27,7 @@ const KEPT: Duration = Duration::from_secs(30 * 60);
 const SHARED: &str = "polylock-shared-";
 
 thread_local! {
-    /// The folder of the innermost [`in_folder`].
+    /// The folder that was passed to the innermost active call of [`in_folder`].
     static CHOSEN: RefCell<Option<PathBuf>> = const { RefCell::new(None) };
 }
 
@@ -106,8 +106,8 @@ impl Scratch {
     }
 }
 
-/// Returns `true` if the directory is no longer in use. Unlike a process ID, its lock works across
-/// containers.
+/// Returns `true` if the directory is no longer in use. This tests the directory's file lock, because a process ID
+/// would not work across containers.
 fn is_left_over(path: &Path) -> io::Result<bool> {
     Ok(is_older_than(SETTLED, path)? && File::open(path)?.try_lock().is_ok())
 }

@@ -71,7 +71,7 @@ impl SentinelGroup {
     /// Returns an error if the sentinels refuse, or nothing has changed after a minute.
     pub fn failover(&self) -> io::Result<()> {
         let before = self.primary()?.address();
-        // A sentinel refuses while it has no fresh answer from the replica.
+        // Retry, because a sentinel refuses a failover while it has no recent answer from the replica.
         until("the failover begins", || {
             self.ask(&["SENTINEL", "FAILOVER", NAME]).map(|answer| answer == "OK")
         })?;
@@ -152,7 +152,7 @@ impl Server for SentinelGroup {
                 self.each_sentinel(|sentinel| sentinel.process.act(action))
             }
             ServerAction::Start | ServerAction::StartEmpty => {
-                // A client that tries to reconnect may occupy the port for a moment.
+                // Retry each start, because a reconnecting client may briefly occupy the server's port.
                 for server in &self.servers {
                     until("the server starts again", || server.act(action).map(|()| true))?;
                 }

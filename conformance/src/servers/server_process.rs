@@ -15,9 +15,9 @@ use crate::{ServerAction, process::spawn};
 /// The process of a server, and the folder with its data and its log. Both are gone when this is dropped.
 #[derive(Debug)]
 pub(super) struct ServerProcess {
-    /// What to install if the program is missing.
+    /// The package to install if the server's program is missing.
     package: &'static str,
-    /// `None` before the server is started, and after it was killed.
+    /// The server's process, or `None` if the server has not been started or was killed.
     child: Mutex<Option<Child>>,
     clock: Mutex<Option<WallClock>>,
     folder: Scratch,

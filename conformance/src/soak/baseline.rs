@@ -5,7 +5,8 @@ use tokio::runtime::Handle;
 
 use crate::Server;
 
-/// How many extra connections the probe may open. A leak of one connection per round still exceeds this soon.
+/// How many extra connections are allowed for the probe, the client that measures response times. A leak of one
+/// connection per round still exceeds this limit soon.
 const PROBE_CONNECTIONS: usize = 4;
 
 /// How many extra tasks the probe's connections may run.
@@ -84,7 +85,7 @@ mod tests {
         let baseline = Baseline::measure(&server).unwrap();
         let leaks = || baseline.leaks(&server).unwrap().join(", ");
         assert_eq!(leaks(), "");
-        // Neither runtime exceeds the limit alone.
+        // Spawn tasks on both runtimes, so that only their sum exceeds the limit.
         for _ in 0..PROBE_TASKS {
             tokio::spawn(pending::<()>());
             background.runtime().spawn(pending::<()>());

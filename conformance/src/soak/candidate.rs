@@ -40,7 +40,7 @@ impl Client {
 
     async fn lead(&self, entry: Entry<'_>, leadership: Leadership, address: String, rng: &mut Rng) {
         let (token, at, left) = (leadership.fencing_token(), now(), leadership.remaining());
-        // The lease can end while the address is published.
+        // Report nothing if the lease has already ended, which can happen while the campaign publishes the address.
         if left.is_zero() {
             return;
         }
@@ -49,13 +49,13 @@ impl Client {
         let term = TERM.mul_f64(rng.f64());
         let over = async {
             sleep(term).await;
-            // The last leader stays, so that every observer must learn of it.
+            // Keep leading until the round ends, so that every observer must learn of the last leader.
             if self.finish.is_cancelled() {
                 self.stop.cancelled().await;
             }
         };
         if self.hold_until(entry, &leadership, over).await.is_some() && rng.bool() {
-            // After an error, the lock is released in the background.
+            // Ignore errors, because the client then releases the lock in the background.
             drop(leadership.resign().await);
         }
     }

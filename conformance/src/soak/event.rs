@@ -16,13 +16,13 @@ pub(super) enum Event {
     Overdue { at: Duration, valid_until: Duration },
     /// The client is about to release the lock.
     Releases { at: Duration, valid_until: Duration },
-    /// The client lost the lock. `delayed` is how long the machine may have kept it from running.
+    /// The client lost the lock. `delayed` is how long the machine may have kept the client from running.
     Lost { why: String, at: Duration, delayed: Duration },
     /// The server did not find the lock on release, although the lease was still valid.
     Missed { name: String, why: String, at: Duration },
     /// The client gave up, or found the lock busy.
     Leaves,
-    /// The attempt failed with an error. `delayed` is the same as in `Lost`.
+    /// The attempt failed with an error. `delayed` is how long the machine may have kept the client from running.
     Fails { name: String, why: String, at: Duration, delayed: Duration, transient: bool },
     /// Something happens to a job. A run is also reported as a hold of the job's lock.
     Job(Job, JobEvent),

@@ -12,7 +12,7 @@ use crate::history::HoldId;
 /// Writes the history of a soak, for checkers that run afterwards. The README describes the format.
 #[derive(Debug, Default)]
 pub(super) struct HistoryFile {
-    /// `None` after the file was closed or a write has failed.
+    /// The open file, or `None` after the file was closed or a write has failed.
     file: Option<BufWriter<File>>,
     error: Option<io::Error>,
 }
@@ -74,7 +74,7 @@ impl HistoryFile {
         Ok(Self { file: Some(BufWriter::new(File::create(path)?)), error: None })
     }
 
-    /// Adds a line. An error is kept for [`close`](Self::close).
+    /// Appends a line. If the write fails, [`close`](Self::close) returns the error.
     pub(super) fn write(&mut self, line: &Line<'_>) {
         let Some(file) = &mut self.file else { return };
         let written = serde_json::to_writer(&mut *file, line).map_err(io::Error::from);

@@ -31,7 +31,7 @@ pub(super) const NEW_NAMES: u64 = 32;
 impl Job {
     /// Returns the job of this kind that all clients of a round share.
     pub(super) fn shared(kind: Kind, round: u64) -> Self {
-        // Some backends limit the number of keys of one lock.
+        // Give a job with keys a new name in every round, because some backends limit the number of keys of one lock.
         let number = if kind == Kind::Keys { round } else { round % NEW_NAMES };
         Self { name: format!("job/{number}/{kind:?}").to_lowercase(), kind }
     }

@@ -89,8 +89,8 @@ impl Client {
                     Ok(Err(_)) => return due.fail(Outcome::Failed(None)).await.map(|_| false),
                     Err(_) => return due.fail(Outcome::Lost).await.map(|_| false),
                 }
-                // If `complete` succeeds, this client has held the lock since `at`, so no other run can have started
-                // since.
+                // Take the time before the request. If `complete` succeeds, this client has held the lock since `at`,
+                // so no other run can have started in between.
                 let at = now();
                 due.complete().await?;
                 at

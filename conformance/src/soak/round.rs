@@ -108,7 +108,7 @@ impl Round {
             sleep(strike.after).await;
             self.strike(strike).await?;
         }
-        // It takes this long to detect a lock that is not renewed after the last fault.
+        // Wait long enough for the checker to detect a lock that is not renewed after the last fault.
         sleep(plan.terms.renewed_within() + PAUSE).await;
         self.finish.cancel();
         self.processes.iter_mut().try_for_each(|(_, _, process)| process.finish())?;
@@ -140,7 +140,7 @@ impl Round {
     async fn wait_for_recipes(&self) {
         while !self.checker.have_recipes_recovered() {
             sleep(LIST_INTERVAL).await;
-            // After an error, the jobs still count as not listed.
+            // Ignore errors, because the jobs then still count as not listed and the loop tries again.
             if let Ok(names) = self.clients[0].locks.jobs().await {
                 self.checker.listed(names.iter().map(ToString::to_string).collect());
             }

@@ -26,7 +26,7 @@ struct State {
 }
 
 impl Stalls {
-    /// Measures on the current runtime.
+    /// Starts measuring stalls on the current runtime.
     pub(crate) fn start() -> Self {
         let now = Instant::now();
         let state = Arc::new(Mutex::new(State { last: now, worst: Duration::ZERO, since: now }));

@@ -15,7 +15,7 @@ pub(super) struct Work {
     pub(super) names: usize,
     /// Maximum time that a lock is held, with a few exceptions.
     pub(super) hold: Duration,
-    /// Some tasks want to share the lock, as readers or with a permit.
+    /// Whether some tasks share the lock, as readers or with a semaphore's permit.
     pub(super) shared: bool,
     /// Number of uncontended locks that are held for the whole round.
     pub(super) kept: usize,

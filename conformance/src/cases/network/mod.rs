@@ -71,7 +71,7 @@ async fn a_holder_connects_and_reconnects_while_lookups_are_slow(test: Test) -> 
     let mut holder = resolver.client(&test, address).await?;
     let name = test.name();
     holder.acquire(&name).await?;
-    // After this time, the answer to the first lookup is too old to be reused.
+    // Wait until the answer to the first DNS lookup is too old to be reused.
     holds_for(&test, &mut holder, Duration::from_secs(12)).await?;
     link.cut();
     holds_for(&test, &mut holder, Options::default().ttl).await?;
@@ -87,7 +87,8 @@ async fn a_forgotten_idle_connection_costs_no_request(test: Test) -> Outcome {
     let client = test.client_with(Options::default()).await?;
     client.acquire(&test.name()).await?.release().await?;
     client.link.forget_connections();
-    // Firewalls and load balancers commonly keep an idle connection for a minute or more.
+    // Stay idle for 70 seconds, because firewalls and load balancers commonly keep an idle connection for a minute or
+    // more.
     for _ in 0..7 {
         sleep(Duration::from_secs(10)).await;
         test.history().step();
@@ -107,7 +108,8 @@ async fn a_request_whose_replies_are_late_does_not_keep_the_lock(test: Test) -> 
     for is_release_late_too in [false, true] {
         let client =
             test.client_with(Options::default().with_ttl(test.long()).with_request_timeout(timeout)).await?;
-        // Dropping a guard opens the background thread's connection, which could not be opened once replies are late.
+        // Drop a guard to open the background thread's connection now. That connection could not be opened once replies
+        // are late.
         drop(client.acquire(&name).await?);
         other.acquire(&name).await?.release().await?;
         let earlier = if is_release_late_too { Some(client.acquire(&name).await?) } else { None };

@@ -15,7 +15,8 @@ use crate::{
     servers::{Scratch, scratch},
 };
 
-/// The name is `localhost`, because the SQL backends send a password without TLS only to this machine.
+/// The host name that the resolver controls. It is `localhost`, because the SQL backends send a password without TLS
+/// only to this machine.
 const NAME: &str = "localhost";
 
 pub(super) struct Resolver(Scratch);

@@ -189,10 +189,10 @@ impl Postgres {
         command.arg("-D").arg(self.process.data());
         command.arg(format!("--port={}", self.address.port()));
         command.arg(format!("--unix_socket_directories={}", root.display()));
-        // polylock treats 127.0.0.2 as a remote host.
+        // Also listen on 127.0.0.2, for tests that need an address which polylock treats as remote.
         command.arg("--listen_addresses=127.0.0.1,127.0.0.2");
         command.args(["--max_connections=500", "--shared_buffers=16MB"]);
-        // Other kinds of shared memory would leak when the server is killed.
+        // Use `mmap`, because other kinds of shared memory would leak when the server is killed.
         command.arg("--dynamic_shared_memory_type=mmap");
         // Syncing is unnecessary, because the tests kill only the server and never crash the machine.
         command.args(["--fsync=off", "--full_page_writes=off", "--min_wal_size=2MB", "--max_wal_size=16MB"]);

@@ -85,7 +85,7 @@ impl PgBouncer {
 }
 
 impl Server for PgBouncer {
-    /// Clients listen for notifications directly on PostgreSQL, not through the pooler.
+    /// Returns a URL that sends requests through the pooler, but listens for notifications directly on PostgreSQL.
     fn url(&self, link: Option<SocketAddr>) -> String {
         let pooler = link.unwrap_or(self.address);
         format!("postgres://locks:secret@{pooler}/locks?tls=off&listen={}", self.server.address())

@@ -27,7 +27,7 @@ struct Observer {
 impl Election {
     pub(super) fn told(&mut self, attempt: Attempt, event: ElectionEvent) -> Result<(), Violation> {
         let (client, _) = attempt;
-        // Every candidate observes, too.
+        // Register the client as an observer, because every candidate also observes the election.
         let observer = self.observers.entry(client).or_default();
         let (token, address) = match event {
             ElectionEvent::Campaigns { address } => {

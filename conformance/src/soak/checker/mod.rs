@@ -97,7 +97,8 @@ impl Violation {
     }
 }
 
-/// The probe's number. No client has it, so only faults that affect all clients affect the probe.
+/// The client number of the probe, which measures response times. No other client has this number, so the probe is
+/// affected only by faults that affect all clients.
 const PROBE: usize = 0;
 
 /// If more free locks than this have waiters, the machine may simply be busy granting them.
@@ -133,7 +134,7 @@ impl Checker {
         &self.machine
     }
 
-    /// Begins a round. The first one has the number 0.
+    /// Begins a round. Rounds are numbered from 0.
     pub(super) fn begin(&self, terms: Terms, round: u64, seed: u64) {
         let mut state = self.state();
         state.file.write(&Line::Round { seed, at: now().into() });
@@ -222,7 +223,8 @@ impl Checker {
                         self.violated(&state, &name, text);
                     }
                 } else if !waited.is_zero() && cut_off < state.terms.ttl / 2 {
-                    // An attempt that does not wait returns every error to its caller.
+                    // A transient error is a violation only for a waiter, because an attempt that does not wait returns
+                    // every error to its caller.
                     self.violated_unless_slow(&mut state, &name, at, delayed, text);
                 }
             }
@@ -282,7 +284,8 @@ impl Checker {
 
     /// Checks that a client's pending releases have not piled up while it could not connect.
     pub(super) fn releases_added_in_outage(&self, client: usize, added: usize, tasks: usize) {
-        // Each task may have had a claim, and may have sent another before the client noticed the outage.
+        // Allow two releases per task. A task may have had a claim, and may have sent another before the client noticed
+        // the outage.
         if added > 2 * tasks {
             let text = format!(
                 "client {client} has {added} more claims to release after an outage, but only {tasks} tasks"
@@ -349,8 +352,8 @@ impl Checker {
             if outage || !demand.is_idle() {
                 demand.idle = Duration::ZERO;
             } else if !slow && !busy {
-                // A slow probe pauses the count but does not reset it, because occasional slow replies are
-                // normal.
+                // While the server is slow, the idle time stops growing but is not reset, because occasional slow
+                // replies are normal.
                 demand.idle += elapsed;
             }
         }
@@ -364,7 +367,8 @@ impl Checker {
         }
         if let Some(waited) = state.recipes.waited.as_mut().filter(|_| !slow && !busy) {
             *waited += elapsed;
-            // A job may have to wait for its own lock, and then for the lock of the job list.
+            // Allow for two waits, because a job may have to wait for its own lock, and then for the lock of the job
+            // list.
             let limit = 2 * (patience + ttl);
             if *waited > limit
                 && let Some(Violation { name, text }) = state.awaited()
@@ -419,7 +423,7 @@ impl Checker {
     ) {
         let ttl = state.terms.ttl;
         let slowness = self.slowness(state, at, ttl).max(delayed);
-        // Half of the request timeout.
+        // A twelfth of the ttl is half of the request timeout.
         if slowness > ttl / 12 {
             state.counts.not_judged += 1;
         } else {

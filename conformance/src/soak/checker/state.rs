@@ -106,7 +106,7 @@ impl State {
     pub(super) fn awaited(&self) -> Option<Violation> {
         let Recipes { jobs, election, gone, healed, .. } = &self.recipes;
         let now = Moment::now();
-        // A refusal affects all clients.
+        // Any client number will do here, because a refusal affects all clients.
         let refused_since = |asked| self.explains_refusal(0, now, now.since_start().saturating_sub(asked));
         jobs.awaited(*healed, gone, refused_since)
             .or_else(|| election.awaited(gone, |attempt| self.attempts.contains_key(&attempt)))
