@@ -18,7 +18,8 @@ pub(crate) struct Faults {
     runner: Arc<JobRunner>,
     /// The replica of each machine, if it has one.
     replicas: Vec<Option<Arc<Process>>>,
-    /// The kinds of fault in this run. If every run had all kinds, failures would nearly always be excused.
+    /// The kinds of fault in this run. Each run uses a subset, because with all kinds, some fault would excuse nearly
+    /// every failure of a client.
     kinds: Vec<Fault>,
     /// By how much the server's clock was set back. Leases last that much longer.
     pub(crate) server_set_back: Duration,
@@ -37,7 +38,7 @@ enum Fault {
     /// `docs/guarantees.md`).
     ServerClockBack,
     Crash,
-    /// Closes a replica, or starts one where there is none.
+    /// Closes a machine's replica, or starts a replica if the machine has none.
     Scale,
     /// Changes the schedule of a job, and restarts some replicas with it.
     Edit,

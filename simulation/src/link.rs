@@ -14,9 +14,9 @@ pub(crate) struct Link {
     pub(crate) latency: Duration,
     /// A *mishap*: a fault that affects only the next request.
     pub(crate) mishap: Option<Fate>,
-    /// What happens to all requests, and until when.
+    /// The outage that affects all requests, and the time at which it ends.
     outage: Option<(Outage, Instant)>,
-    /// Until when the machine had, or will have, trouble that no client can be expected to survive.
+    /// The end of the latest fault that no client can be expected to survive. This time may be in the future.
     troubled_until: Option<Instant>,
     /// The times of the last two mishaps, the earlier one first.
     mishaps: [Option<Instant>; 2],
@@ -141,7 +141,8 @@ impl Link {
         }
         if fate == Fate::Late {
             there += up_to(2 * self.lease);
-            // On an ordered connection, the next requests of the claim wait behind it.
+            // Count the whole delay as a fault, because on an ordered connection the claim's next requests wait behind
+            // the late one.
             self.trouble_until(now + there);
         }
         Trip { fate, there, back }

@@ -5,12 +5,12 @@ use tokio::time::Instant;
 
 use crate::{clock::MachineClock, link::Link, plan::Plan};
 
-/// What the processes of one machine share.
+/// A simulated machine, whose processes share its clocks and its network link.
 #[derive(Debug)]
 pub(crate) struct Machine {
     pub(crate) name: char,
     pub(crate) clock: MachineClock,
-    /// `None` on the server's own machine, whose requests are answered immediately.
+    /// The link to the server. It is `None` on the server's own machine, whose requests are answered immediately.
     pub(crate) link: Option<Mutex<Link>>,
 }
 

@@ -20,9 +20,9 @@ pub(crate) struct Plan {
     pub(crate) time_zone: &'static str,
     /// How many names all processes compete for.
     pub(crate) names: usize,
-    /// How many tasks of each process compete for those names.
+    /// How many tasks of each process compete for the contended locks.
     pub(crate) tasks: usize,
-    /// The longest time for which those tasks normally hold a lock.
+    /// The longest time for which a task normally holds a contended lock.
     pub(crate) hold: Duration,
     pub(crate) shares: bool,
     pub(crate) sets: bool,

@@ -82,7 +82,7 @@ impl Process {
         self.interrupted.is_cancelled()
     }
 
-    /// Kills the process. The wire is cut first, so that dropped guards cannot release their locks.
+    /// Kills the process. Its connection is cut first, so that dropped guards cannot release their locks.
     pub(crate) fn kill(&self) {
         self.wire.cut.cancel();
         self.interrupted.cancel();
@@ -94,7 +94,7 @@ impl Process {
         self.close().await;
     }
 
-    /// Closes the locks, and ends the process.
+    /// Closes the `Locks` client, and ends the process.
     pub(crate) async fn close(&self) {
         let began = Instant::now();
         let unconfirmed = self.locks.close(self.world.plan.ttl).await;
@@ -113,7 +113,8 @@ impl Process {
             sleep(self.world.plan.ttl).await;
             let new = self.locks.statistics().abandoned - given_up;
             given_up += new;
-            // In a burst, a release can be queued for half a lease. The other half may be too short for two slow tries.
+            // Excuse one abandoned release if a request failed on a slow link. In a burst, a release can be queued for
+            // half a lease, and the other half may be too short for two slow attempts.
             let slow = self.world.plan.request_timeout() / 2;
             let is_excused =
                 self.world.plan.burst > 0 && new == 1 && self.machine.had_a_slow_mishap_since(began, slow);

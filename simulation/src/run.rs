@@ -29,7 +29,7 @@ pub(crate) struct Run {
     seed: u64,
     plan: String,
     pub(crate) counts: Counts,
-    /// Empty unless the run was traced.
+    /// The event log, which is empty unless the run was traced.
     pub(crate) events: Vec<Event>,
     pub(crate) violation: Option<Event>,
 }
@@ -80,7 +80,7 @@ async fn play(world: &Arc<World>) {
     let mut faults = Faults::start(&runner);
     faults.cause().await;
     for operator in [pause, forget].into_iter().flatten() {
-        // A panic ends the run by itself.
+        // Ignore the result, because a panic in the task already shuts down the runtime.
         let _ = operator.await;
     }
     let replicas = faults.end().await;

@@ -99,7 +99,7 @@ impl Wire {
             }
             let result = request(&world);
             sleep(back).await;
-            // The caller may be gone.
+            // Ignore the error, because the caller may have stopped waiting for the answer.
             let _ = answer.send(result);
         });
         let answer = answered.await;
@@ -121,7 +121,8 @@ impl Wire {
 
     fn arrival(&self, claims: &[Owner], there: Duration) -> Instant {
         let given_up = self.given_up.lock();
-        // Timers of the same millisecond fire in any order.
+        // Arrive at least a millisecond after the abandoned requests, because timers that end in the same millisecond
+        // fire in any order.
         let earliest =
             claims.iter().filter_map(|claim| Some(*given_up.get(claim)? + Duration::from_millis(1)));
         earliest.fold(Instant::now() + there, Instant::max)

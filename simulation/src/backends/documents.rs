@@ -29,7 +29,7 @@ struct RemoteStore(Arc<Wire>);
 struct RemoteWatch {
     wire: Arc<Wire>,
     name: Name,
-    /// Cancelled when there is a state that was not returned yet.
+    /// Cancelled when the document has a state that this watch has not returned yet.
     changed: CancellationToken,
 }
 
@@ -110,7 +110,8 @@ impl Store for RemoteStore {
         Ok(Some(Box::new(RemoteWatch { wire: self.0.clone(), name: name.clone(), changed })))
     }
 
-    /// Bypasses the network, because only the checks call this, on the server's own machine.
+    /// Lists the locks without using the simulated network. Only the simulation's checks call this method, and they run
+    /// on the server's own machine.
     async fn list(&self, _prefix: &str) -> Result<Vec<Snapshot>> {
         let world = &self.0.world;
         let names: Vec<_> = world.server.documents.0.lock().keys().cloned().collect();

@@ -1,4 +1,4 @@
-//! What every holder does, and what it may expect.
+//! The steps that all simulated holders share, and the checks of their results.
 
 use lock_core::{Ended, ErrorKind, Guard, Loss, Name, Result, backend::Shares};
 use tokio::time::{Instant, sleep};

@@ -1,4 +1,4 @@
-//! What the processes do with polylock, through its public API.
+//! The workloads of the simulated processes, which use polylock's public API.
 
 mod election;
 mod holding;

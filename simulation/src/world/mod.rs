@@ -53,12 +53,12 @@ pub(crate) const ALL: &str = "*";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) grants: u64,
-    /// Grants that ended at a time when nothing would have excused their loss.
+    /// The number of holds that ended at a time when no fault would have excused losing the lock.
     pub(crate) fair_holds: u64,
     pub(crate) losses: u64,
     pub(crate) runs: u64,
     pub(crate) leaders: u64,
-    /// Writes of earlier holders that the register has refused.
+    /// The number of writes that were refused because their fencing token was stale.
     pub(crate) fenced_writes: u64,
     pub(crate) faults: u64,
     pub(crate) faulty_requests: u64,

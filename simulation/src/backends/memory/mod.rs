@@ -24,7 +24,7 @@ pub(super) struct RemoteMemory<const IN_HALVES: bool> {
 }
 
 impl<const IN_HALVES: bool> RemoteMemory<IN_HALVES> {
-    /// Sends a request about a lock.
+    /// Sends a request that concerns a lock but does not belong to a claim.
     async fn ask<T: Send + 'static>(
         &self,
         name: &Name,
@@ -34,7 +34,7 @@ impl<const IN_HALVES: bool> RemoteMemory<IN_HALVES> {
         self.wire.send(name, &[], move |world| request(world, &sent)).await?
     }
 
-    /// Sends a request of a claim.
+    /// Sends a request on behalf of a claim. The request arrives after any abandoned requests of that claim.
     async fn send<T: Send + 'static>(
         &self,
         claim: &Claim,
@@ -44,7 +44,7 @@ impl<const IN_HALVES: bool> RemoteMemory<IN_HALVES> {
         self.wire.send(&claim.name, &[claim.owner], move |world| request(world, &sent)).await?
     }
 
-    /// Offers the request to the batches. Returns `None` if batching is off, or if the request is a retried acquire.
+    /// Tries to add the request to a batch. Returns `None` if batching is off, or if the request is a retried acquire.
     async fn join(&self, request: Request) -> Result<Option<Batched<Requests<IN_HALVES>>>> {
         let (Some(batches), claim) = (&self.batches, request.claim().clone()) else { return Ok(None) };
         if matches!(request, Request::Acquire(_)) && !claim.fresh {
@@ -149,7 +149,8 @@ impl<const IN_HALVES: bool> Backend for RemoteMemory<IN_HALVES> {
         self.ask(name, |world, name| immediately(world.server.memory.status(name))).await
     }
 
-    /// Bypasses the network, because only the checks call this, on the server's own machine.
+    /// Lists the locks without using the simulated network. Only the simulation's checks call this method, and they run
+    /// on the server's own machine.
     async fn names(&self, prefix: &str) -> Result<Vec<Name>> {
         self.wire.world.server.memory.names(prefix).await
     }

@@ -1,4 +1,4 @@
-//! Jobs: under `repeat` in a replica, and under `once` in a process that cron starts for one run.
+//! Runs jobs, either with `repeat` in a replica, or with `once` in a process that the simulated cron starts.
 
 mod overlap;
 
@@ -29,7 +29,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct JobRunner {
     pub(crate) world: Arc<World>,
-    /// A process on the server's own machine, through which the checks read marks without faults or delays.
+    /// A process on the server's own machine, through which the checks read the state of jobs without faults or delays.
     pub(crate) inspector: Arc<Process>,
     jobs: Mutex<Vec<ScheduledJob>>,
     /// The processes that were started for one run, and may still live.
@@ -85,7 +85,7 @@ impl JobRunner {
         self.jobs.lock().clone()
     }
 
-    /// Gives one job another schedule. A replica follows it from its next start.
+    /// Changes the schedule of one job. A replica uses the new schedule once it restarts.
     pub(crate) fn edit(&self) -> Option<ScheduledJob> {
         let mut jobs = self.jobs.lock();
         let job = fastrand::choice(jobs.iter_mut())?;
@@ -123,7 +123,7 @@ impl JobRunner {
         }
     }
 
-    /// Starts a process at each time of the jobs that do not repeat themselves.
+    /// Simulates cron: starts a process at each scheduled time of every job that does not use `repeat`.
     pub(crate) async fn cron(self: Arc<Self>, machine: Arc<Machine>) {
         let mut last = since_1970(machine.clock.wall_time());
         loop {
@@ -237,7 +237,8 @@ impl JobRunner {
         world.log(name, || format!("{} starts slot {} with token {token}", process.label(), run.time()));
         self.look_for_mark(run);
         world.jobs.starts(world, name, run.time(), run.rule, token);
-        // A user who may not read the pause does not obey it, as `Lock::pause` says.
+        // Skip this check if the process was denied access to the pause. The job then runs anyway, as `Lock::pause`
+        // documents.
         if !process.wire.was_denied_the_pause_of(name) {
             world.jobs.obeys_pauses(world, name, token, (run.is_a_time && attempt == 1).then(|| run.time()));
         }
@@ -254,7 +255,8 @@ impl JobRunner {
         let Ok(history) = immediately(self.inspector.lock(&run.name).history()) else { return };
         let Some(this) = history.runs.first().filter(|this| this.by == process.label()) else { return };
         if this.attempt == 1 && this.slot == run.slot.start() && !process.machine.clock.was_set() {
-            // A machine can be suspended between the decision and the start for as long as it keeps the lock.
+            // After a fault, allow one more lease. Between deciding to run the job and starting it, a machine can be
+            // suspended for as long as it keeps the lock.
             let is_flawless = process.machine.is_flawless_since(Instant::now());
             let suspended = if is_flawless { Duration::ZERO } else { self.world.plan.lease() };
             let delay = since_1970(this.started).saturating_sub(Duration::from_secs(run.time()));
@@ -269,7 +271,8 @@ impl JobRunner {
         let Ok(history) = immediately(self.inspector.lock(&run.name).history()) else { return };
         let (Some(delay), [this, before, ..]) = (run.retry_after, &history.runs[..]) else { return };
         let follows = this.by == process.label() && this.slot == before.slot && before.attempt + 1 == attempt;
-        // A step of the clock may have come between the decision and the start.
+        // Skip the check if the wall clock was changed, which may have happened between the decision to retry and the
+        // start of the run.
         if follows && this.attempt == attempt && !process.machine.clock.was_set() {
             let earliest = before.ended() + delay * (1 << (attempt - 2).min(6));
             let waited = this.started >= earliest || before.ended() > this.started + LONGEST_STEP;
@@ -309,7 +312,7 @@ impl JobRunner {
         }
     }
 
-    /// Checks that work which has just ended is marked, so that it does not run again.
+    /// Checks that the slot of a run that has just ended is marked as done, so that the work does not run again.
     async fn expect_mark(self: Arc<Self>, process: Arc<Process>, run: Run) {
         let ended = Instant::now();
         sleep(self.world.plan.lease() * 2).await;

@@ -15,7 +15,8 @@ use crate::{
 };
 
 impl JobRunner {
-    /// Starts a run at each time. Even after the faults have ended, many runs fail or take several slots.
+    /// Starts a detached run at each scheduled time. Even after the faults have ended, many runs fail or last for
+    /// several slots.
     pub(super) async fn dispatch(
         &self,
         process: &Arc<Process>,

@@ -19,7 +19,7 @@ struct Lock {
     largest_token: u64,
     /// The lower bound for the tokens of shared holders, which may learn of their own grants in any order.
     largest_exclusive_token: u64,
-    /// The token and the number of the grant whose write the register has accepted last.
+    /// The token and the grant number of the last write that the simulated fenced database has accepted.
     register: (u64, u64),
     /// The token of the last holder whose record the server has confirmed.
     record: u64,

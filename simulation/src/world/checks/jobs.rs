@@ -8,16 +8,17 @@ use lock_core::{Name, backend::Mutex};
 
 use crate::{rule::Rule, world::World};
 
-/// The runs of each job. The time of a slot is in seconds since 1970, and 0 for a key.
+/// Tracks the runs of each job. A slot is identified by its time in seconds since 1970, or by 0 if the slot is a key.
 #[derive(Default)]
 pub(crate) struct Jobs(Mutex<BTreeMap<Name, Job>>);
 
 #[derive(Default)]
 struct Job {
-    /// Each rule, and the earliest time at which a machine had it, by that machine's clock.
+    /// Each schedule of the job, with the earliest time at which a machine used that schedule, by the machine's own
+    /// clock.
     rules: BTreeMap<Rule, Duration>,
     latest_token: u64,
-    /// The latest slot that the server has had a mark for.
+    /// The latest slot that was ever marked as done on the server.
     marked: Option<u64>,
     succeeded: BTreeSet<u64>,
     must_be_listed: bool,
