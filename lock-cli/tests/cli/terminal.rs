@@ -100,9 +100,7 @@ fn control_z_stops_the_job_and_fg_continues_it_under_the_lock() {
     shell.prompts();
     shell.types("polylock run n --no-wait -- true; echo code:$?\n");
     shell.shows("code:75");
-    shell.types("fg\n");
-    shell.types("two\n");
-    shell.shows("two\r\n");
+    shell.resumes_cat();
     shell.types("\x04");
     shell.types("echo last:$?\n");
     shell.shows("last:0");
@@ -201,9 +199,7 @@ fn a_background_job_that_wants_the_terminal_is_stopped_and_gets_it_with_fg() {
         thread::sleep(Duration::from_millis(50));
         shell.screen().contains("Stopped")
     });
-    shell.types("fg\n");
-    shell.types("now\n");
-    shell.shows("now\r\n");
+    shell.resumes_cat();
     shell.types("\x04");
     shell.types("echo code:$?\n");
     shell.shows("code:0");
@@ -305,6 +301,23 @@ impl Shell {
     /// Waits until bash asks for the next command.
     fn prompts(&mut self) {
         self.waits_for("a prompt", |screen| screen.ends_with("$ "));
+    }
+
+    /// Brings `cat` to the foreground, and waits until it copies a line.
+    ///
+    /// An end of file that is typed earlier can get lost while bash changes the terminal's mode.
+    fn resumes_cat(&mut self) {
+        let before = self.screen().len();
+        self.types("fg\n");
+        // bash prints the job's command once it has left the line editor. Unlike a status line, it begins a line.
+        let is_resumed = |screen: &str| {
+            screen[before..]
+                .split_inclusive('\n')
+                .any(|line| line.starts_with("polylock run") && line.ends_with('\n'))
+        };
+        self.waits_for("the resumed command", is_resumed);
+        self.types("again\n");
+        self.shows("again\r\nagain\r\n");
     }
 
     fn waits_for(&mut self, what: &str, shown: impl Fn(&str) -> bool) {
