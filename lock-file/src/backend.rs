@@ -11,7 +11,7 @@ use lock_core::{
     ErrorKind, FencingToken, Name, Result,
     backend::{
         Attempt, Backend, BackgroundThread, Claim, Connections, Moment, Mutex, Owner, PendingReleases,
-        RecordNotification, RecordWrite, Release, Renewal, ServerInfo, Written,
+        RecordNotification, RecordWrite, Release, Renewal, ServerInfo, Written, locks_examined,
     },
     guarantees::Guarantees,
     state::{LockStatus, Record},
@@ -215,6 +215,7 @@ impl Backend for FileBackend {
     async fn names(&self, prefix: &str) -> Result<Vec<Name>> {
         let mut names = Vec::new();
         for file in self.run(LONGEST_TIMEOUT, |store, _| store.state_files()).await? {
+            locks_examined(1);
             let used = match self.run(LONGEST_TIMEOUT, move |store, _| store.used_lock(&file)).await {
                 // Skip a file that is damaged or belongs to another program, so that it does not make the whole listing
                 // fail.

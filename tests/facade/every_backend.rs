@@ -23,6 +23,30 @@ fn the_guarded_job_runs_unchanged_on_every_backend_of_debian() {
     urls.for_each(|url| runs_on(&url));
 }
 
+/// Each report restarts the request's timeout, so a listing that reports nothing fails on a server with many locks.
+#[tokio::test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+async fn a_listing_that_needs_many_requests_reports_its_progress() {
+    let servers: [Box<dyn Server>; 4] = [
+        Box::new(Directory::new("file").unwrap()),
+        Box::new(Redis::start(&[]).unwrap()),
+        Box::new(Etcd::start().unwrap()),
+        Box::new(ZooKeeper::start().unwrap()),
+    ];
+    let mut silent = Vec::new();
+    for url in servers.iter().map(|server| server.url(None)) {
+        let locks = polylock::connect(&url).await.unwrap();
+        let (guard, mut examined) = (locks.lock("a").unwrap().acquire().await.unwrap(), 0);
+        assert_eq!(
+            locks.names_with_progress("", |count| examined = count).await.unwrap(),
+            [guard.name().clone()]
+        );
+        guard.release().await.unwrap();
+        silent.extend((examined == 0).then_some(url));
+    }
+    assert!(silent.is_empty(), "{silent:?}");
+}
+
 #[cfg(feature = "kubernetes")]
 mod kubernetes {
     use lock_conformance::{Server, servers::Kubernetes};

@@ -5,6 +5,7 @@ use std::time::Duration;
 use etcd_client::{GetOptions, KeyValue};
 use lock_core::{
     FencingToken, Name,
+    backend::locks_examined,
     state::{ClaimStatus, LockStatus},
 };
 
@@ -41,6 +42,7 @@ impl EtcdBackend {
             let options = GetOptions::new().with_range(&*end).with_limit(PAGE).with_keys_only();
             let page = self.requests().get(&from, options).await?;
             names.extend(page.kvs().iter().filter_map(|key| self.options.prefix.name(key.key())));
+            locks_examined(page.kvs().len());
             let Some(last) = page.kvs().last().filter(|_| page.more()) else { break };
             from = [last.key(), b"\0"].concat();
         }

@@ -2,7 +2,7 @@
 
 use lock_core::{
     FencingToken, Name,
-    backend::{Owner, Shares},
+    backend::{Owner, Shares, locks_examined},
 };
 use zookeeper_client::{Error, Stat};
 
@@ -96,6 +96,7 @@ impl Session {
         let names: Vec<_> = names.filter(|name| name.as_str().starts_with(beginning)).collect();
         let mut taken = Vec::new();
         for names in names.chunks(LISTED_AT_ONCE) {
+            locks_examined(names.len());
             let queues: Vec<_> =
                 names.iter().map(|name| (name, client.list_children(&root.directory(name)))).collect();
             for (name, queue) in queues {
