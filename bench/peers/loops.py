@@ -1,7 +1,7 @@
 """Runs a Python peer. It reads one command per line, and ends each answer with a line that has only a dot.
 
 pair NAME                           acquires and releases once, and prints both times in nanoseconds
-throughput NAME TASKS SECONDS       runs a thread with its own lock for each task, and prints the number of pairs
+throughput NAME TASKS SECONDS       runs one thread and lock for each task, and prints the number of pairs
 new-names NAME TASKS SECONDS        does the same with a new name for each pair
 contend NAME FIRST AFTER_LAST END   runs a thread for each waiter until the time END, and prints each hold
 """
