@@ -1,38 +1,50 @@
-//! Finds a server's processes by their listening port, and reads their CPU time.
+//! Finds a server's processes by their listening address, and reads their CPU time.
 
 use std::{
     fs,
-    net::{IpAddr, ToSocketAddrs},
+    net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket},
     time::Duration,
 };
 
-/// Returns the processes that listen on a port, if the host is this machine and we may inspect them.
+/// Returns the processes that listen at an address, if the host is this machine and we may inspect them.
 pub(crate) fn listening(host: &str, port: u16) -> Vec<u32> {
-    let is_local = |address: IpAddr| std::net::UdpSocket::bind((address, 0)).is_ok();
-    let Ok(mut addresses) = (host, port).to_socket_addrs() else { return Vec::new() };
-    if !addresses.any(|address| is_local(address.ip())) {
-        return Vec::new();
-    }
-    let sockets: Vec<_> =
-        ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().flat_map(|t| inodes(t, port)).collect();
+    let is_local = |address: &SocketAddr| UdpSocket::bind((address.ip(), 0)).is_ok();
+    let addresses = (host, port).to_socket_addrs().into_iter().flatten().filter(is_local);
+    let sockets: Vec<_> = addresses.flat_map(inodes).collect();
     let Ok(processes) = fs::read_dir("/proc") else { return Vec::new() };
     let ids = processes.flatten().filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
     ids.filter(|id| has_any(*id, &sockets)).collect()
 }
 
-/// Returns the sockets that listen on `port`, named as in the links of `/proc/ID/fd`.
-fn inodes(table: &str, port: u16) -> Vec<String> {
+/// Returns the sockets that accept connections to `address`, named as in the links of `/proc/ID/fd`.
+fn inodes(address: SocketAddr) -> Vec<String> {
     const LISTEN: &str = "0A";
-    let text = fs::read_to_string(table).unwrap_or_default();
     let listens = |line: &str| -> Option<String> {
         let mut fields = line.split_whitespace().skip(1);
-        let local = fields.next()?;
+        let local = parse_address(fields.next()?)?;
         let state = fields.nth(1)?;
         let inode = fields.nth(5)?;
-        let port_of_line = u16::from_str_radix(local.rsplit_once(':')?.1, 16).ok()?;
-        (state == LISTEN && port_of_line == port).then(|| format!("socket:[{inode}]"))
+        let matches =
+            local.port() == address.port() && (local.ip() == address.ip() || local.ip().is_unspecified());
+        (state == LISTEN && matches).then(|| format!("socket:[{inode}]"))
     };
-    text.lines().skip(1).filter_map(listens).collect()
+    let tables =
+        ["/proc/net/tcp", "/proc/net/tcp6"].map(|table| fs::read_to_string(table).unwrap_or_default());
+    tables.iter().flat_map(|table| table.lines().skip(1)).filter_map(listens).collect()
+}
+
+/// Parses an address such as `0100007F:1F90`. Linux prints the IP address as 32-bit words in the machine's byte order.
+fn parse_address(text: &str) -> Option<SocketAddr> {
+    let (ip, port) = text.split_once(':')?;
+    let mut bytes = Vec::new();
+    for start in (0..ip.len()).step_by(8) {
+        bytes.extend(u32::from_str_radix(ip.get(start..start + 8)?, 16).ok()?.to_ne_bytes());
+    }
+    let ip = match <[u8; 4]>::try_from(bytes) {
+        Ok(four) => IpAddr::from(four),
+        Err(bytes) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?),
+    };
+    Some(SocketAddr::new(ip.to_canonical(), u16::from_str_radix(port, 16).ok()?))
 }
 
 fn has_any(process: u32, sockets: &[String]) -> bool {
@@ -82,7 +94,16 @@ mod tests {
         assert_eq!(listening("127.0.0.1", port), [std::process::id()]);
         assert!(listening("192.0.2.1", port).is_empty());
         drop(listener);
-        assert!(listening("127.0.0.1", port).is_empty());
+        assert!(!listening("127.0.0.1", port).contains(&std::process::id()));
+    }
+
+    #[test]
+    fn a_listener_at_another_address_is_found_only_if_that_is_the_wildcard() {
+        for (address, is_found) in [("127.0.0.2:0", false), ("0.0.0.0:0", true)] {
+            let listener = std::net::TcpListener::bind(address).unwrap();
+            let found = listening("127.0.0.3", listener.local_addr().unwrap().port());
+            assert_eq!(found.contains(&std::process::id()), is_found, "{address}");
+        }
     }
 
     #[test]
