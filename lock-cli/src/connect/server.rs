@@ -5,7 +5,7 @@ use std::{mem, os::fd::OwnedFd, time::Duration};
 use lock_core::__private::is_lookup_overdue;
 use polylock::{
     Error, ErrorKind, Locks, Options,
-    backend::{Backend, Driver},
+    backend::{Backend, Driver, Url},
 };
 use tokio::time::{Instant, sleep};
 
@@ -57,7 +57,7 @@ impl Server {
                  POLYLOCK_URL, or the file /etc/polylock/url. For this machine alone, add --local",
             ));
         }
-        let address = location.url.to_string().split('?').next().unwrap_or_default().to_owned();
+        let address = display_address(&location.url);
         let (backend, liveness) = tokio::select! {
             opened = open_with_retries(location, &options) => opened?,
             // If `retry_for` is zero, there is only one attempt, so let its DNS lookup finish.
@@ -72,6 +72,11 @@ impl Server {
             tracing::warn!(%name, "could not release the lock; it may stay taken until its lease ends");
         }
     }
+}
+
+/// Formats a URL without its login and options, for use in messages and metrics.
+pub(crate) fn display_address(url: &Url) -> String {
+    url.to_string().split('?').next().unwrap_or_default().to_owned()
 }
 
 /// Completes if a DNS lookup, which can take half a minute, outlasts both `limit` and the connect timeout.
@@ -124,4 +129,17 @@ async fn open(location: Location) -> Result<(Box<dyn Backend>, Option<OwnedFd>),
         return Ok((Box::new(backend), Some(liveness)));
     }
     Ok((location.open().await?, None))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_displayed_address_has_no_part_of_an_unencoded_password() {
+        for password in ["s3cr3t", "s3@cr/3t", "12/s3cr3t", "s3?cr3t"] {
+            let url = Url::parse(&format!("etcd://me:{password}@host/app?token=s3cr3t")).unwrap();
+            assert_eq!(display_address(&url), "etcd://…@host/app");
+        }
+    }
 }

@@ -8,7 +8,7 @@ use polylock::{
 };
 
 use super::{job::Job, overview::Overview};
-use crate::output::time::unix_time;
+use crate::{connect::server::display_address, output::time::unix_time};
 
 type Gauge = (&'static str, &'static str, fn(&Job) -> Option<f64>);
 
@@ -110,7 +110,7 @@ impl Metrics {
 /// but no password. The hash includes the name of the first job, because a variable such as `KUBECONFIG` can point the
 /// same URL at different servers.
 fn list_labels(url: &Url, overview: &Overview) -> String {
-    let server = quoted(url.to_string().split('?').next().unwrap_or_default());
+    let server = quoted(&display_address(url));
     let first_job = overview.jobs.first().map_or("", |job| job.name.as_str());
     let list = stable_hash(&format!("{} {first_job}", url.masked()));
     format!("{{server={server},list=\"{list:016x}\"}}")
