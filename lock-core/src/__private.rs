@@ -9,7 +9,7 @@ pub use crate::backend::{
         dial::{ATTEMPT_DELAY, connect_tcp, dial, first_success},
         last_valid::LastValid,
         logins::Logins,
-        lookup::{is_lookup_overdue, is_lookup_slow, resolve},
+        lookup::{is_lookup_overdue, is_lookup_slow, is_loopback, resolve},
         members::{Member, Members, Search},
     },
 };

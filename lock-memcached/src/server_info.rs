@@ -1,12 +1,9 @@
 //! Inspects a server's version and settings for `polylock check`.
 
-use std::{
-    collections::HashSet,
-    net::{IpAddr, SocketAddr},
-};
+use std::{collections::HashSet, net::SocketAddr};
 
 use lock_core::{
-    __private::resolve,
+    __private::{is_loopback, resolve},
     Result,
     backend::{Address, Finding, ServerInfo},
 };
@@ -73,8 +70,7 @@ fn risks(server: &Address, stats: &Stats) -> Vec<Finding> {
     let verify_mode = setting("ssl_verify_mode").and_then(|mode| mode.parse::<u32>().ok());
     let needs_certificate = setting("ssl_enabled") == Some("yes")
         && verify_mode.is_some_and(|mode| mode & REQUIRES_CERTIFICATE != 0);
-    if !needs_certificate && setting("inter").is_some_and(|addresses| !addresses.split(',').all(is_loopback))
-    {
+    if !needs_certificate && setting("inter").is_some_and(|addresses| !addresses.split(',').all(is_local)) {
         let problem = format!("everybody who can reach memcached at {server} can free a lock");
         findings.push(Finding::risk(
             problem,
@@ -104,9 +100,8 @@ fn several_servers(server: &Address, addresses: impl Iterator<Item = SocketAddr>
 }
 
 /// Returns `true` if a value of `--listen`, with or without a port, is a loopback address.
-fn is_loopback(address: &str) -> bool {
-    let ip = address.parse::<IpAddr>().or_else(|_| address.parse::<SocketAddr>().map(|address| address.ip()));
-    ip.is_ok_and(|ip| ip.is_loopback()) || address.split(':').next() == Some("localhost")
+fn is_local(address: &str) -> bool {
+    is_loopback(address) || Address::parse(address, 0).is_some_and(|address| is_loopback(&address.host))
 }
 
 fn is_too_old(version: &str) -> bool {

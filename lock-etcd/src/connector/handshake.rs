@@ -1,13 +1,15 @@
 //! The first requests on a socket: the login, and a read that shows which cluster answers.
 
 use std::{
-    net::IpAddr,
     sync::atomic::Ordering::Relaxed,
     time::{Duration, Instant},
 };
 
 use etcd_client::Error as DriverError;
-use lock_core::backend::{Address, Login};
+use lock_core::{
+    __private::{Members, is_loopback},
+    backend::{Address, Login},
+};
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
@@ -131,7 +133,7 @@ impl Handshake<'_> {
         Err(problem.await.ok().flatten().map_or(failure, |problem| error::tls(problem, name, login)))
     }
 
-    /// Returns `true` if the cluster's own member list contains this member and most of the members in the URL.
+    /// Returns `true` if the cluster's own member list matches the URL.
     async fn is_recognized(&self) -> bool {
         let (members, mut cluster) = (&self.connector.members, self.client.driver.cluster_client());
         if members.listed().len() == 1 {
@@ -142,9 +144,7 @@ impl Handshake<'_> {
         };
         let urls = list.members().iter().flat_map(|member| member.client_urls());
         let known: Vec<_> = urls.filter_map(|url| Address::parse(Schemes::default().strip(url), 0)).collect();
-        // Any cluster may advertise `localhost:2379`, which is etcd's default.
-        let identifies = |member: &Address| is_loopback(self.name()) || !is_loopback(member);
-        known.contains(self.name()) && members.most(|_, member| identifies(member) && known.contains(member))
+        matches_url(&known, self.name(), members)
     }
 
     /// Warns once if a member has a version that can expire a lease too early.
@@ -176,6 +176,34 @@ impl Handshake<'_> {
     }
 }
 
-fn is_loopback(member: &Address) -> bool {
-    member.host == "localhost" || member.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+/// Returns `true` if the addresses that a cluster advertises include the `reached` member and most of the URL's members.
+fn matches_url(advertised: &[Address], reached: &Address, members: &Members<u64>) -> bool {
+    // Any cluster may advertise `localhost:2379`, which is etcd's default.
+    let identifies = |member: &Address| is_loopback(&reached.host) || !is_loopback(&member.host);
+    advertised.contains(reached)
+        && members.most(|_, member| identifies(member) && advertised.contains(member))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_loopback_address_identifies_only_a_cluster_on_this_machine() {
+        let list = |text| Address::parse_list(text, 2379).unwrap();
+        for (url, advertised, is_match) in [
+            ("a,b,c", "a,b", true),
+            ("a,b,c", "b,c", false),
+            ("a,localhost,c", "a,localhost", false),
+            ("a,[::1],c", "a,[::1]", false),
+            ("localhost,b,c", "localhost,b", true),
+        ] {
+            let members = Members::new(list(url), Login::new(Duration::ZERO));
+            assert_eq!(
+                matches_url(&list(advertised), &list(url)[0], &members),
+                is_match,
+                "{url}: {advertised}"
+            );
+        }
+    }
 }

@@ -2,7 +2,6 @@
 
 use std::{
     env, io,
-    net::IpAddr,
     path::{self, MAIN_SEPARATOR, Path, PathBuf},
 };
 
@@ -12,7 +11,7 @@ use kube::{
     Config,
     config::{AuthInfo, Kubeconfig, KubeconfigError},
 };
-use lock_core::{Error, Result, backend::read_limited};
+use lock_core::{__private::is_loopback, Error, Result, backend::read_limited};
 use secrecy::ExposeSecret;
 
 use super::files;
@@ -177,9 +176,7 @@ fn is_missing(error: &KubeconfigError) -> bool {
 
 fn is_exempt_from_proxies(server: &Uri) -> bool {
     let host = server.host().unwrap_or_default().trim_matches(['[', ']']);
-    host == "localhost"
-        || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
-        || Matcher::from_env().intercept(server).is_none()
+    is_loopback(host) || Matcher::from_env().intercept(server).is_none()
 }
 
 fn unusable(error: KubeconfigError) -> Error {

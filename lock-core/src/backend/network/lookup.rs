@@ -55,6 +55,12 @@ pub async fn resolve(server: &Address, login: &Login) -> Result<Vec<SocketAddr>>
     LOOKUPS.of(process::id()).resolve(server, login, system).await
 }
 
+/// Returns `true` if the host is `localhost` or a loopback address. Other names are not looked up.
+#[must_use]
+pub fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
 /// Returns `true` if this process is waiting for a slow lookup, which may explain why a request has timed out.
 #[must_use]
 pub fn is_lookup_slow() -> bool {
@@ -185,10 +191,18 @@ fn interleave(mut addresses: Vec<SocketAddr>) -> io::Result<Vec<SocketAddr>> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::sync::mpsc;
 
     use super::*;
+
+    /// Makes this process's lookups of `host` hang until the returned sender is dropped.
+    pub(crate) fn hang_lookups(host: &str) -> mpsc::Sender<Vec<SocketAddr>> {
+        let (answer, answered) = mpsc::channel();
+        let lookup = Lookup::start(host, DEFAULT_TIMEOUT, move |_| answered.recv().map_err(io::Error::other));
+        LOOKUPS.of(process::id()).0.lock().insert(host.into(), lookup.unwrap());
+        answer
+    }
 
     fn addresses(list: &str) -> Vec<SocketAddr> {
         list.split(' ').map(|address| address.parse().unwrap()).collect()

@@ -238,6 +238,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::backend::network::lookup::tests::hang_lookups;
 
     /// Runs a search and returns the chosen cluster. In `clusters`, each word is a member, and each letter is the
     /// cluster at one of the member's addresses. A dash is an address that is down. A capital letter is a cluster that
@@ -301,6 +302,18 @@ mod tests {
         assert!(search.next_member().await.is_none());
         assert!(search.next_member().await.is_none());
         assert_eq!((search.untried.len(), search.errors.len()), (0, 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_client_with_a_connection_waits_one_connect_timeout_for_other_lookups() {
+        let (_lookup, limit) = (hang_lookups("hanging.invalid"), Duration::from_secs(1));
+        let listed = Address::parse_list("127.0.0.1,hanging.invalid", 1).unwrap();
+        let members = Members::new(listed, Login::new(limit));
+        let mut search = members.search(0);
+        let first = search.next_member().await.unwrap();
+        assert_eq!(search.reached(&first, 'a', false, "connection"), None);
+        assert!(timeout(limit * 2, search.next_member()).await.unwrap().is_none());
+        assert_eq!(search.finish().unwrap(), "connection");
     }
 
     #[tokio::test]
