@@ -36,12 +36,19 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub(crate) struct Sentinels {
     options: SentinelOptions,
     dialer: Dialer,
-    /// The primary that was announced last.
-    announced: watch::Sender<Option<Address>>,
+    /// The last announcement, or `None` if there was none or we may have missed one.
+    announced: watch::Sender<Option<Announcement>>,
     /// The primary to which this process connected last.
     found: Mutex<Option<Address>>,
     /// The replicas of `found` at the time of that connection.
     replicas: Mutex<Vec<Address>>,
+}
+
+/// A sentinel's message that another server has become the primary.
+struct Announcement {
+    primary: Address,
+    /// Whether the message mentions a known server. Otherwise, a majority of the sentinels must confirm the primary.
+    is_trusted: bool,
 }
 
 /// The tasks that receive the sentinels' failover announcements. Dropping this value stops them.
@@ -73,7 +80,7 @@ impl Sentinels {
         self: &Arc<Self>,
         connect_to: impl Fn(Endpoint) -> F + Send + Sync,
     ) -> Result<Connection> {
-        let mut announced = self.announced.subscribe();
+        let announced = self.announced.subscribe();
         let (servers, mut errors) = self.named_servers().await;
         let is_only_one = servers.len() == 1;
         for server in servers {
@@ -96,13 +103,7 @@ impl Sentinels {
             };
             *self.found.lock() = Some(server.clone());
             *self.replicas.lock() = replicas;
-            connection.close_when(async move {
-                while announced.changed().await.is_ok() {
-                    if announced.borrow().as_ref() != Some(&server) {
-                        return;
-                    }
-                }
-            });
+            connection.close_when(until_replaced(server, announced));
             return Ok(connection);
         }
         Err(self.not_found(&errors))
@@ -112,7 +113,7 @@ impl Sentinels {
     ///
     /// All sentinels are asked at once, so a silent minority causes no delay.
     async fn named_servers(self: &Arc<Self>) -> (Vec<Address>, Vec<Error>) {
-        let announced = self.announced.borrow().clone();
+        let announced = self.trusted_primary();
         let (mut questions, mut errors) = (JoinSet::new(), Vec::new());
         for sentinel in self.options.sentinels.iter().cloned().map(Endpoint::from) {
             let sentinels = Arc::clone(self);
@@ -151,7 +152,17 @@ impl Sentinels {
     fn is_known(&self, server: &Address) -> bool {
         self.found.lock().as_ref() == Some(server)
             || self.replicas.lock().contains(server)
-            || self.announced.borrow().as_ref() == Some(server)
+            || self.trusted_primary().as_ref() == Some(server)
+    }
+
+    /// Returns the primary that was announced last, unless that announcement needs confirmation.
+    fn trusted_primary(&self) -> Option<Address> {
+        self.announced.borrow().as_ref().filter(|last| last.is_trusted).map(|last| last.primary.clone())
+    }
+
+    fn record_switch(&self, old: &Address, primary: Address) {
+        let is_trusted = self.is_known(old) || self.is_known(&primary);
+        self.announced.send_replace(Some(Announcement { primary, is_trusted }));
     }
 
     async fn find_primary(&self, sentinel: &Endpoint) -> Result<Address> {
@@ -237,9 +248,7 @@ impl Sentinels {
                 && let Some([old, primary]) = parse_switch(&push.data, &self.options.primary)
             {
                 tracing::info!(%sentinel, %primary, "another Redis server has become the primary");
-                // If the announcement is about unknown servers, a majority of the sentinels must confirm it.
-                let is_ours = self.is_known(&old) || self.is_known(&primary);
-                self.announced.send_replace(is_ours.then_some(primary));
+                self.record_switch(&old, primary);
             }
         }
     }
@@ -297,6 +306,18 @@ impl Sentinels {
     }
 }
 
+/// Completes when `server` may no longer be the primary.
+///
+/// A sentinel names a promoted replica shortly before it announces the switch, so a new connection can receive the
+/// announcement of its own server. That connection must stay open.
+async fn until_replaced(server: Address, mut announced: watch::Receiver<Option<Announcement>>) {
+    while announced.changed().await.is_ok() {
+        if announced.borrow().as_ref().is_none_or(|last| last.primary != server) {
+            return;
+        }
+    }
+}
+
 /// Returns the announced server, or the server that a majority names. Failing that, returns every server that has a
 /// vote.
 ///
@@ -333,7 +354,22 @@ fn parse_switch(message: &[Value], name: &str) -> Option<[Address; 2]> {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+    use lock_core::backend::Login;
+
     use super::*;
+
+    #[test]
+    fn an_announcement_during_the_first_connect_closes_only_connections_to_other_servers() {
+        let [old, new] = [1, 2].map(|port| Address::new("h", port));
+        let options = SentinelOptions::new("mymaster", ["h:3"]).unwrap();
+        let sentinels = Sentinels::new(options, Dialer::for_sentinels(Login::new(PAUSE)));
+        let announced = sentinels.announced.subscribe();
+        sentinels.record_switch(&old, new.clone());
+        assert_eq!(sentinels.trusted_primary(), None);
+        assert!(until_replaced(old, announced.clone()).now_or_never().is_some());
+        assert!(until_replaced(new, announced).now_or_never().is_none());
+    }
 
     #[test]
     fn only_the_announcement_of_the_own_primary_counts() {
