@@ -36,7 +36,6 @@ pub mod deprecated;
 pub mod events;
 pub mod guarantees;
 pub mod memory;
-pub mod recipes;
 pub mod state;
 pub mod statistics;
 
@@ -53,6 +52,10 @@ mod name;
 mod options;
 mod outcome;
 mod shell;
+
+// rustdoc lists the methods of a type in the order of the modules. This module comes last, so that the pages of `Lock`
+// and `Guard` open with their basic methods.
+pub mod recipes;
 
 #[doc(hidden)]
 pub use self::deprecated::*;
