@@ -10,13 +10,16 @@
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let locks = polylock::connect("memory:").await?; // or redis://127.0.0.1, file:///var/lib/locks, …
+//! let locks = polylock::connect("memory:").await?; // or a URL such as redis://127.0.0.1
 //! let lock = locks.lock("orders/42")?;
 //!
 //! let guard = lock.acquire().await?;
-//! let token = guard.fencing_token(); // larger than all before: send it with every write
-//! let charged = guard.run(async move { charge(token).await }).await?; // stopped if the lock is lost
-//! guard.release().await?; // dropping the guard also releases the lock, in the background
+//! // The token is larger than that of any earlier holder. Send it with every write.
+//! let token = guard.fencing_token();
+//! // `run` stops the work if the lock is lost.
+//! let charged = guard.run(async move { charge(token).await }).await?;
+//! // Dropping the guard would also release the lock, in the background.
+//! guard.release().await?;
 //! # assert!(charged);
 //! # Ok(())
 //! # }

@@ -20,7 +20,8 @@
 //! use lock_conformance::{DriverFixture, servers::Memcached};
 //!
 //! fn main() -> std::process::ExitCode {
-//!     let fixture = DriverFixture::new("mine", DRIVER, Memcached::start).with_offers(Memcached::OFFERS);
+//!     let fixture = DriverFixture::new("mine", DRIVER, Memcached::start)
+//!         .with_offers(Memcached::OFFERS);
 //!     lock_conformance::main(fixture)
 //! }
 //! ```

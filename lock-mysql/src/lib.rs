@@ -9,7 +9,8 @@
 //! use lock_mysql::{MysqlBackend, MysqlOptions};
 //!
 //! # async fn example() -> lock_core::Result<()> {
-//! let options = MysqlOptions::new("db.internal", "app", "locks").password_file("/run/secrets/mysql");
+//! let options = MysqlOptions::new("db.internal", "app", "locks")
+//!     .password_file("/run/secrets/mysql");
 //! let locks = Locks::new(MysqlBackend::connect(options).await?)?;
 //! let guard = locks.lock("orders/42")?.acquire().await?;
 //! println!("send {} with every write", guard.fencing_token());

@@ -9,7 +9,8 @@
 //! use lock_postgres::{PostgresBackend, PostgresOptions};
 //!
 //! # async fn example() -> lock_core::Result<()> {
-//! let options = PostgresOptions::new("db.internal", "app", "locks").password_file("/run/secrets/postgres");
+//! let options = PostgresOptions::new("db.internal", "app", "locks")
+//!     .password_file("/run/secrets/postgres");
 //! let locks = Locks::new(PostgresBackend::connect(options).await?)?;
 //! let guard = locks.lock("orders/42")?.acquire().await?;
 //! println!("send {} with every write", guard.fencing_token());
