@@ -9,23 +9,27 @@ use std::{
 /// Returns the processes that listen at an address, if the host is this machine and we may inspect them.
 pub(crate) fn listening(host: &str, port: u16) -> Vec<u32> {
     let is_local = |address: &SocketAddr| UdpSocket::bind((address.ip(), 0)).is_ok();
-    let addresses = (host, port).to_socket_addrs().into_iter().flatten().filter(is_local);
-    let sockets: Vec<_> = addresses.flat_map(inodes).collect();
+    let addresses: Vec<_> = (host, port).to_socket_addrs().into_iter().flatten().filter(is_local).collect();
+    let sockets = inodes(&addresses);
+    if sockets.is_empty() {
+        return Vec::new();
+    }
     let Ok(processes) = fs::read_dir("/proc") else { return Vec::new() };
     let ids = processes.flatten().filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
     ids.filter(|id| has_any(*id, &sockets)).collect()
 }
 
-/// Returns the sockets that accept connections to `address`, named as in the links of `/proc/ID/fd`.
-fn inodes(address: SocketAddr) -> Vec<String> {
+/// Returns the sockets that accept connections to any of these addresses, named as in the links of `/proc/ID/fd`.
+fn inodes(addresses: &[SocketAddr]) -> Vec<String> {
     const LISTEN: &str = "0A";
     let listens = |line: &str| -> Option<String> {
         let mut fields = line.split_whitespace().skip(1);
         let local = parse_address(fields.next()?)?;
         let state = fields.nth(1)?;
         let inode = fields.nth(5)?;
-        let matches =
-            local.port() == address.port() && (local.ip() == address.ip() || local.ip().is_unspecified());
+        let matches = addresses.iter().any(|address| {
+            local.port() == address.port() && (local.ip() == address.ip() || local.ip().is_unspecified())
+        });
         (state == LISTEN && matches).then(|| format!("socket:[{inode}]"))
     };
     let tables =
