@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_can_set_every_option() {
+    fn a_url_names_the_server_the_login_and_the_database() {
         let options = parse("postgresql://me@127.0.0.1/app").unwrap();
         assert_eq!(
             (options.servers[0].to_string().as_str(), options.sql.login.tls.mode),
@@ -320,21 +320,52 @@ mod tests {
         );
         assert_eq!((options.sql.user(), options.sql.database.as_str()), ("me", "app"));
         assert_eq!((options.schema, options.listen), (Schema::default(), None));
-        let options = parse(
-            "postgres://me:a%40b%3Ac@[::1]:7000/my%2Fapp?schema=locks&listen=db&tls=verify&ca=/ca.pem&connections=3\
-             &connect_timeout=5s",
-        )
-        .unwrap();
+        let options = parse("postgres://me:a%40b%3Ac@[::1]:7000/my%2Fapp").unwrap();
         assert_eq!(
             (options.servers[0].to_string().as_str(), options.sql.database.as_str()),
             ("[::1]:7000", "my/app")
         );
         assert_eq!(options.sql.login.password.as_ref().unwrap().read().unwrap(), "a@b:c");
-        let tls = options.sql.login.tls;
-        assert_eq!((tls.mode, tls.ca), (Some(TlsMode::Verify), Some("/ca.pem".into())));
-        assert_eq!(options.schema, Schema::new("locks").unwrap());
-        assert_eq!(options.listen.unwrap().to_string(), "db:5432");
-        assert_eq!((options.sql.connections, options.sql.login.connect_timeout), (3, Duration::from_secs(5)));
+    }
+
+    #[test]
+    fn a_url_can_set_every_option() {
+        let mut keys = Vec::new();
+        let mut with = |query: &'static str| {
+            keys.extend(query.split('&').map(|pair| pair.split_once('=').unwrap().0));
+            parse(&format!("postgres://me@db/app?{query}")).unwrap()
+        };
+        assert_eq!(with("application_name=billing").application, "billing");
+        assert_eq!(with("channel_binding=require").sql.login.tls.mode, Some(TlsMode::Verify));
+        assert_eq!(with("connect_timeout=5s").sql.login.connect_timeout, Duration::from_secs(5));
+        assert_eq!(with("connections=3").sql.connections, 3);
+        assert_eq!(with("dbname=other").sql.database, "other");
+        assert_eq!(with("host=other&port=7000").servers[0].to_string(), "other:7000");
+        assert_eq!(with("keep_unused=7d").sql.keep_unused.days(), 7);
+        assert_eq!(with("listen=direct").listen.unwrap().to_string(), "direct:5432");
+        assert_eq!(with("options=-c%20jit%3Doff").server_options.unwrap(), "-c jit=off");
+        assert_eq!(with("passfile=/pgpass").passfile, Some("/pgpass".into()));
+        assert_eq!(with("schema=locks").schema, Schema::new("locks").unwrap());
+        assert_eq!(with("user=you").sql.user(), "you");
+        assert_eq!(with("password=a%40b").sql.login.password.unwrap().read().unwrap(), "a@b");
+        let password = with("password_file=/secret").sql.login.password;
+        assert!(matches!(password, Some(Password::File(path)) if path == Path::new("/secret")));
+        for query in [
+            "tls=verify-ca&ca=/ca.pem&cert=/me.pem&key=/me.key",
+            "sslmode=verify-ca&sslrootcert=/ca.pem&sslcert=/me.pem&sslkey=/me.key",
+        ] {
+            let tls = with(query).sql.login.tls;
+            assert_eq!((tls.mode, tls.ca), (Some(TlsMode::VerifyCa), Some("/ca.pem".into())), "{query}");
+            let client = tls.client.unwrap();
+            assert_eq!((client.certificate, client.key), ("/me.pem".into(), "/me.key".into()), "{query}");
+        }
+        assert_eq!(with("tls=verify").sql.login.tls.mode, Some(TlsMode::Verify));
+        assert_eq!(with("sslmode=disable").sql.login.tls.mode, Some(TlsMode::Off));
+        // This option is accepted but changes nothing, because polylock always connects to the primary.
+        with("target_session_attrs=read-write");
+        keys.sort_unstable();
+        keys.dedup();
+        assert_eq!(keys, PostgresOptions::URL_KEYS, "this test must cover every option");
     }
 
     #[test]
