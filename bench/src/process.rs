@@ -14,9 +14,13 @@ pub(crate) fn listening(host: &str, port: u16) -> Vec<u32> {
     if sockets.is_empty() {
         return Vec::new();
     }
-    let Ok(processes) = fs::read_dir("/proc") else { return Vec::new() };
-    let ids = processes.flatten().filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-    ids.filter(|id| has_any(*id, &sockets)).collect()
+    process_ids().filter(|id| has_any(*id, &sockets)).collect()
+}
+
+/// Returns the IDs of this machine's processes, or none if `/proc` cannot be read.
+fn process_ids() -> impl Iterator<Item = u32> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
 /// Returns the sockets that accept connections to any of these addresses, named as in the links of `/proc/ID/fd`.
@@ -61,14 +65,12 @@ fn has_any(process: u32, sockets: &[String]) -> bool {
 
 /// Returns these processes and their children. PostgreSQL starts a child for each connection.
 pub(crate) fn with_children(processes: &[u32]) -> Vec<u32> {
-    let all = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let ids = all.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     let is_child = |id: &u32| {
         stat(*id)
             .and_then(|fields| fields.get(1).copied())
             .is_some_and(|parent| processes.contains(&(parent as u32)))
     };
-    processes.iter().copied().chain(ids.filter(is_child)).collect()
+    processes.iter().copied().chain(process_ids().filter(is_child)).collect()
 }
 
 /// Returns the CPU time of these processes and their children, or `None` if it is not available.
