@@ -43,3 +43,5 @@ mod v0_1_2;
 mod v0_1_3;
 #[cfg(all(feature = "file", feature = "memory"))]
 mod v0_1_4;
+#[cfg(feature = "memory")]
+mod v0_1_5;

@@ -234,7 +234,7 @@ mod full {
         side_by_side::{
             check_histories, check_jobs, check_locks, check_shares, follows, waits_through_renewals,
         },
-        version::{V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, Version},
+        version::{V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, Version},
     };
 
     #[test]
@@ -267,6 +267,12 @@ mod full {
     #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_4_runs_beside_this_version() {
         check_everything(V0_1_4);
+    }
+
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn v0_1_5_runs_beside_this_version() {
+        check_everything(V0_1_5);
     }
 
     fn check_everything(release: Version) {

@@ -18,7 +18,7 @@ mod full {
     use super::*;
     use crate::{
         side_by_side::check_locks,
-        version::{V0_1_1, V0_1_2, V0_1_3, V0_1_4},
+        version::{V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5},
     };
 
     #[test]
@@ -47,5 +47,12 @@ mod full {
     fn v0_1_4_runs_beside_this_version() {
         let server = Memcached::start().unwrap();
         check_locks(V0_1_4, &[server.url(None), server.url(None) + "?prefix=app:"]);
+    }
+
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn v0_1_5_runs_beside_this_version() {
+        let server = Memcached::start().unwrap();
+        check_locks(V0_1_5, &[server.url(None), server.url(None) + "?prefix=app:"]);
     }
 }

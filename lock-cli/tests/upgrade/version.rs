@@ -13,6 +13,7 @@ pub(crate) const V0_1_1: Version = Version::Release("0.1.1");
 pub(crate) const V0_1_2: Version = Version::Release("0.1.2");
 pub(crate) const V0_1_3: Version = Version::Release("0.1.3");
 pub(crate) const V0_1_4: Version = Version::Release("0.1.4");
+pub(crate) const V0_1_5: Version = Version::Release("0.1.5");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Version {

@@ -50,7 +50,7 @@ mod full {
     use super::*;
     use crate::{
         side_by_side::{check_histories, check_jobs, check_locks},
-        version::{V0_1_2, V0_1_3, V0_1_4, Version},
+        version::{V0_1_2, V0_1_3, V0_1_4, V0_1_5, Version},
     };
 
     #[test]
@@ -73,6 +73,12 @@ mod full {
     #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_4_runs_beside_this_version() {
         check_everything(V0_1_4);
+    }
+
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn v0_1_5_runs_beside_this_version() {
+        check_everything(V0_1_5);
     }
 
     fn check_everything(release: Version) {
