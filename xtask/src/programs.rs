@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::{
     backends,
-    step::{Result, cargo, shown, stdout_of},
+    step::{Result, cargo, isolated, shown, stdout_of},
 };
 
 /// The variable that chooses among the servers of a conformance program.
@@ -69,13 +69,7 @@ fn built_by(build: &mut Command) -> Result<Vec<Program>> {
 impl Program {
     /// Returns a command that runs the program as Cargo would.
     pub(crate) fn command(&self) -> Command {
-        let mut command = Command::new(&self.path);
-        if cfg!(target_os = "linux") {
-            // Restore the default handling of signals. A shell's `&` and `nohup` make programs ignore signals that the
-            // command's tests need to send.
-            command = Command::new("env");
-            command.arg("--default-signal").arg(&self.path);
-        }
+        let mut command = isolated(&Command::new(&self.path));
         command.current_dir(&self.folder).stdin(Stdio::null());
         command
     }

@@ -52,6 +52,11 @@ pub(crate) fn wrapped(program: &str, options: &[&str], command: &Command) -> Com
     wrapper
 }
 
+/// Wraps a test program in the script that Cargo also uses to keep the developer's settings away from tests.
+pub(crate) fn isolated(test: &Command) -> Command {
+    wrapped(&format!("{ROOT}/.cargo/isolate"), &[], test)
+}
+
 /// Runs a step without capturing its output.
 pub(crate) fn run(title: &str, command: &mut Command) -> Result {
     run_as(title, &shown(command), command)
@@ -108,6 +113,24 @@ fn quoted(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn an_isolated_test_inherits_only_the_settings_of_the_tests() {
+        let folder = std::env::temp_dir().join(format!("polylock-isolated-{}", std::process::id()));
+        std::fs::create_dir_all(&folder).unwrap();
+        std::os::unix::fs::symlink("/bin/sh", folder.join("sh")).unwrap();
+        let mut test = Command::new(folder.join("sh"));
+        test.args(["-c", "env; umask; sh -c 'kill -HUP $$'; echo signal $?"]).env("POLYLOCK_SERVER", "kept");
+        let names =
+            "POLYLOCK_URL POLYLOCK_URL_FILE PGHOST MYSQL_HOST AWS_PROFILE KUBECONFIG http_proxy HOME TMPDIR";
+        test.envs(names.split(' ').map(|name| (name, "/of the developer")));
+        let shell = ["-c", "umask 077; trap '' HUP; exec \"$@\"", "-"];
+        let seen = stdout_of(&mut wrapped("sh", &shell, &isolated(&test))).unwrap();
+        std::fs::remove_dir_all(folder).unwrap();
+        assert_eq!(seen.lines().find(|line| line.ends_with("=/of the developer")), None);
+        assert!(seen.contains("POLYLOCK_SERVER=kept") && seen.ends_with("0022\nsignal 129\n"));
+    }
 
     #[test]
     fn a_failed_step_shows_the_command_to_repeat() {

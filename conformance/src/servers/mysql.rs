@@ -126,7 +126,7 @@ impl Mysql {
     fn initialize(&self, data: &Path) -> io::Result<()> {
         let mut command = if let Some(program) = &self.oracle {
             let mut command = Command::new(program);
-            command.arg("--initialize-insecure");
+            command.args(["--no-defaults", "--initialize-insecure"]);
             command
         } else {
             let mut command = Command::new("mariadb-install-db");
@@ -140,10 +140,11 @@ impl Mysql {
     fn run(&self) -> io::Result<()> {
         let root = self.process.folder();
         let mut command = guarded(self.oracle.as_deref().unwrap_or_else(|| Path::new("mariadbd")));
+        command.arg("--no-defaults");
         if self.oracle.is_some() {
             command.args(["--innodb-redo-log-capacity=16M", "--disable-log-bin", "--performance-schema=OFF"]);
         } else {
-            command.args(["--no-defaults", "--innodb-log-file-size=8M"]);
+            command.arg("--innodb-log-file-size=8M");
         }
         command.args(["--user=root", "--bind-address=127.0.0.1", "--skip-name-resolve"]);
         command.arg("--innodb-buffer-pool-size=32M");

@@ -32,7 +32,7 @@ fn at_terminal(url: &str, arguments: &[&str]) -> String {
 }
 
 fn in_pipe(url: &str, arguments: &[&str]) -> String {
-    let output = polylock().args(arguments).env("POLYLOCK_URL", url).env_remove("COLUMNS").output().unwrap();
+    let output = polylock().args(arguments).env("POLYLOCK_URL", url).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     text(&output.stdout).into()
 }

@@ -265,6 +265,7 @@ impl Shell {
         let mut bash = Command::new("setsid");
         bash.args(["--ctty", "bash", "--norc", "--noprofile", "-i"]);
         bash.env("PS1", "$ ").env("TERM", "dumb").env("POLYLOCK_URL", place.url());
+        bash.env("HISTFILE", "").env("INPUTRC", "/dev/null");
         let folder = std::path::Path::new(env!("CARGO_BIN_EXE_polylock")).parent().unwrap();
         let path = std::env::var("PATH").unwrap();
         bash.env("PATH", format!("{}:{path}", folder.display())).current_dir(place.path(""));

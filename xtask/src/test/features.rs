@@ -28,7 +28,7 @@ fn first_command() -> Result {
     let state = workspace::output()?.join("xtask-state");
     let polylock = |arguments: &str| {
         let mut command = cargo(&format!("polylock {arguments}"));
-        command.env("XDG_STATE_HOME", &state).env("PROTOC", "/no/protoc").env_remove("POLYLOCK_URL");
+        command.env("POLYLOCK_URL", format!("file://{}", state.display())).env("PROTOC", "/no/protoc");
         command
     };
     let mut hello = polylock("run hello -- echo hi");

@@ -7,7 +7,7 @@ use std::{fs, path::PathBuf, thread};
 use super::releases;
 use crate::{
     report::Count,
-    step::{Result, shown},
+    step::{Result, isolated, shown},
     wheel::{self, Environment},
     workspace,
 };
@@ -64,14 +64,10 @@ fn run_suite(
     fs::create_dir_all(&output)?;
     let (results, log) = (output.join("results.xml"), output.join("log"));
     fs::write(&results, "")?;
-    let mut pytest = environment.command("pytest")?;
+    let mut pytest = isolated(&environment.command("pytest")?);
     pytest.current_dir(&output).arg(folder.join("tests")).arg("--junit-xml").arg(&results);
-    pytest.env("PYTHONPATH", workspace::root().join("xtask/src/test")).args([
-        "-p",
-        "paused_gc",
-        "-p",
-        "repeated_tests",
-    ]);
+    pytest.arg("-o").arg(format!("pythonpath={:?}", workspace::root().join("xtask/src/test")));
+    pytest.args(["-p", "paused_gc", "-p", "repeated_tests", "-p", "small_shm"]);
     pytest.args(newer.iter().map(|(_, folder)| format!("--newer-suite={}/tests", folder.display())));
     for (_, test, reason) in EXCLUDED.iter().chain(also_excluded).filter(|(release, ..)| release == name) {
         eprintln!("{test} of {name} is excluded: {reason}");

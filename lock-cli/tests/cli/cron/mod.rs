@@ -28,11 +28,7 @@ use crate::{
 
 fn cron(url: &str, place: &Place) -> Command {
     let mut command = polylock();
-    command
-        .args(["cron", "crontab"])
-        .env("POLYLOCK_URL", url)
-        .env_remove("CRON_TZ")
-        .current_dir(place.path(""));
+    command.args(["cron", "crontab"]).env("POLYLOCK_URL", url).current_dir(place.path(""));
     command
 }
 
