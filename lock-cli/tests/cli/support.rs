@@ -7,7 +7,6 @@ use std::{
     os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Output, Stdio},
-    sync::{Arc, Mutex},
     thread,
     time::{Duration, Instant},
 };
@@ -16,7 +15,7 @@ pub(crate) use lock_conformance::support::free_port;
 use lock_conformance::{Server, ServerAction, servers};
 use nix::unistd;
 use rustix::process::{Pid, Signal};
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 
 /// The timeout for each wait, which is long enough for a busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
@@ -83,27 +82,21 @@ pub(crate) fn run_at(url: &str, directory: &Path, arguments: &[&str]) -> Command
 /// A process that is killed, if need be, when the test is over.
 pub(crate) struct Process {
     child: Child,
-    errors: Arc<Mutex<String>>,
+    /// The standard error goes to a file, so that a test can read everything as soon as the process has written it.
+    errors: Option<NamedTempFile>,
 }
 
 impl Process {
     /// Starts the process, capturing its standard error and discarding its standard output.
     pub(crate) fn start(command: &mut Command) -> Self {
-        let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-        let errors = Arc::<Mutex<String>>::default();
-        let (mut stderr, collected) = (child.stderr.take().unwrap(), errors.clone());
-        thread::spawn(move || {
-            let mut piece = [0; 1024];
-            while let Ok(length @ 1..) = stderr.read(&mut piece) {
-                collected.lock().unwrap().push_str(&String::from_utf8_lossy(&piece[..length]));
-            }
-        });
-        Self { child, errors }
+        let errors = tempfile::Builder::new().append(true).tempfile().unwrap();
+        command.stdout(Stdio::null()).stderr(errors.as_file().try_clone().unwrap());
+        Self { child: command.spawn().unwrap(), errors: Some(errors) }
     }
 
     /// Starts the process without changing its input or output.
     pub(crate) fn at(command: &mut Command) -> Self {
-        Self { child: command.spawn().unwrap(), errors: Arc::default() }
+        Self { child: command.spawn().unwrap(), errors: None }
     }
 
     pub(crate) fn pid(&self) -> Pid {
@@ -123,9 +116,10 @@ impl Process {
         Some(shown(eventually("the process ends", || self.child.try_wait().unwrap())))
     }
 
-    /// Returns the standard error that was captured so far.
+    /// Returns the standard error that the process has written so far.
     pub(crate) fn errors(&self) -> String {
-        self.errors.lock().unwrap().clone()
+        let file = self.errors.as_ref().expect("the standard error is captured");
+        String::from_utf8_lossy(&fs::read(file).unwrap()).into_owned()
     }
 
     /// Waits until the standard error contains `what`.
