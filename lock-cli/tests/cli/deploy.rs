@@ -112,7 +112,7 @@ fn cron_on_three_machines_sends_one_report() {
     let (redis, place) = (Redis::start(), Place::new());
     let (folder, polylock, url) = (place.path(""), env!("CARGO_BIN_EXE_polylock"), redis.url());
     let send =
-        format!("{polylock} run report --once-per 1m --url {url} -- sh -c 'echo $POLYLOCK_SLOT >> sent'");
+        format!("{polylock:?} run report --once-per 1m --url {url} -- sh -c 'echo $POLYLOCK_SLOT >> sent'");
     // Each minute has a file with the exit codes of all machines.
     let line = format!("* * * * * root cd {}; {send}; echo $? >> ran.$(date +\\%M)\n", folder.display());
     fs::write(place.path("report"), line).unwrap();

@@ -57,9 +57,8 @@ fn a_run_inside_takes_another_choice_but_does_not_wait_for_ever() {
     let place = Place::new();
     let inside = |choices: &str| {
         let run = ["gpu", "--one-of", choices, "--"];
-        let inner =
-            [&[env!("CARGO_BIN_EXE_polylock"), "run", "--url", &place.url()], &run[..]].concat().join(" ");
-        place.run(&[&run[..], &["sh", "-c", &format!("{inner} true")]].concat()).output().unwrap()
+        let inner = ["sh", "-c", "\"$@\" true", "-", env!("CARGO_BIN_EXE_polylock"), "run"];
+        place.run(&[&run[..], &inner, &run].concat()).output().unwrap()
     };
     assert_eq!(code(&inside("0,1")), 0);
     let refused = inside("0");

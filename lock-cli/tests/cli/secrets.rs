@@ -39,7 +39,7 @@ fn a_polylock_inside_command_stops_at_a_withheld_url_and_goes_on_with_a_url_file
     let (place, redis) = (Place::new(), Redis::start_with(Some(SECRET)));
     let url = redis.url().replace("//", &format!("//:{SECRET}@"));
     fs::write(place.path("url"), &url).unwrap();
-    let inner = format!("{} run inner -- echo whole", env!("CARGO_BIN_EXE_polylock"));
+    let inner = format!("{:?} run inner -- echo whole", env!("CARGO_BIN_EXE_polylock"));
 
     let output = run_at(&url, &place.path(""), &["outer", "--", "sh", "-c", &inner]).output().unwrap();
     assert_eq!(output.status.code(), Some(64));
