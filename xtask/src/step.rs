@@ -14,8 +14,7 @@ pub(crate) fn cargo(arguments: &str) -> Command {
     without_package_variables(command)
 }
 
-/// Turns off incremental state and debug information, unless the user has set their variables. A first build of our own
-/// crates then takes about half the time.
+/// Turns off incremental state and debug information for a build outside this workspace, as `Cargo.toml` does inside it.
 pub(crate) fn lean(mut cargo: Command) -> Command {
     let settings = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false")];
     cargo.envs(settings.into_iter().filter(|(name, _)| std::env::var_os(name).is_none()));

@@ -11,7 +11,7 @@ use crate::{
     report::{Count, Report},
     servers::conda,
     setup::{self, PYTHON},
-    step::{Result, cargo, lean, run},
+    step::{Result, cargo, run},
     wheel::{self, Environment},
     workspace,
 };
@@ -83,7 +83,7 @@ fn install(wheel: &Path, environment: Environment) -> Result<Environment> {
 fn build() -> Result<PathBuf> {
     let folder = wheel::folder()?;
     let (replay, output) = (folder.join("cargo"), folder.join("wheel"));
-    let mut build = lean(cargo(BUILD));
+    let mut build = cargo(BUILD);
     run("module and program", build.stdout(File::create(folder.join("messages.json"))?))?;
     fs::write(&replay, REPLAY)?;
     fs::set_permissions(&replay, Permissions::from_mode(0o755))?;

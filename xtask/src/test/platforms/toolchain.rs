@@ -5,7 +5,7 @@ use std::{env, fs, path::PathBuf, process::Command};
 use super::{ARM, MACOS, WINDOWS, folder};
 use crate::{
     servers::{self, conda},
-    step::{Result, lean, run, without_package_variables},
+    step::{Result, run, without_package_variables},
     wheel::Environment,
     workspace,
 };
@@ -81,6 +81,6 @@ impl Toolchain {
         // Link with the system's `cc`. By default, conda-forge's Rust looks for conda-forge's C compiler.
         command
             .env(format!("CARGO_TARGET_{}_UNKNOWN_LINUX_GNU_LINKER", env::consts::ARCH.to_uppercase()), "cc");
-        Ok(lean(command))
+        Ok(command)
     }
 }
