@@ -5,10 +5,13 @@ on:
   pull_request:
 permissions:
   contents: read
+env:
+  # Pinned, so that a new lint cannot fail an unrelated change.
+  RUSTUP_TOOLCHAIN: 1.95.0
 jobs:
   test:
     runs-on: ubuntu-latest
-    timeout-minutes: 50
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
         with:
@@ -16,12 +19,16 @@ jobs:
           fetch-depth: 0
       # kube-apiserver and MinIO come from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
+      - run: rustup toolchain install ${{ env.RUSTUP_TOOLCHAIN }} --profile minimal --no-self-update --component clippy,rustfmt
+      # The runner has MySQL, which conflicts with the packages of MariaDB.
+      - run: sudo env DEBIAN_FRONTEND=noninteractive apt-get purge -y 'mysql-server*' 'mysql-client*' && sudo rm -rf /var/lib/mysql
       - run: .ci/run
   macos:
     runs-on: macos-latest
     timeout-minutes: 50
     steps:
       - uses: actions/checkout@v4
+      - run: rustup toolchain install ${{ env.RUSTUP_TOOLCHAIN }} --profile minimal --no-self-update
       # The tests of the command start Redis, and programs that macOS lacks.
       - run: |
           brew install coreutils redis util-linux
@@ -39,4 +46,5 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
+      - run: rustup toolchain install ${{ env.RUSTUP_TOOLCHAIN }} --profile minimal --no-self-update
       - run: cargo build --locked -p polylock --features memcached,mysql,postgres,redis,s3,schedule,zookeeper
