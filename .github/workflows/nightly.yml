@@ -29,6 +29,7 @@ jobs:
       - run: git config --global --add safe.directory "$PWD"
       - run: cargo xtask test
       - run: cargo xtask test kubernetes
+      - run: cargo xtask test --full=environments
   # Fails if any patch no longer applies, and runs each mutant once in two weeks.
   mutants:
     runs-on: ubuntu-latest

@@ -5,7 +5,7 @@ use std::process::Command;
 use clap::ValueEnum;
 
 use super::{
-    features, install,
+    environments, features, install,
     job::{self, Tests},
     platforms, python, releases, runner, versions,
 };
@@ -30,6 +30,8 @@ pub(crate) enum Part {
     Upgrades,
     /// backups and restores
     Backups,
+    /// other environments
+    Environments,
     /// each feature alone
     Features,
     /// packages
@@ -99,6 +101,7 @@ impl Part {
                 runner::run(jobs(Tests::Upgrades)?, &variables, count)
             }
             Self::Backups => runner::run(jobs(Tests::Backups)?, &Vec::new(), count),
+            Self::Environments => environments::check(),
             Self::Features => features::check(),
             Self::Packages => package::package(),
             Self::Install => install::check(),

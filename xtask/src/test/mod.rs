@@ -1,5 +1,6 @@
 //! `cargo xtask test`: runs the tests that every change must pass. With `--full`, it runs the remaining, slower checks.
 
+mod environments;
 mod features;
 mod full;
 mod ignored;
