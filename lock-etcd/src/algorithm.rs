@@ -241,9 +241,6 @@ impl EtcdBackend {
     pub(crate) async fn renew_claim(&self, claim: &Claim) -> Result<Renewal> {
         let keys = self.keys(claim);
         let known = self.claims.get(claim).filter(|state| state.created.is_some());
-        if let Some(state) = known {
-            self.requests().connections.pending.renewing(state.lease);
-        }
         let (kept, oldest) = self.keep_alive_and_read(claim, &keys, known).await?;
         let Some(own) = queue::held(&keys, &oldest) else { return Ok(self.forget_lost(claim)) };
         let lease = match known {

@@ -92,7 +92,6 @@ impl EtcdBackend {
         let [(application, ..), (background, ..)] = requests.both();
         let connection = application.connections.connection().await?;
         background.connections.connect_soon(&connection);
-        application.connections.share_slow_lookups(&background.connections);
         Ok(Self {
             options,
             claims: Claims::default(),

@@ -7,7 +7,6 @@ use std::{
 };
 
 use lock_core::{
-    __private::is_lookup_slow,
     Error,
     backend::{Mutex, SharedAttempt, current_runtime, reconnect_pause},
 };
@@ -17,7 +16,7 @@ use tokio::{
     time::{Sleep, sleep},
 };
 
-use crate::{connection::Connection, connector::Connector, error::Failure, pending_clients::PendingClients};
+use crate::{connection::Connection, connector::Connector, error::Failure};
 
 /// Delay before opening a second connection. It gives a connection that is being checked time to answer, and
 /// lets a short-lived process exit without opening the background connection.
@@ -26,9 +25,6 @@ const CONNECT_DELAY: Duration = Duration::from_millis(100);
 /// How long a failed connection attempt is still reported to new callers. A caller's previous request may have timed
 /// out before the attempt failed, so the caller would otherwise never learn the cause. Older failures are out of date.
 const REPORT_FAILURE_FOR: Duration = Duration::from_secs(2);
-
-/// How long `share_slow_lookups` waits after a connection has broken, before it checks for a slow DNS lookup.
-const LOOKUP_CHECK_DELAY: Duration = Duration::from_secs(1);
 
 /// A connection counts as idle when the server has answered nothing for this long.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
@@ -40,7 +36,6 @@ const IDLE_AFTER: Duration = Duration::from_secs(1);
 /// then [checks](Self::start_check) the connection and keeps using it in the meantime.
 pub(crate) struct ConnectionManager {
     connector: Arc<Connector>,
-    pub(crate) pending: Arc<PendingClients>,
     /// The runtime of the connections.
     pub(crate) runtime: Handle,
     /// The runtime that provides timers, because the caller's runtime may not have them enabled.
@@ -68,7 +63,6 @@ impl ConnectionManager {
         let (current, failures) = (watch::Sender::new(0), AtomicU32::new(0));
         Ok(Self {
             connector,
-            pending: Arc::default(),
             runtime,
             timers,
             current,
@@ -87,26 +81,6 @@ impl ConnectionManager {
             if let Some(manager) = manager.upgrade() {
                 // Ignore a failure. The next request that needs the connection retries and reports the error.
                 let _ = manager.connection().await;
-            }
-        });
-    }
-
-    /// Tests this manager's connection whenever `other` is reconnecting and waiting for a slow DNS lookup.
-    ///
-    /// The two connections usually break together, and can share the lookup if they reconnect together. Otherwise the
-    /// next request on this connection, such as a release, would need a new lookup and time out.
-    pub(crate) fn share_slow_lookups(self: &Arc<Self>, other: &Self) {
-        let (manager, mut changes) = (Arc::downgrade(self), other.changes());
-        other.runtime.spawn(async move {
-            while changes.changed().await.is_ok() {
-                sleep(LOOKUP_CHECK_DELAY).await;
-                if let Some(manager) = manager.upgrade().filter(|_| is_lookup_slow())
-                    && let Ok(connection) = manager.connection().await
-                    && manager.connector.probe(&connection).await.is_err()
-                {
-                    manager.discard(connection.number);
-                    manager.attempt();
-                }
             }
         });
     }
@@ -174,13 +148,13 @@ impl ConnectionManager {
         let failed_at = Arc::<OnceLock<Instant>>::default();
         let failed = failed_at.clone();
         let failures = self.failures.load(Relaxed);
-        let (connector, pending) = (self.connector.clone(), self.pending.clone());
+        let connector = self.connector.clone();
         let outcome = SharedAttempt::start(&self.runtime, async move {
             // Skip the sleep if nothing has failed, because even a sleep of zero lasts until the timer's next tick.
             if failures > 0 {
                 sleep(reconnect_pause(failures)).await;
             }
-            connector.connect(number, first, &pending).await.inspect_err(|_| {
+            connector.connect(number, first).await.inspect_err(|_| {
                 failed.get_or_init(Instant::now);
             })
         });
@@ -207,7 +181,6 @@ impl ConnectionManager {
 
     /// Records that a server has answered.
     pub(crate) fn answered(&self) {
-        self.pending.answered();
         *self.last_answer.lock() = Instant::now();
         if self.failures.load(Relaxed) > 0 {
             self.failures.store(0, Relaxed);
@@ -235,10 +208,7 @@ impl ConnectionManager {
         tokio::select! {
             biased;
             answer = self.connector.probe(&connection) => match answer {
-                Ok(_) => {
-                    self.pending.clear();
-                    connection.is_being_checked.store(false, Relaxed);
-                }
+                Ok(_) => connection.is_being_checked.store(false, Relaxed),
                 Err(_) => self.discard(connection.number),
             },
             next = self.connect_next(&connection) => {
@@ -257,9 +227,7 @@ impl ConnectionManager {
         let mut failures = 0;
         loop {
             failures += 1;
-            if let Ok(connection) =
-                self.connector.connect(current.number + 1, current.member + 1, &self.pending).await
-            {
+            if let Ok(connection) = self.connector.connect(current.number + 1, current.member + 1).await {
                 return connection;
             }
             sleep(reconnect_pause(failures)).await;

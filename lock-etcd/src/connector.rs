@@ -2,7 +2,10 @@
 
 mod handshake;
 
-use std::sync::{Arc, atomic::AtomicBool};
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::Instant,
+};
 
 use etcd_client::Error as DriverError;
 use lock_core::{
@@ -17,7 +20,6 @@ use crate::{
     client::{self, Certificates},
     connection::Connection,
     error::{Failure, Outcome},
-    pending_clients::PendingClients,
 };
 
 /// Opens connections to the members of the cluster, in turn.
@@ -49,12 +51,7 @@ impl Connector {
     ///
     /// Only the last address gets a long timeout for its login. If a login times out and all remaining addresses turn
     /// out to be unreachable, that login is therefore repeated with the long timeout.
-    pub(crate) async fn connect(
-        &self,
-        number: u64,
-        first: usize,
-        pending: &PendingClients,
-    ) -> Result<Arc<Connection>, Failure> {
+    pub(crate) async fn connect(&self, number: u64, first: usize) -> Result<Arc<Connection>, Failure> {
         let (user, password) = self.credentials.current().await?;
         let credentials = user.map(|user| (user, password.unwrap_or_default()));
         let tls = self.certificates.current().await?;
@@ -74,14 +71,14 @@ impl Connector {
             };
             let name = &self.options.members[member.index];
             while !addresses.is_empty() {
-                let opening = client::open(name, &addresses, tls.clone(), &self.options.login);
-                let opened = pending.get_or_open(&addresses, opening).await;
+                let opened = client::open(name, &addresses, tls.clone(), &self.options.login).await;
                 let Ok(client) = opened.map_err(|failure| search.failed(failure.error)) else { break };
                 addresses.retain(|address| *address != client.address);
                 let (peer, address) = (client.address, client.address.to_string());
                 let is_last = is_second_chance || addresses.is_empty() && search.is_last_chance();
                 let handshake =
-                    Handshake { connector: self, pending, client, member: member.index, tls: tls.as_ref() };
+                    Handshake { connector: self, client, member: member.index, tls: tls.as_ref() };
+                let began = Instant::now();
                 match handshake.run(number, credentials.clone(), is_last).await {
                     Ok(reached) => {
                         has_candidate = true;
@@ -96,8 +93,10 @@ impl Connector {
                         }
                     }
                     Err(Failure { error, outcome }) => {
-                        timed_out = (credentials.is_some() && !is_last && pending.contains(peer))
-                            .then(|| (member.clone(), peer));
+                        let is_slow =
+                            error.is_transient() && began.elapsed() >= self.options.login.connect_timeout;
+                        timed_out =
+                            (credentials.is_some() && !is_last && is_slow).then(|| (member.clone(), peer));
                         let error = self.logins.failed(&address, error);
                         // Give up without trying the other members. They all have the same users, so a wrong password
                         // at startup would fail on every member.
@@ -120,7 +119,6 @@ impl Connector {
         for error in refusals.into_iter().filter(|error| !is_worth_retrying(error)) {
             warn!(error = %self.options.login.redact(error), "skipped an etcd member");
         }
-        pending.clear();
         debug!(address = %self.options.members[connection.member], "connected to etcd");
         Ok(Arc::new(connection))
     }

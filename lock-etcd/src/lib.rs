@@ -41,7 +41,6 @@ mod keys;
 mod lease;
 mod lease_pool;
 mod notifications;
-mod pending_clients;
 mod pending_request;
 mod queue;
 mod queue_view;

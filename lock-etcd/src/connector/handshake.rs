@@ -19,7 +19,6 @@ use crate::{
     connection::Connection,
     endpoints::Schemes,
     error::{self, Failure},
-    pending_clients::PendingClients,
     version,
 };
 
@@ -33,7 +32,6 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The handshake on a new socket, on which etcd has not answered yet.
 pub(super) struct Handshake<'a> {
     pub(super) connector: &'a Connector,
-    pub(super) pending: &'a PendingClients,
     pub(super) client: Client,
     /// The member's position in the URL.
     pub(super) member: usize,
@@ -80,7 +78,6 @@ impl Handshake<'_> {
         if expected.is_some_and(|expected| expected != cluster) {
             is_recognized = self.is_recognized().await;
         }
-        self.pending.remove(&self.client);
         Ok(Reached { connection, cluster, is_recognized })
     }
 
@@ -120,7 +117,6 @@ impl Handshake<'_> {
             Ok(answer) => return Ok(answer),
             Err(failed) => failed,
         };
-        self.pending.remove(&self.client);
         let failure = error::while_connecting(step, &failed, name, login, &self.connector.options.prefix);
         // The driver hides the cause of most TLS failures, so diagnose them separately. That is unnecessary if this
         // client has already connected without TLS.

@@ -205,7 +205,7 @@ impl Balancer {
 
 /// The client holds one lock and waits for another.
 #[tokio::test]
-async fn a_client_opens_at_most_two_connections_while_the_server_pauses() {
+async fn a_client_tries_to_replace_its_two_connections_once_a_second_while_the_server_pauses() {
     let server = Server::start(&[]);
     let (balancer, other, holder) =
         (Balancer::to(&server).await, server.backend().await, claim_for("a", LEASE));
@@ -219,7 +219,7 @@ async fn a_client_opens_at_most_two_connections_while_the_server_pauses() {
     sleep(Duration::from_secs(8)).await;
     let opened = balancer.opened() - before;
     server.resume();
-    assert!((1..=2).contains(&opened), "{opened} connections");
+    assert!((1..=20).contains(&opened), "{opened} connections");
     until_answered(|| other.release(&holder)).await;
     assert!(soon("the lock", waiting).await.unwrap().unwrap().is_held() && guard.is_held());
 }
@@ -235,6 +235,20 @@ async fn a_holder_in_danger_does_not_wait_for_a_silent_connection() {
     // A client that waited ten seconds for each silent connection would find its lease expired.
     let renewal = until_answered(|| backend.renew(&ours)).await;
     assert!(matches!(renewal, Renewal::Kept(_)), "{renewal:?}");
+}
+
+#[tokio::test]
+async fn a_waiter_keeps_its_place_when_a_member_hangs_behind_a_balancer() {
+    let server = Server::start(&[]);
+    let (balancer, other, holder) =
+        (Balancer::to(&server).await, server.backend().await, claim_for("a", LEASE));
+    held(&other, &holder).await;
+    let (backend, ours) = (balancer.backend().await, claim_for("a", Duration::from_secs(15)));
+    busy(&backend, &ours).await;
+    busy(&other, &claim_for("a", LEASE)).await;
+    balancer.first_working.store(balancer.opened() + 2, Relaxed);
+    until_answered(|| backend.acquire(&ours)).await;
+    assert_eq!(other.status(&ours.name).await.unwrap().waiting[0].owner, Some(ours.owner));
 }
 
 #[tokio::test]
