@@ -9,7 +9,9 @@ pub use crate::backend::{
         dial::{ATTEMPT_DELAY, connect_tcp, dial, first_success},
         last_valid::LastValid,
         logins::Logins,
-        lookup::{is_lookup_overdue, is_lookup_slow, is_loopback, resolve},
+        lookup::{
+            is_lookup_overdue, is_lookup_slow, is_loopback, lookup_time, resolve, unless_lookup_stalls,
+        },
         members::{Member, Members, Search},
     },
 };

@@ -46,21 +46,21 @@ fn sentinel() -> DriverFixture {
     durable("redis-sentinel", || SentinelGroup::start(Redis::DURABLE, 3, Duration::from_secs(60)))
         .with_offers(SentinelGroup::OFFERS)
         .with_ttl(TTL_OF_SEVERAL)
-        .with_groups(&["batches", "exclusion", "laws", "loss", "reconnect"])
+        .with_groups(&["batches", "exclusion", "laws", "loss", "network", "reconnect"])
 }
 
 fn cluster() -> DriverFixture {
     durable("redis-cluster", || RedisCluster::start(Redis::DURABLE))
         .with_offers(RedisCluster::OFFERS)
         .with_ttl(TTL_OF_SEVERAL)
-        .with_groups(&["exclusion", "jobs", "laws"])
+        .with_groups(&["exclusion", "jobs", "laws", "network"])
 }
 
 fn quorum() -> DriverFixture {
     durable("redis-quorum", || RedisQuorum::start(5, Redis::DURABLE))
         .with_offers(RedisQuorum::OFFERS)
         .with_ttl(TTL_OF_SEVERAL)
-        .with_groups(&["exclusion", "fencing", "guarantees", "laws", "release"])
+        .with_groups(&["exclusion", "fencing", "guarantees", "laws", "network", "release"])
         // Raise `max_lease`, because the cases use leases of several minutes. The timeout is long because a quorum
         // tries to connect only once, and a loaded machine can stall.
         .with_url_suffix("?max_lease=10m&connect_timeout=10s")

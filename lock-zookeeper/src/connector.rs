@@ -50,8 +50,6 @@ pub(crate) struct Connector {
     has_worked: AtomicBool,
     /// Whether the URL lists several servers, or a name has had several addresses.
     has_several_servers: AtomicBool,
-    /// How long the slowest recent DNS lookup took, and when it ended.
-    slowest_lookup: Mutex<Option<(Duration, Instant)>>,
     /// When a TLS failure was last diagnosed, by server index.
     diagnosed: Mutex<HashMap<usize, Instant>>,
     /// The index of the server that answered last. A new session tries it first.
@@ -80,7 +78,6 @@ impl Connector {
             configuration: Mutex::default(),
             logins: Logins::default(),
             has_worked: AtomicBool::new(false),
-            slowest_lookup: Mutex::default(),
             diagnosed: Mutex::default(),
             last_server,
             source: Arc::new(options.credentials()),

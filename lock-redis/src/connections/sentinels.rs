@@ -2,6 +2,7 @@ use std::{cmp::Reverse, collections::HashMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use lock_core::{
+    __private::unless_lookup_stalls,
     Error, ErrorKind, Result,
     backend::{Address, BackgroundThread, Moment, Mutex, runtime_shut_down},
 };
@@ -259,7 +260,8 @@ impl Sentinels {
                 .open(sentinel, None, &secrets, |socket| Self::log_in(sentinel, socket, &secrets))
                 .await
         };
-        self.dialer.attempt(sentinel, log_in).await
+        let may_skip = || self.options.sentinels.len() > 1 && self.dialer.has_connected();
+        unless_lookup_stalls(sentinel.host(), may_skip, self.dialer.attempt(sentinel, log_in)).await
     }
 
     async fn log_in(sentinel: &Endpoint, socket: Box<dyn Socket>, secrets: &Secrets) -> Result<Session> {

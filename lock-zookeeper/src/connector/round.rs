@@ -8,7 +8,7 @@ use std::{
 };
 
 use lock_core::{
-    __private::{Member, Members},
+    __private::{Member, Members, lookup_time},
     Result,
 };
 use tokio::time::timeout;
@@ -20,9 +20,6 @@ use crate::{
     ensemble::{Configuration, Identity},
     error, tls,
 };
-
-/// How long after a slow DNS lookup the driver gets extra time for its own lookup.
-const SLOW_LOOKUP_LASTS: Duration = Duration::from_secs(60);
 
 /// The minimum time between two extra connections that find out why a server's TLS fails.
 const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(10);
@@ -53,10 +50,8 @@ impl Round<'_> {
             *self.connector.configuration.lock() = configuration;
             connection
         };
-        loop {
-            let began = Instant::now();
-            let Some(mut member) = search.next_member().await else { break };
-            let (endpoints, limit) = self.endpoints(&mut member, began.elapsed());
+        while let Some(mut member) = search.next_member().await {
+            let (endpoints, limit) = self.endpoints(&mut member);
             for endpoint in endpoints {
                 if let Err(recent) = logins.admit(&endpoint) {
                     search.failed(recent);
@@ -106,7 +101,7 @@ impl Round<'_> {
     ///
     /// With TLS, the driver needs the name to verify the certificate. It then looks the name up again, and chooses one
     /// address itself.
-    fn endpoints(&self, member: &mut Member, lookup_time: Duration) -> (Vec<String>, Duration) {
+    fn endpoints(&self, member: &mut Member) -> (Vec<String>, Duration) {
         let (options, limit) = (&self.connector.options, self.connector.limit());
         if member.addresses.len() > 1 {
             self.connector.has_several_servers.store(true, Relaxed);
@@ -118,9 +113,7 @@ impl Round<'_> {
             );
         }
         member.addresses.truncate(1);
-        let mut slowest = self.connector.slowest_lookup.lock();
-        let recent = slowest.filter(|(time, at)| *time > lookup_time && at.elapsed() < SLOW_LOOKUP_LASTS);
-        let (time, _) = *slowest.insert(recent.unwrap_or_else(|| (lookup_time, Instant::now())));
+        let time = lookup_time(&self.members.listed()[member.index].host).unwrap_or_default();
         (vec![options.each_server().swap_remove(member.index)], limit.saturating_add(time))
     }
 

@@ -11,7 +11,7 @@ use std::{
 use lock_core::Options;
 use tokio::{
     net::{TcpListener, TcpSocket, TcpStream},
-    time::sleep,
+    time::{sleep, timeout},
 };
 
 use self::{
@@ -19,8 +19,8 @@ use self::{
     rotation::{a_leader_and_its_standby_outlast_many_rotations, a_refused_login_is_final_only_at_startup},
 };
 use crate::{
-    Need::{BuiltIn, ChangePassword, FullTier, OwnServer, Wire},
-    Test,
+    Need::{BuiltIn, ChangePassword, FullTier, Members, OwnServer, ServerProcess, Wire},
+    ServerAction, Test,
     case::{Case, Failure, Outcome, case},
     holder::Holder,
     link::{Direction, Link},
@@ -28,6 +28,8 @@ use crate::{
 
 pub(crate) const CASES: &[Case] = &[
     case!(bad_addresses_do_not_hide_a_good_one, BuiltIn, Wire),
+    case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_new_client, Members),
+    case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_recovery, Members, BuiltIn, ServerProcess),
     case!(a_failed_lookup_is_named_in_the_error, BuiltIn, Wire, FullTier),
     case!(a_holder_connects_and_reconnects_while_lookups_are_slow, BuiltIn, Wire, FullTier),
     case!(a_forgotten_idle_connection_costs_no_request, BuiltIn, Wire, FullTier),
@@ -52,6 +54,31 @@ async fn bad_addresses_do_not_hide_a_good_one(test: Test) -> Outcome {
     let mut client = resolver.client(&test, good).await?;
     client.acquire(&test.name()).await?;
     expect!(client.release().await?, "the lock was lost");
+    Ok(())
+}
+
+/// Less than the 30 seconds for which a client waits for a lookup.
+const BEFORE_LOOKUP_TIMEOUT: Duration = Duration::from_secs(20);
+
+async fn the_lookup_of_a_stopped_member_does_not_hold_up_a_new_client(test: Test) -> Outcome {
+    let resolver = Resolver::new()?;
+    let client = timeout(BEFORE_LOOKUP_TIMEOUT, resolver.client_with_a_stopped_member(&test)).await;
+    let mut client = client.map_err(|_| "the client waited for the lookup")??;
+    client.acquire(&test.name()).await?;
+    expect!(client.release().await?, "the lock was lost");
+    Ok(())
+}
+
+async fn the_lookup_of_a_stopped_member_does_not_hold_up_a_recovery(test: Test) -> Outcome {
+    let resolver = Resolver::new()?;
+    let mut client = resolver.client_with_a_stopped_member(&test).await?;
+    test.act(ServerAction::Kill)?;
+    client.ask(&test.name())?;
+    sleep(Duration::from_secs(1)).await;
+    test.act(ServerAction::Start)?;
+    timeout(BEFORE_LOOKUP_TIMEOUT, client.granted())
+        .await
+        .map_err(|_| "the client waited for the lookup")??;
     Ok(())
 }
 

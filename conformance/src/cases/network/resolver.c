@@ -1,5 +1,6 @@
 /* Answers lookups of `localhost` from the file that SUITE_RESOLVER names.
- * The file contains a delay in seconds, followed by the addresses. */
+ * The file contains a delay in seconds, followed by the addresses.
+ * A lookup of `stopped.invalid` never ends. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <netdb.h>
@@ -10,6 +11,7 @@
 
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **found) {
     __typeof__(getaddrinfo) *real = dlsym(RTLD_NEXT, "getaddrinfo");
+    while (name && strcmp(name, "stopped.invalid") == 0) pause();
     if (!name || strcmp(name, "localhost") != 0) return real(name, service, hints, found);
 
     FILE *file = fopen(getenv("SUITE_RESOLVER"), "r");

@@ -44,10 +44,26 @@ impl Resolver {
         if let Some(kubeconfig) = Url::parse(&url)?.option("kubeconfig") {
             fs::write(kubeconfig, by_name(&fs::read_to_string(kubeconfig)?))?;
         }
+        self.client_at(test, &url).await
+    }
+
+    /// Starts a client whose URL lists as few working members as possible, and one whose lookups never end.
+    pub(super) async fn client_with_a_stopped_member(&self, test: &Test) -> Result<Holder, Failure> {
+        let mut url = Url::parse(&test.server().url(None))?;
+        let (servers, tick) = (url.authority()?.servers, url.take_option("tick"));
+        let count = if url.scheme() == "redis-quorum" { 2 } else { 1 };
+        let members: Vec<_> = servers.split(',').take(count).chain(["stopped.invalid"]).collect();
+        // Leave out `connect_timeout`, which would also limit the lookup.
+        let options = tick.map(|tick| format!("?tick={tick}")).unwrap_or_default();
+        let location = url.rest().replace(&servers, &members.join(","));
+        self.client_at(test, &format!("{}:{location}{options}", url.scheme())).await
+    }
+
+    async fn client_at(&self, test: &Test, url: &str) -> Result<Holder, Failure> {
         let environment = [
             ("LD_PRELOAD", self.0.path().join("resolver.so")),
             ("SUITE_RESOLVER", self.0.path().join("answer")),
         ];
-        Holder::with_defaults(&url, &environment, test.history().clone()).await
+        Holder::with_defaults(url, &environment, test.history().clone()).await
     }
 }

@@ -12,7 +12,10 @@ use std::{
     time::Duration,
 };
 
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 use tracing::warn;
 
 use crate::{
@@ -53,6 +56,45 @@ pub async fn resolve(server: &Address, login: &Login) -> Result<Vec<SocketAddr>>
     }
     let system = |host: &str| Ok((host, 0).to_socket_addrs()?.collect());
     LOOKUPS.of(process::id()).resolve(server, login, system).await
+}
+
+/// Runs a request to one of several members. Gives up once the lookup of the member's `host` has outlasted the connect
+/// timeout, provided that `may_skip` says that the caller can do without this member.
+///
+/// # Errors
+///
+/// Returns the request's error, or [`ErrorKind::Unavailable`] after giving up. The lookup continues for the next
+/// attempt.
+pub async fn unless_lookup_stalls<T>(
+    host: &str,
+    may_skip: impl Fn() -> bool + Send,
+    request: impl Future<Output = Result<T>> + Send,
+) -> Result<T> {
+    let stalled = async move {
+        while !(latest(host).is_some_and(|lookup| lookup.is_overdue()) && may_skip()) {
+            sleep(SLOW / 5).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        answer = request => answer,
+        () = stalled => Err(failed(host, io::ErrorKind::TimedOut.into())),
+    }
+}
+
+pub(super) fn lookup_timeout(login: &Login) -> Duration {
+    login.explicit_connect_timeout().unwrap_or(DEFAULT_TIMEOUT)
+}
+
+/// Returns how long the lookup took whose answer [`resolve`] has just returned, if that is still known.
+#[must_use]
+pub fn lookup_time(host: &str) -> Option<Duration> {
+    let lookup = latest(host)?;
+    lookup.answer.borrow().as_ref().map(|answer| answer.at.saturating_since(lookup.began))
+}
+
+fn latest(host: &str) -> Option<Lookup> {
+    LOOKUPS.of(process::id()).0.lock().get(host).cloned()
 }
 
 /// Returns `true` if the host is `localhost` or a loopback address. Other names are not looked up.
@@ -107,7 +149,7 @@ impl Lookups {
             lookups.insert(host.clone(), lookup.clone());
             lookup
         };
-        let limit = login.explicit_connect_timeout().unwrap_or(DEFAULT_TIMEOUT);
+        let limit = lookup_timeout(login);
         let answer = timeout(limit, lookup.answer.wait_for(Option::is_some)).await;
         let answer = answer.ok().and_then(|answer| answer.ok()?.clone()).ok_or_else(|| {
             let text = format!(
@@ -126,7 +168,7 @@ impl Lookups {
     }
 
     fn is_overdue(&self) -> bool {
-        self.0.lock().values().any(|lookup| lookup.is_pending_after(lookup.connect_timeout))
+        self.0.lock().values().any(Lookup::is_overdue)
     }
 }
 
@@ -158,6 +200,10 @@ impl Lookup {
             .spawn(look_up)
             .map_err(|error| failed(host, error))?;
         Ok(Self { began, connect_timeout, answer })
+    }
+
+    fn is_overdue(&self) -> bool {
+        self.is_pending_after(self.connect_timeout)
     }
 
     fn is_pending_after(&self, time: Duration) -> bool {

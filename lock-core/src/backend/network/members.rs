@@ -8,14 +8,14 @@
 //! - The backend *recognizes* the cluster by its configuration, for example because the configuration names most
 //!   members in the URL. An unrelated cluster that has inherited one address is unlikely to name the others.
 
-use std::net::SocketAddr;
+use std::{collections::VecDeque, net::SocketAddr, time::Duration};
 
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::{
     dial::{ATTEMPT_DELAY, first_success},
-    lookup::resolve,
+    lookup::{lookup_timeout, resolve},
 };
 use crate::{
     Error, ErrorKind, Result,
@@ -46,6 +46,9 @@ pub struct Member {
 pub struct Search<'a, I, C> {
     members: &'a Members<I>,
     untried: Vec<usize>,
+    /// The members that have not given a connection, in the order in which to try them again during a slow lookup.
+    unreached: VecDeque<Member>,
+    retrying_since: Option<Instant>,
     candidates: Vec<Candidate<I, C>>,
     errors: Vec<Error>,
 }
@@ -91,12 +94,22 @@ impl<I: Copy + Eq + Send> Members<I> {
     pub fn search<C>(&self, first: usize) -> Search<'_, I, C> {
         let count = self.listed.len();
         let untried = (first..first + count).map(|index| index % count).collect();
-        Search { members: self, untried, candidates: Vec::new(), errors: Vec::new() }
+        Search {
+            members: self,
+            untried,
+            unreached: VecDeque::new(),
+            retrying_since: None,
+            candidates: Vec::new(),
+            errors: Vec::new(),
+        }
     }
 }
 
 impl<I: Copy + Eq + Send, C: Send> Search<'_, I, C> {
     /// Returns the next member to try. Skips members whose lookup fails, and postpones members whose lookup is slow.
+    ///
+    /// While only slow lookups are left, this returns the earlier members again. They refuse clients during an election,
+    /// which ends long before the lookup of a stopped member times out.
     pub async fn next_member(&mut self) -> Option<Member> {
         let Members { listed, login, .. } = self.members;
         let failures = &Mutex::<Vec<_>>::default();
@@ -107,17 +120,21 @@ impl<I: Copy + Eq + Send, C: Send> Search<'_, I, C> {
                 .map_err(|error| failures.lock().push((index, error)))
         };
         let lookups = first_success(self.untried.iter().copied().map(look_up).collect(), ATTEMPT_DELAY);
-        let member = if self.members.identity().is_none() && self.acceptable_identity().is_some() {
-            // Limit the wait, because this new client already has a usable connection, and a DNS lookup can hang for
-            // half a minute.
-            let delays = self.untried.iter().skip(1).map(|_| ATTEMPT_DELAY).sum();
-            timeout(login.connect_timeout.saturating_add(delays), lookups)
-                .await
-                .ok()
-                .and_then(|found| found.ok())
-        } else {
-            lookups.await.ok()
+        let has_enough = self.members.identity().is_none() && self.acceptable_identity().is_some();
+        let delays = self.untried.iter().skip(1).map(|_| ATTEMPT_DELAY).sum();
+        let patience = match (has_enough, self.unreached.is_empty()) {
+            (true, _) => login.connect_timeout,
+            (false, false) => ATTEMPT_DELAY,
+            (false, true) => Duration::MAX,
         };
+        let member = match timeout(patience.saturating_add(delays), lookups).await {
+            Ok(found) => found.ok(),
+            Err(_) => {
+                let retried_for = self.retrying_since.get_or_insert_with(Instant::now).elapsed();
+                self.unreached.pop_front().filter(|_| !has_enough && retried_for < lookup_timeout(login))
+            }
+        };
+        self.unreached.extend(member.clone());
         for (failed, error) in failures.lock().drain(..) {
             self.untried.retain(|index| *index != failed);
             self.errors.push(error);
@@ -133,6 +150,10 @@ impl<I: Copy + Eq + Send, C: Send> Search<'_, I, C> {
 
     /// Records why an address could not be used.
     pub fn failed(&mut self, error: Error) {
+        // Do not repeat a wrong password or certificate. The current member is the last in the list.
+        if !error.is_worth_retrying() {
+            self.unreached.pop_back();
+        }
         self.errors.push(error);
     }
 
@@ -141,6 +162,7 @@ impl<I: Copy + Eq + Send, C: Send> Search<'_, I, C> {
     /// `is_recognized` means that the member's configuration shows it to be part of the cluster that the URL describes.
     /// A new client then asks no further members. A running client still searches them for its old cluster.
     pub fn reached(&mut self, member: &Member, identity: I, is_recognized: bool, connection: C) -> Option<C> {
+        self.unreached.retain(|other| other.index != member.index);
         self.candidates.push(Candidate { member: member.clone(), identity, is_recognized, connection });
         let is_ours = match self.members.identity() {
             Some(ours) => ours == identity,
@@ -235,8 +257,6 @@ impl<I: Copy + Eq + Send, C: Send> Search<'_, I, C> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::backend::network::lookup::tests::hang_lookups;
 
@@ -314,6 +334,20 @@ mod tests {
         assert_eq!(search.reached(&first, 'a', false, "connection"), None);
         assert!(timeout(limit * 2, search.next_member()).await.unwrap().is_none());
         assert_eq!(search.finish().unwrap(), "connection");
+    }
+
+    #[tokio::test]
+    async fn members_are_tried_again_until_a_slow_lookup_finds_another_one() {
+        let lookup = hang_lookups("slow.invalid");
+        let listed = Address::parse_list("slow.invalid,127.0.0.1,127.0.0.2", 1).unwrap();
+        let members = Members::<char>::new(listed, Login::new(Duration::from_secs(1)));
+        let mut search = members.search::<()>(0);
+        for index in [1, 2, 1, 2] {
+            assert_eq!(search.next_member().await.unwrap().index, index);
+        }
+        lookup.send(vec![SocketAddr::from(([127, 0, 0, 3], 0))]).unwrap();
+        while search.next_member().await.unwrap().index != 0 {}
+        assert!(search.next_member().await.is_none());
     }
 
     #[tokio::test]

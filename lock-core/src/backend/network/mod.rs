@@ -1,8 +1,8 @@
 //! The code that all network backends use to connect, and the rules that they follow.
 //!
 //! 1. **If the server can be reached, the client reaches it.** A slow DNS lookup may finish, and then serves the next
-//!    attempt ([`lookup`]). One bad address or member does not hide the others ([`dial`]). An error names the step that
-//!    failed.
+//!    attempt ([`lookup`]). A bad address, a bad member or a member's slow lookup does not hide the others ([`dial`],
+//!    [`members`]). An error names the step that failed.
 //! 2. **A dead idle connection does not cost a request.** A backend either keeps testing an idle connection, or
 //!    replaces it within the request's timeout.
 //! 3. **Every new connection uses the current contents of the files** that supply a secret or a trust root. While such

@@ -1,7 +1,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use lock_core::{
-    __private::{ATTEMPT_DELAY, first_success, is_worth_retrying},
+    __private::{ATTEMPT_DELAY, first_success, is_worth_retrying, unless_lookup_stalls},
     Error, ErrorKind, Result,
     backend::{Address, BackgroundThread, Mutex},
 };
@@ -115,7 +115,8 @@ impl Topology {
         let others = &Mutex::new(Vec::new());
         let ask = |node: Address| async move {
             let (is_configured, server) = (configured.contains(&node), Endpoint::from(node));
-            let map = self.read_map(&server).await?;
+            let may_skip = || has_worked || !others.lock().is_empty();
+            let map = unless_lookup_stalls(server.host(), may_skip, self.read_map(&server)).await?;
             let is_ours = if has_worked {
                 self.known.matches(&map)
             } else {

@@ -1,10 +1,17 @@
 //! Sends a request to all servers of a quorum, and decides how long to wait for their answers.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{
+    future::Future,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
-use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use futures_util::{FutureExt, StreamExt, TryFutureExt, future::BoxFuture, stream::FuturesUnordered};
 use lock_core::{
-    __private::is_worth_retrying,
+    __private::{is_worth_retrying, unless_lookup_stalls},
     Error, ErrorKind, Result,
     backend::{Claim, Moment},
 };
@@ -48,6 +55,21 @@ impl RedisQuorum {
         let mut broadcast = self.broadcast(request);
         self.wait_for_majority(&mut broadcast).await;
         self.wait_for_others(&mut broadcast).await;
+        broadcast.answers
+    }
+
+    /// Waits for the answer of every server, but not for a stalled DNS lookup once a majority has answered.
+    pub(super) async fn ask_all<'a, T: Send, F: Future<Output = Result<T>> + Send + 'a>(
+        &'a self,
+        request: impl Fn(&'a Arc<Member>) -> F + Send,
+    ) -> Answers<T> {
+        let answered = AtomicUsize::new(0);
+        let has_majority = || answered.load(Relaxed) >= self.majority_size();
+        let mut broadcast = self.broadcast(|member| {
+            let request = request(member).inspect_ok(|_| _ = answered.fetch_add(1, Relaxed));
+            unless_lookup_stalls(member.primary().host().unwrap_or_default(), has_majority, request)
+        });
+        broadcast.until(|_| false).await;
         broadcast.answers
     }
 

@@ -86,12 +86,7 @@ impl RedisQuorum {
         let thread = BackgroundThread::shared()?;
         let unfinished = Unfinished::new(thread.runtime().clone());
         let mut quorum = Self { members, unfinished, max_lease, guarantees: minimum(), thread };
-        // Wait for every server. `connect_timeout` limits how long that can take.
-        let answers = {
-            let mut broadcast = quorum.broadcast(|member| member.guarantees());
-            broadcast.until(|_| false).await;
-            broadcast.answers
-        };
+        let answers = quorum.ask_all(|member| member.guarantees()).await;
         // Report a misconfigured server now, instead of when another server fails and its vote is needed.
         let has_majority = successes(&answers).count() >= quorum.majority_size();
         for error in answers.iter().flatten().filter_map(|answer| answer.as_ref().err()) {
@@ -234,8 +229,8 @@ impl Backend for RedisQuorum {
     }
 
     async fn server_info(&self) -> Result<ServerInfo> {
-        let servers: Vec<_> = self.members.iter().map(|member| member.primary().server_info()).collect();
-        let mut info = server_info::merge(join_all(servers).await)?;
+        let servers = self.ask_all(|member| member.primary().server_info()).await;
+        let mut info = server_info::merge(servers.into_iter().flatten().collect())?;
         let hosts = self.members.iter().filter_map(|member| member.primary().host());
         info.findings.extend(failover_risks::shared_host(hosts.collect()));
         Ok(info)
