@@ -86,6 +86,27 @@ async fn a_redirection_to_another_cluster_is_not_followed() {
 }
 
 #[tokio::test]
+async fn the_only_node_that_was_not_replaced_still_belongs_to_the_cluster() {
+    let cluster = RedisCluster::start(&[]).unwrap();
+    let (backend, ours) = (connect_patiently(&cluster.url(None)).await, claim("a"));
+    held(&backend, &ours).await;
+    // Give the slots of the two other primaries to a node that the client has never seen.
+    let (kept, [new]) = (cluster.node_of("a").unwrap(), clusters().await);
+    for old in cluster.nodes().iter().filter(|node| node.address() != kept.address()) {
+        let id = old.command(&["CLUSTER", "MYID"]).unwrap();
+        old.act(ServerAction::Kill).unwrap();
+        kept.command(&["CLUSTER", "FORGET", &id]).unwrap();
+    }
+    new.ask::<()>("CLUSTER DELSLOTSRANGE 10923 16383");
+    let (_, bus): (String, String) = new.ask("CONFIG GET cluster-port");
+    kept.command(&["CLUSTER", "MEET", "127.0.0.1", &new.port.to_string(), &bus]).unwrap();
+    until("the new node has its slots", || kept.command(&["CLUSTER", "NODES"]).unwrap().contains(" 0-10922"))
+        .await;
+    kept.act(ServerAction::KillClients).unwrap();
+    assert!(matches!(until_answered(|| backend.renew(&ours)).await, Renewal::Kept(_)));
+}
+
+#[tokio::test]
 async fn a_cluster_that_was_rebuilt_is_used_unless_few_addresses_of_the_url_lead_to_it() {
     let [old, new] = clusters().await;
     let (address, other) = (Switch::to(&at(old.port)).await, Switch::to(&at(old.port)).await);
