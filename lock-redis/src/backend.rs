@@ -12,7 +12,7 @@ use std::{
 use async_trait::async_trait;
 use futures_util::future::{join_all, try_join_all};
 use lock_core::{
-    ErrorKind, FencingToken, Name, Result,
+    Error, ErrorKind, FencingToken, Name, Result,
     backend::{
         Attempt, Backend, Claim, Owner, RecordNotification, RecordWrite, Release, Renewal, ServerInfo,
         Written, current_runtime,
@@ -125,8 +125,10 @@ impl Primaries {
         for read in join_all(read).await {
             match read {
                 Ok(next) => common = Some(common.map_or(next, |all| guarantees::common(all, next))),
-                Err(error) if error.kind() == ErrorKind::Unavailable || error::is_passing_refusal(&error) => {
-                    unavailable = Some(error)
+                Err(error) if error.kind() == ErrorKind::Unavailable => unavailable = Some(error),
+                // Make the refusal final. Each node has its own users, so another node's login proves nothing.
+                Err(error) if error::is_passing_refusal(&error) => {
+                    return Err(Error::new(error.kind(), error.to_string()));
                 }
                 Err(error) => return Err(error),
             }

@@ -72,11 +72,13 @@ async fn a_refusal_is_not_final_with_sentinels() {
 }
 
 #[tokio::test]
-async fn a_refusal_is_not_final_in_a_cluster() {
+async fn a_refusal_of_any_cluster_node_is_final_only_at_startup() {
     let cluster = RedisCluster::start(&[]).unwrap();
     rotate_password(&cluster.url(None), cluster.nodes()).await;
     set_password(&cluster.nodes()[..1], "other");
-    assert_one_refusal_fails_only_the_check(&cluster.url(None)).await;
+    let url = cluster.url(None).replace("://", "://locks:new@");
+    let at_startup = connect(&format!("{url}?connect_timeout=30")).await.map(drop).unwrap_err();
+    assert!(at_startup.kind() == ErrorKind::Denied && !is_worth_retrying(&at_startup), "{at_startup:?}");
 }
 
 #[tokio::test]
