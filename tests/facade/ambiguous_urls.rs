@@ -29,3 +29,11 @@ fn an_invalid_path_is_not_repeated() {
         assert!(!format!("{error:?}").contains("s3cr3t"), "{error:?}");
     }
 }
+
+#[test]
+fn a_backend_says_how_to_remove_the_options_of_the_locks() {
+    use polylock::backend::{Url, redis::RedisOptions};
+
+    let error = RedisOptions::from_url(Url::parse("redis://cache?ttl=60s").unwrap()).unwrap_err();
+    assert!(error.to_string().contains("take_core_options"), "{error}");
+}

@@ -221,6 +221,11 @@ impl Url {
         let unknown: Vec<_> =
             self.query.iter().map(|(key, _)| &**key).filter(|key| !known.contains(key)).collect();
         let Some(key) = unknown.first() else { return Ok(()) };
+        if Options::URL_KEYS.contains(key) {
+            return Err(Error::invalid_input(format!(
+                "the option {key:?} belongs to the locks, not to their backend; call `Url::take_core_options` first"
+            )));
+        }
         let (scheme, known) = (&self.scheme, [known, Options::URL_KEYS].concat().join(", "));
         let without = self.masked().without(&unknown);
         Err(Error::invalid_input(format!(
