@@ -19,8 +19,8 @@ use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
 use crate::{
-    Class, Dialect, Failure, Settings, Target, account::Account, addresses::Addresses,
-    certificates::Certificates, is_local, is_socket, on_blocking_thread, relay::Relay, server_name,
+    Class, Dialect, Failure, Settings, Target, account::Account, certificates::Certificates, is_local,
+    is_socket, on_blocking_thread, relay::Relay, server_name,
 };
 
 /// Opens connections to a server: loads the credentials, resolves the name, negotiates TLS and logs in.
@@ -28,7 +28,8 @@ pub struct Access<D: Dialect> {
     login: Login,
     source: Source<D::Options>,
     account: Account,
-    addresses: Addresses,
+    /// The address at which each server last accepted a login.
+    addresses: Mutex<HashMap<Address, SocketAddr>>,
     certificates: Mutex<BTreeMap<Option<TlsMode>, Arc<Certificates>>>,
     /// The strongest TLS mode in which each server has accepted a login. The default mode depends on whether there is a
     /// password, and must not become weaker if the password disappears.
@@ -53,7 +54,7 @@ impl<D: Dialect> Access<D> {
             account: Account::new(login.clone()),
             login,
             source,
-            addresses: Addresses::default(),
+            addresses: Mutex::default(),
             certificates: Mutex::default(),
             accepted_modes: Mutex::default(),
             needs_relay: AtomicBool::new(false),
@@ -112,9 +113,6 @@ impl<D: Dialect> Access<D> {
         target: &Target,
         adjust: impl Fn(D::Options) -> D::Options + Send + Sync,
     ) -> Result<<D::Options as ConnectOptions>::Connection> {
-        // Let the preferred address expire here and not in `open`. The connection for notifications calls `open`
-        // directly, and must use the same address as the requests.
-        self.addresses.expire(&target.server);
         self.open(target, |options| connect::<D>(adjust(options))).await
     }
 
@@ -277,7 +275,8 @@ impl<D: Dialect> Access<D> {
         outcome
     }
 
-    /// Looks up the server, and logs in at the first address that answers.
+    /// Looks up the server, and tries its addresses in turn until one answers, as libpq does. The address that worked
+    /// last comes first, so that a silent address delays only one login.
     async fn attempt<T: Send, F>(
         &self,
         target: &Target,
@@ -294,17 +293,19 @@ impl<D: Dialect> Access<D> {
         if is_socket(server) || is_of_pool && !is_relayed {
             return self.attempt_at(target, None, false, open).await;
         }
-        let log_in = |address| async move {
+        let (mut addresses, mut failures) = (resolve(server, &self.login).await?, Vec::new());
+        let preferred = self.addresses.lock().get(server).copied();
+        addresses.sort_by_key(|address| Some(*address) != preferred);
+        for address in addresses {
             match self.attempt_at(target, Some(address), is_relayed, open).await {
-                Err(failure) if !failure.is_answer() => Err(failure),
-                outcome => Ok(outcome),
+                Err(failure) if !failure.is_answer() => failures.push(failure),
+                outcome => {
+                    return outcome.inspect(|_| _ = self.addresses.lock().insert(server.clone(), address));
+                }
             }
-        };
-        let addresses = resolve(server, &self.login).await?;
-        self.addresses.first_answer(server, addresses, log_in).await.map_err(|failures| {
-            let no_address = || sqlx::Error::Io(io::ErrorKind::AddrNotAvailable.into()).into();
-            failures.into_iter().max_by_key(Failure::relevance).unwrap_or_else(no_address)
-        })?
+        }
+        let no_address = || sqlx::Error::Io(io::ErrorKind::AddrNotAvailable.into()).into();
+        Err(failures.into_iter().max_by_key(Failure::relevance).unwrap_or_else(no_address))
     }
 
     async fn attempt_at<T: Send, F>(

@@ -31,7 +31,6 @@
 
 mod access;
 mod account;
-mod addresses;
 mod backend;
 mod blocking_thread;
 mod certificates;

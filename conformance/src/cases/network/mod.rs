@@ -19,7 +19,7 @@ use self::{
     rotation::{a_leader_and_its_standby_outlast_many_rotations, a_refused_login_is_final_only_at_startup},
 };
 use crate::{
-    Need::{BuiltIn, ChangePassword, FullTier, Members, OwnServer, ServerProcess, Wire},
+    Need::{BuiltIn, ChangePassword, Fixture, FullTier, Members, OwnServer, ServerProcess, Wire},
     ServerAction, Test,
     case::{Case, Failure, Outcome, case},
     holder::Holder,
@@ -28,6 +28,7 @@ use crate::{
 
 pub(crate) const CASES: &[Case] = &[
     case!(bad_addresses_do_not_hide_a_good_one, BuiltIn, Wire),
+    case!(a_slow_login_does_not_lead_to_the_next_address, Fixture("postgres"), Wire),
     case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_new_client, Members),
     case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_recovery, Members, BuiltIn, ServerProcess),
     case!(a_failed_lookup_is_named_in_the_error, BuiltIn, Wire, FullTier),
@@ -54,6 +55,24 @@ async fn bad_addresses_do_not_hide_a_good_one(test: Test) -> Outcome {
     let mut client = resolver.client(&test, good).await?;
     client.acquire(&test.name()).await?;
     expect!(client.release().await?, "the lock was lost");
+    Ok(())
+}
+
+/// The other address of `localhost` can belong to another server, such as one in a container.
+async fn a_slow_login_does_not_lead_to_the_next_address(test: Test) -> Outcome {
+    let ((link, slow), resolver) = (link(&test)?, Resolver::new()?);
+    let other = std::net::TcpListener::bind((Ipv4Addr::new(127, 255, fastrand::u8(..), 3), slow.port()))?;
+    other.set_nonblocking(true)?;
+    resolver.answer(0, &[slow.ip(), other.local_addr()?.ip()])?;
+    link.delay(Direction::ToClient, Duration::from_secs(2));
+    let url =
+        test.server().url(Some(slow)).replace(&slow.ip().to_string(), "localhost") + "&connect_timeout=1m";
+    let speed_up = async {
+        sleep(Duration::from_secs(2)).await;
+        link.delay(Direction::ToClient, Duration::ZERO);
+    };
+    tokio::join!(resolver.client_at(&test, &url), speed_up).0?;
+    expect!(other.accept().is_err(), "the client connected to the other address");
     Ok(())
 }
 

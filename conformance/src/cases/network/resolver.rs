@@ -59,7 +59,7 @@ impl Resolver {
         self.client_at(test, &format!("{}:{location}{options}", url.scheme())).await
     }
 
-    async fn client_at(&self, test: &Test, url: &str) -> Result<Holder, Failure> {
+    pub(super) async fn client_at(&self, test: &Test, url: &str) -> Result<Holder, Failure> {
         let environment = [
             ("LD_PRELOAD", self.0.path().join("resolver.so")),
             ("SUITE_RESOLVER", self.0.path().join("answer")),
