@@ -16,8 +16,12 @@ use super::{Connector, Idle, Pool};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a connection may be idle before it is closed, unless it is the last one.
+/// How long a connection may be idle before it is closed, unless it is one of the last [`FEW`].
 const MAX_IDLE: Duration = Duration::from_secs(2);
+
+/// A pool keeps this many idle connections for [`MAX_IDLE_OF_FEW`], so that periodic bursts need no logins.
+const FEW: usize = 6;
+const MAX_IDLE_OF_FEW: Duration = Duration::from_secs(25);
 
 /// How often an idle connection is tested. This also tells firewalls and the server that the client is still alive.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
@@ -75,12 +79,14 @@ impl<C: Connector> Pool<C> {
         is_needed && !state.is_closed && (is_empty || self.is_suspended())
     }
 
-    fn maintain_idle_connections(self: &Arc<Self>) {
+    pub(super) fn maintain_idle_connections(self: &Arc<Self>) {
         if !self.is_reserved() && !self.borrows() && self.state.lock().may_suspend {
             self.is_suspended.store(true, Relaxed);
         }
-        let keep = usize::from(!self.is_suspended() && !self.borrows());
-        while let Some(connection) = self.take_oldest(MAX_IDLE, keep) {
+        let (few, last) = if self.is_suspended() || self.borrows() { (0, 0) } else { (FEW, 1) };
+        while let Some(connection) =
+            self.take_oldest(MAX_IDLE, few).or_else(|| self.take_oldest(MAX_IDLE_OF_FEW, last))
+        {
             self.close_in_background(connection);
         }
         // Send a keepalive only if a lock may depend on the connection, or the server ends idle sessions. Needless
