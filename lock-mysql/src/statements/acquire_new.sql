@@ -9,10 +9,7 @@ SELECT
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)), UTC_DATE(), 1
 FROM DUAL
 -- The server lets administrators write despite `read_only`, so check the setting here.
-WHERE CONCAT(@@global.read_only) IN ('0', 'OFF')
-    -- Insert nothing if the tables are due to be checked, so that the client falls back to `acquire_contended.sql`. See
-    -- `table_check.rs`.
-    AND @checked_queue <=> UNIX_TIMESTAMP();
+WHERE CONCAT(@@global.read_only) IN ('0', 'OFF');
 
 -- The subquery fails if the table has lost its primary key, or has accepted a second row for this lock, even one that is
 -- not committed yet. After an error, the client rolls the new row back.

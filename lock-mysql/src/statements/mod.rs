@@ -113,6 +113,10 @@ impl Statements {
             let expects_row = text.replace(&table.rename_in(CREATE_ROW), "");
             Acquire { creates_row: text.into(), expects_row: expects_row.into() }
         };
+        let acquire_new = match dialect {
+            Dialect::MariaDb => concat!("BEGIN NOT ATOMIC\n", include_str!("acquire_new.sql"), "; END"),
+            Dialect::MySql => include_str!("acquire_new.sql"),
+        };
         Self {
             dialect,
             table: table.clone(),
@@ -121,10 +125,7 @@ impl Statements {
             batches: BatchStatements::new(table, dialect),
             acquire: prepared(include_str!("acquire.sql")),
             acquire_again: prepared(include_str!("acquire_again.sql")),
-            acquire_new: text(match dialect {
-                Dialect::MariaDb => concat!("BEGIN NOT ATOMIC\n", include_str!("acquire_new.sql"), "; END"),
-                Dialect::MySql => include_str!("acquire_new.sql"),
-            }),
+            acquire_new: checked(acquire_new, &[LOCKS, QUEUES]).into(),
             release: prepared(include_str!("release.sql")),
             acquire_contended: acquire_text(QUEUE[0]),
             try_acquire_contended: acquire_text(QUEUE[1]),

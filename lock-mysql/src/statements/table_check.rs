@@ -17,8 +17,7 @@ const BLOCK: &str = "BEGIN NOT ATOMIC";
 
 /// Puts the check of these tables in front of a request.
 pub(crate) fn before(request: &str, table: &Table, layouts: &[&Layout]) -> String {
-    // This session variable stores the second in which the tables were last found intact. `acquire_new.sql` reads it
-    // too.
+    // This session variable stores the second in which the tables were last found intact.
     let checked = layouts.iter().fold("@checked".to_owned(), |name, layout| name + layout.suffix);
     let (keys, catalog) = (primary_keys(table, layouts), catalog(&checked, table, layouts));
     let is_due = format!("NOT ({checked} <=> UNIX_TIMESTAMP())");

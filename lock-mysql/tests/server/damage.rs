@@ -98,6 +98,8 @@ async fn each_damage_fails_a_request_and_has_a_repair_that_works(kind: Kind) {
         let request = async || match table {
             "polylock_record" => backend.write_record(&ours, &write).await.map(drop),
             "polylock_share" => backend.acquire(&lasting("b").sharing(Shares::ONE)).await.map(drop),
+            // The insert of a new name does not use this index, but leaving the queue does.
+            _ if damage == "DROP KEY turn" => backend.release(&lasting("a")).await.map(drop),
             _ => backend.acquire(&lasting(&number.to_string())).await.map(drop),
         };
         // Sleep until the next second of the server's clock, because a connection checks the catalog only once per

@@ -1,6 +1,6 @@
 //! Tests what locks with single-use names cost, and when their rows are deleted.
 
-use std::time::Instant;
+use std::time::Duration;
 
 use lock_core::{ErrorKind, backend::Backend};
 
@@ -33,16 +33,16 @@ async fn a_new_name_takes_one_insert_and_a_used_name_one_update(kind: Kind) {
     lock_and_unlock(&backend, "used").await;
     let counts =
         || [server.status("Com_insert") + server.status("Com_insert_select"), server.status("Com_update")];
-    let (before, since) = (counts(), Instant::now());
+    let before = counts();
+    // After this pause, the tables are due to be checked again.
+    tokio::time::sleep(Duration::from_secs(1)).await;
     for number in 0..PAIRS {
         lock_and_unlock(&backend, &number.to_string()).await;
         lock_and_unlock(&backend, "used").await;
     }
-    // Once a second, a new name takes two more statements of each kind, because the tables must be checked.
-    let extra = 2 * (since.elapsed().as_secs() as u32 + 2);
     let [inserts, updates] = counts();
-    assert!(inserts - before[0] <= PAIRS + extra, "{inserts} inserts, from {before:?}");
-    assert!(updates - before[1] <= 3 * PAIRS + extra, "{updates} updates, from {before:?}");
+    assert!(inserts - before[0] <= PAIRS, "{inserts} inserts, from {before:?}");
+    assert!(updates - before[1] <= 3 * PAIRS, "{updates} updates, from {before:?}");
 
     if kind == Kind::MariaDb {
         let before = server.status("Handler_update");
