@@ -41,6 +41,8 @@ pub(crate) struct Catalog {
     own: Vec<String>,
     /// The objects that use one of polylock's names, but that polylock has not created.
     pub(crate) foreign: Vec<String>,
+    /// The tables whose rows this user may read, lock and delete.
+    cleanable: Vec<String>,
     /// The keys that exist, each with the quoted name of its index.
     indexes: Vec<(Key, String)>,
 }
@@ -55,6 +57,10 @@ impl Catalog {
         for row in sqlx::raw_sql(on_primary(&query.0)).fetch_all(connection).await? {
             let column = |index: usize| row.try_get_unchecked::<&str, _>(index);
             let (kind, name, parts) = (column(0)?, column(1)?, column(2)?);
+            if kind == "cleanable" {
+                catalog.cleanable.push(name.to_owned());
+                continue;
+            }
             if kind == "key" {
                 if let Some(key) = Key::ALL.iter().find(|key| (key.table, key.columns) == (name, parts)) {
                     catalog.indexes.push((*key, column(3)?.to_owned()));
@@ -78,6 +84,16 @@ impl Catalog {
     /// Returns `true` if polylock has created the object with this name.
     pub(crate) fn owns(&self, name: &str) -> bool {
         self.own.iter().any(|own| own == name)
+    }
+
+    /// Returns `true` if this user may delete old rows from the table of this key.
+    ///
+    /// The table must be polylock's, because an earlier release may have set itself up in a schema where an
+    /// application's table has the same name. Without its key, deleting an old row would delete newer duplicates too.
+    pub(crate) fn may_clean(&self, key: Key) -> bool {
+        self.owns(key.table)
+            && self.index(key).is_some()
+            && self.cleanable.iter().any(|table| table == key.table)
     }
 
     /// Returns the quoted name of the index that enforces this key, if such an index exists.

@@ -75,12 +75,7 @@ impl Statements {
             (Key::FENCES, include_str!("statements/delete_old_fences.sql"), &[&limit]),
             (Key::SHARES, include_str!("statements/shares/delete_expired.sql"), &[&limit]),
         ];
-        // Clean only the tables that polylock owns, because an earlier release may have set itself up in a schema where
-        // an application's table has one of these names. Also skip a table without its key, where deleting an old row
-        // would delete its newer duplicates too.
-        let deletions = deletions
-            .into_iter()
-            .filter(|(key, ..)| catalog.owns(key.table) && catalog.index(*key).is_some());
+        let deletions = deletions.into_iter().filter(|(key, ..)| catalog.may_clean(*key));
         let check = |keys: &'static [Key]| KeyCheck::new(schema, catalog, keys);
         let read = |file: &str| text(&(READ_SETTINGS.to_owned() + file));
         let fresh_read = |file: &str| read(&(file.to_owned() + FAIL_ON_STANDBY));

@@ -103,11 +103,8 @@ impl Requests {
     /// Counts a new row, and deletes old rows in the background if a cleanup is due.
     pub(crate) fn row_added(&self) {
         let (statements, unused_rows) = (self.statements.clone(), self.unused_rows.clone());
-        let delete = async move |connection| {
-            if let Some(rows) = delete_unused(connection, &statements).await {
-                unused_rows.deleted(rows);
-            }
-        };
+        let delete =
+            async move |connection| unused_rows.deleted(delete_unused(connection, &statements).await);
         self.unused_rows.row_added(self.pool(), delete);
     }
 

@@ -12,11 +12,16 @@ use crate::{
 /// tables with the same names.
 const COMMENT: &str = "polylock";
 
+const LIMIT: u32 = UnusedRows::LIMIT;
+
+/// A cleanup finds more locks than it deletes, because other clients find the same ones at the same time.
+const CANDIDATES: u32 = 4 * LIMIT;
+
 /// Deletes a limited number of locks, shared claims, records and fences that have been unused for a long time. Returns
-/// the number of deleted rows, or `None` after an error.
+/// the number of such rows that it has found.
 ///
 /// The tokens of a deleted lock keep growing, because a new token is at least the server's current time.
-pub(crate) async fn delete_unused(mut connection: PooledConnection, statements: &Statements) -> Option<u64> {
+pub(crate) async fn delete_unused(mut connection: PooledConnection, statements: &Statements) -> u64 {
     let deleted = try_delete_unused(&mut connection, statements).await;
     if let Err(error) = &deleted {
         warn!(?error, "could not delete the rows of unused locks and records");
@@ -24,7 +29,7 @@ pub(crate) async fn delete_unused(mut connection: PooledConnection, statements: 
     if !deleted.as_ref().is_err_and(Failure::is_disconnect) {
         connection.put_back();
     }
-    deleted.ok()
+    deleted.unwrap_or(0)
 }
 
 async fn try_delete_unused(
@@ -34,57 +39,46 @@ async fn try_delete_unused(
     if is_read_only(connection).await? {
         return Ok(0);
     }
-    let mut rows = delete(connection, statements.delete_unused(UnusedRows::LIMIT)).await?;
+    let delete = |names: &[Vec<u8>]| statements.delete_unused(names, LIMIT);
+    let mut rows = if_permitted(delete_found(connection, statements.find_unused(CANDIDATES), delete).await)?;
     let (records, fences) = (statements.table.records(), statements.table.fences());
     let shares = statements.table.shares();
     let tables = existing_tables(connection, [&records, &fences, &shares]).await?;
     for table in tables.iter().filter(|table| table.comment == COMMENT) {
         let deleted = if table.name == records {
-            delete(connection, statements.delete_old_records(UnusedRows::LIMIT)).await
+            let deleted =
+                sqlx::raw_sql(statements.delete_old_records(LIMIT)).execute(&mut **connection).await;
+            deleted.map(|deleted| deleted.rows_affected())
         } else if table.name == shares {
-            delete_expired_shares(connection, statements).await
+            let delete = |names: &[Vec<u8>]| statements.shares.delete_expired(names);
+            delete_found(connection, statements.shares.find_expired(LIMIT), delete).await
         } else {
-            delete_old_fences(connection, statements).await
+            let delete = |names: &[Vec<u8>]| statements.delete_old_fences(names);
+            delete_found(connection, statements.find_old_fences(LIMIT), delete).await
         };
-        // Skip a table that this user may not access.
-        rows += deleted
-            .or_else(|failure| if failure.class() == Class::MissingRight { Ok(0) } else { Err(failure) })?;
+        rows += if_permitted(deleted)?;
     }
     Ok(rows)
 }
 
-async fn delete_old_fences(
+/// Deletes the rows whose names `find` selects, and returns the number of those names.
+async fn delete_found(
     connection: &mut PooledConnection,
-    statements: &Statements,
-) -> Result<u64, Failure> {
-    let old = names(connection, statements.find_old_fences(UnusedRows::LIMIT)).await?;
-    if old.is_empty() { Ok(0) } else { delete(connection, statements.delete_old_fences(&old)).await }
-}
-
-async fn delete_expired_shares(
-    connection: &mut PooledConnection,
-    statements: &Statements,
-) -> Result<u64, Failure> {
-    let expired = names(connection, statements.shares.find_expired(UnusedRows::LIMIT)).await?;
-    if expired.is_empty() {
-        Ok(0)
-    } else {
-        delete(connection, statements.shares.delete_expired(&expired)).await
+    find: AssertSqlSafe<String>,
+    delete: impl FnOnce(&[Vec<u8>]) -> AssertSqlSafe<String> + Send,
+) -> sqlx::Result<u64> {
+    let rows = sqlx::raw_sql(find).fetch_all(&mut **connection).await?;
+    let names: Vec<Vec<u8>> = rows.iter().map(|row| row.try_get_unchecked(0)).collect::<Result<_, _>>()?;
+    if !names.is_empty() {
+        sqlx::raw_sql(delete(&names)).execute(&mut **connection).await?;
     }
+    Ok(names.len() as u64)
 }
 
-async fn delete(connection: &mut PooledConnection, statement: AssertSqlSafe<String>) -> Result<u64, Failure> {
-    Ok(sqlx::raw_sql(statement).execute(&mut **connection).await?.rows_affected())
-}
-
-async fn names(
-    connection: &mut PooledConnection,
-    query: AssertSqlSafe<String>,
-) -> sqlx::Result<Vec<Vec<u8>>> {
-    sqlx::raw_sql(query)
-        .fetch_all(&mut **connection)
-        .await?
-        .iter()
-        .map(|row| row.try_get_unchecked(0))
-        .collect()
+/// Skips a table that this user may not clean up.
+fn if_permitted(rows: sqlx::Result<u64>) -> Result<u64, Failure> {
+    match rows.map_err(Failure::from) {
+        Err(failure) if failure.class() == Class::MissingRight => Ok(0),
+        rows => rows,
+    }
 }

@@ -61,6 +61,8 @@ pub(crate) struct Statements {
     locked_rows: Arc<str>,
     notify: Arc<str>,
     wait: Arc<str>,
+    is_unused: String,
+    find_unused: Arc<str>,
     delete_unused: Arc<str>,
     read_record: Arc<str>,
     write_record: Arc<str>,
@@ -117,6 +119,8 @@ impl Statements {
             Dialect::MariaDb => concat!("BEGIN NOT ATOMIC\n", include_str!("acquire_new.sql"), "; END"),
             Dialect::MySql => include_str!("acquire_new.sql"),
         };
+        let is_unused = table.rename_in(&on_one_line(include_str!("is_unused.sql")));
+        let days = keep_unused.days().to_string();
         Self {
             dialect,
             table: table.clone(),
@@ -139,6 +143,8 @@ impl Statements {
             locked_rows: text(include_str!("locked_rows.sql")),
             notify: text(include_str!("notify.sql")),
             wait: text(include_str!("wait.sql")),
+            is_unused: with_literals(&is_unused, &[&days, &days]).0,
+            find_unused: text(include_str!("find_unused.sql")),
             delete_unused: text(include_str!("delete_unused.sql")),
             read_record: text(include_str!("read_record.sql")),
             write_record: checked(include_str!("write_record.sql"), &[LOCKS, RECORDS]).into(),
@@ -260,9 +266,13 @@ impl Statements {
         with_literals(&self.wait, &[&lock, &nonce, &lately, &admitted, &lock, &taken.quoted()])
     }
 
-    pub(crate) fn delete_unused(&self, limit: u32) -> AssertSqlSafe<String> {
+    pub(crate) fn find_unused(&self, limit: u32) -> AssertSqlSafe<String> {
         let days = self.keep_unused.days().to_string();
-        with_literals(&self.delete_unused, &[&days, &days, &limit.to_string()])
+        with_literals(&self.find_unused, &[&days, &self.is_unused, &limit.to_string()])
+    }
+
+    pub(crate) fn delete_unused(&self, names: &[Vec<u8>], limit: u32) -> AssertSqlSafe<String> {
+        with_literals(&self.delete_unused, &[&hex_list(names), &self.is_unused, &limit.to_string()])
     }
 
     /// Returns SQL that selects a record's format, the two parts of its version, its value, and whether its writer

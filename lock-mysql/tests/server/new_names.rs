@@ -124,15 +124,34 @@ async fn a_cleanup_skips_the_rows_that_another_one_has_locked(kind: Kind) {
 
 #[tokio::test]
 async fn cleanups_are_rare_while_no_row_is_old() {
-    let server = &Server::start(Kind::MariaDb, &[]);
+    let server = &Server::start(Kind::MariaDb, &["--general-log", "--log-output=TABLE"]);
     let backend = backend(server, "").await;
     for number in 0..800 {
         held(&backend, &lasting(&number.to_string()).fresh(true)).await;
     }
-    // One cleanup runs when the client connects, and a second after a hundred rows. More can begin before the second
-    // has ended.
-    let cleanups = server.status("Com_delete_multi");
-    assert!((2..6).contains(&cleanups), "{cleanups} cleanups");
+    // One cleanup runs when the client connects, and a second after a hundred rows.
+    let cleanups =
+        "SELECT COUNT(*) FROM mysql.general_log WHERE argument LIKE '%DATEDIFF%' AND user_host LIKE 'locks%'";
+    assert_eq!(server.sql(cleanups), "2\n");
+}
+
+#[tokio::test]
+async fn a_cleanup_does_not_visit_the_rows_that_were_deleted_during_a_backup() {
+    let server = &Server::start(Kind::MariaDb, &[]);
+    server.sql(&server.options().migration());
+    server.sql("INSERT INTO polylock (name, used) SELECT seq, '2000-01-01' FROM seq_10000_to_39999; ANALYZE TABLE polylock");
+    let mut backup = server.application().await;
+    sqlx::raw_sql("START TRANSACTION WITH CONSISTENT SNAPSHOT").execute(&mut backup).await.unwrap();
+    server.sql("DELETE FROM polylock WHERE name < '30000'");
+    let mut pages = Vec::new();
+    for _ in 0..3 {
+        let before = server.status("Innodb_buffer_pool_read_requests");
+        backend(server, "").await;
+        pages.push(server.status("Innodb_buffer_pool_read_requests") - before);
+    }
+    // Use the smallest count, because the server also reads pages to update its statistics.
+    assert!(pages.iter().any(|pages| *pages < 20_000), "{pages:?}");
+    assert_eq!(rows(server), 9400);
 }
 
 on_both!(the_number_of_rows_levels_off, flavor = "multi_thread");

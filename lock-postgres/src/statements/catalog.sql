@@ -1,4 +1,5 @@
--- Lists the schema, its tables and unique keys with their columns, and its routines with their parameters.
+-- Lists the schema, its tables and unique keys with their columns, and its routines with their parameters. A table has a
+-- second row if this user may clean it up.
 --
 -- This reads the catalog tables directly, because functions such as `to_regclass` use a cache that may not yet reflect
 -- another client's changes.
@@ -15,6 +16,9 @@ SELECT
     ), ' '),
     coalesce(obj_description(relations.oid, 'pg_class'), '')
 FROM relations
+UNION ALL
+SELECT 'cleanable', relname::text, '', '' FROM relations
+WHERE has_table_privilege(oid, 'SELECT') AND has_table_privilege(oid, 'UPDATE') AND has_table_privilege(oid, 'DELETE')
 UNION ALL (
     SELECT
         'key',

@@ -66,6 +66,18 @@ async fn the_cleanup_deletes_only_what_nobody_needs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_cleanup_of_a_restricted_user_causes_no_error_on_the_server() {
+    let server = &Postgres::start(&[]).unwrap();
+    backend(server, "").await;
+    for tables in ["polylock.records, polylock.fences", "ALL TABLES IN SCHEMA polylock"] {
+        server.sql(&format!("REVOKE DELETE ON {tables} FROM locks")).unwrap();
+        backend(server, "").await;
+    }
+    let log = std::fs::read_to_string(server.socket_folder().join("log")).unwrap();
+    assert!(!log.contains("ERROR"), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_number_of_rows_levels_off() {
     let server = &Postgres::start(&[]).unwrap();
     let backends = [backend(server, "keep_unused=1d").await, backend(server, "keep_unused=1d").await];

@@ -192,6 +192,10 @@ impl<C: Connector> Pool<C> {
         let _ = timeout(self.connector.timeout(), closing).await;
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        self.state.lock().is_closed
+    }
+
     async fn close_idle_gracefully(&self) {
         self.state.lock().last_success = None;
         while let Some(idle) = self.take_idle() {

@@ -82,3 +82,21 @@ async fn a_few_connections_stay_for_the_next_burst() {
         assert_eq!(pool.state.lock().idle.len(), expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn cleanups_take_turns_and_pause_after_a_timeout() {
+    let pool = Pool::new(Arc::new(Counter { attempts: AtomicU32::new(0), limit: 10 }), 10);
+    let (rows, starts) = (crate::UnusedRows::default(), Arc::<Mutex<Vec<_>>>::default());
+    let began = tokio::time::Instant::now();
+    for seconds in [1, 100, 1, 1] {
+        for starts in std::iter::repeat_n(starts.clone(), 300) {
+            rows.row_added(&pool, async move |connection| {
+                starts.lock().push(began.elapsed().as_secs());
+                sleep(Duration::from_secs(seconds)).await;
+                connection.put_back();
+            });
+        }
+        sleep(Duration::from_secs(40)).await;
+    }
+    assert_eq!(*starts.lock(), [0, 1, 2, 40, 120, 121, 122]);
+}
