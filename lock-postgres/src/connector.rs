@@ -205,6 +205,10 @@ impl lock_sql::Connector for Connector {
         self.login.access.login().connect_timeout
     }
 
+    async fn is_refused(&self) -> bool {
+        self.lender.is_none() && self.login.is_refused().await
+    }
+
     async fn connect(&self) -> Result<Connection> {
         if let Some(pool) = &self.lender {
             let lent = tokio::select! {

@@ -163,6 +163,11 @@ impl Login {
         self.logins.attempt(&server.to_string(), Box::pin(self.open_with_defaults(server, open))).await
     }
 
+    /// See [`Access::is_refused`].
+    pub(crate) async fn is_refused(&self) -> bool {
+        self.access.is_refused(self.open_with_defaults(self.server(), |target| async { Ok(target) })).await
+    }
+
     /// Completes the password and the TLS mode from libpq's environment, and calls `open`.
     ///
     /// A password from the environment requires the same TLS mode as any other password. But it may be meant for

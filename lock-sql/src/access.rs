@@ -1,5 +1,5 @@
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     fmt, io,
     net::SocketAddr,
     sync::{
@@ -30,6 +30,8 @@ pub struct Access<D: Dialect> {
     account: Account,
     /// The address at which each server last accepted a login.
     addresses: Mutex<HashMap<Address, SocketAddr>>,
+    /// The [credentials](Self::credentials) that a server has refused since the last successful login.
+    refused: Mutex<HashSet<String>>,
     certificates: Mutex<BTreeMap<Option<TlsMode>, Arc<Certificates>>>,
     /// The strongest TLS mode in which each server has accepted a login. The default mode depends on whether there is a
     /// password, and must not become weaker if the password disappears.
@@ -55,6 +57,7 @@ impl<D: Dialect> Access<D> {
             login,
             source,
             addresses: Mutex::default(),
+            refused: Mutex::default(),
             certificates: Mutex::default(),
             accepted_modes: Mutex::default(),
             needs_relay: AtomicBool::new(false),
@@ -131,15 +134,37 @@ impl<D: Dialect> Access<D> {
         F: Future<Output = Result<T, Failure<D>>> + Send,
     {
         let mut target = Target { mode: self.mode(target), ..target.clone() };
+        let credentials = self.credentials(&target);
         let mut outcome = self.negotiate(&target, &open).await;
         if outcome.as_ref().is_err_and(|failure| self.may_need_tls_now(&target, failure)) {
             target.mode = Some(TlsMode::Prefer);
             outcome = self.negotiate(&target, &open).await;
         }
-        let opened = outcome.map_err(|failure| failure.into_login_error(&target, &self.login))?;
+        let opened = outcome.map_err(|failure| {
+            let (is_answer, error) = (failure.is_answer(), failure.into_login_error(&target, &self.login));
+            self.refused
+                .lock()
+                .extend((is_answer && error.kind() == ErrorKind::Denied).then_some(credentials));
+            error
+        })?;
+        self.refused.lock().clear();
         let Target { server, mode, .. } = target;
         self.accepted_modes.lock().entry(server).and_modify(|last| *last = mode.max(*last)).or_insert(mode);
         Ok(opened)
+    }
+
+    /// Returns `true` if the server has refused the credentials of this target, and no login has succeeded since.
+    #[doc(hidden)]
+    pub async fn is_refused(&self, target: impl Future<Output = Result<Target>> + Send) -> bool {
+        let has_refusals = !self.refused.lock().is_empty();
+        has_refusals
+            && target.await.is_ok_and(|target| self.refused.lock().contains(&self.credentials(&target)))
+    }
+
+    /// Returns a text that changes with the user and the password. The driver reveals the password of an application's
+    /// pool only through `Debug`, so never log this text.
+    fn credentials(&self, target: &Target) -> String {
+        format!("{:?}", (self.base(), &target.password))
     }
 
     /// Returns driver options that are valid for a single connection. Call [`connect`](Self::connect) first, which

@@ -79,6 +79,10 @@ impl lock_sql::Connector for Connector {
         connection.execute("DO 0").await.is_ok()
     }
 
+    async fn is_refused(&self) -> bool {
+        self.access.is_refused(self.access.target(&self.server)).await
+    }
+
     fn has_idle_timeout(&self) -> bool {
         true
     }

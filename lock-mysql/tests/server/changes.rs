@@ -1,13 +1,16 @@
 //! Tests passwords, certificates and login settings that change while a client runs.
 
-use std::fs;
+use std::{fs, time::Duration};
 
+use futures_util::future::try_join_all;
 use lock_conformance::servers::Certificates;
+use lock_core::backend::Backend;
 use lock_mysql::DRIVER;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     rotation::{self, connect_by_file, reconnect, recovers, refusal},
-    support::{Kind, Server, connect},
+    support::{Kind, Server, connect, held, lasting, until},
 };
 
 fn with_tls(kind: Kind) -> (Server, Certificates) {
@@ -59,4 +62,29 @@ async fn a_url_file_can_change_the_user(kind: Kind) {
     assert!(server.status("Aborted_connects") - before < 20, "most requests repeat the last refusal");
     fs::write(&file, url.replace("locks:s3cr3t", "others:second")).unwrap();
     recovers(&backend).await;
+}
+
+/// MariaDB can block an account after a few wrong passwords, and the application may use the same account.
+#[tokio::test]
+async fn a_refused_password_is_not_repeated_while_a_connection_works() {
+    let (server, file) = (Server::start(Kind::MariaDb, &[]), tempfile::NamedTempFile::new().unwrap());
+    let (url, ours) = (format!("{}&connect_timeout=30", server.url()), lasting("a"));
+    let backend = connect_by_file(&DRIVER, file.path().to_str().unwrap(), &url).await;
+    sleep(Duration::from_secs(10)).await;
+    until("the idle client has one connection", || server.connections() == 1).await;
+    server.sql("ALTER USER 'locks'@'127.0.0.1' IDENTIFIED BY 'second'");
+    let before = server.status("Aborted_connects");
+    held(&backend, &ours).await;
+    until("the holder has asked for a second connection", || server.status("Aborted_connects") > before)
+        .await;
+
+    // Neither the pool's timer nor a queue of requests may cause another login.
+    for _ in 0..4 {
+        sleep(Duration::from_secs(3)).await;
+        let requests = try_join_all((0..200).map(|_| backend.status(&ours.name)));
+        timeout(crate::support::TIMEOUT, requests).await.unwrap().unwrap();
+    }
+    assert_eq!(server.status("Aborted_connects"), before + 1);
+    fs::write(&file, url.replace("s3cr3t", "second")).unwrap();
+    until("the new password is used", || server.connections() == 2).await;
 }

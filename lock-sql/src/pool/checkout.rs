@@ -126,9 +126,20 @@ impl<C: Connector> Pool<C> {
     /// Opens a connection. If that fails, as on a full server, waits briefly for a connection that is in use.
     async fn grow(
         self: &Arc<Self>,
-        token: TaskTrackerToken,
+        mut token: TaskTrackerToken,
         permit: Option<OwnedSemaphorePermit>,
     ) -> Result<InUse<C>> {
+        if self.connector.is_refused().await {
+            drop(token);
+            // Share the open connections instead. Only a renewal, which has no permit, cannot wait for long.
+            let limit =
+                if permit.is_some() { self.connector.timeout() } else { self.patience(RETURN_PATIENCE) };
+            let returned = timeout(limit, self.next_returned_if_any()).await;
+            token = self.in_use.token();
+            if let Ok(Some(returned)) = returned {
+                return Ok((returned, token));
+            }
+        }
         let error = match self.new_connection(permit).await {
             Err(error) if !self.borrows() => error,
             outcome => return Ok((outcome?, token)),

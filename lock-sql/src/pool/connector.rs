@@ -36,6 +36,13 @@ pub trait Connector: fmt::Debug + Send + Sync + 'static {
         false
     }
 
+    /// Returns `true` if the server has refused the current credentials. The pool then opens only the connections that
+    /// it cannot do without, because repeated failures can block the account.
+    #[doc(hidden)]
+    async fn is_refused(&self) -> bool {
+        false
+    }
+
     /// Decides whether to reuse a connection after a successful request, and returns it if so.
     fn keep(&self, connection: Self::Connection) -> Option<Self::Connection> {
         Some(connection)

@@ -36,12 +36,14 @@ pub(super) async fn run<C: Connector>(pool: Weak<Pool<C>>) {
         sleep(INTERVAL).await;
         let Some(pool) = pool.upgrade() else { return };
         if next_login <= Moment::now() && pool.lacks_reserved_connection() {
-            match pool.checkout().await {
-                Ok(connection) => {
-                    connection.put_back();
-                    pool.is_suspended.store(false, Relaxed);
-                }
-                Err(_) => next_login = Moment::now() + LOGIN_INTERVAL,
+            let is_optional = pool.state.lock().may_suspend;
+            if is_optional && pool.connector.is_refused().await {
+                pool.is_suspended.store(true, Relaxed);
+            } else if let Ok(connection) = pool.checkout().await {
+                connection.put_back();
+                pool.is_suspended.store(false, Relaxed);
+            } else {
+                next_login = Moment::now() + LOGIN_INTERVAL;
             }
         }
         pool.maintain_idle_connections();
