@@ -76,8 +76,11 @@ impl Certificates {
         self.openssl(
             "req -newkey rsa:2048 -nodes -subj /CN=localhost -keyout version-1.key -out version-1.csr",
         )?;
-        // Without extensions, OpenSSL creates an X.509 version 1 certificate, or version 3 since OpenSSL 3.2.
-        self.openssl("x509 -req -in version-1.csr -CA ca.pem -CAkey ca.key -days 2 -out version-1.pem")
+        // Since OpenSSL 3.2, only `-x509v1` creates a certificate of version 1. Earlier releases lack that flag, and
+        // choose version 1 if there are no extensions.
+        let files = "-in version-1.csr -CA ca.pem -CAkey ca.key -days 2 -out version-1.pem";
+        self.openssl(&format!("req -x509v1 -config /dev/null {files}"))
+            .or_else(|_| self.openssl(&format!("x509 -req {files}")))
     }
 
     /// Returns the folder of the files.

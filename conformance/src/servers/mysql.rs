@@ -107,7 +107,8 @@ impl Mysql {
     pub fn client(&self) -> Command {
         let mut command = Command::new("mariadb");
         command.args(["--no-defaults", "--batch", "--skip-column-names", "--user=root", "--socket"]);
-        command.arg(self.process.folder().join("socket"));
+        // Since MariaDB 11.4, the client requires TLS by default.
+        command.arg(self.process.folder().join("socket")).arg("--skip-ssl");
         command
     }
 

@@ -87,7 +87,9 @@ async fn a_request_at_any_step_of_a_restore_leaves_locks_exclusive() {
     dump.args(["--no-defaults", "-h127.0.0.1", "-ulocks", "-ps3cr3t", &format!("-P{}", server.port)]);
     let dump = dump.args(["--compact", "--add-drop-table", "app", "polylock", "polylock_queue"]).output();
     let dump = String::from_utf8(dump.expect("mariadb-dump is installed").stdout).unwrap();
-    let steps: Vec<_> = dump.split_terminator(";\n").filter(|step| !step.contains("/*!")).collect();
+    // Leave out the session's settings, because the two parts of the restore run in different sessions.
+    let is_setting = |step: &str| step.contains("/*!") || step.to_uppercase().starts_with("SET ");
+    let steps: Vec<_> = dump.split_terminator(";\n").filter(|step| !is_setting(step)).collect();
     assert!(steps.len() >= 5, "{dump}");
     for step in 0..=steps.len() {
         let restore = |steps: &[&str]| server.mysql.sql(&format!("USE app;\n{}", steps.join(";\n")));
