@@ -6,7 +6,7 @@ use sqlx::{MySql, Row, Transaction};
 use crate::{
     connection::error::Failure,
     schema::damage::{self, Damage},
-    sql_text::{hex, on_one_line, with_literals},
+    sql_text::{hex, on_one_line, on_primary, with_literals},
     statements::{layout::FENCES, table::Table},
 };
 
@@ -52,16 +52,28 @@ pub trait Fence {
 impl Fence for Guard {
     async fn fence(&self, transaction: &mut Transaction<'_, MySql>) -> Result<()> {
         let (name, token) = (self.name().as_str(), self.fencing_token().value());
-        match store_token(transaction, name, token).await {
-            Ok(stored) if stored.len() != 1 => Err(damaged()),
-            Ok(stored) if stored == [token] => Ok(()),
-            Ok(_) => {
-                let text = format!("a later holder of the lock {name:?} has written");
-                Err(Error::new(ErrorKind::Lost, text))
+        let later = match store_token(transaction, name, token).await.map_err(Failure::from) {
+            Ok(stored) if stored.len() != 1 => return Err(damaged()),
+            Ok(stored) if stored == [token] => return Ok(()),
+            Ok(stored) => stored[0],
+            // With `innodb_snapshot_isolation`, MariaDB rolls back if any holder has written since the transaction's
+            // first read. Only the stored token shows whether that was a later holder.
+            Err(failure) if failure.class() == Class::Conflict => {
+                let later = read_token(transaction, name).await.ok().filter(|stored| *stored > token);
+                later.ok_or_else(|| to_error(name, failure))?
             }
-            Err(error) => Err(to_error(name, error)),
-        }
+            Err(failure) => return Err(to_error(name, failure)),
+        };
+        let text = format!(
+            "a later holder of the lock {name:?} has written: its token is {later}, and this guard's is {token}"
+        );
+        Err(Error::new(ErrorKind::Lost, text))
     }
+}
+
+async fn read_token(transaction: &mut Transaction<'_, MySql>, name: &str) -> sqlx::Result<u64> {
+    let read = on_primary(format!("SELECT token FROM `polylock_fence` WHERE name = {}", hex(name)));
+    read.fetch_one(&mut **transaction).await?.try_get_unchecked(0)
 }
 
 /// Stores the token unless a larger one is stored for the lock, and returns the token of each row of the lock.
@@ -76,8 +88,7 @@ async fn store_token(
     request.fetch_all(&mut **transaction).await?.iter().map(|row| row.try_get_unchecked(0)).collect()
 }
 
-fn to_error(name: &str, error: sqlx::Error) -> Error {
-    let failure = Failure::from(error);
+fn to_error(name: &str, failure: Failure) -> Error {
     if damage::may_cause(&failure) {
         return damaged();
     }
@@ -86,6 +97,9 @@ fn to_error(name: &str, error: sqlx::Error) -> Error {
         (ErrorKind::InvalidInput, text.to_owned())
     } else if failure.class() == Class::MissingRight {
         (ErrorKind::Denied, "the user may not use the table `polylock_fence`".to_owned())
+    } else if failure.class() == Class::Conflict {
+        let text = "the server rolled the transaction back after a conflict; retry it, and call `fence` before its first read";
+        (ErrorKind::Unavailable, text.to_owned())
     } else {
         (ErrorKind::Unavailable, format!("MySQL did not check the fencing token of the lock {name:?}"))
     };

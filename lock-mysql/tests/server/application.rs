@@ -72,6 +72,28 @@ async fn an_earlier_holder_may_not_write_any_more(kind: Kind) {
     assert_eq!(error.kind(), ErrorKind::InvalidInput, "{error}");
 }
 
+/// Snapshot isolation is the default since MariaDB 11.6.
+#[tokio::test]
+async fn with_snapshot_isolation_only_an_earlier_holder_has_lost_its_lock() {
+    let server = Server::start(Kind::MariaDb, &["--innodb-snapshot-isolation=ON"]);
+    server.sql(&(server.options().migration() + "CREATE TABLE balance AS SELECT 0 AS amount"));
+    let options = Options::default().with_ttl(4 * TIMEOUT).with_request_timeout(TIMEOUT);
+    let lock = Locks::with_options(server.backend().await, options).unwrap().lock("balance").unwrap();
+    let first = lock.acquire().await.unwrap();
+    server.sql("UPDATE polylock SET deadline = '1970-01-01'");
+    let second = lock.acquire().await.unwrap();
+    let pool = MySqlPoolOptions::new().connect_with(login(&server, "others")).await.unwrap();
+    for (reader, writer, expected) in
+        [(&second, &first, ErrorKind::Unavailable), (&first, &second, ErrorKind::Lost)]
+    {
+        let mut stale = pool.begin().await.unwrap();
+        sqlx::query("SELECT amount FROM balance").execute(&mut *stale).await.unwrap();
+        write(&pool, writer, 1).await.unwrap();
+        let error = reader.fence(&mut stale).await.unwrap_err();
+        assert_eq!(error.kind(), expected, "{error}");
+    }
+}
+
 async fn write(pool: &MySqlPool, guard: &Guard, amount: i32) -> Result<()> {
     let mut transaction = pool.begin().await.unwrap();
     guard.fence(&mut transaction).await?;
