@@ -244,9 +244,9 @@ pub enum Need {
     /// The backend is one of polylock's own, which follow more rules than the laws. This is not public API.
     #[doc(hidden)]
     BuiltIn,
-    /// The fixture is one of polylock's own, and its URL can list several members. This is not public API.
+    /// The fixture has one of these names. This is not public API.
     #[doc(hidden)]
-    Members,
+    AnyOf(&'static [&'static str]),
 }
 
 impl Need {
@@ -260,10 +260,7 @@ impl Need {
             Self::Absent(promise) => !guarantees.meets(promise),
             Self::Fixture(name) => fixture.name() == name,
             Self::BuiltIn => BUILT_IN.contains(&fixture.name()),
-            Self::Members => matches!(
-                fixture.name(),
-                "etcd" | "redis-cluster" | "redis-quorum" | "redis-sentinel" | "zookeeper"
-            ),
+            Self::AnyOf(names) => names.contains(&fixture.name()),
             offered => fixture.offers().contains(&offered),
         }
     }

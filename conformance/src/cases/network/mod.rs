@@ -19,18 +19,21 @@ use self::{
     rotation::{a_leader_and_its_standby_outlast_many_rotations, a_refused_login_is_final_only_at_startup},
 };
 use crate::{
-    Need::{BuiltIn, ChangePassword, Fixture, FullTier, Members, OwnServer, ServerProcess, Wire},
+    Need::{self, AnyOf, BuiltIn, ChangePassword, Fixture, FullTier, OwnServer, ServerProcess, Wire},
     ServerAction, Test,
     case::{Case, Failure, Outcome, case},
     holder::Holder,
     link::{Direction, Link},
 };
 
+/// The fixtures whose URLs can list several members.
+const MEMBERS: Need = AnyOf(&["etcd", "redis-cluster", "redis-quorum", "redis-sentinel", "zookeeper"]);
+
 pub(crate) const CASES: &[Case] = &[
     case!(bad_addresses_do_not_hide_a_good_one, BuiltIn, Wire),
     case!(a_slow_login_does_not_lead_to_the_next_address, Fixture("postgres"), Wire),
-    case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_new_client, Members),
-    case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_recovery, Members, BuiltIn, ServerProcess),
+    case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_new_client, MEMBERS),
+    case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_recovery, MEMBERS, BuiltIn, ServerProcess),
     case!(a_failed_lookup_is_named_in_the_error, BuiltIn, Wire, FullTier),
     case!(a_holder_connects_and_reconnects_while_lookups_are_slow, BuiltIn, Wire, FullTier),
     case!(a_forgotten_idle_connection_costs_no_request, BuiltIn, Wire, FullTier),
