@@ -1,10 +1,10 @@
-//! Which versions of etcd can expire a lease too early.
+//! Which versions of etcd lack fixes for leases that end too early.
 
-/// The first version of each release line in which no known bug can expire a lease too early.
+/// The first version of each release line that has these fixes. A frozen leader can end leases early even so.
 const FIXED: [(u64, u64, u64); 3] = [(3, 4, 42), (3, 5, 28), (3, 6, 9)];
 
-/// Returns the version to upgrade to if `version` can expire a lease too early. Returns `None` if `version` is
-/// unaffected or cannot be parsed.
+/// Returns the version to upgrade to if `version` lacks the fixes. Returns `None` if `version` has them
+/// or cannot be parsed.
 pub(crate) fn fixed_in(version: &str) -> Option<String> {
     let (numbers, is_release) = match version.split_once(['-', '+']) {
         Some((numbers, _)) => (numbers, false),

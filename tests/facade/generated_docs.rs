@@ -191,6 +191,9 @@ The `memory:` backend is meant for tests. Its locks disappear with the process, 
 All guarantees assume that the clocks of client and server run at nearly the same speed. The `drift` option sets the
 tolerated difference, which is 1% by default.
 
+On etcd, exclusion assumes that the cluster's leader never [freezes](../lock-etcd/README.md#a-frozen-leader) for longer
+than a lease and then resumes. Use fencing tokens, which keep growing even then.
+
 The guarantees also assume that only polylock changes a lock's keys, rows or files. Each backend's page lists its
 further assumptions.
 ";

@@ -23,6 +23,10 @@ use crate::{
     },
 };
 
+/// A limit that the tables cannot show, because it is an exception within the fault "failover".
+const ETCD_LIMIT: &str = "On etcd, a lock can have two holders if the cluster's leader freezes for longer
+than a lease and then resumes. Protect your data with fencing tokens.";
+
 /// Runs `polylock guarantees [URL]`.
 pub(crate) fn guarantees(what: &args::Guarantees) -> Result<u8, Failure> {
     let of_server = what.url.is_some() || what.url_file.is_some() || !what.require.is_empty();
@@ -38,6 +42,9 @@ pub(crate) fn guarantees(what: &args::Guarantees) -> Result<u8, Failure> {
         false if of_server => of_one(out, &backends[0]).and_then(|()| remedies(out, &backends[0])),
         false => overview(out, &backends),
     })?;
+    if !what.json && backends.iter().any(|(driver, _)| driver.name == "etcd") {
+        print(|out| writeln!(out, "\n{ETCD_LIMIT}"))?;
+    }
     let mut missing = false;
     for (driver, guaranteed) in &backends {
         for promise in what.require.iter().filter(|promise| !guaranteed.meets(**promise)) {

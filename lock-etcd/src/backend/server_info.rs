@@ -22,10 +22,14 @@ impl EtcdBackend {
             info.version = Some(format!("etcd {}", status.version()));
             info.findings.extend(status.errors().iter().filter_map(|error| alarm(error)));
             info.findings.extend(version::fixed_in(status.version()).map(|fixed| {
-                let problem = "this version can expire a lease too early after its leader was paused";
+                let problem = "this version lacks fixes for leases that expire too early";
                 Finding::risk(problem, format!("upgrade etcd to {fixed} or later"))
             }));
         }
+        info.findings.push(Finding::risk(
+            "a lock can have two holders if etcd's leader freezes for longer than a lease and then resumes",
+            "protect your data with fencing tokens, which keep growing",
+        ));
         info.findings.extend(self.check_permission().await?);
         info.findings.extend(self.check_members().await?);
         info.findings.extend(self.check_compaction().await?);

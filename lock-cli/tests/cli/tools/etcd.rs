@@ -1,6 +1,6 @@
 use lock_conformance::servers::Etcd;
 
-use super::{BENCH, SHORT_SUITE, expect, page};
+use super::{BENCH, CHECK, SHORT_SUITE, expect, page};
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
@@ -20,4 +20,13 @@ fn the_documented_permissions_are_enough() {
     expect(SHORT_SUITE, &url, 0, &[]);
     let said = expect(&format!("{BENCH} --peers"), &url, 0, &["lock()"]);
     assert!(!said.contains("could not"), "{said}");
+}
+
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn the_risk_of_a_frozen_leader_is_stated_and_fails_nothing() {
+    let server = Etcd::start().unwrap();
+    for line in [CHECK, "guarantees URL --require exclusion:failover"] {
+        expect(line, &format!("etcd://{}", server.address()), 0, &["leader freezes", "with fencing tokens"]);
+    }
 }
