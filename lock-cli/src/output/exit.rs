@@ -101,6 +101,12 @@ pub(crate) fn help() -> String {
     text
 }
 
+/// Returns the exit code of a listing that has skipped the entries with these errors. The data of another program does
+/// not make a listing incomplete.
+pub(crate) fn of_listing(errors: &[polylock::Error]) -> u8 {
+    if errors.iter().all(|error| error.kind() == ErrorKind::ForeignData) { 0 } else { UNAVAILABLE }
+}
+
 /// An error of polylock itself: its exit code, and a message for stderr.
 #[derive(Debug)]
 pub(crate) struct Failure {

@@ -14,9 +14,9 @@ pub(crate) const MESSAGES: &str = "polylock::command";
 pub(crate) const RUNS: &str = "polylock::runs";
 
 /// The log targets whose warnings are shown even without `-v`. The warnings can mean that clients do not exclude each
-/// other, that logins are refused, that a job is left out or is missing from the list of jobs, or that new tables stop
-/// replication.
-const IMPORTANT: [&str; 3] = ["polylock::url", "polylock::jobs", "polylock::schema"];
+/// other, that logins are refused, that a job is left out or is missing from the list of jobs, that a listing is
+/// incomplete, or that new tables stop replication.
+const IMPORTANT: [&str; 4] = ["polylock::url", "polylock::jobs", "polylock::listing", "polylock::schema"];
 
 static FORMAT: OnceLock<Format> = OnceLock::new();
 

@@ -7,8 +7,9 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use futures_util::{Stream, StreamExt, stream};
 use polylock::{
-    Lock, Locks,
+    Error, ErrorKind, Locks, Name,
     backend::Shares,
     recipes::{Completion, History, Outcome},
     state::{ClaimStatus, LockStatus},
@@ -21,6 +22,7 @@ use crate::{
     output::{
         exit::{self, Exit, Failure},
         screen, spinner,
+        stderr::escape,
         stdout::print,
         time::unix_time,
     },
@@ -37,26 +39,37 @@ const CHOICES_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for choices outside a terminal, where the command may be a health probe with a timeout of a second.
 const CHOICES_TIMEOUT_OF_PROBE: Duration = Duration::from_millis(500);
 
+/// How many locks are read at the same time.
+const AT_ONCE: usize = 8;
+
 /// What is known about a lock.
 struct Line {
     name: String,
     status: LockStatus,
     history: History,
+    /// Why the history could not be read. It is empty in that case.
+    history_error: Option<Error>,
     /// The held locks `NAME/CHOICE`, if they were looked for.
     choices: Vec<Self>,
 }
 
 /// Runs `polylock status [NAME]`.
 pub(crate) fn status(what: &args::Status) -> Result<u8, Failure> {
-    let lines = with_locks(what.server.source(), async |locks| read(locks, what).await)?;
-    if lines.is_empty() && !what.json {
+    let (lines, errors) = with_locks(what.server.source(), async |locks| match &what.name {
+        Some(name) => Ok((vec![read_one(locks, name, what).await?], Vec::new())),
+        None => read_all(locks).await,
+    })?;
+    for error in &errors {
+        exit::complain(&exit::chain(error));
+    }
+    if lines.is_empty() && errors.is_empty() && !what.json {
         exit::complain("nobody holds a lock or waits for one");
     }
     print(|out| match what.json {
         true => lines.iter().try_for_each(|line| writeln!(out, "{}", json(line))),
         false => lines.iter().try_for_each(|line| describe_wrapped(out, line)),
     })?;
-    let Some(within) = what.done_within else { return Ok(0) };
+    let Some(within) = what.done_within else { return Ok(exit::of_listing(&errors)) };
     let in_time = |line: &Line| {
         // Allow for a completion time in the future, because the clock of the machine that ran the job may be a little
         // ahead of ours.
@@ -68,23 +81,29 @@ pub(crate) fn status(what: &args::Status) -> Result<u8, Failure> {
     Ok(exit::NO)
 }
 
-async fn read(locks: &Locks, what: &args::Status) -> Result<Vec<Line>, Failure> {
-    if let Some(name) = &what.name {
-        let mut line = read_line(locks, &locks.lock(name)?).await?;
-        let is_for_monitoring = what.json || what.done_within.is_some();
-        if line.status.holders.is_empty() && line.history == History::default() && !is_for_monitoring {
-            let limit = if io::stdout().is_terminal() { CHOICES_TIMEOUT } else { CHOICES_TIMEOUT_OF_PROBE };
-            match tokio::time::timeout(limit, read_choices(locks, name, &mut line.choices)).await {
-                Ok(Ok(())) => {}
-                // Only warn, because showing the status of one lock must work without the permission to list locks.
-                Ok(Err(error)) => tracing::warn!(%error, "could not look for choices of this lock"),
-                Err(_) => exit::complain(
-                    "stopped looking for choices of this lock; `polylock status` lists all locks",
-                ),
+async fn read_one(locks: &Locks, name: &str, what: &args::Status) -> Result<Line, Failure> {
+    let mut line = read_line(locks, name).await?;
+    let is_fatal = |error: &mut Error| what.done_within.is_some() || error.kind() != ErrorKind::Denied;
+    if let Some(error) = line.history_error.take_if(is_fatal) {
+        return Err(error.into());
+    }
+    let is_for_monitoring = what.json || what.done_within.is_some();
+    if line.status.holders.is_empty() && line.history == History::default() && !is_for_monitoring {
+        let limit = if io::stdout().is_terminal() { CHOICES_TIMEOUT } else { CHOICES_TIMEOUT_OF_PROBE };
+        match tokio::time::timeout(limit, read_choices(locks, name, &mut line.choices)).await {
+            Ok(Ok(())) => {}
+            // Only warn, because showing the status of one lock must work without the permission to list locks.
+            Ok(Err(error)) => exit::complain(&format!("could not look for choices of this lock: {error}")),
+            Err(_) => {
+                exit::complain("stopped looking for choices of this lock; `polylock status` lists all locks")
             }
         }
-        return Ok(vec![line]);
     }
+    Ok(line)
+}
+
+/// Returns the locks that are in use, and an error for each lock that could not be read.
+async fn read_all(locks: &Locks) -> Result<(Vec<Line>, Vec<Error>), Failure> {
     let (examined, read) = (AtomicUsize::new(0), AtomicUsize::new(0));
     let list = locks.names_with_progress("", |count| examined.store(count, Relaxed));
     let names = spinner::during(list, || match examined.load(Relaxed) {
@@ -94,27 +113,35 @@ async fn read(locks: &Locks, what: &args::Status) -> Result<Vec<Line>, Failure> 
     .await?;
     let (mut lines, mut errors) = (Vec::new(), Vec::new());
     let read_all = async {
-        for name in &names {
-            match read_line(locks, &locks.lock(name)?).await {
+        let mut answers = read_lines(locks, &names);
+        while let Some(answer) = answers.next().await {
+            match answer {
                 Ok(line) => lines.push(line),
                 // Collect the error and continue, so that one key of another program does not hide all other locks.
                 Err(error) => errors.push(error),
             }
             read.fetch_add(1, Relaxed);
         }
-        Ok::<_, Failure>(())
     };
     spinner::during(read_all, || format!("reading the locks: {} of {}", read.load(Relaxed), names.len()))
-        .await?;
-    for error in &errors {
-        exit::complain(&exit::chain(error));
-    }
-    Ok(lines)
+        .await;
+    Ok((lines, errors))
 }
 
-async fn read_line(locks: &Locks, lock: &Lock) -> polylock::Result<Line> {
-    let history = if locks.guarantees().records { lock.history().await? } else { History::default() };
-    Ok(Line { name: lock.name().to_string(), status: lock.status().await?, history, choices: Vec::new() })
+fn read_lines(locks: &Locks, names: &[Name]) -> impl Stream<Item = polylock::Result<Line>> + Send {
+    stream::iter(names).map(|name| read_line(locks, name.as_str())).buffered(AT_ONCE)
+}
+
+async fn read_line(locks: &Locks, name: &str) -> polylock::Result<Line> {
+    let lock = locks.lock(name)?;
+    let history = if locks.guarantees().records { lock.history().await } else { Ok(History::default()) };
+    let (history, history_error) = match history {
+        Err(error) if matches!(error.kind(), ErrorKind::Denied | ErrorKind::ForeignData) => {
+            (History::default(), Some(error))
+        }
+        history => (history?, None),
+    };
+    Ok(Line { name: name.into(), status: lock.status().await?, history, history_error, choices: Vec::new() })
 }
 
 /// Finds the locks that `polylock run NAME --one-of` holds.
@@ -122,9 +149,9 @@ async fn read_choices(locks: &Locks, name: &str, held: &mut Vec<Line>) -> polylo
     let mut names = locks.names(&format!("{name}/")).await?;
     // Leave out the internal locks on which the waiters for a choice queue.
     names.retain(|name| !name.as_str().contains("/polylock-any-"));
-    for choice in names {
-        let line = read_line(locks, &locks.lock(&choice)?).await?;
-        held.extend(Some(line).filter(|line| !line.status.holders.is_empty()));
+    let mut lines = read_lines(locks, &names);
+    while let Some(line) = lines.next().await {
+        held.extend(Some(line?).filter(|line| !line.status.holders.is_empty()));
     }
     Ok(())
 }
@@ -138,7 +165,7 @@ fn describe_wrapped(out: &mut dyn Write, line: &Line) -> io::Result<()> {
 }
 
 fn describe(out: &mut dyn Write, line: &Line) -> io::Result<()> {
-    write!(out, "{}: ", crate::output::stderr::escape(&line.name))?;
+    write!(out, "{}: ", escape(&line.name))?;
     match &*line.status.holders {
         [] if line.choices.is_empty() => writeln!(out, "free")?,
         [] => {
@@ -158,27 +185,32 @@ fn describe(out: &mut dyn Write, line: &Line) -> io::Result<()> {
         }
     }
     for waiting in &line.status.waiting {
-        writeln!(out, "  waiting: {}{}", crate::output::stderr::escape(&waiting.to_string()), part(waiting))?;
+        writeln!(out, "  waiting: {}{}", escape(&waiting.to_string()), part(waiting))?;
+    }
+    if let Some(error) = &line.history_error {
+        writeln!(out, "  history unknown: {}", escape(&exit::chain(error)))?;
+    }
+    if line.history.is_pause_unknown {
+        writeln!(out, "  {}", jobs::PAUSE_UNKNOWN)?;
     }
     // A successful run is reported below, as "last done".
     if let Some(run) = line.history.runs.first().filter(|run| run.outcome != Outcome::Done) {
-        let (by, when) =
-            (crate::output::stderr::escape(&run.by), jobs::relative(run.ended(), SystemTime::now()));
+        let (by, when) = (escape(&run.by), jobs::relative(run.ended(), SystemTime::now()));
         writeln!(out, "  last run: {}, on {by}, {when}", run.outcome)?;
     }
     if let Some(pause) = &line.history.pause {
-        writeln!(out, "  {}", crate::output::stderr::escape(&pause.to_string()))?;
+        writeln!(out, "  {}", escape(&pause.to_string()))?;
     }
     match &line.history.last_done {
         Some(completion) => {
-            writeln!(out, "  last done by {}", crate::output::stderr::escape(&completion.to_string()))
+            writeln!(out, "  last done by {}", escape(&completion.to_string()))
         }
         None => Ok(()),
     }
 }
 
 fn describe_holder(out: &mut dyn Write, holder: &ClaimStatus) -> io::Result<()> {
-    write!(out, "held by {}{}", crate::output::stderr::escape(&holder.to_string()), part(holder))?;
+    write!(out, "held by {}{}", escape(&holder.to_string()), part(holder))?;
     if let Some(token) = holder.token {
         write!(out, ", fencing token {token}")?;
     }
@@ -198,13 +230,17 @@ fn seconds(time: Duration) -> humantime::FormattedDuration {
 }
 
 fn json(line: &Line) -> Value {
-    json!({
+    let mut json = json!({
         "name": line.name,
         "holders": line.status.holders.iter().map(claim).collect::<Vec<_>>(),
         "waiting": line.status.waiting.iter().map(claim).collect::<Vec<_>>(),
         "last_done": line.history.last_done.as_ref().map(jobs::json::completion),
         "last_run": line.history.runs.first().map(jobs::json::run),
-    })
+    });
+    if let Some(error) = &line.history_error {
+        json["history_error"] = exit::chain(error).into();
+    }
+    json
 }
 
 fn claim(claim: &ClaimStatus) -> Value {

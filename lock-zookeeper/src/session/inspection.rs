@@ -94,7 +94,7 @@ impl Session {
         let children = self.latest_children(root.path().unwrap_or("/")).await?;
         let names = children.iter().filter_map(|child| root.name(child));
         let names: Vec<_> = names.filter(|name| name.as_str().starts_with(beginning)).collect();
-        let mut taken = Vec::new();
+        let (mut taken, mut hidden) = (Vec::new(), 0);
         for names in names.chunks(LISTED_AT_ONCE) {
             locks_examined(names.len());
             let queues: Vec<_> =
@@ -102,10 +102,14 @@ impl Session {
             for (name, queue) in queues {
                 match empty_if_missing(queue.await) {
                     Ok(children) if queue::claims(&children).next().is_some() => taken.push(name.clone()),
-                    Ok(_) | Err(Error::NoAuth) => {}
+                    Ok(_) => {}
+                    Err(Error::NoAuth) => hidden += 1,
                     Err(error) => return Err(error),
                 }
             }
+        }
+        if hidden > 0 {
+            tracing::warn!(target: "polylock::listing", hidden, "the list leaves out locks that this user may not read");
         }
         Ok(taken)
     }

@@ -20,6 +20,7 @@ pub(super) fn job(Job { name, history, .. }: &Job) -> Value {
         "time_zone": history.time_zone,
         "repeats": history.repeats,
         "paused": history.pause.as_ref().map(pause),
+        "pause_unknown": history.is_pause_unknown,
         "retry_at": history.retry_at.map(unix_time),
         "local_next": super::next_time(history).map(|time| zone.for_programs(time)),
         "last_done": history.last_done.as_ref().map(completion),

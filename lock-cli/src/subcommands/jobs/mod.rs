@@ -24,6 +24,8 @@ use crate::{
     },
 };
 
+pub(crate) const PAUSE_UNKNOWN: &str = "this user may not read whether the job is paused";
+
 pub(crate) fn jobs(what: &args::Jobs) -> Result<u8, Failure> {
     let location = Location::find(what.server.source())?;
     let hint = if location.found_in.is_none() {
@@ -41,7 +43,10 @@ pub(crate) fn jobs(what: &args::Jobs) -> Result<u8, Failure> {
         );
     }
     let (jobs, now) = (&overview.jobs, SystemTime::now());
-    match (&jobs[..], &what.name) {
+    for job in jobs.iter().filter(|job| job.history.is_pause_unknown) {
+        exit::complain(&format!("{:?}: {PAUSE_UNKNOWN}", job.name.as_str()));
+    }
+    let code = match (&jobs[..], &what.name) {
         ([], Some(name)) => {
             exit::complain(&format!("{name:?} has no recorded runs{hint}"));
             Ok(exit::NO)
@@ -50,13 +55,16 @@ pub(crate) fn jobs(what: &args::Jobs) -> Result<u8, Failure> {
         _ if what.prometheus => {
             print(|out| out.write_all(Metrics::of(&overview, Some(&location.url)).into_text().as_bytes()))
         }
+        ([], None) if !overview.errors.is_empty() => Ok(0),
         ([], None) => {
             exit::complain(&format!("no job has run with --schedule, --once-per or --once{hint}"));
             Ok(0)
         }
         ([job], Some(_)) => print(|out| table::runs(out, job, now)),
         _ => print(|out| table::jobs(out, jobs, now)),
-    }
+    }?;
+    // The metrics name the unreadable jobs, and a script that publishes them must not skip that.
+    Ok(if what.prometheus { code } else { code.max(exit::of_listing(&overview.errors)) })
 }
 
 /// Returns the metrics of all listed jobs, and of the jobs in `own` even if they are not listed.

@@ -6,7 +6,7 @@ use std::{
 };
 
 use lock_core::__private::{is_worth_retrying, job_list, time_before};
-use polylock::{Lock, Locks, Name, Result, recipes::Schedule, state::Record};
+use polylock::{Error, Lock, Locks, Name, Result, recipes::Schedule, state::Record};
 use tokio::task::JoinSet;
 
 use super::job::Job;
@@ -23,6 +23,8 @@ pub(super) struct Overview {
     pub(super) jobs: Vec<Job>,
     /// The jobs whose records cannot be read, or are missing although they should exist.
     pub(super) unreadable: Vec<Name>,
+    /// The errors of the jobs that could not be read.
+    pub(super) errors: Vec<Error>,
     /// Whether the server's list of jobs is full, or `None` if the list was not read.
     pub(super) is_list_full: Option<bool>,
 }
@@ -51,6 +53,7 @@ impl Overview {
                     // Report the error and continue, so that one unreadable job does not hide the other jobs.
                     Err(error) => {
                         exit::complain(&exit::chain(&error));
+                        overview.errors.push(error);
                         overview.unreadable.push(name);
                     }
                 }

@@ -44,7 +44,7 @@ pub(crate) struct Metrics(String);
 impl Metrics {
     /// Formats the gauges of the jobs. Pass the server's `url` if the text may be merged with that of other servers.
     pub(super) fn of(overview: &Overview, url: Option<&Url>) -> Self {
-        let Overview { jobs, unreadable, is_list_full } = overview;
+        let Overview { jobs, unreadable, is_list_full, .. } = overview;
         let mut metrics = Self(String::new());
         for (metric, help, value) in GAUGES {
             metrics.gauge_of_jobs(
@@ -54,7 +54,8 @@ impl Metrics {
             );
         }
         if let Some(is_list_full) = *is_list_full {
-            let unreadable = unreadable.iter().map(|name| (name.as_str(), 1.0));
+            let partly = jobs.iter().filter(|job| job.history.is_pause_unknown).map(|job| &job.name);
+            let unreadable = unreadable.iter().chain(partly).map(|name| (name.as_str(), 1.0));
             metrics.gauge_of_jobs(
                 "job_unreadable",
                 "1 if the job's records are missing or unreadable.",

@@ -4,7 +4,7 @@ use lock_conformance::{
 };
 
 use super::{BENCH, CHECK, RUN, SHORT_SUITE, expect, expect_complete_bench, expect_refusals};
-use crate::support::{polylock, text, until};
+use crate::support::{Place, hold_at, polylock, text, until};
 
 const PUBLISHED: &str = "the publication \"changes\"";
 
@@ -149,5 +149,21 @@ fn cockroachdb_is_named_when_it_fails() {
     server.sql("CREATE FUNCTION version() RETURNS text RETURN 'CockroachDB CCL v25.2.0'").unwrap();
     for (line, exit) in [(RUN, 69), (CHECK, 1), (SHORT_SUITE, 69), (BENCH, 1)] {
         expect(line, &server.url(None), exit, &["the server is CockroachDB", "42883"]);
+    }
+}
+
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn status_shows_the_holder_to_a_user_who_may_not_read_histories() {
+    let (server, place) = (Postgres::start(&[]).unwrap(), Place::new());
+    let url = server.url(None);
+    let _holder = hold_at(&url, &place, "import");
+    server.sql("REVOKE ALL ON polylock.records FROM locks").unwrap();
+    for line in ["status --url URL", "status import --url URL"] {
+        expect(line, &url, 0, &["import: held by", "history unknown"]);
+    }
+    expect("status --json --url URL", &url, 0, &["fencing_token", "history_error"]);
+    for line in ["status import --done-within 1h --url URL", "jobs --url URL"] {
+        expect(line, &url, 69, &["permission denied"]);
     }
 }

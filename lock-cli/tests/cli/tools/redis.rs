@@ -1,6 +1,7 @@
 use lock_conformance::{Server, servers::Redis};
 
 use super::{BENCH, SUITE, expect, expect_complete_bench, expect_refusals, page};
+use crate::support::{Place, hold_at};
 
 /// Gives a user the permissions for locks and those in the table of a tool's page, and then applies `change`.
 fn user(server: &Redis, tool: &str, change: &str) -> String {
@@ -33,6 +34,24 @@ fn a_missing_permission_is_named_and_is_no_fault_of_the_server() {
     expect_refusals(&without("-scan"), "'scan'");
     expect(BENCH, &without(""), 0, &["\"cheapest\" could not be tested"]);
     assert_eq!(server.command(&["KEYS", "*"]).unwrap().trim(), "");
+}
+
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn locks_jobs_and_pauses_that_cannot_be_read_do_not_look_absent() {
+    let (server, place) = (Redis::start(&[]).unwrap(), Place::new());
+    let with_keys =
+        |keys| user(&server, "docs/conformance.md", &format!("resetkeys ~*polylock.jobs* {keys}"));
+    expect("run report --once v1 --url URL -- true", &server.url(None), 0, &[]);
+    let _holder = hold_at(&server.url(None), &place, "import");
+    assert!(!expect("status --url URL", &with_keys(""), 69, &["import"]).contains("nobody holds"));
+    assert!(!expect("jobs --url URL", &with_keys(""), 69, &["report"]).contains("no job has run"));
+
+    let without_pause = with_keys("~*{report}*");
+    for line in ["jobs --url URL", "status report --url URL"] {
+        expect(line, &without_pause, 0, &["may not read whether the job is paused"]);
+    }
+    expect("jobs --prometheus --url URL", &without_pause, 0, &[r#"job_unreadable{name="report"} 1"#]);
 }
 
 mod full {

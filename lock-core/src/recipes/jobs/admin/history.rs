@@ -42,8 +42,11 @@ pub struct History {
     /// The number of the attempt that a newly started replica would make for the current slot. This is set only if the
     /// running replicas will not retry that slot.
     pub attempt_of_new_replica: Option<u32>,
-    /// The current pause, if the job is paused.
+    /// The current pause, if the job is paused and this user may read the pause.
     pub pause: Option<Pause>,
+    /// Whether this user may not read the pause. This is not public API.
+    #[doc(hidden)]
+    pub is_pause_unknown: bool,
     /// Whether the latest run came from a process that ignores pauses, because it uses an older release or lacks
     /// permission to read them.
     pub ignores_pauses: bool,
@@ -116,7 +119,11 @@ impl Lock {
         }
         let now = now(&self.engine.requests);
         // Most locks are not jobs, so skip the request for the pause if there is no history.
-        let pause = if journal == Journal::default() { None } else { self.read_pause().await? };
+        let (pause, may_read_pause) = if journal == Journal::default() {
+            (None, true)
+        } else {
+            self.read_pause_and_permission().await?
+        };
         let past_times = past_times(&journal, pause.as_ref().map(|record| &record.pause));
         let pause = pause.and_then(|record| record.at(now));
         let (next, retry_at) = next(&journal, now.system_time());
@@ -142,6 +149,7 @@ impl Lock {
             retry_at: retry_at.filter(|_| !is_stopped),
             attempt_of_new_replica: attempt_of_new_replica.filter(|_| pause.is_none()),
             pause,
+            is_pause_unknown: !may_read_pause,
         };
         Ok((history, past_times))
     }

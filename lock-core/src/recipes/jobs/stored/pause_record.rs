@@ -50,7 +50,14 @@ impl Lock {
     }
 
     pub(crate) async fn read_pause(&self) -> Result<Option<PauseRecord>> {
-        PauseRecord::of(self.pause_lock()?.read_record_of(KEY).await)
+        Ok(self.read_pause_and_permission().await?.0)
+    }
+
+    /// Returns the pause, and whether this user may read it.
+    pub(crate) async fn read_pause_and_permission(&self) -> Result<(Option<PauseRecord>, bool)> {
+        let record = self.pause_lock()?.read_record_of(KEY).await;
+        let may_read = record.is_ok();
+        Ok((PauseRecord::of(record)?, may_read))
     }
 
     /// Rewrites the record of a long pause, so that it does not expire on the server.
