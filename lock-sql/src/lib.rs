@@ -99,4 +99,5 @@ pub mod __private {
     pub use crate::listener::{Listen, ListenerHandle};
     pub use crate::new_names::NewNames;
     pub use crate::pool::maintenance::KEEPALIVE_INTERVAL;
+    pub use crate::retry::warn_of_dropped_tables;
 }

@@ -91,6 +91,15 @@ pub trait Retry: Sync {
     }
 }
 
+/// Logs that a running client has found the table of locks missing.
+pub fn warn_of_dropped_tables() {
+    tracing::warn!(
+        target: "polylock::schema",
+        "polylock's tables were dropped, so a lock can have two holders and a finished job can run again. If a migration \
+         tool dropped them, make it ignore them"
+    );
+}
+
 /// The retries that a request has left.
 #[derive(Clone, Debug)]
 pub struct Retries {

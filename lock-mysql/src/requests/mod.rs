@@ -21,7 +21,9 @@ use lock_core::{
     Error, Name, Result,
     backend::{Address, Attempt, Busy, Claim, Owner, PendingReleases},
 };
-use lock_sql::{__private::NewNames, Retries, Retry, RowRequests, UnusedRows};
+use lock_sql::{
+    __private::NewNames, __private::warn_of_dropped_tables, Retries, Retry, RowRequests, UnusedRows,
+};
 use sqlx::{Row, mysql::MySqlRow};
 
 use crate::{
@@ -170,9 +172,9 @@ impl Retry for Requests {
         let table = &self.statements.table;
         let more =
             [retries.records.then(|| table.create_records()), retries.shares.then(|| table.create_shares())];
+        let more = more.into_iter().flatten().collect();
         let created =
-            create_tables(&mut connection, pool.connector(), table, more.into_iter().flatten().collect())
-                .await;
+            create_tables(&mut connection, pool.connector(), table, more, warn_of_dropped_tables).await;
         // After a conflict, the request is retried, and comes back here if its table is still missing.
         if let Err(failure) = created
             && !may_retry(&failure)

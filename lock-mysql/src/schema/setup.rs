@@ -84,7 +84,7 @@ async fn prepare(
     let names = [table.locks(), &table.queues()];
     let mut tables = connector.step(existing_tables(connection, names)).await?;
     if tables.len() < 2 {
-        create_tables(connection, connector, table, String::new()).await?;
+        create_tables(connection, connector, table, String::new(), || {}).await?;
         tables = connector.step(existing_tables(connection, names)).await?;
     }
     if tables.iter().any(|existing| existing.comment != FORMAT) {
@@ -112,11 +112,17 @@ pub(crate) async fn create_tables(
     connector: &Connector,
     table: &Table,
     more: String,
+    if_locks_are_missing: fn(),
 ) -> Result<(), Failure> {
     require_writable(connection, connector).await?;
     // Check first, because `CREATE TABLE IF NOT EXISTS` needs the `CREATE` privilege even if the table exists.
     let existing = connector.step(existing_tables(connection, [table.locks(), &table.queues()])).await?;
-    let text = if existing.len() < 2 { table.create_locks() + &more } else { more };
+    let text = if existing.len() < 2 {
+        if_locks_are_missing();
+        table.create_locks() + &more
+    } else {
+        more
+    };
     // The table of fences comes first, because a retry creates nothing once the other tables exist.
     let created = match create(connection, connector, table.create_fences()).await {
         // A missing permission is ignored, because locks work without the table of fences.

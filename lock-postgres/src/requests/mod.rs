@@ -164,6 +164,9 @@ impl Retry for Requests {
         let schema = self.statements.schema();
         let catalog = setup::create(&mut connection, pool.connector(), schema, keys).await?;
         connection.put_back();
+        if catalog.format.is_none() {
+            lock_sql::__private::warn_of_dropped_tables();
+        }
         // Update the key checks, because the request may have failed only because an index was renamed.
         self.statements.update_keys(&catalog);
         self.prepared.update_keys(&self.statements);

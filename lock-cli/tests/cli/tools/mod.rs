@@ -8,7 +8,7 @@ mod stores;
 
 use std::{fs, path::Path};
 
-use crate::support::{code, polylock, text};
+use crate::support::{Place, code, hold_at, polylock, text};
 
 const RUN: &str = "run a --no-wait --url URL -- true";
 const CHECK: &str = "check URL";
@@ -41,6 +41,15 @@ fn expect_complete_bench(url: &str) {
 fn expect_refusals(url: &str, permission: &str) {
     expect(SHORT_SUITE, url, 69, &["could not be tested", permission]);
     expect(BENCH, url, 1, &["could not be tested", permission]);
+}
+
+/// Checks that a holder logs the cause when its tables disappear.
+fn expect_warning_after(url: &str, drop_tables: impl FnOnce()) {
+    let place = Place::new();
+    let holder = hold_at(url, &place, "import");
+    assert_eq!(holder.errors(), "");
+    drop_tables();
+    holder.says("tables were dropped");
 }
 
 fn page(path: &str) -> String {

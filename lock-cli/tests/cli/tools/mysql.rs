@@ -52,6 +52,15 @@ fn another_product_is_named_when_it_fails() {
     }
 }
 
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn a_holder_reports_dropped_tables() {
+    let server = Mysql::mariadb(&[]).unwrap();
+    super::expect_warning_after(&server.url(None), || {
+        drop(server.sql("DROP TABLE locks.polylock, locks.polylock_queue").unwrap())
+    });
+}
+
 mod full {
     use super::*;
 

@@ -167,3 +167,12 @@ fn status_shows_the_holder_to_a_user_who_may_not_read_histories() {
         expect(line, &url, 69, &["permission denied"]);
     }
 }
+
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn a_holder_reports_dropped_tables() {
+    let server = Postgres::start(&[]).unwrap();
+    super::expect_warning_after(&server.url(None), || {
+        drop(server.sql("DROP SCHEMA polylock CASCADE").unwrap())
+    });
+}
