@@ -52,7 +52,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [servers, tier, soaks, upgrades, backups, features, packages, install, oldest, newest, platforms, pythons, alerts, deny, semver]
+        part: [servers, tier, soaks, upgrades, backups, features, packages, install, oldest, newest, platforms, pythons, forks, alerts, deny, semver]
     steps:
       - uses: actions/checkout@v4
         with:

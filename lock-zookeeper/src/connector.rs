@@ -3,8 +3,9 @@ mod round;
 use std::{
     collections::HashMap,
     hash::{BuildHasher, RandomState},
+    process,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::{Duration, Instant},
@@ -12,7 +13,7 @@ use std::{
 
 use lock_core::{
     __private::{Credentials, LastValid, Logins, Members, resolve},
-    Error, Result,
+    Error, ErrorKind, Result,
     backend::{Address, BackgroundThread, Mutex, reconnect_pause},
 };
 use tokio::{
@@ -38,6 +39,18 @@ const SILENCE: u32 = 5;
 /// The shortest silence that counts as a failure, because a busy server can take this long to answer. The limit never
 /// exceeds two fifths of the session timeout.
 const MIN_SILENCE: Duration = Duration::from_secs(1);
+
+/// Fails if this process was forked from one that had used the driver. The driver relies on a global thread, which the
+/// child neither inherits nor can start again.
+fn refuse_forked_child() -> Result<()> {
+    static FIRST_USER: OnceLock<u32> = OnceLock::new();
+    if *FIRST_USER.get_or_init(process::id) == process::id() {
+        return Ok(());
+    }
+    let text = "ZooKeeper cannot be used after a fork, because the parent process has already used it; use locks only \
+                after the fork, or start workers as new processes, for example without gunicorn's `--preload`";
+    Err(Error::new(ErrorKind::Unsupported, text))
+}
 
 /// Opens connections, for new sessions and for existing ones.
 pub(crate) struct Connector {
@@ -68,6 +81,7 @@ pub(crate) struct Connector {
 
 impl Connector {
     pub(crate) fn new(options: ZookeeperOptions) -> Result<Self> {
+        refuse_forked_child()?;
         let thread = BackgroundThread::shared()?;
         let servers = options.addresses()?;
         // Start at a random server to spread the clients across the ensemble.

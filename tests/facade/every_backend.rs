@@ -1,4 +1,4 @@
-//! The example `guarded_job` runs on every backend, with nothing changed but the URL.
+//! The same programs run on every backend, with nothing changed but the URL.
 
 use std::{path::PathBuf, process::Command};
 
@@ -7,10 +7,8 @@ use lock_conformance::{
     servers::{Directory, Etcd, Memcached, Mysql, Postgres, Redis, ZooKeeper},
 };
 
-#[test]
-#[ignore = "needs a server: run `cargo xtask test`"]
-fn the_guarded_job_runs_unchanged_on_every_backend_of_debian() {
-    let servers: Vec<Box<dyn Server>> = vec![
+fn servers_of_debian() -> Vec<Box<dyn Server>> {
+    vec![
         Box::new(Directory::new("file").unwrap()),
         Box::new(Redis::start(&[]).unwrap()),
         Box::new(Etcd::start().unwrap()),
@@ -18,7 +16,13 @@ fn the_guarded_job_runs_unchanged_on_every_backend_of_debian() {
         Box::new(Mysql::mariadb(&[]).unwrap()),
         Box::new(Postgres::start(&[]).unwrap()),
         Box::new(Memcached::start().unwrap()),
-    ];
+    ]
+}
+
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn the_guarded_job_runs_unchanged_on_every_backend_of_debian() {
+    let servers = servers_of_debian();
     let urls = servers.iter().map(|server| server.url(None)).chain(["memory:".into()]);
     urls.for_each(|url| runs_on(&url));
 }
@@ -65,6 +69,31 @@ mod s3 {
     #[ignore = "needs a server: run `cargo xtask test`"]
     fn the_guarded_job_runs_unchanged() {
         super::runs_on(&Minio::start().unwrap().url(None));
+    }
+}
+
+mod full {
+    use lock_conformance::servers::{Kubernetes, Minio};
+
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the Python package: run `cargo xtask test --full=forks`"]
+    fn a_forked_python_process_gets_a_lock_or_a_clear_error() {
+        let python = std::env::var_os("POLYLOCK_PYTHON").unwrap();
+        let mut servers = servers_of_debian();
+        servers.push(Box::new(Kubernetes::start().unwrap()));
+        servers.push(Box::new(Minio::start().unwrap()));
+        for url in servers.iter().map(|server| server.url(None)).chain(["memory:".into()]) {
+            let output = Command::new(&python).args(["-c", include_str!("fork.py"), &url]).output().unwrap();
+            let said = String::from_utf8_lossy(&output.stdout);
+            let counts = ["locked\n", "cannot be used after a fork"].map(|text| said.matches(text).count());
+            assert_eq!(
+                counts,
+                if url.starts_with("zookeeper") { [1, 2] } else { [3, 0] },
+                "{url}: {output:?}"
+            );
+        }
     }
 }
 

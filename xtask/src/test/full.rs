@@ -46,6 +46,8 @@ pub(crate) enum Part {
     Platforms,
     /// the oldest and the newest Python
     Pythons,
+    /// forking Python on every backend
+    Forks,
     /// the alert rules
     Alerts,
     /// cargo deny
@@ -109,6 +111,11 @@ impl Part {
             Self::Newest => versions::newest_dependencies(backends),
             Self::Platforms => platforms::check(count),
             Self::Pythons => python::test_versions(count),
+            Self::Forks => {
+                let mut variables = setup::install_from_conda(&crate::backends::from_conda_forge())?;
+                variables.push(("POLYLOCK_PYTHON", python::with_the_package()?));
+                runner::run(job::list(&programs::build()?, Tests::Forks, &[])?, &variables, count)
+            }
             Self::Alerts => {
                 servers::install_program("prometheus", "prometheus")?;
                 servers::install_program("faketime", "faketime")?;

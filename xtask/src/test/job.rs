@@ -84,6 +84,8 @@ pub(super) enum Tests {
     Backups,
     /// The tests in `cron::alerts::full` of the command. They need Prometheus.
     Alerts,
+    /// The tests in `every_backend::full`. They get a Python that has the package.
+    Forks,
 }
 
 pub(super) struct Job {
@@ -157,7 +159,7 @@ fn suites(program: &Program, tests: Tests) -> Result<Vec<Job>> {
             Tests::Usual => !server.only_in_full,
             Tests::Slow => server.only_in_full,
             Tests::FullTier => number == 0,
-            Tests::Upgrades | Tests::Backups | Tests::Alerts => false,
+            Tests::Upgrades | Tests::Backups | Tests::Alerts | Tests::Forks => false,
         };
         if !is_wanted {
             continue;
@@ -204,6 +206,7 @@ fn kind(program: &Program, test: &str) -> Tests {
         (true, "upgrade") => Tests::Upgrades,
         (true, "cli") if is_in_module(test, "backups") => Tests::Backups,
         (true, "cli") if is_in_module(test, "alerts") => Tests::Alerts,
+        (true, "facade") if is_in_module(test, "every_backend") => Tests::Forks,
         (true, _) => Tests::Slow,
     }
 }

@@ -67,6 +67,13 @@ pub(super) fn test_versions(count: &mut Count) -> Result {
     Ok(())
 }
 
+/// Returns an interpreter for which the wheel is installed.
+pub(super) fn with_the_package() -> Result<PathBuf> {
+    let environment = Environment::new("forks")?;
+    environment.install(&[&wheel_to_test()?.to_string_lossy()])?;
+    Ok(environment.programs().join("python"))
+}
+
 fn wheel_to_test() -> Result<PathBuf> {
     match std::env::var_os(OTHER_WHEEL) {
         Some(wheel) => Ok(fs::canonicalize(wheel)?),
