@@ -53,7 +53,8 @@ pub struct Options {
     ///
     /// If a request needs several round trips, as on Kubernetes and S3, the timeout applies to each of them. A release
     /// that is retried in the background gets up to four times as long. The default is a sixth of `ttl`, but at least
-    /// 50 ms and at most 2 s. The URL option is `request_timeout`.
+    /// 50 ms and at most 2 s. If you keep the default, every second retry of a waiting acquire or of a holder's
+    /// request for a record gets twice as long. The URL option is `request_timeout`.
     pub request_timeout: Option<Duration>,
     /// The maximum number of tasks in this process that may wait for one lock.
     ///

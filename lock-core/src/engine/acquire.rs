@@ -107,7 +107,7 @@ impl Engine {
         let answer = match self.requests.flow.try_admit(head.name()) {
             Some(permit) => tokio::select! {
                 biased;
-                answer = self.requests.acquire(&claim.claim, &mut claim.delivery, permit) => Some(answer),
+                answer = self.requests.acquire(&claim.claim, &mut claim.delivery, permit, None) => Some(answer),
                 _ = async { close_called(&mut self.closing.subscribe()).await } => return Err(closed()),
             },
             None => None,

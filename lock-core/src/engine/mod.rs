@@ -25,6 +25,7 @@ mod renewal;
 mod requests;
 mod settings;
 mod shutdown;
+mod timeout;
 mod waiting;
 
 use std::{any::Any, sync::Arc, time::Duration};

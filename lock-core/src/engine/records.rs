@@ -2,7 +2,7 @@ use std::{future::Future, time::Duration};
 
 use tracing::debug;
 
-use super::held_lock::LockState;
+use super::{held_lock::LockState, timeout::should_double};
 use crate::{
     Ended, Error, Loss, Name, Result,
     backend::{Backoff, RecordWrite, Shares, Written},
@@ -67,10 +67,12 @@ impl LockState {
         let give_up = self.requests.clock.now() + self.usable();
         let mut backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
         let answer = async {
+            let mut doubles = false;
             loop {
-                match self.requests.ask(doing, name, request()).await {
+                match self.requests.ask_patiently(doubles.then_some(give_up), doing, name, request()).await {
                     Err(error) if error.is_worth_retrying() && self.requests.clock.now() < give_up => {
                         debug!(%name, %error, "retrying");
+                        doubles = should_double(&error, doubles, &self.settings.options);
                     }
                     answer => return answer,
                 }

@@ -15,12 +15,13 @@ use super::{
     counters::Counters,
     delivery::Delivery,
     flow::{Flow, Permit, ReleaseIn},
+    timeout::Timeout,
 };
 use crate::{
-    Error, ErrorKind, Name, Result,
+    Name, Result,
     backend::{
         Attempt, Backend, BackgroundThread, Backoff, Claim, Clock, Lease, MAX_ROUND_TRIPS, Moment, Release,
-        Renewal, network::lookup::is_lookup_slow, watch_round_trips,
+        Renewal, watch_round_trips,
     },
 };
 
@@ -70,22 +71,24 @@ impl Requests {
         &*self.backend
     }
 
-    /// Asks for the lock. Records in `delivery` whether the request was sent, even if this future is dropped.
+    /// Asks for the lock. Records in `delivery` whether the request was sent, even if this future is dropped. See
+    /// [`ask_patiently`](Self::ask_patiently) for `doubled_until`.
     pub(crate) async fn acquire(
         &self,
         claim: &Claim,
         delivery: &mut Delivery,
         permit: Permit<'_>,
+        doubled_until: Option<Moment>,
     ) -> Result<Attempt> {
         let began = self.clock.now();
         let Claim { name, owner, queue, .. } = claim;
         // Connecting takes several round trips, so it has a timeout of its own.
-        self.within(self.timeout, "acquiring", name, self.backend().ready(name)).await?;
+        self.ask("acquiring", name, self.backend().ready(name)).await?;
         delivery.sending();
         let span = debug_span!("acquire", %name, ?owner, queue);
         let request =
             self.counters.acquire.time(&*self.clock, began, self.backend().acquire(claim)).instrument(span);
-        let answer = self.within(self.timeout, "acquiring", name, request).await;
+        let answer = self.ask_patiently(doubled_until, "acquiring", name, request).await;
         self.flow.acquire_ended(permit, began, answer.is_ok());
         if answer.is_ok() {
             delivery.answered();
@@ -99,7 +102,7 @@ impl Requests {
         let began = self.clock.now();
         let request =
             self.counters.renew.time(&*self.clock, began, self.backend().renew(claim)).instrument(span);
-        self.within(timeout, "renewing", name, request).await
+        self.within(Timeout::Renewal(timeout), "renewing", name, request).await
     }
 
     /// Sends one release for a held or queued claim. The first round trip must finish by `timeout_at`, and each further
@@ -110,7 +113,8 @@ impl Requests {
         let span = debug_span!("release", %name, ?owner);
         let request =
             self.counters.release.time(&*self.clock, began, self.backend().release(claim)).instrument(span);
-        self.within(timeout_at.saturating_since(began), "releasing", name, request).await
+        self.within(Timeout::Request(timeout_at.saturating_since(began), None), "releasing", name, request)
+            .await
     }
 
     /// Lets the backend close its connections gracefully.
@@ -127,19 +131,30 @@ impl Requests {
     }
 
     /// Sends an optional request, such as `status`, with the request timeout.
-    pub(crate) async fn ask<T>(
+    pub(crate) fn ask<T>(
         &self,
         doing: &str,
         name: &Name,
         request: impl Future<Output = Result<T>> + Send,
-    ) -> Result<T> {
-        self.within(self.timeout, doing, name, request).await
+    ) -> impl Future<Output = Result<T>> {
+        self.ask_patiently(None, doing, name, request)
+    }
+
+    /// Like [`ask`](Self::ask), but doubles the timeout as long as it ends by `doubled_until`.
+    pub(crate) fn ask_patiently<T>(
+        &self,
+        doubled_until: Option<Moment>,
+        doing: &str,
+        name: &Name,
+        request: impl Future<Output = Result<T>> + Send,
+    ) -> impl Future<Output = Result<T>> {
+        self.within(Timeout::Request(self.timeout, doubled_until), doing, name, request)
     }
 
     /// Runs a request with a separate `timeout` for each round trip.
     async fn within<T>(
         &self,
-        timeout: Duration,
+        timeout: Timeout,
         doing: &str,
         name: &Name,
         request: impl Future<Output = Result<T>> + Send,
@@ -153,9 +168,9 @@ impl Requests {
             if is_round_trip_done && round_trips < MAX_ROUND_TRIPS {
                 (timer, round_trips) = (None, round_trips + 1);
             }
-            let timer = timer.get_or_insert_with(|| self.clock.sleep_until(self.clock.now() + timeout));
+            let timer = timer.get_or_insert_with(|| self.clock.sleep_until(timeout.end(self.clock.now())));
             ready!(timer.as_mut().poll(context));
-            Poll::Ready(Err(timed_out()))
+            Poll::Ready(Err(timeout.error()))
         });
         answer.await.map_err(|error| error.during(doing, name))
     }
@@ -229,9 +244,4 @@ impl Requests {
             None => std::future::pending().await,
         }
     }
-}
-
-fn timed_out() -> Error {
-    let hint = if is_lookup_slow() { "; this process is waiting for a slow DNS lookup" } else { "" };
-    Error::new(ErrorKind::Timeout, format!("the server did not answer in time{hint}"))
 }

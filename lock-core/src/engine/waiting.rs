@@ -31,7 +31,10 @@ use std::{sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 use tracing::debug;
 
-use super::{Engine, HeldLock, Settings, cleanup::ReleaseOnDrop, close_called, closed, local_queue::Head};
+use super::{
+    Engine, HeldLock, Settings, cleanup::ReleaseOnDrop, close_called, closed, local_queue::Head,
+    timeout::should_double,
+};
 use crate::{
     Error, ErrorKind, Name, Result,
     backend::{Attempt, Backoff, Busy, Grant, Moment, Notification, Shares, random_part},
@@ -49,6 +52,8 @@ pub(crate) struct Waiter {
     polls: Backoff,
     retries: Backoff,
     failing_since: Option<Moment>,
+    /// The end of the wait, if the next request gets a doubled timeout.
+    doubled_until: Option<Moment>,
     /// When this waiter was notified that the lock may be free.
     notified_at: Option<Moment>,
 }
@@ -96,6 +101,7 @@ impl Waiter {
             polls: Backoff::new(Duration::from_millis(10), Duration::from_millis(500)),
             retries: Backoff::new(Duration::from_millis(20), Duration::from_secs(1)),
             failing_since: None,
+            doubled_until: None,
         }
     }
 
@@ -199,7 +205,7 @@ impl Waiter {
         let answer = tokio::select! {
             biased;
             _ = close_called(&mut closing) => return Next::Return(Err(closed())),
-            answer = requests.acquire(&claim.claim, &mut claim.delivery, permit) => answer,
+            answer = requests.acquire(&claim.claim, &mut claim.delivery, permit, self.doubled_until) => answer,
         };
         self.handle(answer)
     }
@@ -259,6 +265,7 @@ impl Waiter {
         self.head.answered(Ok(self.settings.shares));
         self.mark_not_fresh();
         self.failing_since = None;
+        self.doubled_until = None;
         self.retries.reset();
         if self.is_past_deadline() {
             return Next::Return(Ok(None));
@@ -287,6 +294,8 @@ impl Waiter {
             return Next::Return(Err(error));
         }
         debug!(name = %self.name(), %error, "retrying to acquire the lock");
+        let doubles = should_double(&error, self.doubled_until.is_some(), &self.settings.options);
+        self.doubled_until = doubles.then(|| self.deadline.unwrap_or_else(|| since + self.settings.lease()));
         self.mark_not_fresh();
         Next::Retry(Pause { notification: None, at_most: self.retries.pause(), last_answer: Err(error) })
     }

@@ -9,9 +9,12 @@ use lock_core::{
     guarantees::Guarantees,
     memory::Memory,
 };
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 
-use crate::support::{World, millis, secs};
+use crate::support::{Injection, RequestKind, World, millis, secs};
 
 #[derive(Debug)]
 struct Late {
@@ -89,4 +92,36 @@ async fn connecting_does_not_use_up_the_time_of_the_request() {
     let world = World::new();
     let locks = client(&world, millis(500), millis(1800), secs(0));
     assert!(locks.lock("x").unwrap().try_acquire().await.unwrap().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_acquire_outlasts_a_server_that_is_a_little_slower_than_the_timeout() {
+    let lock = client(&World::new(), millis(2500), secs(0), secs(0)).lock("a").unwrap();
+    lock.acquire_within(secs(5)).await.unwrap().unwrap().release().await.unwrap();
+    lock.acquire().await.unwrap().release().await.unwrap();
+    assert!(lock.try_acquire().await.unwrap_err().to_string().contains("raise `request_timeout`"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_doubled_timeout_does_not_delay_the_end_of_a_wait() {
+    for wait in (1..30).map(|halves| millis(500 * halves)) {
+        let lock = client(&World::new(), secs(60), secs(0), secs(0)).lock("a").unwrap();
+        timeout(wait + millis(2001), lock.acquire_within(wait)).await.unwrap().unwrap_err();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_default_timeout_is_doubled_for_acquires_and_records() {
+    for (options, requests) in
+        [(Options::default(), 3), (Options::default().with_request_timeout(secs(2)), 4)]
+    {
+        let (locks, script) = World::new().client_with(options);
+        let guard = locks.lock("a").unwrap().acquire().await.unwrap();
+        script.always(RequestKind::Acquire, Injection::HangAfter);
+        script.always(RequestKind::Write, Injection::HangAfter);
+        timeout(secs(7), locks.lock("b").unwrap().acquire()).await.unwrap_err();
+        timeout(secs(7), guard.write_record("paid")).await.unwrap_err();
+        assert_eq!(script.calls(RequestKind::Acquire), 1 + requests);
+        assert_eq!(script.calls(RequestKind::Write), requests);
+    }
 }
