@@ -20,6 +20,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_held_lock_is_renewed_until_its_release),
     case!(a_renewal_does_not_outlive_the_release, Need::OwnProcess),
     case!(a_lock_taken_again_after_a_loss_is_renewed, Need::DeleteRecord),
+    case!(a_holder_connects_long_before_its_first_renewal, Need::AnyOf(&["memcached", "redis"])),
     case!(one_renewal_is_under_way_at_a_time),
     case!(a_link_cut_twice_within_the_ttl_is_no_loss),
     case!(a_link_cut_time_and_again_is_no_loss),
@@ -216,5 +217,14 @@ async fn every_renewal_gives_a_whole_lease(test: Test) -> Outcome {
     rival.busy(&test.claim(&claim.name)).await?;
     expect_eq!(bare.release(&claim).await?, Release::Removed);
     rival.held(&test.claim(&claim.name)).await?;
+    Ok(())
+}
+
+async fn a_holder_connects_long_before_its_first_renewal(test: Test) -> Outcome {
+    let client = test.patient_client().await?;
+    let before = client.link.requests().connections;
+    let _held = client.acquire(&test.name()).await?;
+    until(&test, "a connection for renewals", || client.link.requests().connections > before).await?;
+    expect_eq!(client.locks.statistics().renewals, 0);
     Ok(())
 }

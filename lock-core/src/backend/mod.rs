@@ -149,6 +149,8 @@ pub trait Backend: fmt::Debug + Send + Sync + 'static {
     /// knows that the acquire was never sent and needs no release. The server is therefore not flooded with releases
     /// after an outage.
     ///
+    /// polylock also calls it on the thread that sends renewals, once a lock has been held briefly.
+    ///
     /// # Errors
     ///
     /// Returns an error if the backend cannot connect.

@@ -23,6 +23,7 @@
 //! - Dropping a renewer ends its lock, so a guard never appears to be held after its renewal task has disappeared.
 
 use std::{
+    convert::Infallible,
     pin::pin,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
@@ -40,6 +41,9 @@ use crate::{
 
 /// How long a [`DelayedStart`] waits before it spawns renewal tasks for the locks that are still held.
 const START_AFTER: Duration = Duration::from_millis(10);
+
+/// How long a lock must be held before the connection for its renewals is opened. Shorter work saves that login.
+const CONNECT_AFTER: Duration = Duration::from_millis(100);
 
 /// Renewals that are due within this time of each other may begin together.
 const LONGEST_STEP: Duration = Duration::from_millis(100);
@@ -181,6 +185,7 @@ impl Renewer {
             () = lock.requests.sleep_until(*max_hold) => lock.end(Ended::Lost(Loss::MaxHold)),
             // If the deadline has passed, the lock has already ended, and this call to `end` has no effect.
             loss = renew_until_lost(lock, renew_signal) => lock.end(Ended::Lost(loss)),
+            never = connect_early(lock) => match never {},
         }
 
         match lock.ended() {
@@ -201,6 +206,18 @@ impl Renewer {
             },
         }
     }
+}
+
+/// Opens the connection for renewals, because the server may be full by the time that the first renewal is due.
+async fn connect_early(lock: &LockState) -> Infallible {
+    let (requests, name) = (&lock.requests, &lock.claim.name);
+    requests.sleep(CONNECT_AFTER).await;
+    if let Err(error) =
+        Box::pin(requests.ask("preparing to renew", name, requests.backend().ready(name))).await
+    {
+        debug!(%name, %error, "the first renewal has to connect");
+    }
+    std::future::pending().await
 }
 
 /// Renews the lock each time a third of the lease has passed, and whenever the backend sends a renew signal. Returns
