@@ -28,7 +28,11 @@ impl<C: Connector> Pools<C> {
     /// Fails if the background thread cannot be started.
     pub fn open(application: Arc<C>, background: &Arc<C>, max_connections: u32) -> Result<Self> {
         let mut first = Some(application);
-        let open = || Ok(Pool::new(first.take().unwrap_or_else(|| background.clone()), max_connections));
+        let found_dead = Arc::default();
+        let open = || {
+            let connector = first.take().unwrap_or_else(|| background.clone());
+            Ok(Pool::reporting_to(Arc::clone(&found_dead), connector, max_connections))
+        };
         Ok(Self { pools: Connections::open(open)?, locked_rows: LockedRows::default() })
     }
 

@@ -87,14 +87,15 @@ impl Shared {
                         return Ok(());
                     }
                     untested += 1;
-                    if untested == TEST_EVERY {
-                        untested = 0;
-                        let test = async { connection.acquire().await?.ping().await };
-                        timeout(self.pool.connector().timeout(), test)
-                            .await
-                            .map_err(|_| sqlx::Error::PoolTimedOut)??;
-                    }
                 }
+                () = self.pool.found_dead_connection() => untested = TEST_EVERY,
+            }
+            if untested == TEST_EVERY {
+                untested = 0;
+                let test = async { connection.acquire().await?.ping().await };
+                timeout(self.pool.connector().timeout(), test)
+                    .await
+                    .map_err(|_| sqlx::Error::PoolTimedOut)??;
             }
         }
     }

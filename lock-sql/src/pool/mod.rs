@@ -60,6 +60,8 @@ pub struct Pool<C: Connector> {
     state: Mutex<State<C::Connection>>,
     /// Wakes waiting requests when a connection returns to the pool.
     returned: Notify,
+    /// See [`Pool::found_dead_connection`]. Both pools of a backend share this.
+    found_dead: Arc<Notify>,
     /// Counts the connections that are in use and are expected to return soon.
     in_use: TaskTracker,
     /// The queue of requests that wait for a connection. The first request holds this mutex. Renewals do not queue.
@@ -86,6 +88,8 @@ struct State<C> {
     idle: Vec<Idle<C>>,
     /// When a request last succeeded. This is reset when a connection breaks or fails to open.
     last_success: Option<Moment>,
+    /// Whether a connection has broken or timed out, and the server has not answered since.
+    is_in_doubt: bool,
     last_refusal: Option<(Moment, Error)>,
     /// How long the last successful test of a connection took.
     round_trip: Duration,
@@ -109,6 +113,14 @@ impl<C: Connector> Pool<C> {
     /// Creates a pool on the current runtime. Ordinary requests and renewals can each use `max_connections`
     /// connections and one spare.
     pub fn new(connector: Arc<C>, max_connections: u32) -> Arc<Self> {
+        Self::reporting_to(Arc::default(), connector, max_connections)
+    }
+
+    pub(crate) fn reporting_to(
+        found_dead: Arc<Notify>,
+        connector: Arc<C>,
+        max_connections: u32,
+    ) -> Arc<Self> {
         let max_connections = max_connections as usize;
         let permits = || Arc::new(Semaphore::new(max_connections));
         let (shut_down, dropped, runtime) =
@@ -131,6 +143,7 @@ impl<C: Connector> Pool<C> {
             state: Mutex::new(State {
                 idle: Vec::new(),
                 last_success: None,
+                is_in_doubt: false,
                 last_refusal: None,
                 round_trip: Duration::ZERO,
                 reserved_until: Moment::now(),
@@ -139,6 +152,7 @@ impl<C: Connector> Pool<C> {
                 borrows: false,
             }),
             returned: Notify::new(),
+            found_dead,
             in_use,
             queue: AssertUnwindSafe::default(),
             growth: Growth::new(),
@@ -209,6 +223,13 @@ impl<C: Connector> Pool<C> {
         let mut state = self.state.lock();
         state.idle.clear();
         state.last_success = None;
+        state.is_in_doubt = true;
+    }
+
+    /// Waits until the server answers after a connection seemed dead, so that the listener can test its own.
+    #[doc(hidden)]
+    pub async fn found_dead_connection(&self) {
+        self.found_dead.notified().await;
     }
 
     /// Closes all idle connections, unless the server has answered any request since `since`.
@@ -216,6 +237,7 @@ impl<C: Connector> Pool<C> {
     /// Call this after a timeout. A firewall may have forgotten all connections and silently drop their packets. Each
     /// idle connection would then cost another request its whole timeout.
     pub fn close_idle_unless_answered(&self, since: Moment) {
+        self.state.lock().is_in_doubt = true;
         let answered = self.state.lock().last_success.is_some_and(|at| at >= since);
         if !answered {
             self.close_idle();
@@ -230,6 +252,10 @@ impl<C: Connector> Pool<C> {
         let (now, kept) = (Moment::now(), self.connector.keep(connection));
         let mut state = self.state.lock();
         state.last_success = Some(now);
+        // Report this only now, so that the listener does not fail its test merely because the server has stalled.
+        if std::mem::take(&mut state.is_in_doubt) {
+            self.found_dead.notify_one();
+        }
         state.borrows |= kept.is_none();
         let Some(connection) = kept else { return };
         state.idle.push(Idle { connection, since: now });
@@ -263,6 +289,8 @@ impl<C: Connector> Pool<C> {
             if is_alive {
                 pool.state.lock().round_trip = Moment::now().saturating_since(began);
                 pool.put_back(connection);
+            } else {
+                pool.state.lock().is_in_doubt = true;
             }
             is_alive
         };

@@ -34,6 +34,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_slow_login_does_not_lead_to_the_next_address, Fixture("postgres"), Wire),
     case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_new_client, MEMBERS),
     case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_recovery, MEMBERS, BuiltIn, ServerProcess),
+    case!(a_waiter_that_finds_a_dead_connection_replaces_its_listener, AnyOf(&["mariadb", "postgres"])),
     case!(a_failed_lookup_is_named_in_the_error, BuiltIn, Wire, FullTier),
     case!(a_holder_connects_and_reconnects_while_lookups_are_slow, BuiltIn, Wire, FullTier),
     case!(a_forgotten_idle_connection_costs_no_request, BuiltIn, Wire, FullTier),
@@ -101,6 +102,24 @@ async fn the_lookup_of_a_stopped_member_does_not_hold_up_a_recovery(test: Test) 
     timeout(BEFORE_LOOKUP_TIMEOUT, client.granted())
         .await
         .map_err(|_| "the client waited for the lookup")??;
+    Ok(())
+}
+
+async fn a_waiter_that_finds_a_dead_connection_replaces_its_listener(test: Test) -> Outcome {
+    /// Less than the 30 seconds after which a listener is tested anyway.
+    const BEFORE_KEEPALIVE: Duration = Duration::from_secs(25);
+    let (holder, name) = (test.patient_client().await?, test.name());
+    let waiter = test.client_with(Options::default().with_ttl(test.long())).await?;
+    let held = holder.acquire(&name).await?;
+    let fault = async {
+        // Give the waiter time to open its listener.
+        sleep(Duration::from_secs(2)).await;
+        waiter.link.forget_connections();
+        drop(waiter.acquire(&test.name()).await?);
+        held.release().await
+    };
+    let granted = timeout(BEFORE_KEEPALIVE, async { tokio::try_join!(waiter.acquire(&name), fault) }).await;
+    drop(granted.map_err(|_| "the waiter has missed the hand-over")??);
     Ok(())
 }
 

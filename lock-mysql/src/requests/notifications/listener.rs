@@ -79,7 +79,7 @@ impl Listen for Shared {
 
     async fn receive(&self, (listener, blocker): &mut Self::Connection) {
         tokio::select! {
-            () = keep_alive(self.pool.connector(), blocker) => debug!("the listener's second connection has failed"),
+            () = keep_alive(&self.pool, blocker) => debug!("the listener's second connection has failed"),
             ended = self.listen(listener) => {
                 if let Err(error) = ended {
                     debug!(?error, "the connection for notifications has failed");
@@ -190,10 +190,11 @@ impl Shared {
 }
 
 /// Keeps an idle connection from reaching its `wait_timeout`. Resolves when the connection is dead.
-async fn keep_alive(connector: &Connector, connection: &mut Connection) {
+async fn keep_alive(pool: &Pool, connection: &mut Connection) {
     loop {
-        tokio::time::sleep(KEEPALIVE_INTERVAL).await;
-        if timeout(KEEPALIVE_INTERVAL, connector.test(connection)).await != Ok(true) {
+        let is_suspect = timeout(KEEPALIVE_INTERVAL, pool.found_dead_connection()).await.is_ok();
+        let limit = if is_suspect { pool.connector().timeout() } else { KEEPALIVE_INTERVAL };
+        if timeout(limit, pool.connector().test(connection)).await != Ok(true) {
             return;
         }
     }
