@@ -18,6 +18,9 @@ use crate::{
     sql_text::on_primary,
 };
 
+/// The `wait_timeout` of `session.sql`, after which the server ends a session that has received nothing.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
+
 impl Requests {
     /// Sends an acquire and waits for the answer.
     ///
@@ -98,8 +101,8 @@ impl Drop for KillOnDrop {
         let (acquire, background) = (self.acquire.clone(), self.background.clone());
         let answered = self.answered();
         self.background.runtime().spawn(self.answered().run_until_cancelled_owned(async move {
-            // Keep trying for one lease. After that, the engine abandons the release, so nothing waits for the kill.
-            let deadline = Moment::now() + acquire.lease();
+            // One lease may not be enough, because a waiter's release begins only when it stops waiting.
+            let deadline = Moment::now() + acquire.lease().max(WAIT_TIMEOUT);
             let mut pause = Duration::from_millis(10);
             while Moment::now() < deadline {
                 let since = Moment::now();

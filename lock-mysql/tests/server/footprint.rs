@@ -1,11 +1,14 @@
 //! Tests how many resources a client uses on a server that it shares with an application.
 
+use std::time::Duration;
+
 use lock_core::backend::Backend;
 use lock_mysql::MysqlBackend;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     fleet::{self, Firewall},
-    support::{Kind, Server, TIMEOUT, held, lasting, until_answered},
+    support::{Kind, Server, TIMEOUT, held, lasting, until, until_answered},
 };
 
 async fn connect(server: &Server, port: u16) -> MysqlBackend {
@@ -31,6 +34,31 @@ async fn a_forgotten_idle_connection_fails_no_request(kind: Kind) {
     let firewall = Firewall::to(format!("127.0.0.1:{}", server.port)).await;
     fleet::a_forgotten_idle_connection_fails_no_request(connect(server, firewall.port()).await, &firewall)
         .await;
+}
+
+on_both!(the_session_of_a_delayed_acquire_is_ended_after_an_outage_longer_than_its_lease);
+async fn the_session_of_a_delayed_acquire_is_ended_after_an_outage_longer_than_its_lease(kind: Kind) {
+    let server = &Server::start(kind, &[]);
+    // The forgotten sessions use up this limit, so the outage lasts until the limit is raised.
+    limit_connections(server, 2);
+    let firewall = Firewall::to(format!("127.0.0.1:{}", server.port)).await;
+    let options = server.options().port(firewall.port()).connect_timeout(Duration::from_secs(5));
+    let (backend, mut ours) = (MysqlBackend::connect(options).await.unwrap(), lasting("a"));
+    backend.ready(&ours.name).await.unwrap();
+    let sessions =
+        || server.sql("SELECT id FROM information_schema.processlist WHERE user = 'locks' ORDER BY id");
+    let forgotten = sessions();
+    // Prepare the statements, so that the delayed request is the acquire itself.
+    for earlier in [lasting("a"), lasting("a"), lasting("a")] {
+        held(&backend, &earlier).await;
+        backend.release(&earlier).await.unwrap();
+    }
+    firewall.forget_connections();
+    ours.lease = Duration::from_secs(1);
+    timeout(ours.lease, backend.acquire(&ours)).await.unwrap_err();
+    sleep(7 * ours.lease).await;
+    limit_connections(server, 10);
+    until("the session has ended", || !sessions().starts_with(&forgotten)).await;
 }
 
 on_both!(a_candidate_has_three_connections_and_can_lead_on_a_full_server, flavor = "multi_thread");
