@@ -39,6 +39,7 @@ pub mod memory;
 pub mod state;
 pub mod statistics;
 
+mod concurrent;
 mod duration;
 mod engine;
 mod engines;

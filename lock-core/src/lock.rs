@@ -1,8 +1,11 @@
 use std::{fmt, sync::Arc, time::Duration};
 
+use futures_util::TryStreamExt;
+
 use crate::{
     Error, ErrorKind, Guard, Name, Options, Result,
     backend::{Moment, RecordNotification, Shares},
+    concurrent::concurrently,
     engine::{HeldLock, Settings, Stopwatch},
     engines::Engines,
     events::EventKind,
@@ -326,9 +329,13 @@ impl Lock {
         loop {
             let holders = self.status().await?.holders;
             let is_free = holders.is_empty();
+            let answers: Vec<_> =
+                concurrently(holders.iter().map(|holder| self.evict_holder(holder)).collect())
+                    .try_collect()
+                    .await?;
             let mut evicted = Vec::new();
-            for holder in holders {
-                if self.evict_holder(&holder).await? {
+            for (holder, was_holding) in holders.into_iter().zip(answers) {
+                if was_holding {
                     evicted.push(holder);
                 }
             }

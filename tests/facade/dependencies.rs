@@ -25,6 +25,8 @@ fn lock_core_depends_on_tokio_and_little_else() {
     let justified = [
         // `Backend` is used as a trait object; its async methods need boxing.
         "async-trait",
+        // Sends the requests for many locks concurrently.
+        "futures-util",
         // Owners are 128 random bits from the operating system.
         "getrandom",
         // Durations in URLs and in error texts.

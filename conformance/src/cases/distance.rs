@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::{Ended, Locks, Name, Options};
+use lock_core::{Ended, Locks, Name, Options, backend::Shares, guarantees::Promise};
 
 use super::support::until;
 use crate::{
@@ -16,6 +16,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(the_defaults_work_on_another_continent, Need::Wire),
     case!(a_server_that_takes_most_of_the_timeout_for_each_answer_works, Need::Wire),
     case!(an_acquire_whose_answer_is_too_late_leaves_no_lock, Need::Wire),
+    case!(many_readers_are_listed_from_a_distance, Need::BuiltIn, Need::Promised(Promise::Shares)),
 ];
 
 /// Timeouts apply to each step, so a login that needs many round trips must not time out.
@@ -75,5 +76,18 @@ async fn an_acquire_whose_answer_is_too_late_leaves_no_lock(test: Test) -> Outco
     let given_up = client.try_acquire(&name).await;
     expect!(given_up.is_err(), "{given_up:?}, although the request timeout is 2 s");
     drop(test.within(8.0, "a lock that nobody holds", other.acquire(&name)).await??);
+    Ok(())
+}
+
+/// With a round trip for each reader, the request would time out.
+async fn many_readers_are_listed_from_a_distance(test: Test) -> Outcome {
+    const READERS: usize = 60;
+    let (readers, name) = (test.raw_client().await?, test.name());
+    for _ in 0..READERS {
+        readers.held(&test.long_claim(&name).sharing(Shares::ONE)).await?;
+    }
+    let client = test.client_with(Options::default().with_request_timeout(Duration::from_secs(10))).await?;
+    client.link.delay(Direction::ToClient, Duration::from_millis(300));
+    expect_eq!(client.lock(&name).status().await?.holders.len(), READERS);
     Ok(())
 }

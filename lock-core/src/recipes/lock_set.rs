@@ -6,9 +6,10 @@ use std::{
     time::Duration,
 };
 
+use futures_util::StreamExt;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Ended, Error, Guard, Lock, Locks, Loss, Result, backend::Moment};
+use crate::{Ended, Error, Guard, Lock, Locks, Loss, Result, backend::Moment, concurrent::concurrently};
 
 /// Several locks that are acquired together. See [`Locks::lock_all`].
 #[derive(Clone, Debug)]
@@ -113,9 +114,7 @@ impl LockSet {
         }
         // Wait for each release, because a background release could make the caller's next attempt find these locks
         // busy.
-        for guard in guards {
-            guard.release_quietly().await;
-        }
+        concurrently(guards.into_iter().map(Guard::release_quietly).collect()).collect::<()>().await;
         Ok(None)
     }
 
@@ -199,16 +198,15 @@ impl GuardSet {
     ///
     /// If the future is dropped, the locks are released in the background.
     pub async fn release(self) -> Result<()> {
-        let mut released = Ok(());
-        for guard in self.guards {
+        let release = |guard: Guard| async move {
             let name = guard.name().clone();
-            released = released.and(match guard.release().await {
-                Ok(Ended::Released) => Ok(()),
-                Ok(Ended::Lost(loss)) => Err(Error::from(loss).during("releasing", &name)),
-                Err(error) => Err(error),
-            });
-        }
-        released
+            match guard.release().await? {
+                Ended::Released => Ok(()),
+                Ended::Lost(loss) => Err(Error::from(loss).during("releasing", &name)),
+            }
+        };
+        let results: Vec<_> = concurrently(self.guards.into_iter().map(release).collect()).collect().await;
+        results.into_iter().collect()
     }
 
     /// Returns the earliest deadline of the locks, or the reason why one of them was lost.

@@ -14,7 +14,11 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::support::{Injection, RequestKind, World, millis, secs};
+use crate::support::{
+    World,
+    faulty::{Injection, RequestKind},
+    millis, secs,
+};
 
 #[derive(Debug)]
 struct Late {
@@ -97,8 +101,8 @@ async fn connecting_does_not_use_up_the_time_of_the_request() {
 #[tokio::test(start_paused = true)]
 async fn a_waiting_acquire_outlasts_a_server_that_is_a_little_slower_than_the_timeout() {
     let lock = client(&World::new(), millis(2500), secs(0), secs(0)).lock("a").unwrap();
-    lock.acquire_within(secs(5)).await.unwrap().unwrap().release().await.unwrap();
-    lock.acquire().await.unwrap().release().await.unwrap();
+    assert!(lock.acquire_within(secs(5)).await.unwrap().is_some());
+    drop(lock.acquire().await.unwrap());
     assert!(lock.try_acquire().await.unwrap_err().to_string().contains("raise `request_timeout`"));
 }
 
@@ -124,4 +128,12 @@ async fn only_the_default_timeout_is_doubled_for_acquires_and_records() {
         assert_eq!(script.calls(RequestKind::Acquire), 1 + requests);
         assert_eq!(script.calls(RequestKind::Write), requests);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_set_of_a_hundred_locks_is_released_in_a_few_round_trips() {
+    let locks = client(&World::new(), millis(20), secs(0), secs(0));
+    let set = locks.lock_all((0..100).map(|number| number.to_string())).unwrap().acquire().await.unwrap();
+    timeout(15 * millis(20), set.release()).await.unwrap().unwrap();
+    assert_eq!(locks.statistics().release.answers, 100);
 }

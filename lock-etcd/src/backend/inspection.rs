@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use etcd_client::{GetOptions, KeyValue};
+use futures_util::future::try_join_all;
 use lock_core::{
     FencingToken, Name,
     backend::locks_examined,
@@ -19,17 +20,23 @@ use crate::{
 /// How many keys to read per request, so that each answer stays within the size limit.
 pub(super) const PAGE: i64 = 1000;
 
+/// How many leases are looked up concurrently.
+const LEASES_AT_ONCE: usize = 100;
+
 impl EtcdBackend {
     pub(super) async fn lock_status(&self, name: &Name) -> Result<LockStatus, Failure> {
         let queue = self.options.prefix.queue(name);
         let answer = self.requests().get(&queue, queue::in_order()).await?;
         let (holding, waiting) = answer.kvs().split_at(queue::count_holders(answer.kvs()));
         let mut holders = Vec::new();
-        for key in holding {
-            let mut holder = claim_status(&queue, key)?;
-            holder.token = Some(FencingToken::new(queue::token(key)));
-            holder.remaining = self.remaining(key.lease()).await?;
-            holders.push(holder);
+        for keys in holding.chunks(LEASES_AT_ONCE) {
+            let times = try_join_all(keys.iter().map(|key| self.remaining(key.lease()))).await?;
+            for (key, remaining) in keys.iter().zip(times) {
+                let mut holder = claim_status(&queue, key)?;
+                holder.token = Some(FencingToken::new(queue::token(key)));
+                holder.remaining = remaining;
+                holders.push(holder);
+            }
         }
         let waiting = waiting.iter().map(|key| claim_status(&queue, key)).collect::<Result<_, _>>()?;
         Ok(LockStatus::new(holders, waiting))

@@ -5,9 +5,12 @@ use std::{
     time::Duration,
 };
 
+use futures_util::TryStreamExt;
+
 use super::copy::Copied;
 use crate::{
     Lock, Locks, Name, Result,
+    concurrent::concurrently,
     recipes::jobs::{stored::journal::Journal, time::slot::TIMED},
     state::{Record, RecordVersion},
 };
@@ -76,11 +79,14 @@ impl Copier {
 }
 
 async fn scan(source: &Locks, names: &[Name]) -> Result<HashMap<Name, Scanned>> {
-    let mut scanned = HashMap::new();
-    for name in names {
-        let history = history_version(&source.lock(name)?).await?;
-        scanned.insert(name.clone(), Scanned { history, keys: BTreeSet::from([TIMED.into()]) });
-    }
+    let reads = names
+        .iter()
+        .map(|name| async move {
+            let history = history_version(&source.lock(name)?).await?;
+            Result::<_>::Ok((name.clone(), Scanned { history, keys: BTreeSet::from([TIMED.into()]) }))
+        })
+        .collect();
+    let mut scanned: HashMap<_, _> = concurrently(reads).try_collect().await?;
     let Some(found) = source.engine.scan_record_keys(names).await? else { return Ok(HashMap::new()) };
     for (name, key) in found {
         if let Some(scanned) = scanned.get_mut(&name) {

@@ -6,8 +6,11 @@
 
 use std::time::Duration;
 
+use futures_util::TryStreamExt;
+
 use crate::{
     Error, ErrorKind, Lock, Locks, Name, Result,
+    concurrent::concurrently,
     recipes::{
         jobs::time::wall_time::{WallTime, now},
         stable_hash,
@@ -74,8 +77,9 @@ pub async fn job_list(locks: &Locks) -> Result<JobList> {
     let (now, longest, mut is_full) =
         (now(&first.engine.requests), Name::new("x".repeat(Name::MAX_LEN))?, false);
     if has_shards_since(&first).await?.is_some() {
-        for number in 0..SHARDS {
-            let shard = read(&shard(&first, number)?).await?;
+        let locks = (0..SHARDS).map(|number| shard(&first, number)).collect::<Result<Vec<_>>>()?;
+        let mut shards = concurrently(locks.iter().map(read).collect());
+        while let Some(shard) = shards.try_next().await? {
             is_full |= insert(&mut shard.clone(), SHARD_PAGES + RESERVED_PAGES, &longest, now).is_none();
             pages.extend(shard);
         }
