@@ -70,10 +70,7 @@ impl<C: Connector> Pools<C> {
     ///
     /// Fails for the same reasons as [`Pool::ready`].
     pub async fn ready(&self) -> Result<()> {
-        self.here().ready().await?;
-        // Restart the caller's timeout, because each of the two pools may have to replace a dead connection.
-        lock_core::backend::round_trip_done();
-        self.background().ready().await
+        tokio::try_join!(self.here().ready(), self.background().ready()).map(drop)
     }
 
     /// Starts a request that can be dropped at any time, because it leaves nothing to clean up.
