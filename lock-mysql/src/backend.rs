@@ -11,7 +11,8 @@ use lock_core::{
     FencingToken, Result,
     backend::{Attempt, Claim, Lease, Moment, Owner, Release, Renewal, current_runtime},
 };
-use lock_sql::{LockRequests, Renew, Retries, Retry as _, RowRequests as _, SqlBackend};
+use lock_sql::{__private::Place, LockRequests, Renew, Retries, Retry as _, RowRequests as _, SqlBackend};
+use sqlx::Row;
 
 use crate::{
     MysqlOptions,
@@ -98,12 +99,13 @@ impl LockRequests for Requests {
         self.acquire_alone(claim, since, pending)
     }
 
-    async fn must_wait(&self, claim: &Claim) -> Result<bool, Failure> {
+    async fn must_wait(&self, claim: &Claim) -> Result<Option<Place>, Failure> {
         let statement = self.statements.must_wait(claim);
         let request = |connection| async move {
             let (connection, rows) = read(connection, statement).await?;
             connection.put_back();
-            Ok(!rows.is_empty())
+            let Some(row) = rows.first() else { return Ok(None) };
+            Ok(Some(Place { held_for: row.try_get_unchecked(0)?, ahead: row.try_get_unchecked(1)? }))
         };
         self.pool().checkout().await?.send(claim.lease, request, |_| async {}).await
     }

@@ -11,8 +11,8 @@ use lock_core::{
     FencingToken, Result,
     backend::{Attempt, Claim, Lease, Moment, Owner, Release, Renewal, current_runtime},
 };
-use lock_sql::{LockRequests, Renew, Retries, Retry as _, SqlBackend};
-use sqlx::PgPool;
+use lock_sql::{__private::Place, LockRequests, Renew, Retries, Retry as _, SqlBackend};
+use sqlx::{PgPool, Row};
 
 use crate::{
     PostgresOptions,
@@ -117,9 +117,11 @@ impl LockRequests for Requests {
         self.acquire_alone(claim, since, pending)
     }
 
-    async fn must_wait(&self, claim: &Claim) -> Result<bool, Failure> {
+    async fn must_wait(&self, claim: &Claim) -> Result<Option<Place>, Failure> {
         let connection = self.pool().checkout().await?;
-        Ok(!send(connection, self.statements.must_wait(claim), claim.lease).await?.is_empty())
+        let rows = send(connection, self.statements.must_wait(claim), claim.lease).await?;
+        let Some(row) = rows.first() else { return Ok(None) };
+        Ok(Some(Place { held_for: row.try_get_unchecked(0)?, ahead: row.try_get_unchecked(1)? }))
     }
 
     fn release(&self, claim: &Claim, sent: &AtomicBool) -> impl Future<Output = Result<Release>> + Send {

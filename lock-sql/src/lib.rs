@@ -46,6 +46,7 @@ mod lock_batches;
 mod locked_rows;
 mod new_names;
 mod options;
+mod place;
 mod polling;
 mod pool;
 mod pools;
@@ -98,6 +99,7 @@ pub mod __private {
     pub use crate::keep_unused::KeepUnused;
     pub use crate::listener::{Listen, ListenerHandle};
     pub use crate::new_names::NewNames;
+    pub use crate::place::Place;
     pub use crate::pool::maintenance::KEEPALIVE_INTERVAL;
     pub use crate::retry::warn_of_dropped_tables;
 }

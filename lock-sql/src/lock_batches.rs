@@ -10,8 +10,8 @@ use lock_core::{
 };
 
 use crate::{
-    Class, Dialect, Failure, Retries, Retry, is_shared, lease, request::is_small, runtime_shut_down, start,
-    with_round_trips,
+    Class, Dialect, Failure, Retries, Retry, is_shared, lease, place::Place, request::is_small,
+    runtime_shut_down, start, with_round_trips,
 };
 
 /// The requests with which [`LockBatches`] acquires and releases locks.
@@ -34,10 +34,13 @@ pub trait LockRequests: Retry + fmt::Debug + Send + 'static {
         pending: &Self::Pending,
     ) -> impl Future<Output = Result<Attempt>> + Send;
 
-    /// Returns `true` if the claim is in the queue and cannot have the lock yet. This request must not write.
+    /// Returns the claim's place if it is in the queue and cannot have the lock yet. This request must not write.
     #[doc(hidden)]
-    fn must_wait(&self, _claim: &Claim) -> impl Future<Output = Result<bool, Failure<Self::Dialect>>> + Send {
-        async { Ok(false) }
+    fn must_wait(
+        &self,
+        _claim: &Claim,
+    ) -> impl Future<Output = Result<Option<Place>, Failure<Self::Dialect>>> + Send {
+        async { Ok(None) }
     }
 
     /// Releases the lock, or removes the claim from the queue. Sets `sent` before it sends a request.

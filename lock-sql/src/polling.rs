@@ -6,8 +6,8 @@ use lock_core::{
 };
 
 use crate::{
-    LockRequests, Retries, lock_batches::unless_refused, round_trip_done, runtime_shut_down, start,
-    with_round_trips,
+    LockRequests, Retries, lock_batches::unless_refused, place::Place, round_trip_done, runtime_shut_down,
+    start, with_round_trips,
 };
 
 /// How many waiting claims are remembered.
@@ -40,12 +40,13 @@ impl Polling {
         claim: &Claim,
     ) -> Result<Option<Busy>> {
         let Some((owner, due)) = self.claims.remove(&claim.name) else { return Ok(None) };
-        // Box this call, so that the future of an uncontended acquire stays small.
-        if owner != claim.owner || due <= Moment::now() || !Box::pin(must_wait(requests, claim)).await? {
+        if owner != claim.owner || due <= Moment::now() {
             return Ok(None);
         }
+        // Box this call, so that the future of an uncontended acquire stays small.
+        let Some(place) = Box::pin(must_wait(requests, claim)).await? else { return Ok(None) };
         self.claims.add(&claim.name, (owner, due));
-        Ok(Some(Busy::new(None, due.saturating_since(Moment::now()))))
+        Ok(Some(Busy::new(None, place.pause().min(due.saturating_since(Moment::now())))))
     }
 
     /// Records the answer to an acquire.
@@ -58,12 +59,12 @@ impl Polling {
     }
 }
 
-async fn must_wait<R: LockRequests>(requests: &Arc<R>, claim: &Claim) -> Result<bool> {
+async fn must_wait<R: LockRequests>(requests: &Arc<R>, claim: &Claim) -> Result<Option<Place>> {
     let (pool, lease) = (requests.pools().here(), claim.lease);
     let (requests, claim) = (requests.clone(), claim.clone());
     let request = |_sent| async move {
         let read = || async { unless_refused(requests.must_wait(&claim).await) };
-        Ok(requests.retry(Retries::IDEMPOTENT, read).await? == Some(true))
+        Ok(requests.retry(Retries::IDEMPOTENT, read).await?.flatten())
     };
     let answer = with_round_trips(|| start(pool, lease, request)).await.map_err(runtime_shut_down)?;
     round_trip_done();

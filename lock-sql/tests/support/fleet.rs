@@ -161,6 +161,13 @@ pub(crate) async fn polling_claims_only_read_until_their_turn(
         backend.release(ahead).await.unwrap();
         held(&backend, waiter).await;
     }
+
+    // The first waiter is told to poll again within a fraction of the holder's age.
+    let (began, waiter) = (Instant::now(), claim("moving", all));
+    held(&backend, &claim("moving", all)).await;
+    busy(&backend, &waiter).await;
+    let pause = busy(&backend, &waiter).await.retry_within;
+    assert!(pause <= began.elapsed().max(Duration::from_millis(10)), "{pause:?}");
 }
 
 /// The backend must hold no lock yet. `end_sessions` ends all of its sessions on the server.
