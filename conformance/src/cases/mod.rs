@@ -32,6 +32,7 @@
 mod batches;
 mod cancellation;
 mod choices;
+mod costs;
 mod deadlines;
 mod distance;
 mod exclusion;
@@ -89,6 +90,7 @@ pub(crate) const GROUPS: &[(&str, &[Case])] = &[
     ("recovery", recovery::CASES),
     ("overload", overload::CASES),
     ("batches", batches::CASES),
+    ("costs", costs::CASES),
     ("distance", distance::CASES),
     ("redis", redis::CASES),
     ("runtime", runtime::CASES),
