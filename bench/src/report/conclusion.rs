@@ -69,7 +69,7 @@ pub(super) fn conclusion(candidates: &[Candidate], rounds: usize) -> String {
     }
     let mut clauses = Vec::new();
     for (names, all) in &leads {
-        let verb = if names.len() == 1 { "has" } else { "tie for" };
+        let verb = if names.len() == 1 { "has" } else { "are too close to call for" };
         clauses.push(format!("{} {verb} {}", list(names, "and"), list(all, "and")));
     }
     let safest = safest(candidates);

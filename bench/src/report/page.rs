@@ -78,7 +78,7 @@ fn how_to_read() -> Section {
             "the median time from a release until the next waiter, in one of four processes, has the lock",
         ),
         (
-            "tie",
+            "too close to call",
             "two figures whose rounds overlap, or that differ by less than a third, as separate runs often do",
         ),
         (

@@ -64,18 +64,24 @@ fn a_server_is_recommended_only_if_no_other_is_better_in_any_respect() {
 }
 
 #[test]
-fn a_difference_within_the_noise_is_a_tie() {
+fn a_difference_within_the_noise_is_too_close_to_call() {
     assert_says(
         &comparison([(100.0, &[]), (130.0, &[])]),
-        &format!("Use redis or etcd: redis and etcd tie for {EVERYTHING};"),
+        &format!("Use redis or etcd: redis and etcd are too close to call for {EVERYTHING};"),
     );
-    assert_says(&comparison([(100.0, &[]), (130.0, &[Failover])]), "Use etcd: redis and etcd tie");
+    assert_says(
+        &comparison([(100.0, &[]), (130.0, &[Failover])]),
+        "Use etcd: redis and etcd are too close to call",
+    );
     let mut noisy = comparison([(100.0, &[]), (200.0, &[])]);
     if let Outcome::Measured(Figures::Uncontended { rounds, .. }) = &mut noisy.results.measurements[0].outcome
     {
         rounds[0] = 250.0;
     }
-    assert_says(&noisy, "redis and etcd tie for the lowest latency; redis has the highest throughput and");
+    assert_says(
+        &noisy,
+        "redis and etcd are too close to call for the lowest latency; redis has the highest throughput and",
+    );
     noisy.results.settings.rounds = 1;
     assert_says(&noisy, "One round cannot tell a difference from noise");
 }

@@ -63,8 +63,9 @@ mod built {
         bench.arg("--json").arg(place.path("record")).arg("--html").arg(place.path("page"));
         let output = bench.output().unwrap();
         // Expect only the warning that the build is not optimised. Nothing failed, and without a terminal there is no
-        // progress bar.
-        let said: Vec<_> = text(&output.stderr).lines().collect();
+        // progress bar. The other tests may or may not keep the machine busy.
+        let said: Vec<_> =
+            text(&output.stderr).lines().filter(|line| !line.contains("other work uses")).collect();
         assert_eq!((code(&output), said.len()), (0, 1), "{said:?}");
         assert!(said[0].contains("this build is not optimised"), "{said:?}");
         let (record, page) = (place.read("record"), place.read("page"));

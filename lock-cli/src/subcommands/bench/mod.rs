@@ -1,5 +1,6 @@
 //! `polylock bench URL…`: measures the performance of locks on the user's own servers.
 
+mod load;
 mod output;
 mod progress;
 
@@ -21,10 +22,11 @@ pub(crate) fn bench(args: &Bench, verbose: u8) -> Result<u8, Failure> {
     plan.check().map_err(|failure| Failure::new(exit::BENCH_USAGE, failure.to_string()))?;
     // Create the files first, so that a wrong path does not waste minutes of measuring.
     let outputs = Outputs::open(args)?;
-    build_warning().into_iter().for_each(exit::complain);
+    let warnings = Vec::from_iter(build_warning().map(str::to_owned).into_iter().chain(load::warning()));
+    warnings.iter().for_each(|warning| exit::complain(warning));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::internal("cannot start the async runtime", &error))?;
-    let result = runtime.block_on(measure(&plan, verbose, outputs));
+    let result = runtime.block_on(measure(&plan, verbose, outputs, warnings));
     // Limit the shutdown, so that a driver that hangs cannot hold up the exit.
     runtime.shutdown_timeout(Duration::from_millis(500));
     result
@@ -48,7 +50,7 @@ fn plan(args: &Bench) -> Result<Plan, Failure> {
     Ok(plan)
 }
 
-async fn measure(plan: &Plan, verbose: u8, outputs: Outputs) -> Result<u8, Failure> {
+async fn measure(plan: &Plan, verbose: u8, outputs: Outputs, warnings: Vec<String>) -> Result<u8, Failure> {
     let mut signals = Signals::ending()?;
     // Show no progress bar with `-v`, because the bar and the log messages would overwrite each other.
     let progress: Box<dyn Progress> = if verbose == 0 { Box::new(Bar::new()) } else { Box::new(Silent) };
@@ -57,7 +59,7 @@ async fn measure(plan: &Plan, verbose: u8, outputs: Outputs) -> Result<u8, Failu
     let mut comparison = lock_bench::compare(plan, &*progress, stop).await;
     drop(progress);
     comparison.warnings.iter().for_each(|warning| exit::complain(warning));
-    comparison.warnings.splice(..0, build_warning().map(str::to_owned));
+    comparison.warnings.splice(..0, warnings);
     outputs.write(&comparison)?;
     let broken = lock_bench::broken(&comparison.results);
     broken.iter().for_each(|what| exit::complain(what));
