@@ -56,7 +56,7 @@ impl Backend {
         let is_compared =
             matches!(self, Self::Redis | Self::Etcd | Self::Zookeeper | Self::Mariadb | Self::Postgres);
         match part {
-            Part::Local => self != Self::Pgbouncer,
+            Part::Local => true,
             Part::Link | Part::Disk | Part::NewNames => is_compared,
             Part::Command => is_compared || self == Self::File,
             Part::Fleet => is_compared || self == Self::Pgbouncer,
@@ -67,6 +67,7 @@ impl Backend {
     pub(crate) fn shows(self, workload: Workload) -> bool {
         match workload {
             _ if self == Self::Etcd35 => workload == Workload::HoldingMany,
+            _ if self == Self::Pgbouncer => workload == Workload::HandoverBetween,
             // The benchmark cannot count the commands of these backends.
             Workload::Waiting => !matches!(self, Self::Memory | Self::File | Self::Postgres),
             // The crash workload skips document stores, so their servers need not keep running until it starts.

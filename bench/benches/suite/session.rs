@@ -85,9 +85,7 @@ impl Session {
     fn mark_pending(&mut self, backends: &[Backend]) {
         for backend in backends.iter().filter(|backend| backend.missing().is_none()) {
             let parts = self.parts.iter().filter(|part| backend.has(**part)).map(Part::to_string);
-            let crashes = self.parts.contains(&Part::Local)
-                && backend.has(Part::Local)
-                && backend.shows(Workload::Crash);
+            let crashes = self.parts.contains(&Part::Local) && backend.shows(Workload::Crash);
             for what in parts.chain(crashes.then(|| "crash".to_owned())) {
                 self.results.failures.insert(format!("{backend}, {what}"), "not measured yet".into());
             }
