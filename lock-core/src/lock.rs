@@ -158,6 +158,45 @@ impl Lock {
         Self { settings: Arc::new(self.settings.with_shares(shares)), ..self.clone() }
     }
 
+    /// Waits up to `timeout` for the lock, runs `work` while holding it, and releases it.
+    ///
+    /// If the lock is lost, the work is cancelled at its current `await`.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # use std::time::Duration;
+    /// # async fn charge(_: u64, _: lock_core::FencingToken) -> Result<u32, Box<dyn std::error::Error>> { Ok(7) }
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// let (lock, timeout) = (locks.lock("orders/42")?, Duration::from_secs(5));
+    /// let receipt = lock.run_within(timeout, async |guard| charge(42, guard.fencing_token()).await).await?;
+    /// # assert_eq!(receipt, 7);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Returns the error of `work` or of [`acquire_within`](Self::acquire_within). Returns [`Error::busy`] if the lock
+    /// stays busy, and [`ErrorKind::Lost`] if it is lost during the work.
+    ///
+    /// A failed release is not an error, because the caller would then repeat finished work.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future cancels the work, and releases the lock in the background.
+    #[allow(clippy::future_not_send, reason = "the future is `Send` if the work and its result are")]
+    pub async fn run_within<T, E: From<Error>>(
+        &self,
+        timeout: Duration,
+        work: impl AsyncFnOnce(&Guard) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let guard = self.acquire_within(timeout).await?.ok_or_else(Error::busy)?;
+        let result = guard.run(work(&guard)).await.map_err(Error::from)?;
+        guard.release_quietly().await;
+        result
+    }
+
     /// Waits until the lock is acquired.
     ///
     /// ```
@@ -197,7 +236,8 @@ impl Lock {
     }
 
     /// Waits up to `timeout` for the lock. Returns `None` if it is still busy then.
-    /// Keep the returned guard in a variable: discarding it releases the lock immediately, and the compiler does not warn you.
+    ///
+    /// Check for `None`, and keep the guard while you work. The compiler warns of neither mistake.
     ///
     /// Rust does not warn about an unused `Option`, so the code after `lock.acquire_within(timeout).await?;` runs
     /// without the lock. If you turn `None` into an error, you get a plain guard, which Rust warns you not to discard:
@@ -236,7 +276,8 @@ impl Lock {
 
     /// Tries to acquire the lock without waiting. Returns `None` if it is busy, or if other tasks of this
     /// process wait for it.
-    /// Keep the returned guard in a variable: discarding it releases the lock immediately, and the compiler does not warn you.
+    ///
+    /// Check for `None`, and keep the guard while you work. The compiler warns of neither mistake.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

@@ -48,7 +48,8 @@ impl AnyLock {
 
     /// Waits up to `timeout` for one of the locks. Returns `None` if all are still busy then. See
     /// [`crate::recipes::AnyLock::acquire_within`].
-    /// Keep the returned guard in a variable: discarding it releases the lock immediately, and the compiler does not warn you.
+    ///
+    /// Check for `None`, and keep the guard while you work. The compiler warns of neither mistake.
     ///
     /// # Errors
     ///
@@ -59,7 +60,8 @@ impl AnyLock {
     }
 
     /// Tries each lock without waiting. Returns `None` if all are busy. See [`crate::recipes::AnyLock::try_acquire`].
-    /// Keep the returned guard in a variable: discarding it releases the lock immediately, and the compiler does not warn you.
+    ///
+    /// Check for `None`, and keep the guard while you work. The compiler warns of neither mistake.
     ///
     /// # Errors
     ///

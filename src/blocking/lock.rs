@@ -79,7 +79,8 @@ impl Lock {
     }
 
     /// Waits up to `timeout` for the lock. Returns `None` if it is still busy then. See [`crate::Lock::acquire_within`].
-    /// Keep the returned guard in a variable: discarding it releases the lock immediately, and the compiler does not warn you.
+    ///
+    /// Check for `None`, and keep the guard while you work. The compiler warns of neither mistake.
     ///
     /// # Errors
     ///
@@ -90,7 +91,8 @@ impl Lock {
     }
 
     /// Tries to acquire the lock without waiting. Returns `None` if it is busy. See [`crate::Lock::try_acquire`].
-    /// Keep the returned guard in a variable: discarding it releases the lock immediately, and the compiler does not warn you.
+    ///
+    /// Check for `None`, and keep the guard while you work. The compiler warns of neither mistake.
     ///
     /// # Errors
     ///

@@ -50,7 +50,8 @@ impl LockSet {
 
     /// Waits up to `timeout` for all locks. Returns `None` if one is still busy then. See
     /// [`crate::recipes::LockSet::acquire_within`].
-    /// Keep the returned set in a variable: discarding it releases the locks immediately, and the compiler does not warn you.
+    ///
+    /// Check for `None`, and keep the set while you work. The compiler warns of neither mistake.
     ///
     /// # Errors
     ///
@@ -62,7 +63,8 @@ impl LockSet {
 
     /// Tries to acquire all locks without waiting. Returns `None` if one is busy. See
     /// [`crate::recipes::LockSet::try_acquire`].
-    /// Keep the returned set in a variable: discarding it releases the locks immediately, and the compiler does not warn you.
+    ///
+    /// Check for `None`, and keep the set while you work. The compiler warns of neither mistake.
     ///
     /// # Errors
     ///

@@ -2,7 +2,7 @@
 //!
 //! The arguments are the SQL files that create the function `polylock.fence`.
 
-use std::{env, error::Error, fs};
+use std::{env, error::Error, fs, time::Duration};
 
 use lock_conformance::{
     Server,
@@ -38,7 +38,7 @@ async fn check(redis: &Redis, postgres: &Postgres) -> Result<(), Box<dyn Error>>
     fence(&earlier, &open).await?;
 
     // The earlier holder loses its lock, but the later one must wait for the open transaction.
-    locks.close(std::time::Duration::ZERO).await;
+    locks.close(Duration::ZERO).await;
     let later = rival.lock("accounts/7")?.acquire().await?;
     let waiting = other.transaction().await?;
     waiting.batch_execute("SET LOCAL lock_timeout = '100ms'").await?;
@@ -52,6 +52,17 @@ async fn check(redis: &Redis, postgres: &Postgres) -> Result<(), Box<dyn Error>>
     next.commit().await?;
     let refused = fence(&earlier, &one.transaction().await?).await.unwrap_err();
     assert_eq!(refused.code().map(SqlState::code), Some("55000"));
+
+    let lock = rival.lock("accounts/8")?;
+    let deposit = tokio::spawn(async move {
+        lock.run_within(Duration::from_secs(60), async |guard| {
+            let tx = other.transaction().await?;
+            fence(guard, &tx).await?;
+            Ok::<_, Box<dyn Error + Send + Sync>>(tx.commit().await?)
+        })
+        .await
+    });
+    deposit.await?.map_err(|error| error.to_string())?;
     Ok(())
 }
 

@@ -140,7 +140,8 @@ impl AnyLock {
 
     /// Waits up to `timeout` for one of the locks, and then [tries](Self::try_acquire) each of them a last time. Returns
     /// `None` if all are busy.
-    /// Keep the returned guard in a variable: discarding it releases the lock immediately, and the compiler does not warn you.
+    ///
+    /// Check for `None`, and keep the guard while you work. The compiler warns of neither mistake.
     ///
     /// # Errors
     ///
@@ -161,7 +162,8 @@ impl AnyLock {
     }
 
     /// Tries one lock after the other, without waiting. Returns `None` if all are busy.
-    /// Keep the returned guard in a variable: discarding it releases the lock immediately, and the compiler does not warn you.
+    ///
+    /// Check for `None`, and keep the guard while you work. The compiler warns of neither mistake.
     ///
     /// # Errors
     ///

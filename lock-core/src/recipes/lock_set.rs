@@ -79,7 +79,8 @@ impl LockSet {
     }
 
     /// Waits up to `timeout` for all locks. Returns `None` if one of them is still busy then.
-    /// Keep the returned set in a variable: discarding it releases the locks immediately, and the compiler does not warn you.
+    ///
+    /// Check for `None`, and keep the set while you work. The compiler warns of neither mistake.
     ///
     /// # Errors
     ///
@@ -94,7 +95,8 @@ impl LockSet {
 
     /// Tries to acquire all locks without waiting. If one of them is busy, or is lost before the last one is acquired,
     /// this releases the others and returns `None`.
-    /// Keep the returned set in a variable: discarding it releases the locks immediately, and the compiler does not warn you.
+    ///
+    /// Check for `None`, and keep the set while you work. The compiler warns of neither mistake.
     ///
     /// # Errors
     ///

@@ -66,7 +66,8 @@ impl Locks {
 
 impl LockScope {
     /// Returns the scope's guard of this lock. If there is none, waits until the lock is acquired.
-    /// Keep the returned guard in a variable: discarding it can release the lock immediately, and the compiler does not warn you.
+    ///
+    /// Check for `None`, and keep the guard while you work. The compiler warns of neither mistake.
     ///
     /// # Errors
     ///

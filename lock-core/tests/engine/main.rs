@@ -23,6 +23,7 @@ mod observer;
 mod overload;
 mod paused_time;
 mod recipes;
+mod run_within;
 mod shutdown;
 mod support;
 mod waiting;
