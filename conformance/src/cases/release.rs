@@ -19,6 +19,7 @@ use crate::{
 };
 
 pub(crate) const CASES: &[Case] = &[
+    case!(a_zero_timeout_finds_a_dropped_guards_lock_free),
     case!(a_stale_guard_does_nothing_to_the_next_owner).checks(Law::Exact),
     case!(verbs_on_a_claim_that_is_gone_say_so).checks(Law::Exact),
     case!(a_release_says_what_became_of_the_lock),
@@ -315,6 +316,14 @@ async fn a_guard_can_end_on_any_thread(test: Test) -> Outcome {
         expect!(held, "lost on another thread");
         ended?;
         freed(&test, &rival, &name).await?;
+    }
+    Ok(())
+}
+
+async fn a_zero_timeout_finds_a_dropped_guards_lock_free(test: Test) -> Outcome {
+    let (client, name) = (test.patient_client().await?, test.name());
+    for _ in 0..10 {
+        expect!(client.acquire_within(&name, Duration::ZERO).await?.is_some());
     }
     Ok(())
 }

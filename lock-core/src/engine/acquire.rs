@@ -30,6 +30,9 @@ impl Engine {
         loop {
             self.check_open()?;
             self.check_shares(name, settings.shares)?;
+            if deadline.is_some_and(|deadline| deadline <= self.requests.clock.now()) {
+                self.wait_for_own_releases(name).await;
+            }
             let ticket = self.queues.enter(name)?;
             let Some(head) = self.become_head(ticket, settings.shares, deadline).await? else {
                 return Ok(None);
@@ -56,11 +59,7 @@ impl Engine {
         self.check_open()?;
         self.check_shares(name, settings.shares)?;
         let now = self.requests.clock.now();
-        tokio::select! {
-            // Wait for the release of a guard that was just dropped, or the server would report the lock as busy.
-            () = self.cleanup.pending.none_of(name) => {}
-            () = self.requests.sleep(self.requests.timeout) => {}
-        }
+        self.wait_for_own_releases(name).await;
         let ticket = self.queues.enter(name)?;
         let head = if settings.shares == Shares::ALL {
             ticket.try_become_head().then(|| ticket.into_head())
@@ -73,6 +72,14 @@ impl Engine {
         match lock.as_ref().and_then(|lock| lock.ended()) {
             Some(ended) => Err(lost_before_use(name, ended)),
             None => Ok(lock),
+        }
+    }
+
+    /// Waits for the release of a guard that was just dropped, or the server would report the lock as busy.
+    async fn wait_for_own_releases(&self, name: &Name) {
+        tokio::select! {
+            () = self.cleanup.pending.none_of(name) => {}
+            () = self.requests.sleep(self.requests.timeout) => {}
         }
     }
 
