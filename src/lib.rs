@@ -1,8 +1,8 @@
 //! Distributed locks over the coordination servers that you already run.
 //!
 //! [`connect`] takes the URL of Redis, etcd, ZooKeeper, PostgreSQL, MySQL, MariaDB, memcached, Kubernetes, S3 or a
-//! local directory, and returns a [`Locks`] client. Ask the client for a [`Lock`] by name, and acquire the lock to get
-//! a [`Guard`]. On every backend, polylock renews the lock in the background, tells you if it is lost, and gives each
+//! local directory, and returns a [`Locks`] client. Ask the client for a [`Lock`] by name, and run your work
+//! under that lock. On every backend, polylock renews the lock in the background, tells you if it is lost, and gives each
 //! holder a fencing token.
 //!
 //! The module [`recipes`] adds scheduled jobs and leader election, and [`blocking`] is for programs without async code.
@@ -13,24 +13,25 @@
 //! let locks = polylock::connect("memory:").await?; // or a URL such as redis://127.0.0.1
 //! let lock = locks.lock("orders/42")?;
 //!
-//! let guard = lock.acquire().await?;
-//! // The token is larger than that of any earlier holder. Send it with every write.
-//! let token = guard.fencing_token();
-//! // `run` stops the work if the lock is lost.
-//! let charged = guard.run(async move { charge(token).await }).await?;
-//! // Dropping the guard would also release the lock, in the background.
-//! guard.release().await?;
-//! # assert!(charged);
+//! // Wait up to five seconds for the lock, do the work, and release the lock.
+//! let timeout = std::time::Duration::from_secs(5);
+//! let receipt = lock.run_within(timeout, async |guard| charge(42, guard.fencing_token()).await).await?;
+//! # assert_eq!(receipt, 7);
 //! # Ok(())
 //! # }
-//! # async fn charge(_: polylock::FencingToken) -> bool { true }
+//! # async fn charge(_: u64, _: polylock::FencingToken) -> Result<u32, Box<dyn std::error::Error>> { Ok(7) }
 //! ```
 //!
-//! # Waiting
+//! [`Lock::run_within`] returns the work's own result, or an error if the lock stays busy or is lost.
 //!
-//! [`Lock::acquire`] waits for the lock, [`Lock::acquire_within`] takes a timeout, and [`Lock::try_acquire`]
-//! does not wait. The last two return `None` if the lock is busy. If the server does not answer, they return
-//! an [`Error`], never `None`.
+//! # Guards
+//!
+//! To control the release yourself, acquire a [`Guard`]. [`Lock::acquire`] waits for the lock,
+//! [`Lock::acquire_within`] takes a timeout, and [`Lock::try_acquire`] does not wait. The last two return `None` if the
+//! lock is busy. If the server does not answer, they return an [`Error`], never `None`.
+//!
+//! Match on `Some(guard)`, and keep the guard while you work. `let _guard = lock.try_acquire().await?;` continues
+//! even if the lock is busy, and a discarded guard releases the lock at once. The compiler warns of neither.
 //!
 //! You can drop any future at any time. polylock removes a cancelled acquire from the server in the background. A
 //! program that returns from `main` [waits briefly](Locks) for this cleanup, so it leaves no lock behind.

@@ -60,7 +60,7 @@ impl Fence for Guard {
             let name = self.name().as_str();
             let (kind, text) = match code(&error).as_deref() {
                 Some("55000") => {
-                    let text = format!("a later holder of the lock {name:?} has written");
+                    let text = format!("a later holder of the lock {name:?} has written: `polylock.fences` has a token above {token}");
                     return Error::new(ErrorKind::Lost, text);
                 }
                 Some("3F000" | "42P01" | "42883") => {
