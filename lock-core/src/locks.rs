@@ -26,9 +26,10 @@ use crate::{
 /// [`Runtime::shutdown_background`](tokio::runtime::Runtime::shutdown_background), which may not wait.
 ///
 /// ```
+/// # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_core::memory; } }
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> lock_core::Result<()> {
-/// use lock_core::{Locks, memory::Memory};
+/// use polylock::{Locks, backend::memory::Memory};
 ///
 /// let locks = Locks::new(Memory::new())?;
 /// let guard = locks.lock("orders/42")?.acquire().await?;

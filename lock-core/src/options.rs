@@ -8,11 +8,12 @@ use crate::{Error, Result, duration::parse_duration};
 /// seconds.
 ///
 /// ```
+/// # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_core::memory; } }
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> lock_core::Result<()> {
 /// use std::time::Duration;
 ///
-/// use lock_core::{Locks, Options, memory::Memory};
+/// use polylock::{Locks, Options, backend::memory::Memory};
 ///
 /// // A killed process keeps its lock for about ten seconds, and no task holds one for more than an hour.
 /// let options = Options::default()

@@ -9,14 +9,15 @@
 //! This example keeps documents in memory. A real store should also set the server's times in each [`Snapshot`].
 //!
 //! ```
+//! # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_core::backend::*; pub use lock_document as document; } }
 //! use std::collections::HashMap;
 //!
-//! use lock_core::{
+//! use polylock::{
 //!     Locks, Name, Result,
 //!     backend::Mutex,
 //!     guarantees::{Guarantees, Scope},
 //! };
-//! use lock_document::{Change, Document, DocumentBackend, Outcome, Snapshot, Store, StoreOptions, Version};
+//! use polylock::backend::document::{Change, Document, DocumentBackend, Outcome, Snapshot, Store, StoreOptions, Version};
 //!
 //! #[derive(Debug, Default)]
 //! struct Table(Mutex<HashMap<Name, String>>);

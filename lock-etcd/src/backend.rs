@@ -66,11 +66,12 @@ impl EtcdBackend {
     /// Dropping the future closes the connection.
     ///
     /// ```no_run
+    /// # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_etcd as etcd; } }
     /// # async fn f() -> lock_core::Result<()> {
-    /// use lock_etcd::{EtcdBackend, EtcdOptions};
+    /// use polylock::backend::etcd::{EtcdBackend, EtcdOptions};
     ///
     /// let backend = EtcdBackend::connect(EtcdOptions::new(["127.0.0.1:2379"])?).await?;
-    /// let locks = lock_core::Locks::new(backend)?;
+    /// let locks = polylock::Locks::new(backend)?;
     /// # Ok(()) }
     /// ```
     pub async fn connect(options: EtcdOptions) -> Result<Self> {

@@ -9,8 +9,9 @@ use crate::{EtcdOptions, error, queue, stored_claim::StoredClaim};
 /// The lock and your data must be in the same cluster. This trait is sealed, and only [`Guard`] implements it.
 ///
 /// ```no_run
+/// # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_etcd as etcd; } }
 /// use etcd_client::{Client, Txn, TxnOp};
-/// use lock_etcd::{EtcdOptions, Fence};
+/// use polylock::backend::etcd::{EtcdOptions, Fence};
 ///
 /// # type Error = Box<dyn std::error::Error>;
 /// # async fn example(guard: lock_core::Guard, mut client: Client, options: EtcdOptions) -> Result<(), Error> {

@@ -5,8 +5,9 @@
 //! connect with [`EtcdBackend`]:
 //!
 //! ```no_run
-//! use lock_core::Locks;
-//! use lock_etcd::{EtcdBackend, EtcdOptions};
+//! # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_etcd as etcd; } }
+//! use polylock::Locks;
+//! use polylock::backend::etcd::{EtcdBackend, EtcdOptions};
 //!
 //! # async fn example() -> lock_core::Result<()> {
 //! let options = EtcdOptions::new(["etcd-1:2379", "etcd-2:2379", "etcd-3:2379"])?;

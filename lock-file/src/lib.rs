@@ -5,8 +5,9 @@
 //! pass [`FileOptions`] to [`FileBackend::connect`], and create a [`Locks`](lock_core::Locks) client from the result:
 //!
 //! ```no_run
-//! use lock_core::Locks;
-//! use lock_file::{FileBackend, FileOptions};
+//! # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_file as file; } }
+//! use polylock::Locks;
+//! use polylock::backend::file::{FileBackend, FileOptions};
 //!
 //! # async fn example() -> lock_core::Result<()> {
 //! let backend = FileBackend::connect(FileOptions::new("/var/lib/locks")).await?;

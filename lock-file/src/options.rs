@@ -9,7 +9,8 @@ use percent_encoding::percent_decode_str;
 /// Options that select the lock directory and who may use it.
 ///
 /// ```
-/// let options = lock_file::FileOptions::new("/var/lib/locks");
+/// # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_file as file; } }
+/// let options = polylock::backend::file::FileOptions::new("/var/lib/locks");
 /// assert_eq!(options.directory().to_str(), Some("/var/lib/locks"));
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]

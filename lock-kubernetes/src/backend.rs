@@ -36,11 +36,12 @@ impl KubernetesBackend {
     /// Dropping the future closes the connection. A login plugin that has started runs to its end or its timeout.
     ///
     /// ```no_run
+    /// # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_kubernetes as kubernetes; } }
     /// # async fn f() -> lock_core::Result<()> {
-    /// use lock_kubernetes::{KubernetesBackend, KubernetesOptions};
+    /// use polylock::backend::kubernetes::{KubernetesBackend, KubernetesOptions};
     ///
     /// let backend = KubernetesBackend::connect(KubernetesOptions::new().namespace("shop")?).await?;
-    /// let locks = lock_core::Locks::new(backend)?;
+    /// let locks = polylock::Locks::new(backend)?;
     /// # Ok(()) }
     /// ```
     pub async fn connect(options: KubernetesOptions) -> Result<Self> {

@@ -8,8 +8,9 @@
 //! [`Locks`](lock_core::Locks) client from the result:
 //!
 //! ```no_run
-//! use lock_core::Locks;
-//! use lock_kubernetes::{KubernetesBackend, KubernetesOptions};
+//! # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_kubernetes as kubernetes; } }
+//! use polylock::Locks;
+//! use polylock::backend::kubernetes::{KubernetesBackend, KubernetesOptions};
 //!
 //! # async fn example() -> lock_core::Result<()> {
 //! // This logs in with your kubeconfig, or else with the service account of the pod.

@@ -86,11 +86,12 @@ impl MemcachedBackend {
     /// Dropping the future closes the connection.
     ///
     /// ```no_run
+    /// # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_memcached as memcached; } }
     /// # async fn f() -> lock_core::Result<()> {
-    /// use lock_memcached::{MemcachedBackend, MemcachedOptions};
+    /// use polylock::backend::memcached::{MemcachedBackend, MemcachedOptions};
     ///
     /// let backend = MemcachedBackend::connect(MemcachedOptions::new("127.0.0.1")).await?;
-    /// let locks = lock_core::Locks::new(backend)?;
+    /// let locks = polylock::Locks::new(backend)?;
     /// # Ok(()) }
     /// ```
     pub async fn connect(options: MemcachedOptions) -> Result<Self> {

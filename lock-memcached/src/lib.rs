@@ -8,8 +8,9 @@
 //! [`MemcachedOptions`]:
 //!
 //! ```no_run
-//! use lock_core::Locks;
-//! use lock_memcached::{MemcachedBackend, MemcachedOptions};
+//! # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_memcached as memcached; } }
+//! use polylock::Locks;
+//! use polylock::backend::memcached::{MemcachedBackend, MemcachedOptions};
 //!
 //! # async fn example() -> lock_core::Result<()> {
 //! let backend = MemcachedBackend::connect(MemcachedOptions::new("cache.internal")).await?;

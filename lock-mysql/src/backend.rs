@@ -56,11 +56,12 @@ impl MysqlBackend {
     /// client continues from there.
     ///
     /// ```no_run
+    /// # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_mysql as mysql; } }
     /// # async fn f() -> lock_core::Result<()> {
-    /// use lock_mysql::{MysqlBackend, MysqlOptions};
+    /// use polylock::backend::mysql::{MysqlBackend, MysqlOptions};
     ///
     /// let options = MysqlOptions::new("127.0.0.1", "app", "locks").password_file("/run/secrets/mysql");
-    /// let locks = lock_core::Locks::new(MysqlBackend::connect(options).await?)?;
+    /// let locks = polylock::Locks::new(MysqlBackend::connect(options).await?)?;
     /// # Ok(()) }
     /// ```
     pub async fn connect(options: MysqlOptions) -> Result<Self> {

@@ -13,8 +13,9 @@ use crate::{
 /// Rejects the transactions of earlier holders of a lock once a later holder has written.
 ///
 /// ```no_run
+/// # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_mysql as mysql; } }
 /// # async fn f(lock: lock_core::Lock, pool: sqlx::MySqlPool) -> Result<(), Box<dyn std::error::Error>> {
-/// use lock_mysql::Fence;
+/// use polylock::backend::mysql::Fence;
 ///
 /// let guard = lock.acquire().await?;
 /// let mut transaction = pool.begin().await?;

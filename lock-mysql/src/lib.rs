@@ -5,8 +5,9 @@
 //! connect with [`MysqlBackend`]:
 //!
 //! ```no_run
-//! use lock_core::Locks;
-//! use lock_mysql::{MysqlBackend, MysqlOptions};
+//! # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_mysql as mysql; } }
+//! use polylock::Locks;
+//! use polylock::backend::mysql::{MysqlBackend, MysqlOptions};
 //!
 //! # async fn example() -> lock_core::Result<()> {
 //! let options = MysqlOptions::new("db.internal", "app", "locks")

@@ -53,11 +53,12 @@ impl PostgresBackend {
     /// Dropping the future closes the connection. The schema may have been created.
     ///
     /// ```no_run
+    /// # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_postgres as postgres; } }
     /// # async fn f() -> lock_core::Result<()> {
-    /// use lock_postgres::{PostgresBackend, PostgresOptions};
+    /// use polylock::backend::postgres::{PostgresBackend, PostgresOptions};
     ///
     /// let options = PostgresOptions::new("127.0.0.1", "app", "locks").password_file("/run/secrets/postgres");
-    /// let locks = lock_core::Locks::new(PostgresBackend::connect(options).await?)?;
+    /// let locks = polylock::Locks::new(PostgresBackend::connect(options).await?)?;
     /// # Ok(()) }
     /// ```
     pub async fn connect(options: PostgresOptions) -> Result<Self> {
@@ -83,8 +84,9 @@ impl PostgresBackend {
     /// Dropping the future closes the connection. The schema may have been created.
     ///
     /// ```no_run
+    /// # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_postgres as postgres; } }
     /// # async fn f(pool: sqlx::PgPool) -> lock_core::Result<()> {
-    /// let locks = lock_core::Locks::new(lock_postgres::PostgresBackend::from_pool(pool).await?)?;
+    /// let locks = polylock::Locks::new(polylock::backend::postgres::PostgresBackend::from_pool(pool).await?)?;
     /// # Ok(()) }
     /// ```
     pub async fn from_pool(pool: PgPool) -> Result<Self> {

@@ -12,8 +12,9 @@ use crate::{
 /// Rejects the transactions of earlier holders of a lock once a later holder has written.
 ///
 /// ```no_run
+/// # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_postgres as postgres; } }
 /// # async fn f(lock: lock_core::Lock, pool: sqlx::PgPool) -> Result<(), Box<dyn std::error::Error>> {
-/// use lock_postgres::Fence;
+/// use polylock::backend::postgres::Fence;
 ///
 /// let guard = lock.acquire().await?;
 /// let mut transaction = pool.begin().await?;

@@ -5,8 +5,9 @@
 //! connect with [`PostgresBackend`]:
 //!
 //! ```no_run
-//! use lock_core::Locks;
-//! use lock_postgres::{PostgresBackend, PostgresOptions};
+//! # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_postgres as postgres; } }
+//! use polylock::Locks;
+//! use polylock::backend::postgres::{PostgresBackend, PostgresOptions};
 //!
 //! # async fn example() -> lock_core::Result<()> {
 //! let options = PostgresOptions::new("db.internal", "app", "locks")

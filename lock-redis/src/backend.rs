@@ -71,11 +71,12 @@ impl RedisBackend {
     /// Dropping the future closes the connection.
     ///
     /// ```no_run
+    /// # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_redis as redis; } }
     /// # async fn f() -> lock_core::Result<()> {
-    /// use lock_redis::{RedisBackend, RedisOptions};
+    /// use polylock::backend::redis::{RedisBackend, RedisOptions};
     ///
     /// let backend = RedisBackend::connect(RedisOptions::new("127.0.0.1")).await?;
-    /// let locks = lock_core::Locks::new(backend)?;
+    /// let locks = polylock::Locks::new(backend)?;
     /// # Ok(()) }
     /// ```
     pub async fn connect(options: RedisOptions) -> Result<Self> {

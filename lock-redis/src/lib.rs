@@ -7,8 +7,9 @@
 //! re-exports as `polylock::backend::redis`:
 //!
 //! ```no_run
-//! use lock_core::Locks;
-//! use lock_redis::{RedisBackend, RedisOptions};
+//! # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_redis as redis; } }
+//! use polylock::Locks;
+//! use polylock::backend::redis::{RedisBackend, RedisOptions};
 //!
 //! # async fn example() -> lock_core::Result<()> {
 //! let backend = RedisBackend::connect(RedisOptions::new("redis.internal")).await?;

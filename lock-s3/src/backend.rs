@@ -36,11 +36,12 @@ impl S3Backend {
     /// Dropping the future closes the connections. The object `polylock-probe` may have been written.
     ///
     /// ```no_run
+    /// # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_s3 as s3; } }
     /// # async fn f() -> lock_core::Result<()> {
-    /// use lock_s3::{S3Backend, S3Options};
+    /// use polylock::backend::s3::{S3Backend, S3Options};
     ///
     /// let backend = S3Backend::connect(S3Options::new("my-bucket").region("eu-central-1")).await?;
-    /// let locks = lock_core::Locks::new(backend)?;
+    /// let locks = polylock::Locks::new(backend)?;
     /// # Ok(()) }
     /// ```
     pub async fn connect(options: S3Options) -> Result<Self> {

@@ -5,8 +5,9 @@
 //! [`S3Backend::connect`], and create a [`Locks`](lock_core::Locks) client from the result:
 //!
 //! ```no_run
-//! use lock_core::Locks;
-//! use lock_s3::{S3Backend, S3Options};
+//! # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_s3 as s3; } }
+//! use polylock::Locks;
+//! use polylock::backend::s3::{S3Backend, S3Options};
 //!
 //! # async fn example() -> lock_core::Result<()> {
 //! // The keys and the region come from the `AWS_*` environment variables.

@@ -50,9 +50,10 @@ impl S3Options {
     /// server, and when to read its files and replace its connections.
     ///
     /// ```no_run
+    /// # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_s3 as s3; } }
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-    /// use lock_s3::object_store::{RetryConfig, aws::AmazonS3Builder};
-    /// use lock_s3::{S3Backend, S3Options};
+    /// use polylock::backend::s3::object_store::{RetryConfig, aws::AmazonS3Builder};
+    /// use polylock::backend::s3::{S3Backend, S3Options};
     ///
     /// let no_retries = RetryConfig { max_retries: 0, ..RetryConfig::default() };
     /// let store = AmazonS3Builder::from_env().with_bucket_name("my-bucket").with_retry(no_retries).build()?;

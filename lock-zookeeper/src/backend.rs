@@ -55,11 +55,12 @@ impl ZookeeperBackend {
     /// Dropping the future closes the session.
     ///
     /// ```no_run
+    /// # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_zookeeper as zookeeper; } }
     /// # async fn f() -> lock_core::Result<()> {
-    /// use lock_zookeeper::{ZookeeperBackend, ZookeeperOptions};
+    /// use polylock::backend::zookeeper::{ZookeeperBackend, ZookeeperOptions};
     ///
     /// let options = ZookeeperOptions::new(["zk1:2181", "zk2:2181", "zk3:2181"]).root("/locks")?;
-    /// let locks = lock_core::Locks::new(ZookeeperBackend::connect(options).await?)?;
+    /// let locks = polylock::Locks::new(ZookeeperBackend::connect(options).await?)?;
     /// # Ok(()) }
     /// ```
     pub async fn connect(options: ZookeeperOptions) -> Result<Self> {

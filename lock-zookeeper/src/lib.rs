@@ -5,8 +5,9 @@
 //! connect with [`ZookeeperBackend`]:
 //!
 //! ```no_run
-//! use lock_core::Locks;
-//! use lock_zookeeper::{ZookeeperBackend, ZookeeperOptions};
+//! # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_zookeeper as zookeeper; } }
+//! use polylock::Locks;
+//! use polylock::backend::zookeeper::{ZookeeperBackend, ZookeeperOptions};
 //!
 //! # async fn example() -> lock_core::Result<()> {
 //! let options = ZookeeperOptions::new(["zk1", "zk2", "zk3"]).root("/locks")?;

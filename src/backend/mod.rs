@@ -1,5 +1,11 @@
 //! The built-in backends, and everything that you need to write your own.
 //!
+//! # The built-in backends
+//!
+//! Each backend is one of the [modules](#modules) below, and has a Cargo feature of the same name. Most programs only
+//! pass a URL to [`connect`](crate::connect). Use a module to set options in code, to share a connection pool, or to
+//! fence a transaction. [`Locks::new`](crate::Locks::new) accepts any backend.
+//!
 //! # A backend of your own
 //!
 //! Implement [`Backend`], describe it in a [`Driver`], and [`register`] that. [`connect`](crate::connect) then opens its

@@ -59,9 +59,10 @@ static NAMED: Mutex<Option<HashMap<String, Weak<Mutex<Store>>>>> = Mutex::new(No
 /// A store of locks in memory. Clones share it.
 ///
 /// ```
+/// # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_core::memory; } }
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use lock_core::{Ended, Locks, Loss, memory::Memory};
+/// use polylock::{Ended, Locks, Loss, backend::memory::Memory};
 ///
 /// let store = Memory::new();
 /// let [first, second] = [Locks::new(store.clone())?, Locks::new(store.clone())?];

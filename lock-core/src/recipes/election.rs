@@ -19,9 +19,10 @@ const RECORD: &str = "leader";
 /// day, so that the record does not expire.
 ///
 /// ```
+/// # use lock_core as polylock;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use lock_core::recipes::Election;
+/// use polylock::recipes::Election;
 ///
 /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
 /// let election = Election::new(locks.lock("scheduler")?);

@@ -14,18 +14,19 @@ use crate::{Guard, Locks, Name, Result, backend::Mutex};
 /// dropped.
 ///
 /// ```
+/// # use lock_core as polylock;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> lock_core::Result<()> {
 /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
-/// use lock_core::recipes::LockScope;
+/// use polylock::recipes::LockScope;
 ///
-/// async fn cancel_order(scope: &LockScope) -> lock_core::Result<()> {
+/// async fn cancel_order(scope: &LockScope) -> polylock::Result<()> {
 ///     let order = scope.acquire("orders/42").await?;
 ///     println!("cancelled, token {}", order.fencing_token());
 ///     refund(scope).await // needs the lock, too
 /// }
 ///
-/// async fn refund(scope: &LockScope) -> lock_core::Result<()> {
+/// async fn refund(scope: &LockScope) -> polylock::Result<()> {
 ///     let order = scope.acquire("orders/42").await?;
 ///     println!("refunded, token {}", order.fencing_token()); // the same token
 ///     Ok(())
@@ -67,7 +68,7 @@ impl Locks {
 impl LockScope {
     /// Returns the scope's guard of this lock. If there is none, waits until the lock is acquired.
     ///
-    /// Check for `None`, and keep the guard while you work. The compiler warns of neither mistake.
+    /// Keep the guard while you work. Discarding it releases the lock, and the compiler does not warn you.
     ///
     /// # Errors
     ///

@@ -20,7 +20,8 @@ impl Address {
     /// Parses `host`, `host:port`, `[IPv6]` or `[IPv6]:port`. Returns `None` for anything else.
     ///
     /// ```
-    /// use lock_core::backend::Address;
+    /// # use lock_core as polylock;
+    /// use polylock::backend::Address;
     ///
     /// assert_eq!(Address::parse("[::1]:7000", 6379), Some(Address::new("::1", 7000)));
     /// assert_eq!(Address::parse("db1", 6379), Some(Address::new("db1", 6379)));

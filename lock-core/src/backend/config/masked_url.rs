@@ -7,8 +7,9 @@ const MASK: &str = "***";
 /// A URL as it was written, with `***` for its secrets. Error messages use it to suggest a corrected URL.
 ///
 /// ```
+/// # use lock_core as polylock;
 /// # fn main() -> lock_core::Result<()> {
-/// let url = lock_core::backend::Url::parse("postgres://app:s3cr3t@db/app?ttl=10s")?;
+/// let url = polylock::backend::Url::parse("postgres://app:s3cr3t@db/app?ttl=10s")?;
 /// let advice = url.masked().with("sslmode", "disable");
 /// assert_eq!(advice.to_string(), "postgres://app:***@db/app?ttl=10s&sslmode=disable");
 /// # Ok(()) }

@@ -49,11 +49,12 @@ impl Lock {
     /// the next machine takes over, after the [retry delay](Slot::with_retry_after) if you have set one.
     ///
     /// ```
+    /// # use lock_core as polylock;
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use std::time::Duration;
     ///
-    /// use lock_core::recipes::{Once, Slot};
+    /// use polylock::recipes::{Once, Slot};
     ///
     /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
     /// let this_hour = Slot::every(Duration::from_secs(3600))?;
@@ -98,11 +99,12 @@ impl Lock {
     /// waiting if the next attempt is due after the timeout.
     ///
     /// ```
+    /// # use lock_core as polylock;
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> lock_core::Result<()> {
     /// use std::time::Duration;
     ///
-    /// use lock_core::recipes::{Once, Slot};
+    /// use polylock::recipes::{Once, Slot};
     ///
     /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
     /// let lock = locks.lock("migration")?;

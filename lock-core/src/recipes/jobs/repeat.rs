@@ -44,9 +44,10 @@ impl Lock {
     /// a variable, use [`repeat_mut`](Self::repeat_mut).
     ///
     /// ```
+    /// # use lock_core as polylock;
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> lock_core::Result<()> {
-    /// use lock_core::recipes::Schedule;
+    /// use polylock::recipes::Schedule;
     ///
     /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
     /// # let shutdown = async {};

@@ -15,7 +15,6 @@ use std::{
 use async_trait::async_trait;
 use futures_util::{
     StreamExt,
-    future::join_all,
     stream::{self, FuturesUnordered},
 };
 use lock_core::{
@@ -71,12 +70,13 @@ impl RedisQuorum {
     /// Dropping the future closes the connections.
     ///
     /// ```no_run
+    /// # mod polylock { pub use lock_core::*; pub mod backend { pub use lock_redis as redis; } }
     /// # async fn f() -> lock_core::Result<()> {
-    /// use lock_redis::{QuorumOptions, RedisOptions, RedisQuorum};
+    /// use polylock::backend::redis::{QuorumOptions, RedisOptions, RedisQuorum};
     ///
     /// let servers = ["redis-1", "redis-2", "redis-3"].map(RedisOptions::new);
     /// let backend = RedisQuorum::connect(QuorumOptions::new(servers)?).await?;
-    /// let locks = lock_core::Locks::new(backend)?;
+    /// let locks = polylock::Locks::new(backend)?;
     /// # Ok(()) }
     /// ```
     pub async fn connect(options: QuorumOptions) -> Result<Self> {

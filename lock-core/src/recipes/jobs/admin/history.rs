@@ -77,9 +77,10 @@ impl Lock {
     /// Returns the last runs of the job that runs [once](Self::once) per slot under this lock.
     ///
     /// ```
+    /// # use lock_core as polylock;
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> lock_core::Result<()> {
-    /// use lock_core::recipes::{Once, Outcome, Slot};
+    /// use polylock::recipes::{Once, Outcome, Slot};
     ///
     /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
     /// let lock = locks.lock("migration")?;

@@ -9,10 +9,11 @@ use crate::{Error, Name, Result, backend::time_of_day};
 /// The period or key for which a job runs once, such as an hour, a day, a version number or a file name.
 ///
 /// ```
+/// # use lock_core as polylock;
 /// # fn main() -> lock_core::Result<()> {
 /// use std::time::Duration;
 ///
-/// use lock_core::recipes::Slot;
+/// use polylock::recipes::Slot;
 ///
 /// let this_hour = Slot::every(Duration::from_secs(3600))?;
 /// let this_version = Slot::key("v42")?.with_max_attempts(3);

@@ -30,8 +30,9 @@ const PUNCTUAL: Duration = Duration::from_secs(60);
 /// also starts the job at each scheduled time.
 ///
 /// ```
+/// # use lock_core as polylock;
 /// # fn main() -> lock_core::Result<()> {
-/// use lock_core::recipes::Schedule;
+/// use polylock::recipes::Schedule;
 ///
 /// let office_hours = Schedule::cron("0 9,17 * * 1-5")?.in_time_zone("UTC")?;
 /// let slot = office_hours.slot()?; // begins at the latest of these times
