@@ -130,7 +130,8 @@ class Acquired:
         if not left or self._is_refused_here(task) or (task and self in task.refused):
             raise Error(
                 f"this thread or task has not acquired {self._name!r} through this object; to release a "
-                "lock from elsewhere, call `guard.release()` on the guard that `acquire` returns"
+                "lock from elsewhere, call `guard.release()` on the guard that `acquire` returns. Within one "
+                "request of FastAPI, you can also upgrade AnyIO to 4.14 or later"
             )
         if passed_on := [hold for hold in inherited() if hold in left]:
             return self._take(passed_on[-1])
