@@ -3,7 +3,7 @@
 use std::{error::Error as _, io, iter};
 
 use polylock::{Error, ErrorKind, Name};
-use pyo3::prelude::*;
+use pyo3::{exceptions::PyTypeError, prelude::*};
 
 /// The description of a Python exception. Unlike the exception itself, it can be created without the GIL.
 pub(crate) struct Failure {
@@ -85,4 +85,12 @@ impl From<Failure> for PyErr {
             exception.map_or_else(|error| error, Self::from_value)
         })
     }
+}
+
+/// Returns the error for an attempt to pickle an object that belongs to this process.
+pub(crate) fn not_picklable() -> PyErr {
+    PyTypeError::new_err(
+        "cannot pickle a polylock client or its locks; call `polylock.connect` inside the task, or define the client and \
+         the task in a module that the worker imports",
+    )
 }

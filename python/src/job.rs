@@ -111,6 +111,10 @@ impl Job {
         self.is_stopped.store(true, Relaxed);
         self.stopped();
     }
+
+    fn __reduce__(&self) -> PyResult<()> {
+        Err(crate::errors::not_picklable())
+    }
 }
 
 impl Job {

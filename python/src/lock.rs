@@ -210,6 +210,10 @@ impl Lock {
             Ok(copied.target_token > copied.source_token)
         })
     }
+
+    fn __reduce__(&self) -> PyResult<()> {
+        Err(crate::errors::not_picklable())
+    }
 }
 
 impl Lock {

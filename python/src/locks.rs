@@ -101,6 +101,10 @@ impl Locks {
             session.forget_if(|session| session.closed.is_cancelled());
         }
     }
+
+    fn __reduce__(&self) -> PyResult<()> {
+        Err(crate::errors::not_picklable())
+    }
 }
 
 impl Locks {

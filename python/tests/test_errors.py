@@ -170,3 +170,9 @@ def test_the_wheel_has_types_and_every_backend() -> None:
         "zookeeper",
     ]
     assert [backend for backend in backends if f" {backend}:" not in supported] == []
+
+
+def test_pickling_a_client_fails_with_the_way_out():
+    for value in [LOCKS, LOCKS.lock("a"), LOCKS.once("a", per="1h")]:
+        with pytest.raises(TypeError, match=r"call `polylock\.connect` inside the task"):
+            pickle.dumps(value)
