@@ -10,7 +10,7 @@ use super::stderr::Events;
 /// The target of the messages that the text format prints after `polylock: `.
 pub(crate) const MESSAGES: &str = "polylock::command";
 
-/// The target of the events for the start and the end of a run.
+/// The target of the events that report a started, ended or skipped run.
 pub(crate) const RUNS: &str = "polylock::runs";
 
 /// The log targets whose warnings are shown even without `-v`. The warnings can mean that clients do not exclude each

@@ -22,7 +22,7 @@ use crate::{
     connect::server::Server,
     output::{
         exit::{self, Failure},
-        spinner,
+        log, spinner,
     },
 };
 
@@ -33,7 +33,10 @@ pub(super) enum Acquired {
 }
 
 pub(super) async fn acquire(plan: &Plan, server: &Server) -> Result<Acquired, Failure> {
-    let busy = || Acquired::Exit(busy(plan));
+    let busy = || {
+        log_skip(plan, &"the lock is busy");
+        Acquired::Exit(busy_code(plan))
+    };
     let held = |guard| Acquired::Work(Work::Always(guard));
     if let Some(choices) = plan.target.choices(&plan.name, &server.locks)? {
         return Ok(wait_for_any(plan, server, &choices).await?.map_or_else(busy, held));
@@ -119,7 +122,7 @@ fn answer(plan: &Plan, once: Once, began: SystemTime) -> Result<Acquired, Failur
         }
         Once::Skipped(skip @ Skip::RetryAt(_)) => {
             not_started(plan, &skip);
-            busy(plan)
+            busy_code(plan)
         }
         Once::Skipped(skip) => {
             not_started(plan, &skip);
@@ -130,6 +133,7 @@ fn answer(plan: &Plan, once: Once, began: SystemTime) -> Result<Acquired, Failur
             exit::TOO_LATE
         }
         Once::TooManyAttempts(attempts) => {
+            log_skip(plan, &"its attempts are used up");
             exit::complain(&format!(
                 "{name:?} is not started again: no success is recorded, and its attempts ({attempts}) are used up. To run it \
                  now, add --again; `polylock reset` allows new attempts"
@@ -142,20 +146,23 @@ fn answer(plan: &Plan, once: Once, began: SystemTime) -> Result<Acquired, Failur
 
 /// Explains a routine skip. Outside a terminal it prints only if `is_news` is set, because cron mails all output.
 fn explain_skip(plan: &Plan, why: &str, is_news: bool) {
+    log_skip(plan, &why);
     if is_news || io::stderr().is_terminal() {
         exit::complain(&format!("{:?} is skipped: {why}. --again runs it anyway", plan.name));
-    } else {
-        tracing::info!(name = plan.name, "{why}");
     }
 }
 
 fn not_started(plan: &Plan, why: &dyn Display) {
+    log_skip(plan, why);
     exit::complain(&format!("{:?} was not started: {why}", plan.name));
 }
 
-/// Returns the exit code for a busy lock. Like flock(1), it prints nothing.
-fn busy(plan: &Plan) -> u8 {
-    tracing::info!(name = %plan.name, "the lock is busy");
+/// Logs why COMMAND does not run. The text format shows this only with `-v`, so that a busy lock is silent as with flock(1).
+fn log_skip(plan: &Plan, reason: &dyn Display) {
+    tracing::info!(target: log::RUNS, name = %plan.name, %reason, "run skipped");
+}
+
+fn busy_code(plan: &Plan) -> u8 {
     let code = if plan.wait == Wait::TryOnce { exit::BUSY } else { exit::TIMED_OUT };
     plan.busy_code.unwrap_or(code)
 }

@@ -5,7 +5,7 @@ use std::fs;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::support::{Place, Process, code, polylock, text};
+use crate::support::{Place, Process, code, hold_at, polylock, text};
 
 fn events(log: &str) -> Vec<Value> {
     let lines = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
@@ -64,5 +64,23 @@ fn a_replica_logs_plain_and_overlapping_runs() {
     for (name, result) in [("a", "done"), ("b", "timed-out")] {
         assert!(first(&events, name, "run started")["slot"].is_string());
         assert_eq!(first(&events, name, "run ended")["result"], result);
+    }
+}
+
+#[test]
+fn a_skipped_run_logs_its_reason() {
+    let place = Place::new();
+    let _holder = hold_at(&place.url(), &place, "taken");
+    assert!(place.run(&["job", "--once=v1", "true"]).status().unwrap().success());
+    assert!(polylock().args(["pause", "job", "--url", &place.url()]).output().unwrap().status.success());
+    for (name, flag, reason) in
+        [("taken", "--no-wait", "busy"), ("job", "--once=v1", "already done"), ("job", "--once=v2", "paused")]
+    {
+        let output = place.run(&[name, flag, "--log-format=json", "true"]).output().unwrap();
+        let events = events(text(&output.stderr));
+        assert!(
+            first(&events, name, "run skipped")["reason"].as_str().unwrap().contains(reason),
+            "{events:?}"
+        );
     }
 }
