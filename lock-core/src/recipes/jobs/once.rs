@@ -54,15 +54,19 @@ impl Lock {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use std::time::Duration;
     ///
-    /// use polylock::recipes::{Once, Slot};
+    /// use polylock::recipes::{Once, Outcome, Slot};
     ///
     /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
     /// let this_hour = Slot::every(Duration::from_secs(3600))?;
     /// match locks.lock("hourly-report")?.once(&this_hour).await? {
-    ///     Once::Due(job) => {
-    ///         job.run(send_report()).await??; // stopped if the lock is lost
-    ///         job.complete().await?;
-    ///     }
+    ///     // `run` stops the work if the lock is lost.
+    ///     Once::Due(job) => match job.run(send_report()).await? {
+    ///         Ok(()) => job.complete().await?,
+    ///         Err(error) => {
+    ///             job.fail(Outcome::Failed(None)).await?;
+    ///             return Err(error.into());
+    ///         }
+    ///     },
     ///     Once::Done(completion) => println!("done by {completion}"),
     ///     other => println!("not done: {other:?}"),
     /// }

@@ -210,7 +210,7 @@ impl Slot {
     /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
     /// let receipt = Slot::key("receipt")?.unlisted();
     /// if let Once::Due(job) = locks.lock("orders/42")?.once(&receipt).await? {
-    ///     job.run(async { /* send the receipt */ }).await?;
+    ///     job.run(async { /* send the receipt */ }).await?; // see `Lock::once` for work that can fail
     ///     job.complete().await?;
     /// }
     /// assert!(locks.jobs().await?.is_empty());
