@@ -51,10 +51,10 @@ Examples:
 #[command(name = "polylock", version, max_term_width = screen::COLUMNS, after_help = EXAMPLES)]
 pub(crate) struct Args {
     /// Log progress to standard error; -vv and -vvv add more detail
-    #[arg(short, long, global = true, action = ArgAction::Count)]
+    #[arg(short, long, global = true, action = ArgAction::Count, help_heading = "Logging")]
     pub(crate) verbose: u8,
     /// Format of polylock's own messages on standard error
-    #[arg(long, global = true, value_name = "FORMAT", default_value = "text")]
+    #[arg(long, global = true, value_name = "FORMAT", default_value = "text", help_heading = "Logging")]
     pub(crate) log_format: log::Format,
     #[command(subcommand)]
     pub(crate) action: Action,

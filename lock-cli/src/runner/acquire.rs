@@ -95,7 +95,7 @@ async fn wait_for_any(plan: &Plan, server: &Server, any: &AnyLock) -> Result<Opt
             Wait::TryOnce => any.try_acquire().await?,
             _ if ancestors::hold_all(any, server).await => {
                 return Err(Failure::usage(format!(
-                    "this runs inside other runs that hold all choices of {name:?}; it would wait for ever"
+                    "the runs that started this command hold all choices of {name:?}, so it would wait for ever"
                 )));
             }
             Wait::Within(timeout) => any.acquire_within(timeout).await?,
