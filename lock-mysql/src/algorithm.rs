@@ -18,14 +18,14 @@ use lock_core::{
     backend::{Attempt, Claim, Grant, Moment, Release, Renewal},
 };
 use lock_sql::{Retries, Retry as _, RowRequests as _, is_shared, lease};
-use sqlx::{AssertSqlSafe, Either, Row, mysql::MySqlQueryResult};
+use sqlx::Row;
 use tokio::time::timeout;
 use tracing::debug;
 
 use crate::{
     connection::{
         error::{Failure, read_only},
-        pool::{PooledConnection, or_put_back, prepare},
+        pool::{PooledConnection, prepare},
     },
     requests::{
         Requests,
@@ -35,7 +35,6 @@ use crate::{
         pending_acquires::PendingAcquire,
         transaction::{Committed, Transaction, put_back_after},
     },
-    sql_text::{hex, with_literals},
     statements::Dialect,
 };
 
@@ -87,16 +86,8 @@ impl Requests {
         }
         let mut connection = self.checkout_for(&claim.name).await?;
         if !is_shared(claim) && !self.contended.has_others_before(claim) {
-            connection = prepare(connection, self.statements.acquire_text(claim)).await?;
-            let (statements, ours) = (self.statements.clone(), claim.clone());
-            let request = |mut connection: PooledConnection| async move {
-                let acquired = statements.acquire(&ours).execute(&mut *connection).await;
-                or_put_back(connection, acquired).await
-            };
-            let late =
-                |(connection, _): (PooledConnection, MySqlQueryResult)| async { connection.put_back() };
             let acquired;
-            (connection, acquired) = self.answer_or_kill(connection, pending, request, late).await?;
+            (connection, acquired) = self.take_free_row(connection, claim, pending).await?;
             // Several rows mean that the table is damaged, which the transaction below reports.
             if acquired.rows_affected() == 1 {
                 connection.put_back();
@@ -120,18 +111,7 @@ impl Requests {
         claim: &Claim,
         pending: &Arc<PendingAcquire>,
     ) -> Result<Option<u64>, Failure> {
-        let mut connection = self.checkout_for(&claim.name).await?;
-        if self.statements.dialect == Dialect::MariaDb {
-            connection = prepare(connection, &self.statements.acquire_new).await?;
-        }
-        let (statements, ours) = (self.statements.clone(), claim.clone());
-        let request = |mut connection: PooledConnection| async move {
-            let token = statements.run_acquire_new(&mut connection, &ours).await;
-            or_put_back(connection, token).await
-        };
-        let late = |(connection, _): (PooledConnection, Option<u64>)| async { connection.put_back() };
-        let (connection, token) = self.answer_or_kill(connection, pending, request, late).await?;
-        connection.put_back();
+        let token = self.insert_row(self.checkout_for(&claim.name).await?, claim, pending).await?;
         self.tried_insert(claim, token.is_some());
         Ok(token)
     }
@@ -318,37 +298,11 @@ impl Requests {
             return Box::pin(self.release_shares(connection, claim)).await;
         }
         if !self.contended.contains(&claim.name) {
-            let text = self.statements.release();
-            let (name, owner) = (claim.name.as_str().as_bytes(), claim.owner.as_bytes().as_slice());
-            // Do not prepare the statement first, because that would keep the lock taken for another round trip.
-            let query = if connection.inner().has_prepared(text) {
-                Either::Left(sqlx::query(AssertSqlSafe(text.clone())).bind(name).bind(owner))
-            } else {
-                Either::Right(sqlx::raw_sql(with_literals(text, &[&hex(name), &hex(owner)])))
-            };
-            let request = |mut connection: PooledConnection| async move {
-                let released = match query {
-                    Either::Left(prepared) => prepared.execute(&mut *connection).await,
-                    Either::Right(text) => text.execute(&mut *connection).await,
-                };
-                is_gone.fetch_or(released.as_ref().is_ok_and(|done| done.rows_affected() > 0), Relaxed);
-                or_put_back(connection, released).await
-            };
-            let (contended, name) = (self.contended.clone(), claim.name.clone());
-            let late = |answer: Result<(PooledConnection, MySqlQueryResult), Failure>| async move {
-                let Ok((connection, released)) = answer else { return };
-                if released.rows_affected() == 0 {
-                    // Mark the lock as contended, so that the retry starts with the transaction. The retry may also
-                    // time out after one request.
-                    contended.set(&name, true);
-                }
-                connection.put_back();
-            };
             let released;
-            (connection, released) = connection.send(claim.lease, request, late).await?;
+            (connection, released) = self.free_row(connection, claim, is_gone).await?;
             if released.rows_affected() > 0 {
                 // Preparing only makes the next release faster, so an error does not matter.
-                let _ = prepare(connection, text).await.map(PooledConnection::put_back);
+                let _ = prepare(connection, self.statements.release()).await.map(PooledConnection::put_back);
                 return Ok(Release::Removed);
             }
         }

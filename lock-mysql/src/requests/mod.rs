@@ -10,6 +10,7 @@ pub(crate) mod pending_acquires;
 mod records;
 mod shares;
 pub(crate) mod transaction;
+mod uncontended;
 
 use std::{
     sync::{Arc, atomic::AtomicBool},
