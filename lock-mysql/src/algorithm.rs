@@ -17,7 +17,7 @@ use lock_core::{
     Error, ErrorKind, FencingToken, Result,
     backend::{Attempt, Claim, Grant, Moment, Release, Renewal},
 };
-use lock_sql::{Retries, Retry as _, RowRequests as _, is_shared, lease};
+use lock_sql::{__private::wait_for_listener, Retries, Retry as _, RowRequests as _, is_shared, lease};
 use sqlx::Row;
 use tokio::time::timeout;
 use tracing::debug;
@@ -135,7 +135,7 @@ impl Requests {
             // that the claim's queue entry names the listener.
             connecting = self.notifications.connect();
             if let Some(connected) = &mut connecting
-                && timeout(claim.lease / 24, connected).await.is_ok()
+                && timeout(wait_for_listener(claim), connected).await.is_ok()
             {
                 connecting = None;
                 subscription = self.notifications.subscribe(claim);

@@ -24,7 +24,7 @@ use lock_core::{
     FencingToken, Result,
     backend::{Attempt, Busy, Claim, Grant, Moment, Release, Renewal},
 };
-use lock_sql::{Retries, Retry as _, RowRequests as _, is_shared, lease};
+use lock_sql::{__private::wait_for_listener, Retries, Retry as _, RowRequests as _, is_shared, lease};
 use sqlx::{Row, postgres::PgRow};
 use tokio::time::timeout;
 
@@ -152,7 +152,7 @@ impl Requests {
             // that the claim's queue entry names the listener.
             connecting = self.notifications.as_ref().and_then(Notifications::connect);
             if let Some(connected) = &mut connecting
-                && timeout(claim.lease / 24, connected).await.is_ok()
+                && timeout(wait_for_listener(claim), connected).await.is_ok()
             {
                 connecting = None;
                 subscription = self.subscribe(claim);

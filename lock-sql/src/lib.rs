@@ -28,6 +28,21 @@
 //! | [`LockBatches`], [`RenewalBatches`] | Combine concurrent requests into one statement. |
 //! | [`Subscriptions`], [`ListenerTasks`] | Deliver notifications to waiting tasks. |
 //! | [`UnusedRows`] | Schedules the deletion of old rows. |
+//!
+//! ## The path of an acquire
+//!
+//! On MySQL, an acquire passes through these layers. The linked ones are in this crate.
+//!
+//! 1. `MysqlBackend` is the public type, and only forwards the call.
+//! 2. [`SqlBackend`] answers a waiter's poll with a read, and reserves connections for a holder.
+//! 3. [`LockBatches`] adds the acquire to a batch under load, and otherwise sends it alone.
+//! 4. [`start`] runs the request in a task, so that a cancellation does not stop it halfway.
+//! 5. [`LockRequests::acquire`] leads back into the database's crate.
+//! 6. `acquire_alone` waits for this client's own release of the lock, and chooses the retries.
+//! 7. [`Retry::retry`] repeats the request after a conflict, a broken connection or a missing table.
+//! 8. `try_acquire` chooses the statement, which `take_free_row` prepares if the lock is uncontended.
+//! 9. `answer_or_kill` ends the session of an unanswered request, so that it cannot take effect later.
+//! 10. [`PooledConnection::send`] runs the statement, and keeps the connection if the answer is late.
 
 mod access;
 mod account;
@@ -97,7 +112,7 @@ pub mod __private {
     pub use crate::failure::unsupported_product;
     pub use crate::findings::RECENT_ROWS;
     pub use crate::keep_unused::KeepUnused;
-    pub use crate::listener::{Listen, ListenerHandle};
+    pub use crate::listener::{Listen, ListenerHandle, wait_for_listener};
     pub use crate::new_names::NewNames;
     pub use crate::place::Place;
     pub use crate::pool::maintenance::KEEPALIVE_INTERVAL;

@@ -3,10 +3,10 @@
 //! A client has at most one listener, which it opens when a claim first has to wait. When the listener ends, all
 //! subscribed claims repeat their acquire, and open a new listener if they still have to wait.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use lock_core::backend::Moment;
+use lock_core::backend::{Claim, Moment};
 use tokio::{
     sync::{Mutex, oneshot},
     time::timeout,
@@ -40,6 +40,14 @@ pub trait Listen: Send + Sync + 'static {
 
     /// Closes a listener gracefully, so that the server does not log an aborted connection.
     async fn close(&self, connection: Self::Connection);
+}
+
+/// Returns how long an acquire waits for a new listener before it reports the lock as busy.
+///
+/// This is about a quarter of the request timeout of a short lease, which leaves time to repeat the acquire.
+#[must_use]
+pub fn wait_for_listener(claim: &Claim) -> Duration {
+    claim.lease / 24
 }
 
 /// Starts a listener on demand. Dropping the handle stops the listener.
