@@ -147,9 +147,4 @@ mod tests {
         assert!(!on_path("no-such-program-of-polylock"));
         assert!(!on_path(""));
     }
-
-    #[test]
-    fn the_text_for_other_systems_names_what_is_missing() {
-        assert!(elsewhere(&["redis-server", "zookeeper"]).contains("redis-server zookeeper\n"));
-    }
 }

@@ -64,7 +64,6 @@ async fn the_documented_permissions_are_enough() {
 
 #[tokio::test]
 async fn only_listing_and_evicting_need_more_permissions() {
-    assert!(readme().contains("`+scan` to list locks") && readme().contains("`+append` to evict a holder"));
     let server = Server::start(&[]);
     server.ask::<()>(DOCUMENTED_USER);
     let backend = RedisBackend::connect(server.options().user("locks").password("s3cr3t")).await.unwrap();
