@@ -1,6 +1,6 @@
 //! The reference of flags agrees with the help that clap generates. `cargo xtask docs` writes it.
 
-use std::{env, fs, path::Path};
+use std::{collections::HashSet, env, fs, path::Path};
 
 use crate::support::{polylock, text};
 
@@ -13,6 +13,8 @@ This page shows the `--help` of every subcommand. For an introduction, read the 
 [scheduled jobs](../jobs.md) and [crontabs](../cron.md). The [glossary](../concepts.md#glossary) explains the terms.
 
 A `DURATION` is a number of seconds, a text such as `500ms`, `1h 30m` or `1D`, or `hourly`, `daily` or `weekly`.
+
+The flags for logging, and `--url`, `--url-file` and `--local`, are explained only where they first appear.
 ";
 
 #[test]
@@ -25,13 +27,27 @@ fn the_reference_of_flags_agrees_with_the_help() {
         .map(|command| section(&[command]))
         .collect();
     assert!(sections.contains("## polylock run\n"), "{overview}");
-    let wanted = format!("{INTRODUCTION}{overview}{sections}");
+    let wanted = format!("{INTRODUCTION}{overview}{}", without_repeats(&sections));
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/flags.md");
     if env::var_os("POLYLOCK_BLESS").is_some() {
         fs::write(&file, &wanted).unwrap();
     }
     let found = fs::read_to_string(&file).unwrap_or_default();
     assert!(found == wanted, "docs/reference/flags.md is out of date; `cargo xtask docs` writes it");
+}
+
+/// Removes the flags for logging, which the overview has, and shortens repeats of other shared flags to their names.
+fn without_repeats(sections: &str) -> String {
+    let (mut page, mut seen) = (String::new(), HashSet::new());
+    let lines: Vec<_> = sections.split_inclusive('\n').collect();
+    for entry in lines.chunk_by(|_, next| *next == "\n" || next.starts_with("          ")) {
+        match entry[0].split_whitespace().next() {
+            Some("Logging:" | "-v," | "--log-format") => {}
+            Some("--url" | "--url-file" | "--local" | "-h,") if !seen.insert(entry) => page += entry[0],
+            _ => page += &entry.concat(),
+        }
+    }
+    page.replace("\n\n```\n", "\n```\n")
 }
 
 fn section(command: &[&str]) -> String {
