@@ -10,8 +10,12 @@ use std::{
 };
 
 use async_trait::async_trait;
-use futures_util::future::{join_all, try_join_all};
+use futures_util::{
+    TryFutureExt,
+    future::{join_all, try_join_all},
+};
 use lock_core::{
+    __private::unless_lookup_stalls,
     Error, ErrorKind, FencingToken, Name, Result,
     backend::{
         Attempt, Backend, Claim, Owner, RecordNotification, RecordWrite, Release, Renewal, ServerInfo,
@@ -122,7 +126,14 @@ impl Primaries {
     async fn guarantees(&self) -> Result<Guarantees> {
         let (mut common, mut unavailable) = (None, None);
         let primaries = self.all().await?;
-        let read: Vec<_> = primaries.iter().map(|primary| primary.guarantees()).collect();
+        let has_answer = AtomicBool::new(false);
+        let read: Vec<_> = primaries
+            .iter()
+            .map(|primary| {
+                let read = primary.guarantees().inspect_ok(|_| has_answer.store(true, Relaxed));
+                unless_lookup_stalls(primary.host().unwrap_or_default(), || has_answer.load(Relaxed), read)
+            })
+            .collect();
         for read in join_all(read).await {
             match read {
                 Ok(next) => common = Some(common.map_or(next, |all| guarantees::common(all, next))),
