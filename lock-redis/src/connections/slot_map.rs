@@ -1,6 +1,6 @@
 //! Reads a cluster node's slot map, and checks that the node belongs to the cluster that stores our locks.
 
-use std::ops::RangeInclusive;
+use std::{collections::HashSet, ops::RangeInclusive};
 
 use lock_core::{
     Error, ErrorKind, Result,
@@ -46,17 +46,40 @@ impl SlotMap {
 
     /// Returns `true` if both maps describe the same cluster.
     ///
-    /// A cluster has no ID, so we look for a node with the same random ID. That node must still have one of its slots,
+    /// A cluster has no ID, so we compare the random IDs of its nodes. A common node does not prove anything by itself,
     /// because a removed node can keep its ID when it joins another cluster.
     pub(crate) fn is_same_cluster(&self, other: &Self) -> bool {
-        self.0.iter().any(|range| other.0.iter().any(|other| range.shares_a_slot_and_a_node(other)))
+        self.has_an_unchanged_node_in(other)
+            || self.has_half_of_its_slots_in(other)
+                && (other.has_half_of_its_slots_in(self) || self.has_most_nodes_in(other))
     }
-}
 
-impl SlotRange {
-    fn shares_a_slot_and_a_node(&self, other: &Self) -> bool {
-        self.slots.start().max(other.slots.start()) <= self.slots.end().min(other.slots.end())
-            && self.nodes.iter().any(|(_, id)| other.nodes.iter().any(|(_, other)| id == other))
+    /// Returns `true` if a node has exactly the same range of slots in both maps, as after the others were replaced.
+    fn has_an_unchanged_node_in(&self, other: &Self) -> bool {
+        self.0.iter().any(|range| {
+            let mut theirs =
+                other.0.iter().filter(|other| other.slots == range.slots).flat_map(|other| &other.nodes);
+            theirs.any(|(_, id)| range.nodes.iter().any(|(_, ours)| ours == id))
+        })
+    }
+
+    /// Returns `true` if most of this map's nodes, and at least two, are also in `other`. That identifies a cluster
+    /// that has grown so much that new nodes serve most of its slots.
+    fn has_most_nodes_in(&self, other: &Self) -> bool {
+        let ids = self.ids();
+        let common = ids.intersection(&other.ids()).count();
+        common > 1 && 2 * common > ids.len()
+    }
+
+    fn ids(&self) -> HashSet<&String> {
+        self.0.iter().flat_map(|range| &range.nodes).map(|(_, id)| id).collect()
+    }
+
+    fn has_half_of_its_slots_in(&self, other: &Self) -> bool {
+        let ids = other.ids();
+        let count = |range: &SlotRange| range.slots.clone().count();
+        let common = self.0.iter().filter(|range| range.nodes.iter().any(|(_, id)| ids.contains(id)));
+        2 * common.map(count).sum::<usize>() >= self.0.iter().map(count).sum()
     }
 }
 
@@ -126,8 +149,9 @@ mod tests {
 
     /// Builds a slot map. Each word of `shards` is a primary with its replicas, and each letter is a node's ID.
     fn map(shards: &str) -> SlotMap {
-        let range = |(slot, ids): (usize, &str)| SlotRange {
-            slots: slot..=slot,
+        let size = 16384 / shards.split(' ').count();
+        let range = |(index, ids): (usize, &str)| SlotRange {
+            slots: index * size..=(index + 1) * size - 1,
             primary: Address::new("h", 1),
             nodes: ids.chars().map(|id| (Address::new("h", 1), id.into())).collect(),
         };
@@ -135,14 +159,14 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_recognised_after_failovers_but_not_by_one_recycled_node() {
+    fn a_cluster_is_recognised_after_failovers_but_not_by_one_node_with_other_slots() {
         for (other, is_same) in [
             ("A B C", true),
             ("x b c y", true),
             ("x y z", false),
             ("x y c", true),
             ("c y z", false),
-            ("c", false),
+            ("a", false),
         ] {
             assert_eq!(map("aA bB cC").is_same_cluster(&map(other)), is_same, "{other}");
         }
@@ -152,8 +176,8 @@ mod tests {
     fn a_cluster_is_recognised_after_it_has_more_than_doubled() {
         assert!(map("a b c").is_same_cluster(&map("a b c w x y z")));
         assert!(map("aA").is_same_cluster(&map("aA yY zZ")));
-        assert!(!map("aA").is_same_cluster(&map("y z A")));
-        assert!(!map("a").is_same_cluster(&map("y z a")));
+        assert!(!map("aA").is_same_cluster(&map("A y z")));
+        assert!(!map("a").is_same_cluster(&map("a y z")));
         assert!(!map("a b c w x y z").is_same_cluster(&map("x y z")));
     }
 }
