@@ -1,5 +1,5 @@
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet, VecDeque},
     fmt, io,
     net::SocketAddr,
     sync::{
@@ -20,7 +20,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::{
     Class, Dialect, Failure, Settings, Target, account::Account, certificates::Certificates, is_local,
-    is_socket, on_blocking_thread, relay::Relay, server_name,
+    is_socket, on_blocking_thread, relay::Relay, server_name, silence::found_silent,
 };
 
 /// Opens connections to a server: loads the credentials, resolves the name, negotiates TLS and logs in.
@@ -301,7 +301,7 @@ impl<D: Dialect> Access<D> {
     }
 
     /// Looks up the server, and tries its addresses in turn until one answers, as libpq does. The address that worked
-    /// last comes first, so that a silent address delays only one login.
+    /// last comes first. A silent address moves to the end, because its whole timeout could cost a holder its lock.
     async fn attempt<T: Send, F>(
         &self,
         target: &Target,
@@ -321,8 +321,16 @@ impl<D: Dialect> Access<D> {
         let (mut addresses, mut failures) = (resolve(server, &self.login).await?, Vec::new());
         let preferred = self.addresses.lock().get(server).copied();
         addresses.sort_by_key(|address| Some(*address) != preferred);
-        for address in addresses {
-            match self.attempt_at(target, Some(address), is_relayed, open).await {
+        let mut queue: VecDeque<_> = addresses.into_iter().map(|address| (address, true)).collect();
+        while let Some((address, may_postpone)) = queue.pop_front() {
+            let outcome = tokio::select! {
+                outcome = self.attempt_at(target, Some(address), is_relayed, open) => outcome,
+                () = found_silent(address), if may_postpone && !queue.is_empty() => {
+                    queue.push_back((address, false));
+                    continue;
+                }
+            };
+            match outcome {
                 Err(failure) if !failure.is_answer() => failures.push(failure),
                 outcome => {
                     return outcome.inspect(|_| _ = self.addresses.lock().insert(server.clone(), address));

@@ -74,6 +74,7 @@ mod round_trips;
 mod row_requests;
 mod shares;
 mod shutdown;
+mod silence;
 mod status;
 mod subscriptions;
 mod syntax;

@@ -31,6 +31,7 @@ const MEMBERS: Need = AnyOf(&["etcd", "redis-cluster", "redis-quorum", "redis-se
 
 pub(crate) const CASES: &[Case] = &[
     case!(bad_addresses_do_not_hide_a_good_one, BuiltIn, Wire),
+    case!(a_silent_address_does_not_use_up_a_long_connect_timeout, Fixture("postgres"), Wire),
     case!(a_slow_login_does_not_lead_to_the_next_address, Fixture("postgres"), Wire),
     case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_new_client, MEMBERS),
     case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_recovery, MEMBERS, BuiltIn, ServerProcess),
@@ -60,6 +61,17 @@ async fn bad_addresses_do_not_hide_a_good_one(test: Test) -> Outcome {
     client.acquire(&test.name()).await?;
     expect!(client.release().await?, "the lock was lost");
     Ok(())
+}
+
+async fn a_silent_address_does_not_use_up_a_long_connect_timeout(test: Test) -> Outcome {
+    let ((_link, good), resolver) = (link(&test)?, Resolver::new()?);
+    let silent = SocketAddr::from((Ipv4Addr::new(127, 255, fastrand::u8(..), 4), good.port()));
+    let _silent = never_answer(silent).await?;
+    resolver.answer(0, &[silent.ip(), good.ip()])?;
+    let url =
+        test.server().url(Some(good)).replace(&good.ip().to_string(), "localhost") + "&connect_timeout=1h";
+    let client = timeout(Duration::from_secs(30), resolver.client_at(&test, &url)).await;
+    client.map_err(|_| "the client waited for the silent address")?.map(drop)
 }
 
 /// The other address of `localhost` can belong to another server, such as one in a container.
