@@ -19,9 +19,10 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// How long a connection may be idle before it is closed, unless it is one of the last [`FEW`].
 const MAX_IDLE: Duration = Duration::from_secs(2);
 
-/// A pool keeps this many idle connections for [`MAX_IDLE_OF_FEW`], so that periodic bursts need no logins.
+/// A pool keeps this many idle connections for [`MAX_IDLE_OF_FEW`], so that frequent bursts need no logins. With a
+/// longer time, a dozen clients with occasional bursts would use up PostgreSQL's connections.
 const FEW: usize = 6;
-const MAX_IDLE_OF_FEW: Duration = Duration::from_secs(25);
+const MAX_IDLE_OF_FEW: Duration = Duration::from_secs(6);
 
 /// How often an idle connection is tested. This also tells firewalls and the server that the client is still alive.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);

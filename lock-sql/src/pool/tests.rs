@@ -74,7 +74,7 @@ async fn dead_idle_connections_are_replaced_within_a_short_request_timeout() {
 
 #[tokio::test]
 async fn a_few_connections_stay_for_the_next_burst() {
-    for (idle_seconds, expected) in [(4, 6), (29, 1)] {
+    for (idle_seconds, expected) in [(4, 6), (7, 1)] {
         let pool = Pool::new(Arc::new(Counter { attempts: AtomicU32::new(0), limit: 0 }), 10);
         let since = Moment::now() - Duration::from_secs(idle_seconds);
         pool.state.lock().idle.extend((0..10).map(|_| Idle { connection: Box::default(), since }));

@@ -86,8 +86,6 @@ pub(crate) async fn the_connections_of_a_burst_are_closed(
         )
         .await;
     }
-    // Sleep before polling, because a pool keeps a few connections for this long, and each poll starts a process.
-    sleep(Duration::from_secs(25)).await;
     until("at most two connections are left", || connections() <= 2).await;
 }
 
