@@ -45,6 +45,9 @@ const START_AFTER: Duration = Duration::from_millis(10);
 /// How long a lock must be held before the connection for its renewals is opened. Shorter work saves that login.
 const CONNECT_AFTER: Duration = Duration::from_millis(100);
 
+/// How long new locks skip that step after it has failed, so that a full server is not asked again for each lock.
+const CONNECT_PAUSE: Duration = Duration::from_secs(30);
+
 /// Renewals that are due within this time of each other may begin together.
 const LONGEST_STEP: Duration = Duration::from_millis(100);
 
@@ -212,10 +215,13 @@ impl Renewer {
 async fn connect_early(lock: &LockState) -> Infallible {
     let (requests, name) = (&lock.requests, &lock.claim.name);
     requests.sleep(CONNECT_AFTER).await;
-    if let Err(error) =
-        Box::pin(requests.ask("preparing to renew", name, requests.backend().ready(name))).await
+    let is_paused = requests.connect_early_from.lock().is_some_and(|from| requests.clock.now() < from);
+    if !is_paused
+        && let Err(error) =
+            Box::pin(requests.ask("preparing to renew", name, requests.backend().ready(name))).await
     {
         debug!(%name, %error, "the first renewal has to connect");
+        *requests.connect_early_from.lock() = Some(requests.clock.now() + CONNECT_PAUSE);
     }
     std::future::pending().await
 }

@@ -20,8 +20,8 @@ use super::{
 use crate::{
     Name, Result,
     backend::{
-        Attempt, Backend, BackgroundThread, Backoff, Claim, Clock, Lease, MAX_ROUND_TRIPS, Moment, Release,
-        Renewal, watch_round_trips,
+        Attempt, Backend, BackgroundThread, Backoff, Claim, Clock, Lease, MAX_ROUND_TRIPS, Moment, Mutex,
+        Release, Renewal, watch_round_trips,
     },
 };
 
@@ -40,6 +40,8 @@ pub(crate) struct Requests {
     pub(crate) counters: Counters,
     /// How long a request to acquire or release may take.
     pub(crate) timeout: Duration,
+    /// When the next holder may open the connection for renewals early, if an attempt has failed.
+    pub(crate) connect_early_from: Mutex<Option<Moment>>,
     warned_of_short_lease: AtomicBool,
     /// A mutex that is held while the backend closes, so that a second call to `close` waits for the first call.
     closing: tokio::sync::Mutex<()>,
@@ -61,6 +63,7 @@ impl Requests {
             clock,
             counters: Counters::default(),
             timeout,
+            connect_early_from: Mutex::default(),
             warned_of_short_lease: AtomicBool::new(false),
             closing: tokio::sync::Mutex::default(),
             thread,

@@ -137,3 +137,15 @@ async fn a_set_of_a_hundred_locks_is_released_in_a_few_round_trips() {
     timeout(15 * millis(20), set.release()).await.unwrap().unwrap();
     assert_eq!(locks.statistics().release.answers, 100);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_connection_for_renewals_costs_no_lock_and_is_not_tried_for_each() {
+    let (locks, script) = World::new().client_with(Options::default());
+    script.always(RequestKind::Ready, Injection::Refuse);
+    for _ in 0..10 {
+        script.next(RequestKind::Ready, Injection::Pass);
+        let guard = locks.lock("a").unwrap().acquire().await.unwrap();
+        guard.run(sleep(millis(200))).await.unwrap();
+    }
+    assert_eq!(script.calls(RequestKind::Ready), 10 + 1);
+}

@@ -23,6 +23,8 @@ pub(crate) struct Faulty<B> {
 /// One of the requests that can fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum RequestKind {
+    /// [`Backend::ready`].
+    Ready,
     /// [`Backend::acquire`].
     Acquire,
     /// [`Backend::renew`].
@@ -171,7 +173,7 @@ impl<B: Backend> Backend for Faulty<B> {
     }
 
     async fn ready(&self, name: &Name) -> Result<()> {
-        self.backend.ready(name).await
+        self.script.play(RequestKind::Ready, self.backend.ready(name)).await
     }
 
     async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
