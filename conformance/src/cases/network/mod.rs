@@ -127,7 +127,9 @@ async fn a_waiter_that_finds_a_dead_connection_replaces_its_listener(test: Test)
         // Give the waiter time to open its listener.
         sleep(Duration::from_secs(2)).await;
         waiter.link.forget_connections();
-        drop(waiter.acquire(&test.name()).await?);
+        // One request hangs, while the other is answered on a new connection.
+        let names = [test.name(), test.name()];
+        drop(tokio::try_join!(waiter.acquire(&names[0]), waiter.acquire(&names[1]))?);
         held.release().await
     };
     let granted = timeout(BEFORE_KEEPALIVE, async { tokio::try_join!(waiter.acquire(&name), fault) }).await;
