@@ -47,7 +47,7 @@ impl UnusedRows {
     /// between cleanups, so that a table with a backlog shrinks again.
     pub const LIMIT: u32 = 2 * INTERVAL;
 
-    /// Records how many rows a cleanup has deleted, which determines when the next one runs.
+    /// Records how many old rows a cleanup has found, which determines when the next one runs.
     #[doc(hidden)]
     pub fn deleted(&self, rows: u64) {
         self.turns.to_skip.store(if rows < Self::LIMIT.into() { SKIPPED } else { 0 }, Relaxed);
