@@ -13,7 +13,9 @@ use lock_core::{
 use lock_mysql::MysqlBackend;
 use tokio::time::timeout;
 
-use crate::support::{Kind, Server, Session, TIMEOUT, busy, claim, held, subscribed, until_answered};
+use crate::support::{
+    Kind, Server, Session, TIMEOUT, busy, claim, held, lasting, subscribed, until_answered,
+};
 
 /// Acquires, renews, hands over and releases a lock, with two clients.
 async fn works(holder: &impl Backend, waiter: &impl Backend, name: &str) {
@@ -119,7 +121,7 @@ on_both!(waiting_claims_ask_again_when_their_connection_or_the_server_is_killed)
 async fn waiting_claims_ask_again_when_their_connection_or_the_server_is_killed(kind: Kind) {
     let server = Server::start(kind, &[]);
     let (holder, waiter) = (server.backend().await, server.backend().await);
-    let (ours, theirs) = (claim("a"), claim("a"));
+    let (ours, theirs) = (lasting("a"), lasting("a"));
     held(&holder, &ours).await;
     let notification = subscribed(&waiter, &theirs).await;
     server.sql(&format!("KILL {}", server.sessions(Session::is_listener)[0].id));
