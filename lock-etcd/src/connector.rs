@@ -61,7 +61,10 @@ impl Connector {
             let (member, mut addresses, is_second_chance) = if let Some(member) = search.next_member().await {
                 let mut addresses = member.addresses.clone();
                 addresses.retain(|address| {
-                    self.logins.admit(&address.to_string()).map_err(|recent| search.failed(recent)).is_ok()
+                    self.logins
+                        .admit(&address.to_string())
+                        .map_err(|recent| search.failed(&member, recent))
+                        .is_ok()
                 });
                 (member, addresses, false)
             } else if let Some((member, address)) = timed_out.take().filter(|_| !has_candidate) {
@@ -72,7 +75,9 @@ impl Connector {
             let name = &self.options.members[member.index];
             while !addresses.is_empty() {
                 let opened = client::open(name, &addresses, tls.clone(), &self.options.login).await;
-                let Ok(client) = opened.map_err(|failure| search.failed(failure.error)) else { break };
+                let Ok(client) = opened.map_err(|failure| search.failed(&member, failure.error)) else {
+                    break;
+                };
                 addresses.retain(|address| *address != client.address);
                 let (peer, address) = (client.address, client.address.to_string());
                 let is_last = is_second_chance || addresses.is_empty() && search.is_last_chance();
@@ -106,7 +111,7 @@ impl Connector {
                             return Err(error.into());
                         }
                         refusals.extend((!error.is_transient()).then(|| error.clone()));
-                        search.failed(error);
+                        search.failed(&member, error);
                     }
                 }
             }

@@ -54,7 +54,7 @@ impl Round<'_> {
             let (endpoints, limit) = self.endpoints(&mut member);
             for endpoint in endpoints {
                 if let Err(recent) = logins.admit(&endpoint) {
-                    search.failed(recent);
+                    search.failed(&member, recent);
                     continue;
                 }
                 match self.ask(&member, &endpoint, limit).await.inspect(|_| logins.accepted(&endpoint)) {
@@ -72,7 +72,7 @@ impl Round<'_> {
                             failed_early = Some(member.index);
                             self.start_diagnosis(member.index, &endpoint);
                         }
-                        search.failed(logins.failed(&endpoint, self.connector.explain(&failure)));
+                        search.failed(&member, logins.failed(&endpoint, self.connector.explain(&failure)));
                     }
                 }
             }

@@ -148,11 +148,11 @@ impl<I: Copy + Eq + Send, C: Send> Search<'_, I, C> {
         self.untried.is_empty() && self.candidates.is_empty()
     }
 
-    /// Records why an address could not be used.
-    pub fn failed(&mut self, error: Error) {
-        // Do not repeat a wrong password or certificate. The current member is the last in the list.
+    /// Records why an address of this member could not be used.
+    pub fn failed(&mut self, member: &Member, error: Error) {
+        // Do not repeat a wrong password or certificate.
         if !error.is_worth_retrying() {
-            self.unreached.pop_back();
+            self.unreached.retain(|other| other.index != member.index);
         }
         self.errors.push(error);
     }
@@ -348,6 +348,22 @@ mod tests {
         lookup.send(vec![SocketAddr::from(([127, 0, 0, 3], 0))]).unwrap();
         while search.next_member().await.unwrap().index != 0 {}
         assert!(search.next_member().await.is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_member_that_refuses_the_client_is_not_tried_again() {
+        let _lookup = hang_lookups("stopped.invalid");
+        let listed = Address::parse_list("127.0.0.1,127.0.0.2,stopped.invalid", 1).unwrap();
+        let members = Members::<char>::new(listed, Login::new(Duration::from_secs(1)));
+        let mut search = members.search::<()>(0);
+        search.next_member().await.unwrap();
+        let refusing = search.next_member().await.unwrap();
+        for address in ["IPv4", "IPv6"] {
+            search.failed(&refusing, Error::new(ErrorKind::Denied, address));
+        }
+        for _ in 0..2 {
+            assert_eq!(search.next_member().await.map(|member| member.index), Some(0));
+        }
     }
 
     #[tokio::test]
