@@ -55,9 +55,7 @@ impl Lock {
 
     /// Returns the pause, and whether this user may read it.
     pub(crate) async fn read_pause_and_permission(&self) -> Result<(Option<PauseRecord>, bool)> {
-        let record = self.pause_lock()?.read_record_of(KEY).await;
-        let may_read = record.is_ok();
-        Ok((PauseRecord::of(record)?, may_read))
+        PauseRecord::with_permission(self.pause_lock()?.read_record_of(KEY).await)
     }
 
     /// Rewrites the record of a long pause, so that it does not expire on the server.
@@ -82,7 +80,10 @@ impl PauseRecord {
     ///
     /// Also returns whether this user has permission to read the pause.
     pub(crate) async fn read(job: &Guard) -> Result<(Option<Self>, bool)> {
-        let record = job.lock.read_record_of_lock(&lock_name(job.name())?, KEY).await;
+        Self::with_permission(job.lock.read_record_of_lock(&lock_name(job.name())?, KEY).await)
+    }
+
+    fn with_permission(record: Result<Option<Record>>) -> Result<(Option<Self>, bool)> {
         let may_read = record.is_ok();
         Ok((Self::of(record)?, may_read))
     }
