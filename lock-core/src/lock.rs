@@ -361,7 +361,7 @@ impl Lock {
     /// # Errors
     ///
     /// Returns the same errors as [`status`](Self::status), and [`ErrorKind::Unsupported`] if the holder does not use
-    /// polylock.
+    /// polylock. If the lock has several holders, some may have been evicted despite the error.
     ///
     /// # Cancel safety
     ///
