@@ -23,7 +23,8 @@ use lock_core::{
     backend::{Address, Attempt, Busy, Claim, Owner, PendingReleases},
 };
 use lock_sql::{
-    __private::NewNames, __private::warn_of_dropped_tables, Retries, Retry, RowRequests, UnusedRows,
+    __private::{NewNames, warn_of_dropped_tables},
+    Retries, Retry, RowRequests, UnusedRows,
 };
 use sqlx::{Row, mysql::MySqlRow};
 

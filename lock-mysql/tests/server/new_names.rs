@@ -123,6 +123,33 @@ async fn a_cleanup_skips_the_rows_that_another_one_has_locked(kind: Kind) {
 }
 
 #[tokio::test]
+async fn a_cleanup_searches_a_few_more_times_if_others_have_taken_all_that_it_found() {
+    let server = &Server::start(Kind::MariaDb, &["--general-log", "--log-output=TABLE"]);
+    server.sql(&server.options().migration());
+    server.sql("INSERT INTO polylock (name, used) SELECT seq, '2000-01-01' FROM seq_1_to_1000");
+    let other_cleanups = server.lock_rows("TRUE").await;
+    backend(server, "").await;
+    let searches = "SELECT COUNT(*) FROM mysql.general_log
+        WHERE argument LIKE '%DATEDIFF%ORDER BY used%' AND user_host LIKE 'locks%'";
+    assert_eq!(server.sql(searches), "4\n");
+    other_cleanups.release();
+}
+
+#[tokio::test]
+async fn a_cleanup_skips_only_the_tables_from_which_the_user_may_not_delete() {
+    let server = &Server::start(Kind::MariaDb, &[]);
+    server.sql(&server.options().migration());
+    server.sql(
+        "INSERT INTO polylock (name, used) VALUES ('old', '2000-01-01');
+        INSERT INTO polylock_fence VALUES ('older', 1, '2000-01-01');
+        REVOKE DELETE ON app.* FROM 'locks'@'127.0.0.1';
+        GRANT DELETE ON polylock_fence TO 'locks'@'127.0.0.1'",
+    );
+    backend(server, "").await;
+    assert_eq!(server.sql("SELECT name FROM polylock UNION SELECT name FROM polylock_fence"), "old\n");
+}
+
+#[tokio::test]
 async fn cleanups_are_rare_while_no_row_is_old() {
     let server = &Server::start(Kind::MariaDb, &["--general-log", "--log-output=TABLE"]);
     let backend = backend(server, "").await;
