@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use lock_conformance::logs::Log;
 use lock_core::{
     ErrorKind, FencingToken,
     backend::{Backend, Claim, Owner, RecordWrite, Release, Renewal, Written},
@@ -147,7 +148,9 @@ async fn the_documented_permissions_are_enough() {
     let other = Acl::new(Permission::CREATE | Permission::READ, AuthId::anyone());
     admin.set_acl("/locks", &[other], None).await.unwrap();
     let other = server.backend().await;
+    let (log, _logging) = Log::start();
     assert_eq!(other.names("").await.unwrap(), []);
+    assert!(log.text().contains("locks that this user may not read hidden=1"), "{}", log.text());
     for answer in
         [other.status(&ours.name).await.map(drop), other.read_record(&ours.name, "").await.map(drop)]
     {
