@@ -20,10 +20,11 @@ use self::{
 };
 use crate::{
     Need::{self, AnyOf, BuiltIn, ChangePassword, Fixture, FullTier, OwnServer, ServerProcess, Wire},
-    ServerAction, Test,
+    Server, ServerAction, Test,
     case::{Case, Failure, Outcome, case},
     holder::Holder,
     link::{Direction, Link},
+    servers::RedisCluster,
 };
 
 /// The fixtures whose URLs can list several members.
@@ -35,6 +36,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_slow_login_does_not_lead_to_the_next_address, Fixture("postgres"), Wire),
     case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_new_client, MEMBERS),
     case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_recovery, MEMBERS, BuiltIn, ServerProcess),
+    case!(the_lookup_of_an_announced_primary_does_not_hold_up_a_new_client, Fixture("redis-cluster")),
     case!(a_waiter_that_finds_a_dead_connection_replaces_its_listener, AnyOf(&["mariadb", "postgres"])),
     case!(a_failed_lookup_is_named_in_the_error, BuiltIn, Wire, FullTier),
     case!(a_holder_connects_and_reconnects_while_lookups_are_slow, BuiltIn, Wire, FullTier),
@@ -115,6 +117,20 @@ async fn the_lookup_of_a_stopped_member_does_not_hold_up_a_recovery(test: Test) 
         .await
         .map_err(|_| "the client waited for the lookup")??;
     Ok(())
+}
+
+async fn the_lookup_of_an_announced_primary_does_not_hold_up_a_new_client(test: Test) -> Outcome {
+    let resolver = Resolver::new()?;
+    let cluster = RedisCluster::start(&["--cluster-announce-hostname", "127.0.0.1"])?;
+    let (listed, stopped) = (&cluster.nodes()[0], &cluster.nodes()[1]);
+    listed.command(&["CONFIG", "SET", "cluster-preferred-endpoint-type", "hostname"])?;
+    stopped.command(&["CONFIG", "SET", "cluster-announce-hostname", "stopped.invalid"])?;
+    while !listed.command(&["CLUSTER", "SLOTS"])?.contains("stopped.invalid") {
+        sleep(Duration::from_millis(100)).await;
+    }
+    let url = format!("redis-cluster://{}", listed.address());
+    let client = timeout(BEFORE_LOOKUP_TIMEOUT, resolver.client_at(&test, &url)).await;
+    client.map_err(|_| "the client waited for the lookup")?.map(drop)
 }
 
 async fn a_waiter_that_finds_a_dead_connection_replaces_its_listener(test: Test) -> Outcome {
