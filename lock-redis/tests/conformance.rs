@@ -61,9 +61,8 @@ fn quorum() -> DriverFixture {
         .with_offers(RedisQuorum::OFFERS)
         .with_ttl(TTL_OF_SEVERAL)
         .with_groups(&["exclusion", "fencing", "guarantees", "laws", "network", "release"])
-        // Raise `max_lease`, because the cases use leases of several minutes. The timeout is long because a quorum
-        // tries to connect only once, and a loaded machine can stall.
-        .with_url_suffix("?max_lease=10m&connect_timeout=10s")
+        // Raise `max_lease`, because the cases use leases of several minutes.
+        .with_url_suffix("?max_lease=10m")
         .with_guarantees(|quorum| {
             quorum.backend = "Redis quorum";
             (quorum.fairness, quorum.records, quorum.shares) = (Fairness::None, false, false);
