@@ -20,7 +20,7 @@ use std::{
 use async_trait::async_trait;
 use lock_core::{
     Error, Name, Result,
-    backend::{Address, Attempt, Busy, Claim, Owner, PendingReleases},
+    backend::{Address, Attempt, Busy, Claim, Moment, Mutex, Owner, PendingReleases},
 };
 use lock_sql::{
     __private::{NewNames, warn_of_dropped_tables},
@@ -62,6 +62,8 @@ pub(crate) struct Requests {
     pub(crate) contended: Arc<ContendedNames>,
     pub(crate) releases: PendingReleases,
     pub(crate) new_names: NewNames,
+    /// When the insert of a new name must include the check of the tables again.
+    table_check_due: Mutex<Moment>,
     unused_rows: Arc<UnusedRows>,
     /// Whether this client has ever tried to acquire a lock. Until then it cannot start a job, so it may read stale
     /// records from a replica.
@@ -81,6 +83,7 @@ impl Requests {
             releases: PendingReleases::default(),
             acquires: Arc::default(),
             new_names: NewNames::default(),
+            table_check_due: Mutex::new(Moment::now()),
             unused_rows: Arc::default(),
             takes_locks: AtomicBool::new(false),
         }

@@ -1,11 +1,14 @@
 //! Sends the single statements for a lock that has no waiters, and handles answers that arrive after a timeout.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering::Relaxed},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
-use lock_core::backend::Claim;
+use lock_core::backend::{Claim, Moment};
 use sqlx::{AssertSqlSafe, Either, mysql::MySqlQueryResult};
 
 use super::{Requests, pending_acquires::PendingAcquire};
@@ -17,6 +20,10 @@ use crate::{
     sql_text::{hex, with_literals},
     statements::Dialect,
 };
+
+/// How long inserts leave out the check of the tables after it has passed. The check slows down a stream of new names
+/// even when it skips the catalog, and the insert has its own guard against a missing primary key.
+const TABLE_CHECK_LASTS: Duration = Duration::from_millis(50);
 
 type Updated = Result<(PooledConnection, MySqlQueryResult), Failure>;
 
@@ -44,16 +51,22 @@ impl Requests {
         claim: &Claim,
         pending: &Arc<PendingAcquire>,
     ) -> Result<Option<u64>, Failure> {
-        if self.statements.dialect == Dialect::MariaDb {
-            connection = prepare(connection, &self.statements.acquire_new).await?;
+        let (statements, ours, began) = (self.statements.clone(), claim.clone(), Moment::now());
+        let must_check = began >= *self.table_check_due.lock();
+        let text =
+            Arc::clone(if must_check { &statements.check_and_acquire_new } else { &statements.acquire_new });
+        if statements.dialect == Dialect::MariaDb {
+            connection = prepare(connection, &text).await?;
         }
-        let (statements, ours) = (self.statements.clone(), claim.clone());
         let request = |mut connection: PooledConnection| async move {
-            let token = statements.run_acquire_new(&mut connection, &ours).await;
+            let token = statements.run_acquire_new(text, &mut connection, &ours).await;
             or_put_back(connection, token).await
         };
         let (connection, token) = self.answer_or_kill(connection, pending, request, put_back).await?;
         connection.put_back();
+        if must_check {
+            *self.table_check_due.lock() = began + TABLE_CHECK_LASTS;
+        }
         Ok(token)
     }
 

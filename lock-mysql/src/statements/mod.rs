@@ -51,6 +51,7 @@ pub(crate) struct Statements {
     acquire: Arc<str>,
     acquire_again: Arc<str>,
     pub(crate) acquire_new: Arc<str>,
+    pub(crate) check_and_acquire_new: Arc<str>,
     release: Arc<str>,
     acquire_contended: Acquire,
     try_acquire_contended: Acquire,
@@ -129,7 +130,8 @@ impl Statements {
             batches: BatchStatements::new(table, dialect),
             acquire: prepared(include_str!("acquire.sql")),
             acquire_again: prepared(include_str!("acquire_again.sql")),
-            acquire_new: checked(acquire_new, &[LOCKS, QUEUES]).into(),
+            acquire_new: text(acquire_new),
+            check_and_acquire_new: checked(acquire_new, &[LOCKS, QUEUES]).into(),
             release: prepared(include_str!("release.sql")),
             acquire_contended: acquire_text(QUEUE[0]),
             try_acquire_contended: acquire_text(QUEUE[1]),
@@ -177,9 +179,10 @@ impl Statements {
         }
     }
 
-    /// Runs `acquire_new.sql`. Returns the fencing token if the lock had no row.
+    /// Runs `text`, a variant of `acquire_new.sql`. Returns the fencing token if the lock had no row.
     pub(crate) async fn run_acquire_new(
         &self,
+        text: Arc<str>,
         connection: &mut MySqlConnection,
         claim: &Claim,
     ) -> sqlx::Result<Option<u64>> {
@@ -188,15 +191,13 @@ impl Statements {
         // Read the whole answer, because the row with the token arrives before the commit has succeeded.
         let rows = match self.dialect {
             Dialect::MariaDb => {
-                let query = sqlx::query(AssertSqlSafe(self.acquire_new.clone()));
+                let query = sqlx::query(AssertSqlSafe(text));
                 query.bind(name).bind(owner).bind(label).bind(lease).bind(name).fetch_all(connection).await?
             }
             Dialect::MySql => {
                 let name = hex(name);
-                let text = with_literals(
-                    &self.acquire_new,
-                    &[&name, &hex(owner), &hex(label), &lease.to_string(), &name],
-                );
+                let text =
+                    with_literals(&text, &[&name, &hex(owner), &hex(label), &lease.to_string(), &name]);
                 sqlx::raw_sql(text).fetch_all(connection).await?
             }
         };

@@ -103,8 +103,8 @@ async fn each_damage_fails_a_request_and_has_a_repair_that_works(kind: Kind) {
             _ => backend.acquire(&lasting(&number.to_string())).await.map(drop),
         };
         // Sleep until the next second of the server's clock, because a connection checks the catalog only once per
-        // second.
-        server.sql(&format!("ALTER TABLE {table} {damage}; DO SLEEP(1.01 - MICROSECOND(NOW(6)) / 1e6)"));
+        // second. Also outlast the 50 ms for which inserts rely on an earlier check.
+        server.sql(&format!("ALTER TABLE {table} {damage}; DO SLEEP(1.06 - MICROSECOND(NOW(6)) / 1e6)"));
         let error = request().await.expect_err(damage);
         assert_names(&error, table);
         let findings = backend.server_info().await.unwrap().findings;

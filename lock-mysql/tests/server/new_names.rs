@@ -66,7 +66,7 @@ async fn a_name_that_seems_new_gets_no_lock_from_a_damaged_table_or_a_replica(ki
     for (table, name, change) in [
         ("keyless", "new", "ALTER TABLE keyless DROP PRIMARY KEY"),
         ("rekeyed", "held", "ALTER TABLE rekeyed DROP PRIMARY KEY, ADD id SERIAL PRIMARY KEY"),
-        ("engine", "new", "ALTER TABLE engine ENGINE=MyISAM; DO SLEEP(1.01 - MICROSECOND(NOW(6)) / 1e6)"),
+        ("engine", "new", "ALTER TABLE engine ENGINE=MyISAM; DO SLEEP(1.06 - MICROSECOND(NOW(6)) / 1e6)"),
         ("replica", "new", "SET GLOBAL read_only = 1"),
     ] {
         let options = format!("table={table}");
