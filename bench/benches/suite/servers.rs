@@ -174,7 +174,11 @@ impl fmt::Display for Backend {
 
 impl Running {
     pub(crate) fn url(&self, link: Option<&Link>) -> String {
-        self.server.as_ref().map_or_else(|| "memory:".into(), |server| server.url(link.map(Link::address)))
+        let Some(server) = &self.server else { return "memory:".into() };
+        let mut url = server.url(link.map(Link::address));
+        // Remove the option that lets waiters bypass PgBouncer, because a hosted database may offer only its pooler.
+        url.truncate(url.find("&listen=").unwrap_or(url.len()));
+        url
     }
 
     /// Returns a URL that leads through `relay`, and has no option except the one that turns TLS off.
