@@ -25,6 +25,14 @@ fn the_page_has_figures_but_no_date_commit_or_empty_row() {
 }
 
 #[test]
+fn a_server_has_no_row_in_the_table_of_a_workload_that_it_has_not_run() {
+    let mut results = sample::results();
+    results.measurements.retain(|it| it.workload == Workload::HandoverBetween);
+    let page = &manual(&results.into())[0].1;
+    assert!(page.contains("fairness, %") && !page.contains("locks lost"), "{page}");
+}
+
+#[test]
 fn the_page_shows_its_own_charts_and_no_other_markup() {
     for results in [sample::results(), sample::empty(), hostile()] {
         let files = manual(&results.clone().into());

@@ -56,9 +56,6 @@ pub(super) fn files(all: &SuiteResults) -> Vec<(&'static str, String)> {
         results.as_ref().map(|results| speed(results, &self::contenders(results), &COMPARED))
     };
     let link = |figure: fn(&LinkTimes) -> f64| number(median(all.link_times.values().map(figure).collect()));
-    let mut in_memory = speed(results, &contenders, &SPEED);
-    // Remove lines without figures, which belong to servers that run only a holding workload.
-    in_memory.lines.retain(|line| line[2..].iter().any(|cell| !cell.is_empty()));
     let parts = [
         ("{latency_file}", LATENCY.into()),
         ("{handover_file}", HANDOVER.into()),
@@ -68,12 +65,12 @@ pub(super) fn files(all: &SuiteResults) -> Vec<(&'static str, String)> {
         ("{throughput}", shown(comparison::table(all, Workload::Throughput))),
         ("{handovers}", shown(comparison::table(all, Workload::HandoverBetween))),
         ("{latency}", shown(comparison::table(all, Workload::Uncontended))),
-        ("{speed}", shown(in_memory)),
+        ("{speed}", shown(without_empty_lines(speed(results, &contenders, &SPEED), 2))),
         ("{link}", shown(compared(&all.link))),
         ("{disk}", shown(compared(&all.disk))),
         ("{commands}", shown(commands(all)) + &all.replica_mb.map(replica).unwrap_or_default()),
         ("{stores}", shown(self::stores(all, &stores))),
-        ("{holding}", shown(holding(results, &contenders))),
+        ("{holding}", shown(without_empty_lines(holding(results, &contenders), 1))),
         ("{new_names}", shown(new_names(all))),
         ("{fleets}", shown(fleets(all))),
         ("{method}", method(results)),
@@ -114,6 +111,12 @@ pub(super) fn summary(all: &SuiteResults) -> Vec<Section> {
 fn shown(table: impl Into<Option<Table>>) -> String {
     let table = table.into().filter(|table| !table.lines.is_empty());
     table.map_or_else(|| "This was not measured.\n".to_owned(), |table| markdown::table(&table))
+}
+
+/// Removes the lines of servers that have run only other workloads. The first `labels` columns contain no figures.
+fn without_empty_lines(mut table: Table, labels: usize) -> Table {
+    table.lines.retain(|line| line[labels..].iter().any(|cell| !cell.is_empty()));
+    table
 }
 
 /// Returns the contenders that have any figure, by server and with polylock first.
