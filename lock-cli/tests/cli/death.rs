@@ -95,7 +95,7 @@ fn a_run_that_cannot_read_proc_waits_until_it_can_kill_what_is_left() {
 
     let place = Place::new();
     fs::write(place.path("work"), "echo $$ > child; exec sleep 30").unwrap();
-    let script = "sleep 30 & exec $0 run n --ttl=1h -- \
+    let script = "sleep 30 & exec \"$0\" run n --ttl=1h -- \
                   sh -c 'setsid sh work & echo $PPID > supervisor; echo $$ > command; wait'";
     let mut shell = Command::new("sh");
     shell.args(["-c", script]).arg(polylock().get_program()).current_dir(place.path(""));

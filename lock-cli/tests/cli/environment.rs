@@ -24,7 +24,7 @@ fn by(launcher: &[&str], place: &Place, script: &str) -> Command {
 #[test]
 fn a_few_descriptors_are_enough() {
     let place = Place::new();
-    let output = by(&["env"], &place, "ulimit -n 64; exec $0 run n -- echo whole").output().unwrap();
+    let output = by(&["env"], &place, "ulimit -n 64; exec \"$0\" run n -- echo whole").output().unwrap();
     assert_eq!(text(&output.stdout), "whole\n", "{output:?}");
 }
 
@@ -33,7 +33,7 @@ fn a_few_descriptors_are_enough() {
 fn neither_orphans_of_command_nor_others_stay_as_zombies() {
     let place = Place::new();
     // The first `sleep` is a child of the shell that becomes polylock.
-    let script = "sleep 0.1 & echo $! > other; exec $0 run n -- sh -c '(sleep 0.1 & echo $! > orphan); \
+    let script = "sleep 0.1 & echo $! > other; exec \"$0\" run n -- sh -c '(sleep 0.1 & echo $! > orphan); \
                   while [ -e /proc/$(cat other) ] || [ -e /proc/$(cat orphan) ]; do sleep 0.05; done'";
     assert_eq!(Process::start(&mut by(&["env"], &place, script)).code(), Some(0));
 }
@@ -44,7 +44,7 @@ fn neither_orphans_of_command_nor_others_stay_as_zombies() {
 fn orphans_of_a_shell_that_became_the_run_are_left_alone() {
     let place = Place::new();
     let script = "(until [ -s pid ]; do sleep 0.01; done; (sleep 30 & echo $! > other)) & \
-                  exec $0 run n -- sh -c 'echo $$ > pid; until [ -s other ]; do sleep 0.01; done; kill $$'";
+                  exec \"$0\" run n -- sh -c 'echo $$ > pid; until [ -s other ]; do sleep 0.01; done; kill $$'";
     assert_eq!(Process::start(&mut by(&["env"], &place, script)).code(), Some(143));
     let other = pid_in(&place.path("other"));
     assert!(runs(other));
@@ -76,7 +76,7 @@ fn survivors_are_found_in_a_namespace_with_the_proc_of_another() {
     let work = "read pid rest < /proc/self/stat; echo $pid > child; while :; do sleep 0.1; done";
     fs::write(place.path("work"), work).unwrap();
     // Keep the namespace alive, because its end would kill the survivors anyway.
-    let script = "$0 run n --max-hold=1s -- sh -c 'setsid sh work & wait'; echo $? > code; sleep 60";
+    let script = "\"$0\" run n --max-hold=1s -- sh -c 'setsid sh work & wait'; echo $? > code; sleep 60";
     let _container = Process::start(&mut by(&container, &place, script));
     until("the run has ended", || place.read("code") == "79\n");
     assert!(!runs(pid_in(&place.path("child"))));
