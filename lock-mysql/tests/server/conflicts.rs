@@ -9,9 +9,7 @@ use lock_core::{
 };
 use tokio::time::timeout;
 
-use crate::support::{
-    Kind, Server, TIMEOUT, busy, claim, held, held_eventually, subscribed, until, until_answered,
-};
+use crate::support::{Kind, Server, TIMEOUT, busy, claim, held, held_eventually, lasting, subscribed, until};
 
 /// Creates a table that counts how many more statements must fail. MyISAM has no transactions, so a rollback does not
 /// reset the count.
@@ -124,14 +122,16 @@ async fn a_release_of_a_locked_row_succeeds_when_it_is_unlocked(kind: Kind) {
     let server = Server::start(kind, &[]);
     let (holder, other) = (server.backend().await, server.backend().await);
     for waits in [false, true] {
-        let (ours, theirs) = (claim("a"), claim("a"));
+        let (ours, theirs) = (lasting("a"), lasting("a"));
         held(&holder, &ours).await;
         let notification = if waits { Some(subscribed(&other, &theirs).await) } else { None };
         let row_lock = server.lock_row("a").await;
         let error = holder.release(&ours).await.unwrap_err();
         assert!(error.is_transient() && error.to_string().contains("another transaction"), "{error}");
         row_lock.release();
-        assert_eq!(until_answered(|| holder.release(&ours)).await, Release::Removed);
+        // This statement waits until the server has rolled the other transaction back.
+        server.sql("SELECT 1 FROM polylock FOR UPDATE");
+        assert_eq!(holder.release(&ours).await.unwrap(), Release::Removed);
         if let Some(notification) = notification {
             timeout(TIMEOUT, notification).await.expect("the notification");
         }

@@ -133,7 +133,8 @@ async fn waiting_claims_ask_again_when_their_connection_or_the_server_is_killed(
     assert!(matches!(until_answered(|| holder.renew(&ours)).await, Renewal::Kept(_)));
     assert!(matches!(until_answered(|| waiter.acquire(&theirs)).await, Attempt::Busy(_)), "two hold");
     let notification = subscribed(&waiter, &theirs).await;
-    assert_eq!(until_answered(|| holder.release(&ours)).await, Release::Removed);
+    until_answered(|| holder.status(&ours.name)).await;
+    assert_eq!(holder.release(&ours).await.unwrap(), Release::Removed);
     timeout(TIMEOUT, notification).await.expect("the notification");
     held(&waiter, &theirs).await;
 }

@@ -204,7 +204,8 @@ async fn a_replica_that_takes_over_knows_confirmed_locks() {
     let renewal = until_answered(|| backend.renew(&claims[0])).await;
     assert!(matches!(renewal, Renewal::Kept(_)), "{renewal:?}");
     busy(&waiter, &next).await;
-    assert_eq!(until_answered(|| backend.release(&claims[0])).await, Release::Removed);
+    until_answered(|| backend.status(&claims[0].name)).await;
+    assert_eq!(backend.release(&claims[0]).await.unwrap(), Release::Removed);
     held_eventually(&waiter, &next).await;
 }
 
