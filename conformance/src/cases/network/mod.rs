@@ -18,6 +18,7 @@ use self::{
     resolver::Resolver,
     rotation::{a_leader_and_its_standby_outlast_many_rotations, a_refused_login_is_final_only_at_startup},
 };
+use super::support::until;
 use crate::{
     Need::{self, AnyOf, BuiltIn, ChangePassword, Fixture, FullTier, OwnServer, ServerProcess, Wire},
     Server, ServerAction, Test,
@@ -125,9 +126,9 @@ async fn the_lookup_of_an_announced_primary_does_not_hold_up_a_new_client(test: 
     let (listed, stopped) = (&cluster.nodes()[0], &cluster.nodes()[1]);
     listed.command(&["CONFIG", "SET", "cluster-preferred-endpoint-type", "hostname"])?;
     stopped.command(&["CONFIG", "SET", "cluster-announce-hostname", "stopped.invalid"])?;
-    while !listed.command(&["CLUSTER", "SLOTS"])?.contains("stopped.invalid") {
-        sleep(Duration::from_millis(100)).await;
-    }
+    let is_announced =
+        || listed.command(&["CLUSTER", "SLOTS"]).is_ok_and(|it| it.contains("stopped.invalid"));
+    until(&test, "the announced name in the slot map", is_announced).await?;
     let url = format!("redis-cluster://{}", listed.address());
     let client = timeout(BEFORE_LOOKUP_TIMEOUT, resolver.client_at(&test, &url)).await;
     client.map_err(|_| "the client waited for the lookup")?.map(drop)
