@@ -43,7 +43,7 @@ fn neither_orphans_of_command_nor_others_stay_as_zombies() {
 #[test]
 fn orphans_of_a_shell_that_became_the_run_are_left_alone() {
     let place = Place::new();
-    let script = "(until [ -s pid ]; do sleep 0.01; done; (sleep 30 & echo $! > other)) & \
+    let script = "(until [ -s pid ]; do kill -0 $$ || exit; sleep 0.01; done; (sleep 30 & echo $! > other)) & \
                   exec \"$0\" run n -- sh -c 'echo $$ > pid; until [ -s other ]; do sleep 0.01; done; kill $$'";
     assert_eq!(Process::start(&mut by(&["env"], &place, script)).code(), Some(143));
     let other = pid_in(&place.path("other"));
