@@ -65,7 +65,8 @@ async fn try_delete_unused(
     Ok(rows)
 }
 
-/// Deletes some unused locks, and returns how many it has found.
+/// Deletes some unused locks, and returns how many it has found. Returns zero if others have taken or locked all of them
+/// in every search, so that the cleanups back off.
 async fn delete_locks(connection: &mut PooledConnection, statements: &Statements) -> sqlx::Result<u64> {
     let delete = |names: &[Vec<u8>]| statements.delete_unused(names, LIMIT);
     for _ in 0..SEARCHES {
@@ -74,7 +75,7 @@ async fn delete_locks(connection: &mut PooledConnection, statements: &Statements
             return Ok(found);
         }
     }
-    Ok(CANDIDATES.into())
+    Ok(0)
 }
 
 /// Deletes the rows whose names `find` selects. Returns the number of those names, and of the deleted rows.

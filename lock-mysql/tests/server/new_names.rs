@@ -6,7 +6,7 @@ use lock_core::{ErrorKind, backend::Backend};
 
 use crate::{
     lock_batches::{LOCKS, acquire_all, at_once, claims},
-    support::{Kind, Server, connect, held, lasting},
+    support::{Kind, Server, connect, held, lasting, until},
     unused_names::{self, DAY, lock_and_unlock, use_new_names},
 };
 
@@ -123,15 +123,20 @@ async fn a_cleanup_skips_the_rows_that_another_one_has_locked(kind: Kind) {
 }
 
 #[tokio::test]
-async fn a_cleanup_searches_a_few_more_times_if_others_have_taken_all_that_it_found() {
+async fn a_cleanup_searches_a_few_more_times_and_then_backs_off_if_all_old_rows_are_locked() {
     let server = &Server::start(Kind::MariaDb, &["--general-log", "--log-output=TABLE"]);
     server.sql(&server.options().migration());
     server.sql("INSERT INTO polylock (name, used) SELECT seq, '2000-01-01' FROM seq_1_to_1000");
     let other_cleanups = server.lock_rows("TRUE").await;
-    backend(server, "").await;
+    let backend = backend(server, "").await;
     let searches = "SELECT COUNT(*) FROM mysql.general_log
         WHERE argument LIKE '%DATEDIFF%ORDER BY used%' AND user_host LIKE 'locks%'";
     assert_eq!(server.sql(searches), "4\n");
+    for number in 0..800 {
+        held(&backend, &lasting(&format!("new{number}")).fresh(true)).await;
+    }
+    until("a second cleanup", || server.sql(searches).trim().parse::<u32>().unwrap() >= 8).await;
+    assert_eq!(server.sql(searches), "8\n");
     other_cleanups.release();
 }
 
