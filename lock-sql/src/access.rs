@@ -1,5 +1,5 @@
 use std::{
-    collections::{BTreeMap, HashMap, HashSet, VecDeque},
+    collections::{BTreeMap, HashMap, HashSet},
     fmt, io,
     net::SocketAddr,
     sync::{
@@ -19,8 +19,8 @@ use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
 use crate::{
-    Class, Dialect, Failure, Settings, Target, account::Account, certificates::Certificates, is_local,
-    is_socket, on_blocking_thread, relay::Relay, server_name, silence::found_silent,
+    Class, Dialect, Failure, Settings, Target, account::Account, addresses::Addresses,
+    certificates::Certificates, is_local, is_socket, on_blocking_thread, relay::Relay, server_name,
 };
 
 /// Opens connections to a server: loads the credentials, resolves the name, negotiates TLS and logs in.
@@ -28,8 +28,7 @@ pub struct Access<D: Dialect> {
     login: Login,
     source: Source<D::Options>,
     account: Account,
-    /// The address at which each server last accepted a login.
-    addresses: Mutex<HashMap<Address, SocketAddr>>,
+    addresses: Addresses,
     /// The [credentials](Self::credentials) that a server has refused since the last successful login.
     refused: Mutex<HashSet<String>>,
     certificates: Mutex<BTreeMap<Option<TlsMode>, Arc<Certificates>>>,
@@ -56,7 +55,7 @@ impl<D: Dialect> Access<D> {
             account: Account::new(login.clone()),
             login,
             source,
-            addresses: Mutex::default(),
+            addresses: Addresses::default(),
             refused: Mutex::default(),
             certificates: Mutex::default(),
             accepted_modes: Mutex::default(),
@@ -300,8 +299,7 @@ impl<D: Dialect> Access<D> {
         outcome
     }
 
-    /// Looks up the server, and tries its addresses in turn until one answers, as libpq does. The address that worked
-    /// last comes first. A silent address moves to the end, because its whole timeout could cost a holder its lock.
+    /// Looks up the server, and logs in at the first address that answers.
     async fn attempt<T: Send, F>(
         &self,
         target: &Target,
@@ -318,27 +316,17 @@ impl<D: Dialect> Access<D> {
         if is_socket(server) || is_of_pool && !is_relayed {
             return self.attempt_at(target, None, false, open).await;
         }
-        let (mut addresses, mut failures) = (resolve(server, &self.login).await?, Vec::new());
-        let preferred = self.addresses.lock().get(server).copied();
-        addresses.sort_by_key(|address| Some(*address) != preferred);
-        let mut queue: VecDeque<_> = addresses.into_iter().map(|address| (address, true)).collect();
-        while let Some((address, may_postpone)) = queue.pop_front() {
-            let outcome = tokio::select! {
-                outcome = self.attempt_at(target, Some(address), is_relayed, open) => outcome,
-                () = found_silent(address), if may_postpone && !queue.is_empty() => {
-                    queue.push_back((address, false));
-                    continue;
-                }
-            };
-            match outcome {
-                Err(failure) if !failure.is_answer() => failures.push(failure),
-                outcome => {
-                    return outcome.inspect(|_| _ = self.addresses.lock().insert(server.clone(), address));
-                }
+        let log_in = |address| async move {
+            match self.attempt_at(target, Some(address), is_relayed, open).await {
+                Err(failure) if !failure.is_answer() => Err(failure),
+                outcome => Ok(outcome),
             }
-        }
-        let no_address = || sqlx::Error::Io(io::ErrorKind::AddrNotAvailable.into()).into();
-        Err(failures.into_iter().max_by_key(Failure::relevance).unwrap_or_else(no_address))
+        };
+        let addresses = resolve(server, &self.login).await?;
+        self.addresses.first_answer(server, addresses, log_in).await.map_err(|failures| {
+            let no_address = || sqlx::Error::Io(io::ErrorKind::AddrNotAvailable.into()).into();
+            failures.into_iter().max_by_key(Failure::relevance).unwrap_or_else(no_address)
+        })?
     }
 
     async fn attempt_at<T: Send, F>(

@@ -46,6 +46,7 @@
 
 mod access;
 mod account;
+mod addresses;
 mod backend;
 mod blocking_thread;
 mod certificates;
@@ -74,7 +75,6 @@ mod round_trips;
 mod row_requests;
 mod shares;
 mod shutdown;
-mod silence;
 mod status;
 mod subscriptions;
 mod syntax;

@@ -31,14 +31,16 @@ use crate::{
 /// The fixtures whose URLs can list several members.
 const MEMBERS: Need = AnyOf(&["etcd", "redis-cluster", "redis-quorum", "redis-sentinel", "zookeeper"]);
 
+const SQL: Need = AnyOf(&["mariadb", "postgres"]);
+
 pub(crate) const CASES: &[Case] = &[
     case!(bad_addresses_do_not_hide_a_good_one, BuiltIn, Wire),
-    case!(a_silent_address_does_not_use_up_a_long_connect_timeout, Fixture("postgres"), Wire),
-    case!(a_slow_login_does_not_lead_to_the_next_address, Fixture("postgres"), Wire),
+    case!(silent_and_stalled_addresses_do_not_use_up_a_long_connect_timeout, SQL, Wire),
+    case!(a_slow_login_at_localhost_does_not_lead_to_the_next_address, SQL, Wire),
     case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_new_client, MEMBERS),
     case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_recovery, MEMBERS, BuiltIn, ServerProcess),
     case!(the_lookup_of_an_announced_primary_does_not_hold_up_a_new_client, Fixture("redis-cluster")),
-    case!(a_waiter_that_finds_a_dead_connection_replaces_its_listener, AnyOf(&["mariadb", "postgres"])),
+    case!(a_waiter_that_finds_a_dead_connection_replaces_its_listener, SQL),
     case!(a_failed_lookup_is_named_in_the_error, BuiltIn, Wire, FullTier),
     case!(a_holder_connects_and_reconnects_while_lookups_are_slow, BuiltIn, Wire, FullTier),
     case!(a_forgotten_idle_connection_costs_no_request, BuiltIn, Wire, FullTier),
@@ -56,8 +58,7 @@ pub(crate) const CASES: &[Case] = &[
 
 async fn bad_addresses_do_not_hide_a_good_one(test: Test) -> Outcome {
     let ((_link, good), resolver) = (link(&test)?, Resolver::new()?);
-    let [silent, closed] =
-        [1, 2].map(|last| SocketAddr::from((Ipv4Addr::new(127, 255, fastrand::u8(..), last), good.port())));
+    let [silent, closed] = [1, 2].map(|last| beside(good, last));
     let _silent = never_answer(silent).await?;
     resolver.answer(0, &[silent.ip(), closed.ip(), good.ip()])?;
     let mut client = resolver.client(&test, good).await?;
@@ -66,21 +67,24 @@ async fn bad_addresses_do_not_hide_a_good_one(test: Test) -> Outcome {
     Ok(())
 }
 
-async fn a_silent_address_does_not_use_up_a_long_connect_timeout(test: Test) -> Outcome {
+async fn silent_and_stalled_addresses_do_not_use_up_a_long_connect_timeout(test: Test) -> Outcome {
     let ((_link, good), resolver) = (link(&test)?, Resolver::new()?);
-    let silent = SocketAddr::from((Ipv4Addr::new(127, 255, fastrand::u8(..), 4), good.port()));
-    let _silent = never_answer(silent).await?;
-    resolver.answer(0, &[silent.ip(), good.ip()])?;
-    let url =
-        test.server().url(Some(good)).replace(&good.ip().to_string(), "localhost") + "&connect_timeout=1h";
+    let [silent, stalled] = [4, 5].map(|last| beside(good, last));
+    let (_silent, backlog) = (never_answer(silent).await?, std::net::TcpListener::bind(stalled)?);
+    backlog.set_nonblocking(true)?;
+    resolver.answer(0, &[silent.ip(), stalled.ip(), good.ip()])?;
+    let url = test.server().url(Some(good)).replace(&good.ip().to_string(), "remote.invalid")
+        + "&connect_timeout=1h";
     let client = timeout(Duration::from_secs(30), resolver.client_at(&test, &url)).await;
-    client.map_err(|_| "the client waited for the silent address")?.map(drop)
+    client.map_err(|_| "the client waited for an address that does not answer")??;
+    expect!(backlog.accept().is_ok(), "the client did not try the stalled address");
+    Ok(())
 }
 
 /// The other address of `localhost` can belong to another server, such as one in a container.
-async fn a_slow_login_does_not_lead_to_the_next_address(test: Test) -> Outcome {
+async fn a_slow_login_at_localhost_does_not_lead_to_the_next_address(test: Test) -> Outcome {
     let ((link, slow), resolver) = (link(&test)?, Resolver::new()?);
-    let other = std::net::TcpListener::bind((Ipv4Addr::new(127, 255, fastrand::u8(..), 3), slow.port()))?;
+    let other = std::net::TcpListener::bind(beside(slow, 3))?;
     other.set_nonblocking(true)?;
     resolver.answer(0, &[slow.ip(), other.local_addr()?.ip()])?;
     link.delay(Direction::ToClient, Duration::from_secs(2));
@@ -237,6 +241,11 @@ async fn never_answer(address: SocketAddr) -> Result<(TcpListener, TcpStream), F
     let socket = TcpSocket::new_v4()?;
     socket.bind(address)?;
     Ok((socket.listen(0)?, TcpStream::connect(address).await?))
+}
+
+/// Returns another loopback address with the same port, whose last byte is `last`.
+fn beside(address: SocketAddr, last: u8) -> SocketAddr {
+    (Ipv4Addr::new(127, 255, fastrand::u8(..), last), address.port()).into()
 }
 
 async fn holds_for(test: &Test, holder: &mut Holder, length: Duration) -> Outcome {

@@ -1,4 +1,4 @@
-/* Answers lookups of `localhost` from the file that SUITE_RESOLVER names.
+/* Answers lookups of `localhost` and `remote.invalid` from the file that SUITE_RESOLVER names.
  * The file contains a delay in seconds, followed by the addresses.
  * A lookup of `stopped.invalid` never ends. */
 #define _GNU_SOURCE
@@ -12,7 +12,8 @@
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **found) {
     __typeof__(getaddrinfo) *real = dlsym(RTLD_NEXT, "getaddrinfo");
     while (name && strcmp(name, "stopped.invalid") == 0) pause();
-    if (!name || strcmp(name, "localhost") != 0) return real(name, service, hints, found);
+    int is_controlled = name && (strcmp(name, "localhost") == 0 || strcmp(name, "remote.invalid") == 0);
+    if (!is_controlled) return real(name, service, hints, found);
 
     FILE *file = fopen(getenv("SUITE_RESOLVER"), "r");
     if (!file) return EAI_FAIL;

@@ -15,7 +15,7 @@ use crate::{
     servers::{Scratch, scratch},
 };
 
-/// The host name that the resolver controls. It is `localhost`, because the SQL backends send a password without TLS
+/// The host name that most cases use. It is `localhost`, because the SQL backends send a password without TLS
 /// only to this machine.
 const NAME: &str = "localhost";
 
