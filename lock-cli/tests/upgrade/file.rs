@@ -231,58 +231,15 @@ fn formats(directory: &TempDir) -> Vec<String> {
 mod full {
     use super::*;
     use crate::{
-        side_by_side::{
-            check_histories, check_jobs, check_locks, check_shares, follows, waits_through_renewals,
-        },
-        version::{V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, Version},
+        side_by_side::{check_everything, follows, waits_through_renewals},
+        version::{V0_1_0, V0_1_1, Version, test_each_release},
     };
 
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_1_runs_beside_this_version() {
+    test_each_release!(runs_beside_this_version, v0_1_1);
+
+    fn runs_beside_this_version(release: Version) {
         let directories = [empty_directory(), empty_directory()];
-        let urls = directories.each_ref().map(url);
-        check_locks(V0_1_1, &urls);
-        check_jobs(V0_1_1, &urls);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_2_runs_beside_this_version() {
-        let directories = [empty_directory(), empty_directory()];
-        let urls = directories.each_ref().map(url);
-        check_locks(V0_1_2, &urls);
-        check_jobs(V0_1_2, &urls);
-        check_histories(V0_1_2, &urls[0]);
-        check_shares(V0_1_2, &urls[0]);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_3_runs_beside_this_version() {
-        check_everything(V0_1_3);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_4_runs_beside_this_version() {
-        check_everything(V0_1_4);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_5_runs_beside_this_version() {
-        check_everything(V0_1_5);
-    }
-
-    fn check_everything(release: Version) {
-        let directories = [empty_directory(), empty_directory()];
-        let urls = directories.each_ref().map(url);
-        check_locks(release, &urls);
-        check_jobs(release, &urls);
-        check_histories(release, &urls[0]);
-        check_shares(release, &urls[0]);
-        managed_jobs::check_side_by_side(release, &urls[0]);
+        check_everything(release, &directories.each_ref().map(url));
     }
 
     /// The flags of a reader whose lease is longer than any test waits.

@@ -18,41 +18,13 @@ mod full {
     use super::*;
     use crate::{
         side_by_side::check_locks,
-        version::{V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5},
+        version::{Version, test_each_release},
     };
 
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_1_runs_beside_this_version() {
-        let server = Memcached::start().unwrap();
-        check_locks(V0_1_1, &[server.url(None), server.url(None) + "?prefix=app:"]);
-    }
+    test_each_release!(runs_beside_this_version, v0_1_1);
 
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_2_runs_beside_this_version() {
+    fn runs_beside_this_version(release: Version) {
         let server = Memcached::start().unwrap();
-        check_locks(V0_1_2, &[server.url(None), server.url(None) + "?prefix=app:"]);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_3_runs_beside_this_version() {
-        let server = Memcached::start().unwrap();
-        check_locks(V0_1_3, &[server.url(None), server.url(None) + "?prefix=app:"]);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_4_runs_beside_this_version() {
-        let server = Memcached::start().unwrap();
-        check_locks(V0_1_4, &[server.url(None), server.url(None) + "?prefix=app:"]);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_5_runs_beside_this_version() {
-        let server = Memcached::start().unwrap();
-        check_locks(V0_1_5, &[server.url(None), server.url(None) + "?prefix=app:"]);
+        check_locks(release, &[server.url(None), server.url(None) + "?prefix=app:"]);
     }
 }

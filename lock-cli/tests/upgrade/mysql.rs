@@ -158,12 +158,8 @@ impl<'a> Database<'a> {
 mod full {
     use super::*;
     use crate::{
-        managed_jobs,
-        side_by_side::{
-            check_cleanup, check_histories, check_jobs, check_locks, check_readers, check_shares, follows,
-            waits_through_renewals,
-        },
-        version::{V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, Version},
+        side_by_side::{check_cleanup, check_everything, check_readers, follows, waits_through_renewals},
+        version::{V0_1_0, V0_1_1, V0_1_4, Version, test_each_release},
     };
 
     #[test]
@@ -175,58 +171,17 @@ mod full {
 
     #[test]
     #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_1_runs_beside_this_version() {
-        let server = Mysql::mariadb(&["--max-connections=300"]).unwrap();
-        let urls = urls(&server);
-        check_locks(V0_1_1, &urls);
-        check_jobs(V0_1_1, &urls);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_2_runs_beside_this_version() {
-        let server = Mysql::mariadb(&["--max-connections=300"]).unwrap();
-        let urls = urls(&server);
-        check_locks(V0_1_2, &urls);
-        check_jobs(V0_1_2, &urls);
-        check_histories(V0_1_2, &urls[0]);
-        check_shares(V0_1_2, &urls[0]);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_3_runs_beside_this_version() {
-        check_everything(V0_1_3);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_4_runs_beside_this_version() {
-        check_everything(V0_1_4);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_5_runs_beside_this_version() {
-        check_everything(V0_1_5);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
     fn v0_1_4_gets_larger_tokens_after_an_early_cleanup() {
         let server = Mysql::mariadb(&[]).unwrap();
         let database = Database::new(&server, "app");
         check_cleanup(V0_1_4, &database.url(), ["polylock", "fence"], |text| database.sql(text));
     }
 
-    fn check_everything(release: Version) {
+    test_each_release!(runs_beside_this_version, v0_1_1);
+
+    fn runs_beside_this_version(release: Version) {
         let server = Mysql::mariadb(&["--max-connections=300"]).unwrap();
-        let urls = urls(&server);
-        check_locks(release, &urls);
-        check_jobs(release, &urls);
-        check_histories(release, &urls[0]);
-        check_shares(release, &urls[0]);
-        managed_jobs::check_side_by_side(release, &urls[0]);
+        check_everything(release, &urls(&server));
     }
 
     #[test]

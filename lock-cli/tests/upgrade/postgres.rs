@@ -87,49 +87,9 @@ mod full {
     use crate::{
         lock::Lock,
         sample::FREE,
-        side_by_side::{
-            check_cleanup, check_histories, check_jobs, check_locks, check_readers, check_shares,
-        },
-        version::{V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, Version},
+        side_by_side::{check_cleanup, check_everything, check_readers},
+        version::{V0_1_1, V0_1_4, Version, test_each_release},
     };
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_1_runs_beside_this_version() {
-        let server = Postgres::start(&["max_connections=300"]).unwrap();
-        let urls = urls(&server);
-        check_locks(V0_1_1, &urls);
-        check_jobs(V0_1_1, &urls);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_2_runs_beside_this_version() {
-        let server = Postgres::start(&["max_connections=300"]).unwrap();
-        let urls = urls(&server);
-        check_locks(V0_1_2, &urls);
-        check_jobs(V0_1_2, &urls);
-        check_histories(V0_1_2, &urls[0]);
-        check_shares(V0_1_2, &urls[0]);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_3_runs_beside_this_version() {
-        check_everything(V0_1_3);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_4_runs_beside_this_version() {
-        check_everything(V0_1_4);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_5_runs_beside_this_version() {
-        check_everything(V0_1_5);
-    }
 
     #[test]
     #[ignore = "slow: run `cargo xtask test --full`"]
@@ -138,14 +98,11 @@ mod full {
         check_cleanup(V0_1_4, &url(&server), ["polylock.locks", "token"], |text| server.sql(text).unwrap());
     }
 
-    fn check_everything(release: Version) {
+    test_each_release!(runs_beside_this_version, v0_1_1);
+
+    fn runs_beside_this_version(release: Version) {
         let server = Postgres::start(&["max_connections=300"]).unwrap();
-        let urls = urls(&server);
-        check_locks(release, &urls);
-        check_jobs(release, &urls);
-        check_histories(release, &urls[0]);
-        check_shares(release, &urls[0]);
-        managed_jobs::check_side_by_side(release, &urls[0]);
+        check_everything(release, &urls(&server));
     }
 
     #[test]

@@ -59,88 +59,21 @@ fn opens(file: &str) -> Redis {
 mod full {
     use super::*;
     use crate::{
-        managed_jobs,
-        side_by_side::{
-            check_histories, check_jobs, check_locks, check_periods, check_shares, excludes, follows,
-        },
-        version::{V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, Version},
+        side_by_side::{check_everything, check_periods, excludes, follows},
+        version::{V0_1_0, Version, test_each_release},
     };
 
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_1_runs_beside_this_version() {
+    test_each_release!(runs_beside_this_version, v0_1_1);
+
+    fn runs_beside_this_version(release: Version) {
         let server = Redis::start(&[]).unwrap();
-        check_locks(V0_1_1, &urls(&server));
-        check_jobs(V0_1_1, &urls(&server));
+        check_everything(release, &urls(&server));
     }
 
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_2_runs_beside_this_version() {
-        let server = Redis::start(&[]).unwrap();
-        let urls = urls(&server);
-        check_locks(V0_1_2, &urls);
-        check_jobs(V0_1_2, &urls);
-        check_histories(V0_1_2, &urls[0]);
-        check_shares(V0_1_2, &urls[0]);
-    }
+    test_each_release!(shares_periods_in_every_time_zone, v0_1_1);
 
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_3_runs_beside_this_version() {
-        check_everything(V0_1_3);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_4_runs_beside_this_version() {
-        check_everything(V0_1_4);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_5_runs_beside_this_version() {
-        check_everything(V0_1_5);
-    }
-
-    fn check_everything(release: Version) {
-        let server = Redis::start(&[]).unwrap();
-        let urls = urls(&server);
-        check_locks(release, &urls);
-        check_jobs(release, &urls);
-        check_histories(release, &urls[0]);
-        check_shares(release, &urls[0]);
-        managed_jobs::check_side_by_side(release, &urls[0]);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_1_shares_periods_with_this_version_in_every_time_zone() {
-        check_periods(V0_1_1, &Redis::start(&[]).unwrap().url(None));
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_2_shares_periods_with_this_version_in_every_time_zone() {
-        check_periods(V0_1_2, &Redis::start(&[]).unwrap().url(None));
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_3_shares_periods_with_this_version_in_every_time_zone() {
-        check_periods(V0_1_3, &Redis::start(&[]).unwrap().url(None));
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_4_shares_periods_with_this_version_in_every_time_zone() {
-        check_periods(V0_1_4, &Redis::start(&[]).unwrap().url(None));
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_5_shares_periods_with_this_version_in_every_time_zone() {
-        check_periods(V0_1_5, &Redis::start(&[]).unwrap().url(None));
+    fn shares_periods_in_every_time_zone(release: Version) {
+        check_periods(release, &Redis::start(&[]).unwrap().url(None));
     }
 
     #[test]

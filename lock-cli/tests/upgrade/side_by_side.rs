@@ -6,14 +6,27 @@ use serde_json::json;
 
 use crate::{
     lock::Lock,
+    managed_jobs,
     sample::column,
-    version::Version::{self, Current},
+    version::{
+        V0_1_1, V0_1_2,
+        Version::{self, Current},
+    },
 };
 
 /// A ttl that is longer than any test waits, so that a lock that is not released makes the test fail.
 const LONG_TTL: &str = "--ttl=2m";
 
 const SHORT_TTL: Duration = Duration::from_secs(9);
+
+/// Checks the locks, jobs and shared locks of a release, as far as it has them.
+pub(crate) fn check_everything(release: Version, urls: &[String; 2]) {
+    check_locks(release, urls);
+    check_jobs(release, urls);
+    if release != V0_1_1 {
+        check_shares(release, &urls[0]);
+    }
+}
 
 /// Checks that each version gets a lock after the other, that they exclude each other, and that they hand over.
 ///
@@ -66,7 +79,7 @@ pub(crate) fn check_cleanup(
     assert!(order.check_history().pop() > Some(copied));
 }
 
-/// Checks that neither version runs a job that the other has done.
+/// Checks that neither version runs a job that the other has done, and that both manage the same jobs.
 pub(crate) fn check_jobs(release: Version, urls: &[String; 2]) {
     for url in urls {
         for (first, second) in [(release, Current), (Current, release)] {
@@ -77,10 +90,16 @@ pub(crate) fn check_jobs(release: Version, urls: &[String; 2]) {
             }
         }
     }
+    if release != V0_1_1 {
+        check_histories(release, &urls[0]);
+    }
+    if ![V0_1_1, V0_1_2].contains(&release) {
+        managed_jobs::check_side_by_side(release, &urls[0]);
+    }
 }
 
 /// Checks that the versions share the times of a schedule, and that each lists and continues the other's runs.
-pub(crate) fn check_histories(release: Version, url: &str) {
+fn check_histories(release: Version, url: &str) {
     // A new slot begins only every four years.
     let flags = ["--schedule", "0 0 29 2 *", "--time-zone=Asia/Kolkata"];
     for (first, second) in [(release, Current), (Current, release)] {
@@ -153,7 +172,7 @@ pub(crate) fn check_readers(release: Version, url: &str) {
 }
 
 /// Checks that readers and permits of both versions hold a lock together, and that a writer follows them.
-pub(crate) fn check_shares(release: Version, url: &str) {
+fn check_shares(release: Version, url: &str) {
     for versions @ [first, second] in [[release, Current], [Current, release]] {
         for flag in ["--shared", "--at-most=2"] {
             let lock = lock(url, flag, &versions);

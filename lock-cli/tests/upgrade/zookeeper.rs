@@ -55,59 +55,19 @@ fn url(server: &ZooKeeper, root: &str) -> String {
 mod full {
     use super::*;
     use crate::{
-        managed_jobs,
-        side_by_side::{check_histories, check_jobs, check_locks, check_shares, excludes, follows},
+        side_by_side::{check_everything, excludes, follows},
         version::{
-            V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5,
+            V0_1_0,
             Version::{self, Current},
+            test_each_release,
         },
     };
 
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_1_runs_beside_this_version() {
+    test_each_release!(runs_beside_this_version, v0_1_1);
+
+    fn runs_beside_this_version(release: Version) {
         let server = ZooKeeper::start().unwrap();
-        check_locks(V0_1_1, &urls(&server));
-        check_jobs(V0_1_1, &urls(&server));
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_2_runs_beside_this_version() {
-        let server = ZooKeeper::start().unwrap();
-        let urls = urls(&server);
-        check_locks(V0_1_2, &urls);
-        check_jobs(V0_1_2, &urls);
-        check_histories(V0_1_2, &urls[0]);
-        check_shares(V0_1_2, &urls[0]);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_3_runs_beside_this_version() {
-        check_everything(V0_1_3);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_4_runs_beside_this_version() {
-        check_everything(V0_1_4);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_5_runs_beside_this_version() {
-        check_everything(V0_1_5);
-    }
-
-    fn check_everything(release: Version) {
-        let server = ZooKeeper::start().unwrap();
-        let urls = urls(&server);
-        check_locks(release, &urls);
-        check_jobs(release, &urls);
-        check_histories(release, &urls[0]);
-        check_shares(release, &urls[0]);
-        managed_jobs::check_side_by_side(release, &urls[0]);
+        check_everything(release, &urls(&server));
     }
 
     #[test]

@@ -37,45 +37,16 @@ fn url(server: &Kubernetes) -> String {
 mod full {
     use super::*;
     use crate::{
-        managed_jobs,
-        side_by_side::{check_histories, check_jobs, check_locks},
-        version::{V0_1_2, V0_1_3, V0_1_4, V0_1_5, Version},
+        side_by_side::{check_jobs, check_locks},
+        version::{Version, test_each_release},
     };
 
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_2_runs_beside_this_version() {
-        let server = Kubernetes::start().unwrap();
-        let urls = [url(&server), url(&server) + "&prefix=app-"];
-        check_locks(V0_1_2, &urls);
-        check_jobs(V0_1_2, &urls);
-        check_histories(V0_1_2, &urls[0]);
-    }
+    test_each_release!(runs_beside_this_version);
 
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_3_runs_beside_this_version() {
-        check_everything(V0_1_3);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_4_runs_beside_this_version() {
-        check_everything(V0_1_4);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_5_runs_beside_this_version() {
-        check_everything(V0_1_5);
-    }
-
-    fn check_everything(release: Version) {
+    fn runs_beside_this_version(release: Version) {
         let server = Kubernetes::start().unwrap();
         let urls = [url(&server), url(&server) + "&prefix=app-"];
         check_locks(release, &urls);
         check_jobs(release, &urls);
-        check_histories(release, &urls[0]);
-        managed_jobs::check_side_by_side(release, &urls[0]);
     }
 }
