@@ -45,3 +45,5 @@ mod v0_1_3;
 mod v0_1_4;
 #[cfg(feature = "memory")]
 mod v0_1_5;
+#[cfg(feature = "memory")]
+mod v0_1_6;

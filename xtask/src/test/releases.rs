@@ -12,13 +12,14 @@ use crate::{
 };
 
 /// The number and the commit of each release, the oldest first.
-const RELEASES: [(&str, &str); 6] = [
+const RELEASES: [(&str, &str); 7] = [
     ("0.1.0", "e7c0c12"),
     ("0.1.1", "c24c0ef"),
     ("0.1.2", "c67725e"),
     ("0.1.3", "0398558"),
     ("0.1.4", "bdd9dfe"),
     ("0.1.5", "845f6728"),
+    ("0.1.6", "3e9d2af5"),
 ];
 
 const FIRST_WITH_PYTHON: &str = "0.1.2";

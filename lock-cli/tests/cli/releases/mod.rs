@@ -23,13 +23,14 @@ use serde_json::Value;
 
 use crate::support::{Place, hold_at, polylock, shown, text};
 
-const LISTS: [(&str, &str); 6] = [
+const LISTS: [(&str, &str); 7] = [
     ("0.1.0", include_str!("0.1.0.txt")),
     ("0.1.1", include_str!("0.1.1.txt")),
     ("0.1.2", include_str!("0.1.2.txt")),
     ("0.1.3", include_str!("0.1.3.txt")),
     ("0.1.4", include_str!("0.1.4.txt")),
     ("0.1.5", include_str!("0.1.5.txt")),
+    ("0.1.6", include_str!("0.1.6.txt")),
 ];
 
 #[test]
