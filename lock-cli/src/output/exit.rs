@@ -54,7 +54,7 @@ pub(crate) const TABLE: &[(u8, &str)] = &[
     (TOOK_TOO_LONG, "COMMAND was stopped after --timeout"),
     (NOT_EXECUTABLE, "COMMAND cannot be executed"),
     (NOT_FOUND, "COMMAND was not found"),
-    (SIGNALLED, "128+n: COMMAND was killed by signal n, or polylock was interrupted while it waited"),
+    (SIGNALLED, "128+n: signal n killed COMMAND, or interrupted a job or the wait for the lock"),
 ];
 
 /// How `polylock run` exits. It exits as COMMAND did, unless polylock has a problem of its own to report.

@@ -61,6 +61,8 @@ pub(crate) enum Event {
     Started(Pid),
     /// COMMAND was stopped by a signal.
     Stopped(Signal),
+    /// COMMAND has ended soon after the supervisor received this signal. [`Event::Ended`] follows.
+    Interrupted(Signal),
     /// COMMAND ended, by itself or by a signal.
     Ended(Exit),
     /// The last deadline that the supervisor received has passed, so the supervisor is terminating COMMAND.
@@ -185,6 +187,7 @@ impl From<Event> for u128 {
             Event::Ended(Exit::Signal(signal)) => (4, signal),
             Event::Overdue => (5, 0),
             Event::Done => (6, 0),
+            Event::Interrupted(signal) => (7, signal.as_raw()),
         };
         kind << 32 | Self::from(value.unsigned_abs())
     }
@@ -201,6 +204,7 @@ impl Event {
             4 => Some(Self::Ended(Exit::Signal(value))),
             5 => Some(Self::Overdue),
             6 => Some(Self::Done),
+            7 => Signal::from_named_raw(value).map(Self::Interrupted),
             _ => None,
         }
     }
@@ -221,6 +225,7 @@ mod tests {
             Event::Failed(11),
             Event::Started(Pid::INIT),
             Event::Stopped(Signal::TSTP),
+            Event::Interrupted(Signal::TERM),
             Event::Ended(Exit::Code(0)),
             Event::Ended(Exit::Code(255)),
             Event::Ended(Exit::Signal(15)),

@@ -40,7 +40,7 @@ pub(crate) use launch::{Process, Streams};
 pub(crate) use link::{Deadline, Event, Link, Order};
 pub(crate) use raise::die_of;
 pub(crate) use relay::{Relay, output_copied};
-pub(crate) use signals::{Signals, is_ending};
+pub(crate) use signals::{EndRequest, Signals, is_ignored};
 pub(crate) use supervisor::start;
 pub(crate) use terminal::{Stop, Terminal};
 pub(crate) use tree::{Tree, reap};

@@ -4,8 +4,11 @@ use std::{
     future, io,
     sync::LazyLock,
     task::{Context, Poll},
+    time::Duration,
 };
 
+use futures_util::FutureExt;
+use polylock::backend::Moment;
 use rustix::process::Signal;
 use tokio::{
     signal::unix::{Signal as Stream, SignalKind, signal},
@@ -21,6 +24,12 @@ const ENDING: [Signal; 6] =
 /// Further signals that are passed on to COMMAND. polylock does not catch them before COMMAND starts.
 const OTHERS: [Signal; 3] = [Signal::TSTP, Signal::CONT, Signal::WINCH];
 
+static IGNORED: LazyLock<Vec<Signal>> = LazyLock::new(|| system::ignored_signals(&ENDING));
+
+/// A command that exits within this time after a terminating signal counts as interrupted. A later exit is considered
+/// unrelated, because many programs treat a signal such as HUP as a request to reload.
+const TO_END: Duration = Duration::from_secs(10);
+
 /// The signals for one COMMAND.
 #[derive(Debug)]
 pub(crate) enum Signals {
@@ -34,10 +43,13 @@ impl Signals {
     /// Catches the signals that would end this process, except signals that were ignored at startup. A command under
     /// `nohup` must survive HUP, whether or not polylock runs it.
     pub(crate) fn ending() -> Result<Self, Failure> {
-        static IGNORED: LazyLock<Vec<Signal>> = LazyLock::new(|| system::ignored_signals(&ENDING));
-        let wanted = |signal: &Signal| !IGNORED.contains(signal);
-        let streams: io::Result<_> = ENDING.into_iter().filter(wanted).map(catch).collect();
-        streams.map(Self::Caught).map_err(|error| Failure::internal("signals cannot be caught", &error))
+        Self::of(ENDING.into_iter().filter(|signal| !is_ignored(*signal)))
+            .map_err(|error| Failure::internal("signals cannot be caught", &error))
+    }
+
+    /// Catches these signals.
+    pub(super) fn of(signals: impl IntoIterator<Item = Signal>) -> io::Result<Self> {
+        signals.into_iter().map(catch).collect::<io::Result<_>>().map(Self::Caught)
     }
 
     /// Returns another receiver of the terminating signals. It does not see signals that have already arrived.
@@ -83,6 +95,31 @@ impl Signals {
             },
         }
     }
+
+    /// Returns a signal that has already arrived, without waiting for one.
+    pub(crate) async fn pending(&mut self) -> Option<Signal> {
+        // Let the runtime collect what its signal handler has noted.
+        tokio::task::yield_now().await;
+        self.next().now_or_never()
+    }
+}
+
+/// The last signal that asked COMMAND to end, and when it arrived.
+#[derive(Debug, Default)]
+pub(crate) struct EndRequest(Option<(Signal, Moment)>);
+
+impl EndRequest {
+    /// Notes a signal, if it is one that asks a command to end.
+    pub(crate) fn note(&mut self, signal: Signal) {
+        if [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT].contains(&signal) {
+            self.0 = Some((signal, Moment::now()));
+        }
+    }
+
+    /// Returns the signal if it is recent enough to have interrupted a COMMAND that exits now.
+    pub(crate) fn recent(&self) -> Option<Signal> {
+        self.0.filter(|(_, arrived)| Moment::now() < *arrived + TO_END).map(|(signal, _)| signal)
+    }
 }
 
 fn poll(streams: &mut [(Signal, Stream)], context: &mut Context<'_>) -> Poll<Signal> {
@@ -94,9 +131,9 @@ fn poll(streams: &mut [(Signal, Stream)], context: &mut Context<'_>) -> Poll<Sig
     Poll::Pending
 }
 
-/// Whether the signal asks a command to end.
-pub(crate) fn is_ending(signal: Signal) -> bool {
-    [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT].contains(&signal)
+/// Whether polylock was started with this terminating signal ignored.
+pub(crate) fn is_ignored(signal: Signal) -> bool {
+    IGNORED.contains(&signal)
 }
 
 fn catch(signal_: Signal) -> io::Result<(Signal, Stream)> {

@@ -1,8 +1,8 @@
 //! The process between `polylock run` and COMMAND, which ends COMMAND by the lock's deadline.
 //!
 //! Nothing must be able to block the supervisor, so it writes to no terminal or log, and starts no thread. It leads its
-//! own process group, so that it is not stopped together with `polylock run` or COMMAND, and it blocks all signals
-//! except CHLD, KILL and STOP. The supervisor is COMMAND's parent and adopts COMMAND's orphans, so it sees when the
+//! own process group, so that it is not stopped together with `polylock run` or COMMAND, and no signal except KILL
+//! ends it. The supervisor is COMMAND's parent and adopts COMMAND's orphans, so it sees when the
 //! last process has ended. Until then, it keeps the inherited liveness descriptor of a file lock open.
 
 use std::{
@@ -21,12 +21,20 @@ use rustix::process::{Pid, Signal, WaitStatus, getpid, getppid, kill_process_gro
 
 use super::{
     link::{self, Deadline, Event, Link, Order},
-    other_user, shim, system,
+    other_user, shim,
+    signals::{EndRequest, Signals},
+    system,
     tree::{Change, Tree},
 };
 use crate::output::exit::{self, Exit};
 
 pub(super) const ARGUMENT: &str = "__supervisor";
+
+/// The signals with which a service manager may stop all processes of a service at once, as systemd does by default.
+///
+/// COMMAND can then exit before `polylock run` has handled its own signal, so the supervisor reports the signal too. HUP
+/// is left out, because it also reloads a crontab.
+const STOP_SIGNALS: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
 
 /// Starts the supervisor, which starts COMMAND if the lock is still held then.
 ///
@@ -108,6 +116,7 @@ struct Supervisor {
     deadline: Deadline,
     /// The process group of `polylock run`.
     job: Option<Pid>,
+    signals: Signals,
 }
 
 impl Supervisor {
@@ -122,12 +131,16 @@ impl Supervisor {
         let job = getppid().and_then(system::group_of);
         let command = Pid::from_child(&shim.stdin(stdin).process_group(0).spawn()?);
         tree.group = Some(command);
-        // Block signals only after the spawn, because COMMAND inherits the mask. This also unblocks SIGCHLD if our
-        // parent had blocked it.
-        let mut signals = SigSet::all();
-        signals.remove(Blocked::SIGCHLD);
-        signals.thread_set_mask()?;
-        Ok(Self { clock, tree, command, deadline, job })
+        // Catch and block signals only after the spawn, because COMMAND must inherit the ignored signals and the mask.
+        // This also unblocks SIGCHLD if our parent had blocked it.
+        let mut blocked = SigSet::all();
+        blocked.thread_set_mask()?;
+        let signals = Signals::of(STOP_SIGNALS)?;
+        for signal in STOP_SIGNALS.into_iter().chain([Signal::CHILD]) {
+            blocked.remove(signal.as_raw().try_into()?);
+        }
+        blocked.thread_set_mask()?;
+        Ok(Self { clock, tree, command, deadline, job, signals })
     }
 
     /// Supervises COMMAND until all processes that must end with the lock have ended.
@@ -135,6 +148,7 @@ impl Supervisor {
         link.send(Event::Started(self.command));
         let (mut command_runs, mut ending) = (true, false);
         let (mut command_is_stopped, mut job_is_stopped) = (false, false);
+        let mut end_request = EndRequest::default();
         loop {
             // Read the clock before the socket. Otherwise, if this process were suspended in between, it would compare
             // the new time with an outdated deadline.
@@ -183,6 +197,11 @@ impl Supervisor {
                         command_is_stopped = status.stopped();
                         let event = event(status);
                         command_runs &= !matches!(event, Event::Ended(_));
+                        if !command_runs
+                            && let Some(signal) = self.signals.pending().await.or_else(|| end_request.recent())
+                        {
+                            link.send(Event::Interrupted(signal));
+                        }
                         link.send(event);
                         if !command_runs && ending {
                             self.end_what_left_the_group();
@@ -190,6 +209,7 @@ impl Supervisor {
                     }
                     Change::Child(..) => {}
                 },
+                signal = self.signals.next() => end_request.note(signal),
                 () = self.clock.sleep_until(next) => {}
             }
         }
@@ -242,7 +262,8 @@ mod tests {
         let (ours, theirs) = UnixStream::pair().unwrap();
         let (mut ours, mut theirs) = (Link::new(ours).unwrap(), Link::new(theirs).unwrap());
         let deadline = Deadline::new(clock.now(), Duration::from_secs(60));
-        let supervisor = Supervisor { clock, tree, command, deadline, job: None };
+        let supervisor =
+            Supervisor { clock, tree, command, deadline, job: None, signals: Signals::of([]).unwrap() };
         let overdue = async { while ours.event().await != Some(Event::Overdue) {} };
         tokio::select! {
             () = supervisor.watch(&mut theirs) => panic!("COMMAND still runs"),

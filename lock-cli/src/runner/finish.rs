@@ -62,7 +62,7 @@ pub(super) async fn finish(
             }
             (Err(_), End::Lost(ended)) => return Err(lost(name, ended)),
             (Err(_), End::TimedOut) => return Ok(timed_out(plan)),
-            (Err(_), End::Exit(exit) | End::Interrupted(exit)) => {
+            (Err(_), End::Exit(exit) | End::Interrupted(exit, _)) => {
                 report_unreleased(name, "interrupted by a signal");
                 return Ok(exit);
             }
@@ -72,8 +72,8 @@ pub(super) async fn finish(
     let Some(error) = release_error else {
         // Wait until the job has been added to the list of jobs. A repeating plan need not wait, because it keeps its
         // connection and lists the job in the background.
-        if let Some(listed) =
-            listed.filter(|_| !is_signalled && !plan.trigger.repeats() && !matches!(end, End::Interrupted(_)))
+        if let Some(listed) = listed
+            .filter(|_| !is_signalled && !plan.trigger.repeats() && !matches!(end, End::Interrupted(..)))
         {
             tokio::select! {
                 () = listed => {}
@@ -117,7 +117,7 @@ fn explain_end(plan: &Plan, work: &Work, end: End) {
     if let (End::Lost(Ended::Lost(Loss::Expired)), Some(error)) = (end, work.renewal_error()) {
         exit::complain(&exit::chain(&error));
     }
-    if let (Work::Once(_), End::Interrupted(Exit::Code(0))) = (work, end) {
+    if let (Work::Once(_), End::Interrupted(Exit::Code(0), _)) = (work, end) {
         exit::complain(&format!(
             "{:?} is not done, although COMMAND exited with 0, because a signal had asked it to end. Another \
              start runs it again. With --drain, a run is finished after TERM",
@@ -128,7 +128,7 @@ fn explain_end(plan: &Plan, work: &Work, end: End) {
 }
 
 fn report_exit_code(plan: &Plan, end: End) {
-    if let End::Exit(exit) | End::Interrupted(exit) = end
+    if let End::Exit(exit) | End::Interrupted(exit, _) = end
         && plan.trigger.repeats()
         && exit != Exit::Code(0)
     {
@@ -176,7 +176,7 @@ async fn conclude(plan: &Plan, work: Work, end: End) -> Result<(Exit, Option<pol
     let exit = match end {
         End::Lost(ended) => return Err(lost(name, ended)),
         End::TimedOut => timed_out(plan),
-        End::Exit(exit) | End::Interrupted(exit) => exit,
+        End::Exit(exit) | End::Interrupted(exit, _) => exit,
     };
     match released {
         Ok(Ended::Released) => tracing::info!(%name, code = exit.code(), "released the lock"),

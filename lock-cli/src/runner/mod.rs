@@ -24,7 +24,7 @@ use self::{
     finish::finish,
     plan::{Plan, Trigger},
     run_log::RunLog,
-    supervise::Run,
+    supervise::{End, Run},
 };
 use crate::{
     connect::{connection::wait_for, server::Server},
@@ -56,7 +56,12 @@ pub(crate) async fn run(plan: &Plan, server: &Server, mut signals: Signals) -> R
             let log = RunLog::start(plan, &work, work.job());
             let end = Run::under_lock(plan, server, &work).supervise(&Relay::default(), &mut signals).await;
             log.end(finish::outcome(&end));
-            finish(plan, server, work, end, &signals).await
+            // The caller must not take an unfinished job for a success.
+            let interruption = match (work.job(), &end) {
+                (Some(_), Ok(End::Interrupted(Exit::Code(0), signal))) => Some(Exit::Signal(signal.as_raw())),
+                _ => None,
+            };
+            finish(plan, server, work, end, &signals).await.map(|exit| interruption.unwrap_or(exit))
         }
         Acquired::Exit(code) => Ok(Exit::Code(code)),
     }

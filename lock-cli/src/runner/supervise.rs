@@ -22,13 +22,10 @@ use crate::{
     connect::server::Server,
     output::exit::{self, Exit, Failure, INTERNAL},
     process::{
-        self, Deadline, Event, Link, Order, Process, Relay, Signals, Stop, Streams, Terminal, Tree, is_ending,
+        self, Deadline, EndRequest, Event, Link, Order, Process, Relay, Signals, Stop, Streams, Terminal,
+        Tree, is_ignored,
     },
 };
-
-/// A command that exits within this time after a terminating signal counts as interrupted. A later exit is considered
-/// unrelated, because many programs treat a signal such as HUP as a request to reload.
-const TO_END: Duration = Duration::from_secs(10);
 
 /// The deadline of a command that holds no lock is always this far away.
 const UNLIMITED: Duration = Duration::from_hours(365 * 24);
@@ -117,8 +114,8 @@ struct Running<'a> {
 pub(super) enum End {
     /// COMMAND exited by itself, while the lock was held.
     Exit(Exit),
-    /// COMMAND exited after a signal had asked it to, so its work may be unfinished. The lock was still held.
-    Interrupted(Exit),
+    /// COMMAND exited after this signal had asked it to, so its work may be unfinished. The lock was still held.
+    Interrupted(Exit, Signal),
     /// COMMAND was stopped after `--timeout`, while the lock was held.
     TimedOut,
     /// The lock was lost before COMMAND ended.
@@ -132,7 +129,7 @@ impl End {
             Self::Exit(Exit::Code(0)) => Outcome::Done,
             Self::Exit(Exit::Code(code)) => Outcome::Failed(Some(code)),
             Self::Exit(Exit::Signal(signal)) => Outcome::Killed(signal),
-            Self::Interrupted(_) => Outcome::Interrupted,
+            Self::Interrupted(..) => Outcome::Interrupted,
             Self::TimedOut => Outcome::TimedOut,
             Self::Lost(_) => Outcome::Lost,
         }
@@ -173,7 +170,7 @@ impl<'a> Running<'a> {
     async fn wait(mut self) -> Result<End, Failure> {
         let end = self.watch().await;
         let typed = match end {
-            Ok(End::Exit(exit) | End::Interrupted(exit)) => self.terminal.typed(exit),
+            Ok(End::Exit(exit) | End::Interrupted(exit, _)) => self.terminal.typed(exit),
             _ => None,
         };
         self.terminal.take_back();
@@ -190,7 +187,7 @@ impl<'a> Running<'a> {
     async fn watch(&mut self) -> Result<End, Failure> {
         let run = self.run;
         let mut ended = pin!(run.lost());
-        let mut asked_to_end = None;
+        let mut end_request = EndRequest::default();
         let timeout = run.process.timeout.filter(|timeout| !timeout.is_zero());
         let mut timed_out = pin!(tokio::time::sleep(timeout.unwrap_or_default()));
         let (mut is_draining, mut drained) = (false, pin!(tokio::time::sleep(Duration::MAX)));
@@ -210,24 +207,11 @@ impl<'a> Running<'a> {
                     }
                     Some(Event::Started(group)) => (self.tree.group, self.turn) = (Some(group), None),
                     Some(Event::Stopped(signal)) => self.stopped(signal),
+                    Some(Event::Interrupted(signal)) if is_ignored(signal) => {}
+                    Some(Event::Interrupted(signal)) => end_request.note(signal),
                     Some(Event::Ended(exit)) => {
-                        let asked = asked_to_end.is_some_and(|asked| self.clock.now() < asked + TO_END);
-                        match exit {
-                            Exit::Code(_) if !asked => self.supervisor.send(Order::Leave),
-                            _ => {
-                                // Send TERM to the group unless a forwarded signal or a keyboard signal has already
-                                // reached it.
-                                if !asked && self.terminal.typed(exit).is_none() {
-                                    self.tree.signal(Signal::TERM);
-                                }
-                                self.end(self.clock.now()).await;
-                            }
-                        }
-                        return Ok(match run.is_lost() {
-                            false if asked => End::Interrupted(exit),
-                            false => End::Exit(exit),
-                            true => End::Lost(ended.await),
-                        });
+                        let end = self.exited(exit, end_request).await;
+                        return Ok(if run.is_lost() { End::Lost(ended.await) } else { end });
                     }
                     Some(Event::Overdue | Event::Done) => {
                         self.end(self.deadline.until.min(self.clock.now())).await;
@@ -248,7 +232,7 @@ impl<'a> Running<'a> {
                 () = &mut drained, if is_draining => {
                     exit::complain(&format!("{:?} is not done: --drain is over, so COMMAND is stopped", run.name));
                     self.end(self.deadline.until.min(self.clock.now())).await;
-                    return Ok(End::Interrupted(Exit::Signal(Signal::TERM.as_raw())));
+                    return Ok(End::Interrupted(Exit::Signal(Signal::TERM.as_raw()), Signal::TERM));
                 }
                 // Send the deadline more often as it approaches, so that a late renewal still extends it.
                 () = self.clock.sleep_until(self.clock.now() + (left / 4).max(Duration::from_millis(1))) => {
@@ -265,14 +249,34 @@ impl<'a> Running<'a> {
                         drained.set(tokio::time::sleep(drain));
                     }
                     _ => {
-                        if is_ending(signal) {
-                            asked_to_end = Some(self.clock.now());
-                        }
+                        end_request.note(signal);
                         self.pass_on(signal);
                     }
                 },
             }
         }
+    }
+
+    /// Decides whether COMMAND was interrupted, and ends the processes that it has left unless it exited by itself.
+    async fn exited(&mut self, exit: Exit, mut end_request: EndRequest) -> End {
+        // A signal that coincides with the exit may have reached COMMAND too, even if the supervisor has not seen it.
+        if let Some(signal) = self.signals.pending().await
+            && (signal != Signal::TERM || self.run.process.drain.is_none())
+        {
+            end_request.note(signal);
+            self.tree.signal(signal);
+        }
+        let interruption = end_request.recent();
+        if let (Exit::Code(_), None) = (exit, interruption) {
+            self.supervisor.send(Order::Leave);
+        } else {
+            // Send TERM to the group unless a terminating signal or a keyboard signal has already reached it.
+            if interruption.is_none() && self.terminal.typed(exit).is_none() {
+                self.tree.signal(Signal::TERM);
+            }
+            self.end(self.clock.now()).await;
+        }
+        interruption.map_or(End::Exit(exit), |signal| End::Interrupted(exit, signal))
     }
 
     fn stopped(&mut self, signal: Signal) {

@@ -30,7 +30,7 @@ fn a_run_that_exits_with_0_after_term_says_that_it_is_not_done() {
     run.signal(Signal::TERM);
     until("TERM is passed on", || place.path("term").exists());
     fs::write(place.path("enough"), "").unwrap();
-    assert_eq!(run.code(), Some(0));
+    assert_eq!(run.code(), Some(143));
     run.says("is not done, although COMMAND exited with 0");
 }
 

@@ -39,6 +39,7 @@ mod screens;
 #[cfg(feature = "s3")]
 mod seaweedfs;
 mod secrets;
+mod service_manager;
 mod shared;
 mod show;
 mod signals;

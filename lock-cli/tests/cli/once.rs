@@ -57,7 +57,7 @@ fn an_interrupted_report_is_sent_by_the_next_machine() {
     let mut interrupted = Process::start(&mut machine(&redis, &place, "one", &["--once", "v1"], script));
     until("the report is being sent", || place.path("started").exists());
     interrupted.signal(rustix::process::Signal::TERM);
-    assert_eq!(interrupted.code(), Some(0));
+    assert_eq!(interrupted.code(), Some(143));
     assert!(machine(&redis, &place, "two", &["--once", "v1"], "true").status().unwrap().success());
     assert_eq!(place.read("reports"), "one\ntwo\n");
 }

@@ -253,6 +253,19 @@ pub(crate) fn is_stopped(pid: Pid) -> bool {
     stat(pid).first().is_some_and(|state| state.starts_with('T'))
 }
 
+/// Whether a process blocks a signal.
+pub(crate) fn blocks(pid: Pid, signal: Signal) -> bool {
+    let mask = if HAS_PROC {
+        stat(pid)[29].parse()
+    } else {
+        u64::from_str_radix(
+            &words(Command::new("ps").args(["-o", "blocked=", "-p", &pid.to_string()]))[0],
+            16,
+        )
+    };
+    mask.unwrap() & (1 << (signal.as_raw() - 1)) != 0
+}
+
 /// Returns the exit code as a shell shows it, which is 128+n after signal n.
 pub(crate) fn shown(status: ExitStatus) -> i32 {
     status.code().or_else(|| Some(128 + status.signal()?)).unwrap()
