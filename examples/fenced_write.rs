@@ -13,7 +13,10 @@ use polylock::FencingToken;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let url = std::env::args().nth(1).unwrap_or_else(|| "memory:".into());
+    let url = std::env::args().nth(1).unwrap_or_else(|| {
+        eprintln!("No URL was given, so the locks exclude only tasks of this process.");
+        "memory:".into()
+    });
     let lock = polylock::connect(&url).await?.lock("orders/42")?;
     let database = Database::default();
 

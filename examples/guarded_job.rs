@@ -11,9 +11,10 @@ use std::{error::Error, time::Duration};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let url = std::env::args()
-        .nth(1)
-        .unwrap_or_else(|| format!("file://{}", std::env::temp_dir().join("polylock-guarded-job").display()));
+    let url = std::env::args().nth(1).unwrap_or_else(|| {
+        eprintln!("No URL was given, so the lock excludes only processes of this machine.");
+        format!("file://{}", std::env::temp_dir().join("polylock-guarded-job").display())
+    });
     let locks = polylock::connect(&url).await?;
     let guard = locks.lock("nightly-report")?.acquire().await?;
 

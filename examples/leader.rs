@@ -16,7 +16,10 @@ use tokio::{net::TcpListener, task::JoinSet};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let url = std::env::args().nth(1).unwrap_or_else(|| "memory:replicas".into());
+    let url = std::env::args().nth(1).unwrap_or_else(|| {
+        eprintln!("No URL was given, so the locks exclude only tasks of this process.");
+        "memory:replicas".into()
+    });
     let mut replicas = Vec::new();
     for _ in 0..3 {
         replicas.push(Replica::start(&url).await?);

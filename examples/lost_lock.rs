@@ -15,7 +15,10 @@ use tokio::time::sleep;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let url = std::env::args().nth(1).unwrap_or_else(|| "memory:?max_hold=300ms".into());
+    let url = std::env::args().nth(1).unwrap_or_else(|| {
+        eprintln!("No URL was given, so the locks exclude only tasks of this process.");
+        "memory:?max_hold=300ms".into()
+    });
     let locks = polylock::connect(&url).await?;
     let guard = locks.lock("import")?.acquire().await?;
 

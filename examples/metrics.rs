@@ -13,7 +13,10 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let url = std::env::args().nth(1).unwrap_or_else(|| "memory:".into());
+    let url = std::env::args().nth(1).unwrap_or_else(|| {
+        eprintln!("No URL was given, so the locks exclude only tasks of this process.");
+        "memory:".into()
+    });
     let prometheus =
         PrometheusBuilder::new().set_buckets(&[0.001, 0.01, 0.1, 1.0, 10.0])?.install_recorder()?;
     // Group the locks by their first path segment, so that `orders/42` gets the label `orders`.

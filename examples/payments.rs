@@ -26,7 +26,10 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let url = std::env::args().nth(1).unwrap_or_else(|| "memory:".into());
+    let url = std::env::args().nth(1).unwrap_or_else(|| {
+        eprintln!("No URL was given, so the locks exclude only tasks of this process.");
+        "memory:".into()
+    });
     let shop = Shop { locks: polylock::connect(&url).await?, provider: Printer, paid: Arc::default() };
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let (address, shutdown) = (listener.local_addr()?, CancellationToken::new());

@@ -19,7 +19,10 @@ use tokio::net::TcpListener;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let url = std::env::args().nth(1).unwrap_or_else(|| "memory:replicas".into());
+    let url = std::env::args().nth(1).unwrap_or_else(|| {
+        eprintln!("No URL was given, so the locks exclude only tasks of this process.");
+        "memory:replicas".into()
+    });
     tokio::try_join!(replica(&url, "web-1"), replica(&url, "web-2"), replica(&url, "web-3"))?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The links between the pages of the repository lead somewhere, and the book has every page.
+//! The links between the pages of the repository lead somewhere, the book has every page, and its code is safe to copy.
 
 use std::{
     fs,
@@ -33,6 +33,17 @@ fn the_summary_lists_every_page() {
     let mut missing = pages(&root);
     missing.retain(|page| *page != summary && !listed.contains(page));
     assert!(missing.is_empty(), "add these pages to docs/SUMMARY.md: {missing:#?}");
+}
+
+/// A copy of such a program would exclude no other process wherever the variable is missing, as under cron.
+#[test]
+fn no_program_falls_back_to_memory_without_a_url() {
+    for page in pages(Path::new(env!("CARGO_MANIFEST_DIR"))) {
+        let text = fs::read_to_string(&page).unwrap();
+        let fallback =
+            text.lines().find(|line| line.contains("\"POLYLOCK_URL\"") && line.contains("\"memory:"));
+        assert_eq!(fallback, None, "{}", page.display());
+    }
 }
 
 /// Returns all Markdown files under a folder, skipping hidden folders and build output.
