@@ -12,7 +12,10 @@ use tokio::{
     time::{Instant, advance, sleep, timeout},
 };
 
-use crate::support::{millis, secs};
+use crate::{
+    logging::Log,
+    support::{millis, secs},
+};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -174,5 +177,21 @@ fn runtimes_with_different_times_exclude_each_other() {
         thread::spawn(move || assert!(guard.is_held())).join().unwrap();
         drop(holder_runtime);
         assert!(is_free(), "a test that has ended must leave no lock behind");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_kept_slot_stays_done_and_causes_a_warning_a_period_after_its_end() {
+    let (log, _subscriber) = Log::start(tracing::Level::WARN);
+    let lock = open(&Memory::new());
+    let (kept, key) = (Slot::every(HOUR).unwrap(), Slot::key("v1").unwrap());
+    for slot in [&kept, &key] {
+        let Once::Due(job) = lock.once(slot).await.unwrap() else { panic!("the job is not due") };
+        job.complete().await.unwrap();
+    }
+    for (delay, slot, is_warned) in [(HOUR, &kept, false), (2 * HOUR, &key, false), (secs(0), &kept, true)] {
+        sleep(delay).await;
+        assert!(matches!(lock.once(slot).await.unwrap(), Once::Done(_)));
+        assert_eq!(log.text().contains("create a new `Slot`"), is_warned, "{}", log.text());
     }
 }

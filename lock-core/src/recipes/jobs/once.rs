@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use tracing::info;
+use tracing::{info, warn};
 
 use super::{
     job::Job,
@@ -144,7 +144,16 @@ impl Lock {
         loop {
             // Check for a completion first, so that a process need not wait for the lock of a job that is already done.
             match self.completion(slot).await {
-                Ok(Some(completion)) => return Ok(Some(Once::Done(completion))),
+                Ok(Some(completion)) => {
+                    if time_to_start() == Some(Duration::ZERO) {
+                        warn!(
+                            name = %self.name(),
+                            "the job is done for a slot that ended more than a period ago; create a new `Slot` for \
+                             each run, or use `Lock::repeat`"
+                        );
+                    }
+                    return Ok(Some(Once::Done(completion)));
+                }
                 Ok(None) => {}
                 // Continue, because `acquire` waits for an unavailable server to return.
                 Err(error) if error.is_worth_retrying() => {

@@ -94,6 +94,9 @@ impl Slot {
     /// Returns the current slot for a job that runs once per period. Periods are counted from the Unix epoch, so all
     /// machines agree on their boundaries.
     ///
+    /// The slot stands for the period in which you create it, so **create a new one for each run**. If you reuse a slot,
+    /// its job stays done for ever. To run a job in every period, use `Lock::repeat`, which needs the feature `schedule`.
+    ///
     /// A slot begins [a little early](Self::tolerance), so a job that a timer starts at 13:59:59 belongs to the slot of
     /// 14:00.
     ///
