@@ -32,7 +32,7 @@ pub(crate) const REMEDIES: &[(Promise, &str)] = &[
     ),
     (
         Promise::Exclusion(Fault::Eviction),
-        "set `maxmemory-policy noeviction`, and allow the user `+config|get`; a full server then refuses new data from \
+        "set `maxmemory-policy noeviction`, and allow the user `+info`; a full server then refuses new data from \
          all its clients",
     ),
     (
@@ -94,11 +94,14 @@ pub(crate) async fn read(connection: &Connection, connector: &Connector) -> Resu
     let (settings, can_notify) =
         connector.within_timeout(connection.server(), "the server's settings", read).await?;
     let settings = settings?;
-    check_is_primary(connection, &settings, connector)?;
+    check_topology(connection, &settings, connector)?;
+    if settings.hello().is_replica() || settings.info("role") == Some("slave") {
+        return Err(replica(connection));
+    }
     if settings.keeps_data() {
         guarantees.exclusion = guarantees.exclusion.with(Fault::ServerRestart);
     }
-    if settings.evicts_nothing() {
+    if settings.evicts() == Some(false) {
         guarantees.exclusion = guarantees.exclusion.with(Fault::Eviction);
     }
     if connector.options().counter_lifetime() < CLOCK_STEP {
@@ -119,7 +122,12 @@ async fn can_notify(connection: &Connection) -> Result<bool> {
     Ok(may_subscribe && published?.is_some())
 }
 
-fn check_is_primary(connection: &Connection, settings: &Settings, connector: &Connector) -> Result<()> {
+/// Returns an error that suggests another URL if the server is a sentinel or an unexpected node of a cluster.
+pub(crate) fn check_topology(
+    connection: &Connection,
+    settings: &Settings,
+    connector: &Connector,
+) -> Result<()> {
     let (server, scheme) = (connection.server(), connector.scheme());
     // Valkey has renamed the field `redis_mode` to `server_mode`.
     let mode = settings.info("redis_mode").or_else(|| settings.info("server_mode"));
@@ -135,6 +143,5 @@ fn check_is_primary(connection: &Connection, settings: &Settings, connector: &Co
         let text = format!("Redis at {server} is a node of a Redis Cluster; connect to {url}");
         return Err(Error::new(ErrorKind::Unsupported, text));
     }
-    let is_replica = settings.hello().is_replica() || settings.info("role") == Some("slave");
-    if is_replica { Err(replica(connection)) } else { Ok(()) }
+    Ok(())
 }

@@ -10,6 +10,7 @@ use crate::{
     RedisOptions,
     backend::Primaries,
     connections::{connection::Connection, connector::Connector, settings::Settings},
+    guarantees::check_topology,
     inspection::scan,
     primary::Primary,
 };
@@ -56,6 +57,8 @@ impl Namespace for MarkedKeys {
         for primary in self.primaries().await? {
             let route = primary.route().await.map_err(|error| self.servers[0].login.redact(error))?;
             let settings = Settings::read(&route.connection).await?;
+            // Fail before a client connects, whose error would suggest a URL with the temporary prefix.
+            check_topology(&route.connection, &settings, &primary.connector)?;
             let counts = settings.number("maxclients").zip(settings.number("connected_clients"));
             free.extend(counts.and_then(|(limit, used)| u32::try_from(limit.saturating_sub(used)).ok()));
         }

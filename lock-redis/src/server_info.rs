@@ -261,7 +261,7 @@ impl Need {
             Self::Listing => risk("locks cannot be listed (SCAN shows the user the names of all keys)"),
             Self::Eviction => risk("holders cannot be evicted"),
             Self::Settings => risk(
-                "polylock cannot check the server's role and settings (CONFIG GET shows the user all settings, \
+                "polylock cannot check all of the server's settings (CONFIG GET shows the user all settings, \
                  including `requirepass` and `masterauth`)",
             ),
         }
@@ -291,7 +291,7 @@ async fn risky_settings(
             "use Redis 6.2 or later",
         ),
         (
-            settings.evicts_nothing() && memory.is_some_and(|(used, most)| used > most / 10 * 9),
+            settings.evicts() == Some(false) && memory.is_some_and(|(used, most)| used > most / 10 * 9),
             "has used more than nine tenths of its memory, and grants no locks when that is full",
             "raise maxmemory if the machine has memory to spare, or move all clients to another server at the same time",
         ),
@@ -302,20 +302,20 @@ async fn risky_settings(
              with the new URL. Clients of different databases do not exclude each other",
         ),
         (
-            !options.in_quorum && settings.is_known() && !settings.keeps_data(),
+            !options.in_quorum && settings.knows_persistence() && !settings.keeps_data(),
             "does not store each write before it answers, so a restart can give a lock a second holder. The fix makes \
              every write of every client wait for the disk",
             "CONFIG SET appendonly yes; CONFIG SET appendfsync always; CONFIG REWRITE",
         ),
         (
-            forgets_in_quorum && settings.is_known(),
+            forgets_in_quorum && settings.knows_persistence(),
             "does not store each write before it answers, so it grants no locks for `max_lease` after a restart. The fix \
              makes every write of every client wait for the disk",
             "CONFIG SET appendonly yes; CONFIG SET appendfsync always; CONFIG SET no-appendfsync-on-rewrite no; \
              CONFIG REWRITE",
         ),
         (
-            settings.is_known() && !settings.evicts_nothing(),
+            settings.evicts() == Some(true),
             "evicts keys when its memory is full, so a lock can get a second holder. With the fix, a full server refuses \
              new data from all clients, so do not apply it to a cache; use another server for locks instead",
             "CONFIG SET maxmemory-policy noeviction; CONFIG REWRITE",

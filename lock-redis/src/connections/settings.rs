@@ -30,8 +30,10 @@ impl Settings {
             setting(connection, "maxmemory-policy"),
         )
         .await;
-        let info = info?.as_ref().and_then(text).unwrap_or_default().into();
-        Ok(Self { hello: hello?, info, appendfsync: appendfsync?, eviction_policy: policy? })
+        let info: String = info?.as_ref().and_then(text).unwrap_or_default().into();
+        // Hosted services hide the setting, but show it in `INFO`.
+        let eviction_policy = policy?.or_else(|| field(&info, "maxmemory_policy").map(str::to_owned));
+        Ok(Self { hello: hello?, info, appendfsync: appendfsync?, eviction_policy })
     }
 
     pub(crate) fn hello(&self) -> &Hello {
@@ -48,9 +50,9 @@ impl Settings {
         self.info(name)?.parse().ok()
     }
 
-    /// Returns `true` if the user may read settings.
-    pub(crate) fn is_known(&self) -> bool {
-        self.eviction_policy.is_some()
+    /// Returns `true` if the user may read the settings for persistence.
+    pub(crate) fn knows_persistence(&self) -> bool {
+        self.appendfsync.is_some()
     }
 
     /// Returns `true` if acknowledged writes survive a restart of the server process.
@@ -61,8 +63,9 @@ impl Settings {
         matches!(self.appendfsync.as_deref(), Some("always" | "no"))
     }
 
-    pub(crate) fn evicts_nothing(&self) -> bool {
-        self.eviction_policy.as_deref() == Some("noeviction")
+    /// Returns whether the server evicts keys when its memory is full, or `None` if that is unknown.
+    pub(crate) fn evicts(&self) -> Option<bool> {
+        self.eviction_policy.as_deref().map(|policy| policy != "noeviction")
     }
 }
 
@@ -115,10 +118,14 @@ pub(crate) fn replica(connection: &Connection) -> Error {
     Error::new(ErrorKind::Unavailable, text)
 }
 
-/// Returns the setting `appendfsync`, or `None` if the append-only file is disabled or the settings cannot be read.
+/// Returns the setting `appendfsync`, `off` if the append-only file is disabled, or `None` if that is unknown.
 async fn appendfsync(connection: &Connection) -> Result<Option<String>> {
     let (has_file, when) = join(setting(connection, "appendonly"), setting(connection, "appendfsync")).await;
-    if has_file?.as_deref() == Some("yes") { when } else { Ok(None) }
+    match has_file?.as_deref() {
+        Some("yes") => when,
+        Some(_) => Ok(Some("off".into())),
+        None => Ok(None),
+    }
 }
 
 /// Returns a field of the answer to `INFO`.

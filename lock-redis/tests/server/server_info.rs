@@ -6,7 +6,10 @@ use lock_conformance::{
     Server as _, ServerAction,
     servers::{Redis, RedisCluster, RedisQuorum, SentinelGroup},
 };
-use lock_core::backend::{Backend, Finding, TlsMode};
+use lock_core::{
+    backend::{Backend, Finding, TlsMode},
+    guarantees::Fault,
+};
 
 use crate::support::{Server, connect, until, until_answered};
 
@@ -67,6 +70,20 @@ async fn each_risky_setting_is_named_with_the_command_that_fixes_it() {
             .for_each(|command| server.ask(command));
     }
     assert_eq!(backend.server_info().await.unwrap().findings, []);
+}
+
+#[tokio::test]
+async fn without_config_the_eviction_policy_is_known_but_persistence_is_not() {
+    for (policy, evicts) in [("volatile-lru", true), ("noeviction", false)] {
+        let server = Server::start(&["--maxmemory-policy", policy, "--rename-command", "CONFIG", ""]);
+        assert_eq!(remedy(&server.url(), "evicts keys").await.is_some(), evicts);
+        assert_eq!(remedy(&server.url(), "does not store each write").await, None);
+        let exclusion = server.backend().await.guarantees().exclusion;
+        assert_eq!(
+            [Fault::Eviction, Fault::ServerRestart].map(|fault| exclusion.contains(fault)),
+            [!evicts, false]
+        );
+    }
 }
 
 #[tokio::test]

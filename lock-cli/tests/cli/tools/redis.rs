@@ -1,7 +1,7 @@
 use lock_conformance::{Server, servers::Redis};
 
 use super::{BENCH, SUITE, expect, expect_complete_bench, expect_refusals, page};
-use crate::support::{Place, hold_at};
+use crate::support::{Place, free_port, hold_at};
 
 /// Gives a user the permissions for locks and those in the table of a tool's page, and then applies `change`.
 fn user(server: &Redis, tool: &str, change: &str) -> String {
@@ -52,6 +52,18 @@ fn locks_jobs_and_pauses_that_cannot_be_read_do_not_look_absent() {
         expect(line, &without_pause, 0, &["may not read whether the job is paused"]);
     }
     expect("jobs --prometheus --url URL", &without_pause, 0, &[r#"job_unreadable{name="report"} 1"#]);
+}
+
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn the_url_that_is_suggested_for_a_cluster_has_the_prefix_of_the_user() {
+    let node =
+        Redis::start(&["--cluster-enabled", "yes", "--cluster-port", &free_port().to_string()]).unwrap();
+    let url = node.url(None) + "?prefix=app:";
+    for (line, code) in [(SUITE, 64), (BENCH, 1)] {
+        let said = expect(line, &url, code, &[&url.replace("redis:", "redis-cluster:")]);
+        assert!(!said.contains("scratch"), "{said}");
+    }
 }
 
 mod full {
