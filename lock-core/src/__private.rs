@@ -3,7 +3,10 @@
 use std::{ops::Range, time::SystemTime};
 
 pub use crate::backend::{
-    config::url::follow_url_file,
+    config::{
+        stray_password::{STRAY_PASSWORD, password_start},
+        url::follow_url_file,
+    },
     network::{
         credentials::Credentials,
         dial::{ATTEMPT_DELAY, connect_tcp, dial, first_success},

@@ -19,6 +19,7 @@ mod links;
 mod locked;
 #[cfg(feature = "metrics")]
 mod metrics;
+mod mistyped_urls;
 mod payments;
 #[cfg(all(feature = "etcd", feature = "kubernetes"))]
 mod promises;

@@ -35,7 +35,7 @@ pub(crate) use self::{
     run::Run,
     server::UrlArgument,
 };
-use crate::output::{exit, log, screen};
+use crate::output::{exit, log, screen, secrets};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -266,17 +266,9 @@ fn promise(text: &str) -> Result<Promise, String> {
 fn print(error: &clap::Error) {
     let text = error.render().to_string();
     let arguments = std::env::args_os().skip(1).map(|argument| argument.to_string_lossy().into_owned());
-    let hidden = arguments.fold(text.clone(), |text, argument| match secret(&argument) {
-        Some(secret) => text.replace(secret, "://…@"),
-        None => text,
-    });
+    let hidden = arguments.fold(text.clone(), |text, argument| secrets::hide(&text, &argument));
     // If the stream is closed, there is nowhere to report the error.
     let _ = if hidden == text { error.print() } else { io::stderr().write_all(hidden.as_bytes()) };
-}
-
-/// Returns the `://user:password@` part of an argument.
-fn secret(argument: &str) -> Option<&str> {
-    argument.get(argument.find("://")?..=argument.rfind('@')?)
 }
 
 fn duration(text: &str) -> Result<Duration, String> {

@@ -4,6 +4,7 @@ pub(crate) mod advice;
 pub(crate) mod exit;
 pub(crate) mod log;
 pub(crate) mod screen;
+pub(crate) mod secrets;
 pub(crate) mod spinner;
 pub(crate) mod stderr;
 pub(crate) mod stdout;

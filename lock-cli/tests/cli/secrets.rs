@@ -104,6 +104,24 @@ fn a_url_in_the_wrong_place_is_repeated_without_its_password() {
 }
 
 #[test]
+fn a_pasted_connection_string_is_never_repeated_with_its_password() {
+    let azure = format!("127.0.0.1:6380,password={SECRET}=,ssl=True");
+    let others = [format!("redis://127.0.0.1?Password={SECRET}"), format!("redis://:{SECRET}@127.0.0.1")];
+    let refusal = |arguments: &[&str], url: &str| {
+        let output = polylock().args(arguments).arg(url).output().unwrap();
+        let errors = text(&output.stderr).to_owned();
+        assert!(output.status.code() == Some(64) && !errors.contains(SECRET), "{arguments:?}: {errors}");
+        errors
+    };
+    assert!(refusal(&["key", "n", "--url"], &azure).contains("rediss://:PASSWORD@HOST:PORT"));
+    for url in others.iter().chain([&azure]) {
+        for arguments in [&[][..], &["key", "n"], &["key", "n", "--url-file"], &["run", "n", "--ttl"]] {
+            refusal(arguments, url);
+        }
+    }
+}
+
+#[test]
 fn the_help_does_not_show_the_environment() {
     let mut help = polylock();
     let output = help.args(["run", "--help"]).env("POLYLOCK_URL", SECRET).output().unwrap();

@@ -190,7 +190,7 @@ fn has_secret(url: &str) -> bool {
     let Ok(parsed) = Url::parse(url) else { return true };
     let is_sql = matches!(parsed.scheme(), "postgres" | "postgresql" | "mysql" | "mariadb");
     let login = parsed.rest().rsplit_once('@').map(|(login, _)| login);
-    login.is_some_and(|login| !is_sql || login.contains(':')) || parsed.masked().to_string().contains("=***")
+    login.is_some_and(|login| !is_sql || login.contains(':')) || parsed.masked().to_string().contains("***")
 }
 
 /// Reads the URL from a file.

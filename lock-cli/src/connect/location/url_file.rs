@@ -6,7 +6,7 @@ use std::path::Path;
 use polylock::backend::{driver_for, read_limited};
 
 use super::URL;
-use crate::output::exit::Failure;
+use crate::output::{exit::Failure, secrets};
 
 const MAX_BYTES: u64 = 64 * 1024;
 
@@ -15,7 +15,8 @@ const MAX_BYTES: u64 = 64 * 1024;
 /// A line is empty, a comment, a URL or an assignment as in a shell. A variable other than `POLYLOCK_URL` counts only if
 /// the file has nothing else.
 pub(super) fn read(path: &Path) -> Result<(String, usize), Failure> {
-    let shown = path.display();
+    let shown = path.to_string_lossy();
+    let shown = secrets::hide(&shown, &shown);
     let bytes = read_limited(path, MAX_BYTES)
         .map_err(|error| Failure::usage(format!("cannot read the URL file {shown}: {error}")))?;
     if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {

@@ -2,6 +2,8 @@ use std::fmt;
 
 use percent_encoding::percent_decode_str;
 
+use super::stray_password::{self, is_secret};
+
 const MASK: &str = "***";
 
 /// A URL as it was written, with `***` for its secrets. Error messages use it to suggest a corrected URL.
@@ -24,6 +26,9 @@ pub struct MaskedUrl {
 
 impl MaskedUrl {
     pub(super) fn new(scheme: &str, rest: &str, query: &str) -> Self {
+        if stray_password::is_in_rest(rest) {
+            return Self { scheme: scheme.into(), rest: MASK.into(), options: Vec::new() };
+        }
         let rest = match rest.rsplit_once('@') {
             None => rest.into(),
             Some((login, location)) => match login.split_once(':') {
@@ -32,6 +37,8 @@ impl MaskedUrl {
                 None if scheme.starts_with("redis") || scheme.starts_with("valkey") => {
                     format!("//{MASK}@{location}")
                 }
+                // In `user:password@host`, the user has been read as the scheme.
+                None if !rest.starts_with('/') => format!("{MASK}@{location}"),
                 None => rest.into(),
             },
         };
@@ -66,12 +73,6 @@ impl MaskedUrl {
         self.options.retain(|(key, _)| !keys.contains(&&*percent_decode_str(key).decode_utf8_lossy()));
         self
     }
-}
-
-/// Returns `true` if this option's value may be a secret. The path of a file that contains a secret does not count.
-pub(super) fn is_secret(key: &str) -> bool {
-    let key = percent_decode_str(key).decode_utf8_lossy().to_lowercase();
-    !key.ends_with("file") && ["pass", "pwd", "secret", "token", "auth"].iter().any(|word| key.contains(word))
 }
 
 impl fmt::Display for MaskedUrl {

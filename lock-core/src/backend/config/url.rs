@@ -6,7 +6,10 @@ use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_enco
 
 pub(crate) use self::file::UrlFile;
 pub use self::file::follow_url_file;
-use super::authority::{are_servers, split_login};
+use super::{
+    authority::{are_servers, split_login},
+    stray_password::{self, STRAY_PASSWORD},
+};
 use crate::{
     Error, Options, Result,
     backend::{Authority, MaskedUrl, Password, parse_duration},
@@ -33,8 +36,9 @@ impl Url {
     ///
     /// # Errors
     ///
-    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if there is no scheme, or the options are
-    /// not written `key=value&…` with each key once. The error does not repeat the URL, which may contain a password.
+    /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if there is no scheme, if the options are
+    /// not written `key=value&…` with each key once, or if a password has become part of another option. The error does
+    /// not repeat the URL, which may contain a password.
     pub fn parse(url: &str) -> Result<Self> {
         let invalid = |text: &str| Error::invalid_input(text);
         let (scheme, rest) = url.trim().split_once(':').ok_or_else(|| {
@@ -60,6 +64,9 @@ impl Url {
             let (key, value) = pair.split_once('=').ok_or_else(|| {
                 invalid("the options of the URL are not valid; write them as ?key=value&key=value")
             })?;
+            if stray_password::is_in_option(key, value) {
+                return Err(invalid(STRAY_PASSWORD));
+            }
             let (key, value) = (decode(key)?, decode(value)?);
             if parsed.option(&key).is_some() {
                 return Err(invalid(&format!("the URL has the option {key:?} twice")));
@@ -104,7 +111,7 @@ impl Url {
     /// # Errors
     ///
     /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the text after the scheme does not start
-    /// with `//` or is not UTF-8. The error repeats no part of the URL.
+    /// with `//`, is not UTF-8, or has a password outside the login. The error repeats no part of the URL.
     pub fn authority(&self) -> Result<Authority> {
         self.authority_by(split_login)
     }
@@ -122,6 +129,9 @@ impl Url {
         let rest = self.rest.strip_prefix("//");
         let rest = rest.ok_or_else(|| self.invalid(&format!("it must start with {}://", self.scheme)))?;
         let (login, location) = split(rest);
+        if stray_password::is_in_rest(&self.rest) || stray_password::has_login(&format!("/{location}")) {
+            return Err(Error::invalid_input(STRAY_PASSWORD));
+        }
         Authority::decode(login, location)
             .ok_or_else(|| self.invalid("its percent-encoded characters are not UTF-8"))
     }
@@ -221,6 +231,9 @@ impl Url {
         let unknown: Vec<_> =
             self.query.iter().map(|(key, _)| &**key).filter(|key| !known.contains(key)).collect();
         let Some(key) = unknown.first() else { return Ok(()) };
+        if stray_password::is_in_rest(&self.rest) {
+            return Err(Error::invalid_input(STRAY_PASSWORD));
+        }
         if Options::URL_KEYS.contains(key) {
             return Err(Error::invalid_input(format!(
                 "the option {key:?} belongs to the locks, not to their backend; call `Url::take_core_options` first"
@@ -265,6 +278,7 @@ impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { scheme, rest, query, .. } = self;
         match rest.rsplit_once('@') {
+            _ if stray_password::is_in_rest(rest) => return write!(f, "{scheme}:…"),
             Some((_, host)) => write!(f, "{scheme}://…@{host}")?,
             None => write!(f, "{scheme}:{rest}")?,
         }

@@ -9,7 +9,7 @@ use super::Url;
 use crate::{
     Error, Result,
     backend::{
-        config::{authority::split_login, masked_url::is_secret},
+        config::{authority::split_login, stray_password::is_secret},
         runtime_shut_down,
     },
 };

@@ -1,0 +1,90 @@
+//! However a URL is pasted or mistyped, its password is not shown and is not used as anything else.
+
+use fastrand::Rng;
+use polylock::{
+    Name, Options, Result,
+    backend::{self, Url, driver_for, drivers},
+};
+
+const SECRET: &str = "s3cr3t";
+
+/// Returns all that polylock shows of a URL, and all that it reads from it, without connecting.
+fn shown(text: &str) -> String {
+    let url = Url::parse(text).map(|url| format!("{url:?} {} {:?}", url.masked(), url.authority()));
+    format!("{url:?} {:?}", settings(text)).to_lowercase()
+}
+
+fn settings(text: &str) -> Result<String> {
+    let (driver, mut url) = (driver_for(text)?, Url::parse(text)?);
+    let common = url.take_core_options(Options::default())?;
+    let key = (driver.key)(&url, &Name::new("n")?)?;
+    let own = match driver.name {
+        // These have no login, and a directory or a store may have any name.
+        "file" | "memory" => return Ok(format!("{common:?}")),
+        "memcached" => format!("{:?}", backend::memcached::MemcachedOptions::from_url(url)),
+        "mysql" => format!("{:?}", backend::mysql::MysqlOptions::from_url(url)),
+        "postgres" => format!("{:?}", backend::postgres::PostgresOptions::from_url(url)),
+        "redis" => format!("{:?}", backend::redis::RedisOptions::from_url(url)),
+        "s3" => format!("{:?}", backend::s3::S3Options::from_url(url)),
+        "zookeeper" => format!("{:?}", backend::zookeeper::ZookeeperOptions::from_url(url)),
+        _ => String::new(),
+    };
+    Ok(format!("{common:?} {key} {own}"))
+}
+
+/// Builds a URL in which a few separators are missing, doubled or wrong, or which was pasted twice.
+fn mistyped(scheme: &str, random: &mut Rng) -> String {
+    let mut pick = |choices: &'static str| random.choice(choices.split('|').collect::<Vec<_>>()).unwrap();
+    let password = pick("$|$==|$/$|$@$|$:$|1$|$,$|$?$").replace('$', SECRET);
+    let login = pick("|me@|me:$@|:$@").replace('$', SECRET);
+    let option = format!("{}={password}", pick("password|Password|PASSWORD|sentinel_password|password "));
+    let mut parts = vec![scheme, ":", "/", "/", &login, pick("db|db:6380|a:1,b:2,c:3|[::1]:1")];
+    parts.extend([
+        "/",
+        pick("|0|app"),
+        "?",
+        pick("|ttl=5s|label=a|prefix=a|user=me|ca=/a|password_file=/a|other=1"),
+    ]);
+    parts.extend(["&", if pick("with|with|without") == "with" { &option } else { "" }]);
+    // Make at most one mistake before the login, because a login that follows a valid address is a valid path.
+    let (places, copies) =
+        if random.usize(..10) == 0 { (vec![6, 8, 10], 2) } else { (vec![random.usize(..4), 6, 8, 10], 1) };
+    for _ in 0..random.usize(..4) {
+        let index = places[random.usize(..places.len())];
+        parts[index] =
+            ["", "", "?", "&", ",", ";", "/", "//", " ", "#", ":", "&amp;", "%26", "\n"][random.usize(..14)];
+    }
+    parts.concat().repeat(copies)
+}
+
+#[test]
+fn no_mistake_in_a_url_reveals_its_password() {
+    let (mut random, mut accepted, mut leaks) = (Rng::with_seed(1), 0, Vec::new());
+    let schemes = drivers().iter().flat_map(|driver| driver.schemes);
+    for scheme in schemes.chain(&["", "sentinel", "jdbc:postgresql", "pigeon"]) {
+        for _ in 0..300 {
+            let url = mistyped(scheme, &mut random);
+            accepted += usize::from(settings(&url).is_ok());
+            leaks.extend(Some(shown(&url)).filter(|shown| shown.contains(SECRET)).map(|shown| (url, shown)));
+        }
+    }
+    assert!(leaks.is_empty(), "{} leaks, such as {:#?}", leaks.len(), &leaks[..leaks.len().min(10)]);
+    assert!(accepted > 500, "only {accepted} URLs reached a backend");
+}
+
+#[test]
+fn a_correct_url_may_mention_a_password() {
+    for url in [
+        "redis://me:password=1@db",
+        "redis://db?password=a?password=b",
+        "redis://db?prefix=password%3D&label=bypass=1",
+        "redis://db/0?prefix=app:&label=me@web:1",
+        "redis://db/0?label=job:me@web",
+        "postgres://me@db/password?password_file=/run/password",
+        "postgres://me@db/app?password=a:b@c",
+        "zookeeper://db/team@prod",
+        "file:///var/password=1/a:b@c",
+    ] {
+        settings(url).expect(url);
+    }
+}
