@@ -30,6 +30,9 @@ use crate::{
     },
 };
 
+/// How long the last statement of `wait.sql` waits.
+pub(crate) const WAIT: Duration = Duration::from_mins(1);
+
 /// The step of `acquire_contended.sql` that creates the row of a lock.
 const CREATE_ROW: &str = "INSERT IGNORE INTO `polylock` (name, used, waiting) VALUES (@name, UTC_DATE(), 1); SET @new = ROW_COUNT(); ";
 
@@ -62,6 +65,8 @@ pub(crate) struct Statements {
     locked_rows: Arc<str>,
     notify: Arc<str>,
     wait: Arc<str>,
+    hand_overs: String,
+    wait_timeout: String,
     is_unused: String,
     find_unused: Arc<str>,
     delete_unused: Arc<str>,
@@ -108,7 +113,8 @@ impl Statements {
                 ),
             ),
         };
-        let text = |file: &str| -> Arc<str> { for_primary(table.rename_in(&on_one_line(file))).into() };
+        let part = |file: &str| table.rename_in(&on_one_line(file));
+        let text = |file: &str| -> Arc<str> { for_primary(part(file)).into() };
         let checked = |file: &str, layouts: &[&Layout]| table_check::before(&text(file), table, layouts);
         let prepared = |file: &str| -> Arc<str> { table.rename_in(&without_comments(file)).into() };
         let acquire_text = |queue: &str| {
@@ -145,6 +151,8 @@ impl Statements {
             locked_rows: text(include_str!("locked_rows.sql")),
             notify: text(include_str!("notify.sql")),
             wait: text(include_str!("wait.sql")),
+            hand_overs: part(include_str!("hand_overs.sql")),
+            wait_timeout: part(include_str!("wait_timeout.sql")),
             is_unused: with_literals(&is_unused, &[&days, &days]).0,
             find_unused: text(include_str!("find_unused.sql")),
             delete_unused: text(include_str!("delete_unused.sql")),
@@ -249,22 +257,32 @@ impl Statements {
         with_literals(&self.notify, &[&listener.quoted()])
     }
 
-    /// Returns the three statements of `wait.sql`.
+    /// Returns the statements of `wait.sql`.
     ///
     /// The second statement selects the owner, the token and the remaining lease of each lock that was handed to this
-    /// client within the last `lately`. With `shares`, it includes shared claims. The third statement blocks on
+    /// client within the last `lately`. With `shares`, it includes shared claims. The last statement blocks on
     /// `taken`, which another session holds. Its last column is 1 if that session has ended.
+    ///
+    /// With `known`, the request blocks only if all hand-overs are to these owners.
     pub(crate) fn wait(
         &self,
         listener: &SessionLock,
         taken: &SessionLock,
         lately: Duration,
         shares: bool,
+        known: Option<&[Owner]>,
     ) -> AssertSqlSafe<String> {
         let (lock, nonce) = (listener.quoted(), format!("'{}'", listener.nonce()));
         let lately = lately.as_micros().to_string();
         let admitted = if shares { self.shares.admitted(&nonce, &lately) } else { String::new() };
-        with_literals(&self.wait, &[&lock, &nonce, &lately, &admitted, &lock, &taken.quoted()])
+        let mut read = with_literals(&self.hand_overs, &[&nonce, &lately, &admitted]).0;
+        let mut timeout = WAIT.as_secs().to_string();
+        if let Some(known) = known {
+            let owners: String = known.iter().map(|owner| format!(", {}", hex(owner.as_bytes()))).collect();
+            read = format!("{read}; {}", with_literals(&self.wait_timeout, &[&timeout, &read, &owners]).0);
+            timeout = "@timeout".into();
+        }
+        with_literals(&self.wait, &[&lock, &read, &lock, &taken.quoted(), &timeout])
     }
 
     pub(crate) fn find_unused(&self, limit: u32) -> AssertSqlSafe<String> {

@@ -5,13 +5,7 @@
 -- rows are read, so a KILL QUERY is either followed by a read, or finds no session and is repeated.
 DO RELEASE_LOCK(?);
 
--- Recent rows are selected by time, so a hand-over can be returned twice, or can be missed if the clock was changed.
-SELECT owner, fence, CAST(TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), deadline) AS SIGNED)
-FROM `polylock`
-WHERE nonce = ?
-    AND called > CAST(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) AS UNSIGNED) - ?
-    AND owner IS NOT NULL
--- The client inserts `shares/admitted.sql` here if it uses shared locks.
+-- The client inserts `hand_overs.sql` here. Behind a proxy that holds back results, it adds `wait_timeout.sql`.
 ?;
 
 -- Blocks on a lock that another connection of this process holds and never releases. SLEEP(60) would not need a second
@@ -19,4 +13,4 @@ WHERE nonce = ?
 -- other SLEEPs, KILLs and logins.
 --
 -- The timeout limits how long this statement keeps a session alive after its client has silently disappeared.
-SELECT GET_LOCK(?, 0), GET_LOCK(?, 60)
+SELECT GET_LOCK(?, 0), GET_LOCK(?, ?)

@@ -1,16 +1,26 @@
-//! Tests proxies that send reads to a replica, or that close connections.
+//! Tests proxies that send reads to a replica, hold back results, or close connections.
 
-use std::sync::Arc;
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+};
 
 use futures_util::future::join_all;
 use lock_conformance::relay::Relay;
 use lock_core::backend::{Backend, Mutex, Renewal, Shares};
 use lock_mysql::MysqlBackend;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::{
+    io::AsyncWriteExt,
+    net::{TcpListener, TcpStream},
+    time::timeout,
+};
 
 use crate::{
     records::written,
-    support::{Kind, Server, connect, held, lasting, subscribed},
+    support::{Kind, Server, TIMEOUT, connect, held, lasting, read_packet, subscribed, until},
 };
 
 /// Starts a proxy, and returns its port. It closes the connection if `forwards` returns `false` for a client's packet.
@@ -19,18 +29,72 @@ async fn proxy(server: &Server, forwards: impl Fn(&[u8]) -> bool + Clone + Send 
         let forwards = forwards.clone();
         async move {
             loop {
-                let header = client.read_u32_le().await?;
-                let mut packet = vec![0; (header & 0xff_ffff) as usize];
-                client.read_exact(&mut packet).await?;
-                if !forwards(&packet) {
+                let packet = read_packet(&mut client).await?;
+                if !forwards(&packet[4..]) {
                     // Makes the server close the connection without sending an error first.
                     return server.write_all(&[1, 0, 0, 0, 1]).await;
                 }
-                server.write_all(&[&header.to_le_bytes(), &packet[..]].concat()).await?;
+                server.write_all(&packet).await?;
             }
         }
     });
     relay.await.address.rsplit(':').next().unwrap().parse().unwrap()
+}
+
+/// Forwards one connection, but holds back the results of a listener's request until its last statement has ended.
+/// MySQL Router does that unless it passes TLS through, and Debian's stable releases have no Router.
+async fn hold_back_results(mut client: TcpStream, port: u16) -> io::Result<()> {
+    let mut server = TcpStream::connect(("127.0.0.1", port)).await?;
+    client.set_nodelay(true)?;
+    let ((mut requests, mut client), (mut results, mut server)) = (client.split(), server.split());
+    let (is_holding, mut kept) = (AtomicBool::new(false), Vec::new());
+    let requests = async {
+        loop {
+            let packet = read_packet(&mut requests).await?;
+            is_holding.store(String::from_utf8_lossy(&packet).contains("; SELECT GET_LOCK"), SeqCst);
+            server.write_all(&packet).await?;
+        }
+    };
+    let results = async {
+        loop {
+            let packet = read_packet(&mut results).await?;
+            // An error, or the end of a result without the flag for more results.
+            let is_last = packet[4] == 0xff || packet[4] == 0xfe && packet[7] & 8 == 0;
+            kept.extend(packet);
+            if is_last || !is_holding.load(SeqCst) {
+                client.write_all(&std::mem::take(&mut kept)).await?;
+            }
+        }
+    };
+    tokio::select! { ended = requests => ended, ended = results => ended }
+}
+
+on_both!(hand_overs_are_notified_through_a_proxy_that_holds_back_results);
+async fn hand_overs_are_notified_through_a_proxy_that_holds_back_results(kind: Kind) {
+    let (server, proxy) = (Server::start(kind, &[]), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let (port, options) = (server.port, server.options().port(proxy.local_addr().unwrap().port()));
+    tokio::spawn(async move {
+        while let Ok((client, _)) = proxy.accept().await {
+            tokio::spawn(hold_back_results(client, port));
+        }
+    });
+    let (direct, proxied) = (server.backend().await, MysqlBackend::connect(options).await.unwrap());
+    let mut pairs = Vec::new();
+    for waiter in [lasting("a"), lasting("b").sharing(Shares::ONE), lasting("c")] {
+        let holder = lasting(waiter.name.as_str());
+        held(&direct, &holder).await;
+        pairs.push((holder, subscribed(&proxied, &waiter).await, waiter));
+    }
+    let before = server.status("Com_do");
+    for (holder, notification, waiter) in pairs {
+        until("the listener waits", || server.listeners() == 1).await;
+        direct.release(&holder).await.unwrap();
+        // The listener's wait ends by itself only after a minute.
+        timeout(TIMEOUT / 2, notification).await.expect("no notification");
+        held(&proxied, &waiter).await;
+    }
+    let requests = server.status("Com_do") - before;
+    assert!(requests < 50, "the listener does not block: {requests} requests");
 }
 
 on_both!(no_request_matches_the_rule_of_proxysql_for_reads);
@@ -101,7 +165,7 @@ async fn an_error_says_at_which_step_the_connection_was_closed() {
         let error = MysqlBackend::connect(server.options().port(port)).await.unwrap_err();
         assert!(!error.is_unreachable() && error.to_string().contains(step), "{error}");
     }
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let connecting = MysqlBackend::connect(server.options().port(listener.local_addr().unwrap().port()));
     let error = tokio::join!(connecting, async { drop(listener.accept().await) }).0.unwrap_err();
     assert!(!error.is_unreachable() && error.to_string().contains("during the login"), "{error}");

@@ -1,4 +1,4 @@
-use std::{sync::atomic::Ordering::SeqCst, time::Duration};
+use std::{pin::pin, sync::atomic::Ordering::SeqCst, time::Duration};
 
 use async_trait::async_trait;
 use futures_util::TryStreamExt;
@@ -11,23 +11,21 @@ use lock_sql::{
     Class, Connector as _, Subscriptions,
 };
 use sqlx::{Connection as _, Either, Executor, MySqlConnection, Row, mysql::MySqlRow};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::{Shared, Subscriber};
-use crate::connection::{
-    Connection,
-    connector::Connector,
-    error::{Failure, unexpected_answer},
-    pool::Pool,
-    session_lock::SessionLock,
+use crate::{
+    connection::{Connection, connector::Connector, error::Failure, pool::Pool, session_lock::SessionLock},
+    requests::owner_in,
+    statements::WAIT,
 };
 
 /// How long the connections stay open without subscribers.
 const KEEP_OPEN: Duration = Duration::from_secs(2);
 
-/// How long the last statement of `wait.sql` waits.
-const WAIT: Duration = Duration::from_mins(1);
+/// If a read of hand-overs takes longer than this, and longer than the login, a proxy is probably holding it back.
+const READ_PATIENCE: Duration = Duration::from_millis(250);
 
 /// How far each read of hand-overs overlaps the previous read. A transaction reads the clock before it commits, so its
 /// hand-over can become visible with an earlier timestamp.
@@ -40,17 +38,27 @@ pub(super) struct Listener {
     connection: MySqlConnection,
     /// The lock on which this connection blocks. A second connection, the *blocker*, holds this lock.
     taken: SessionLock,
+    /// See [`READ_PATIENCE`].
+    patience: Duration,
+    /// The owners that the last read has returned, if a proxy holds back results. A request then ends as soon as it
+    /// finds any other owner. That costs one more request for each hand-over, so direct connections do without it.
+    known: Option<Vec<Owner>>,
 }
 
 impl Listener {
     /// Returns the listener and its blocker.
     async fn connect(connector: &Connector) -> Result<(Self, Connection)> {
+        let began = Moment::now();
         let (connection, blocker) = tokio::try_join!(connector.connect(), connector.connect())?;
         let taken = blocker
             .lock
             .clone()
             .ok_or_else(|| Error::new(ErrorKind::Unsupported, "MySQL refuses GET_LOCK"))?;
-        Ok((Self { lock: SessionLock::random()?, connection: connection.mysql, taken }, blocker))
+        let patience = Moment::now().saturating_since(began).max(READ_PATIENCE);
+        Ok((
+            Self { lock: SessionLock::random()?, connection: connection.mysql, taken, patience, known: None },
+            blocker,
+        ))
     }
 }
 
@@ -132,11 +140,24 @@ impl Shared {
     async fn wait(&self, listener: &mut Listener, last_read: &mut Moment) -> Result<(), Failure> {
         let now = Moment::now();
         let lately = now.saturating_since(*last_read) + OVERLAP;
+        let Listener { lock, connection, taken, patience, known } = listener;
         let text =
-            self.statements.wait(&listener.lock, &listener.taken, lately, self.shares_exist.load(SeqCst));
-        let mut answers = listener.connection.fetch_many(sqlx::raw_sql(text));
+            self.statements.wait(lock, taken, lately, self.shares_exist.load(SeqCst), known.as_deref());
+        let mut answers = connection.fetch_many(sqlx::raw_sql(text));
         let (mut statements, mut rows) = (0, Vec::new());
-        while let Some(answer) = answers.try_next().await? {
+        let mut held_back = pin!(sleep(*patience));
+        loop {
+            let answer = tokio::select! {
+                biased;
+                answer = answers.try_next() => answer?,
+                () = &mut held_back, if statements < 2 && known.is_none() => {
+                    debug!("the listener's results are held back; ending its request");
+                    *known = Some(Vec::new());
+                    self.notify_through(&self.pool, vec![lock.clone()]).await;
+                    continue;
+                }
+            };
+            let Some(answer) = answer else { return Ok(()) };
             match answer {
                 Either::Right(row) if statements < 2 => rows.push(row),
                 Either::Right(waited) => {
@@ -147,23 +168,24 @@ impl Shared {
                 }
                 Either::Left(_) => {
                     statements += 1;
-                    // The second statement returns the hand-overs. Deliver them now, because the third statement
+                    // The second statement returns the hand-overs. Deliver them now, because the last statement
                     // blocks.
                     if statements == 2 {
                         self.notify_subscribers(&rows, now)?;
                         *last_read = now;
+                        if let Some(known) = known {
+                            *known = rows.iter().map(owner_in).collect::<Result<_, _>>()?;
+                        }
                     }
                 }
             }
         }
-        Ok(())
     }
 
-    /// Delivers the grants in these rows of `wait.sql` to their claims. `since` is a time before the rows were read.
+    /// Delivers the grants in these rows of `hand_overs.sql` to their claims. `since` is a time before the rows were read.
     fn notify_subscribers(&self, rows: &[MySqlRow], since: Moment) -> Result<(), Failure> {
         for row in rows {
-            let owner: Vec<u8> = row.try_get_unchecked(0)?;
-            let owner = Owner::from_bytes(owner.try_into().map_err(|_| unexpected_answer())?);
+            let owner = owner_in(row)?;
             let token = FencingToken::new(row.try_get_unchecked(1)?);
             // The remaining time is negative if the lease has ended.
             let left: i64 = row.try_get_unchecked(2)?;
@@ -181,7 +203,7 @@ impl Shared {
     /// Checks periodically for subscribers. Once there are none, unregisters the listener and resolves.
     async fn unused(&self) {
         loop {
-            tokio::time::sleep(KEEP_OPEN).await;
+            sleep(KEEP_OPEN).await;
             if self.subscriptions.close_if_unused() {
                 return;
             }

@@ -59,16 +59,19 @@ impl Notifications {
     /// Notifies these processes in the background.
     pub(crate) fn notify_all(&self, listeners: Vec<SessionLock>, pool: &Arc<Pool>) -> JoinHandle<()> {
         let (shared, connections) = (self.shared.clone(), pool.clone());
-        pool.runtime().spawn(async move {
-            match connections.checkout().await {
-                Ok(connection) => shared.notify_again(connection, listeners).await,
-                Err(error) => debug!(?error, "could not notify the waiting processes"),
-            }
-        })
+        pool.runtime().spawn(async move { shared.notify_through(&connections, listeners).await })
     }
 }
 
 impl Shared {
+    /// Notifies these listeners on a connection of `pool`.
+    pub(super) async fn notify_through(&self, pool: &Arc<Pool>, listeners: Vec<SessionLock>) {
+        match pool.checkout().await {
+            Ok(connection) => self.notify_again(connection, listeners).await,
+            Err(error) => debug!(?error, "could not notify the waiting processes"),
+        }
+    }
+
     /// Notifies each listener, and retries a few times for listeners that are not currently waiting.
     async fn notify_again(&self, mut connection: PooledConnection, mut listeners: Vec<SessionLock>) {
         for pause in RETRY_PAUSES {

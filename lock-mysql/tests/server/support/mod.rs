@@ -1,6 +1,7 @@
 //! Starts and controls MariaDB and MySQL servers for the tests.
 
 use std::{
+    io,
     path::Path,
     process::{Child, Command, Output, Stdio},
     time::{Duration, Instant},
@@ -14,6 +15,7 @@ use lock_core::{
 };
 use lock_mysql::{MysqlBackend, MysqlOptions};
 use sqlx::{Connection, MySqlConnection};
+use tokio::io::AsyncReadExt;
 
 /// Which server is tested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -239,4 +241,13 @@ pub(crate) async fn subscribed(backend: &impl Backend, claim: &Claim) -> Notific
             return notification;
         }
     }
+}
+
+/// Reads one packet of MySQL's protocol, including its header of four bytes.
+pub(crate) async fn read_packet(stream: &mut (impl AsyncReadExt + Send + Unpin)) -> io::Result<Vec<u8>> {
+    let header = stream.read_u32_le().await?;
+    let mut packet = header.to_le_bytes().to_vec();
+    packet.resize(4 + (header & 0xff_ffff) as usize, 0);
+    stream.read_exact(&mut packet[4..]).await?;
+    Ok(packet)
 }
