@@ -1,8 +1,5 @@
 use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -48,8 +45,8 @@ pub(crate) struct Connector {
     session: Option<Session>,
     /// The separate address for notifications, from the option `listen`.
     listen: Option<Address>,
-    /// Whether `Probe` has shown that no pooler is in front of the server. All clones share this flag.
-    is_direct: Arc<AtomicBool>,
+    /// Whether `Probe` has shown that no pooler is in front of the server. All clones share this answer.
+    is_direct: Arc<OnceLock<bool>>,
 }
 
 impl Connector {
@@ -81,9 +78,9 @@ impl Connector {
         Self { lender: None, ..self.clone() }
     }
 
-    /// Records that no pooler is in front of the server.
-    pub(crate) fn set_direct(&self) {
-        self.is_direct.store(true, Relaxed);
+    /// Records whether the connections are known to reach the server without a pooler.
+    pub(crate) fn set_direct(&self, is_direct: bool) {
+        let _ = self.is_direct.set(is_direct);
     }
 
     pub(crate) fn server(&self) -> &Address {
@@ -99,7 +96,13 @@ impl Connector {
 
     /// Applies the keepalive and the application's session settings to a new connection, and then runs `statements`.
     pub(crate) async fn configure(&self, connection: &mut PgConnection, statements: &str) -> Result<()> {
-        let mut text = if self.is_direct.load(Relaxed) { keepalive("true") } else { String::new() };
+        let mut text = match self.is_direct.get() {
+            Some(true) => keepalive("true"),
+            // A pooler in session mode assigns a session only with the first statement, and may have none left. A
+            // connection must therefore answer a statement before any request relies on it.
+            Some(false) => "SELECT 1;".into(),
+            None => String::new(),
+        };
         text.extend(self.session.as_ref().map(Session::statements));
         text += statements;
         if !text.is_empty() {

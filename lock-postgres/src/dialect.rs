@@ -8,7 +8,7 @@ use lock_core::{
 use lock_sql::{Class, Dialect, Handshake, Settings, TlsStream};
 use sqlx::{
     error::DatabaseError,
-    postgres::{PgConnectOptions, PgSslMode},
+    postgres::{PgConnectOptions, PgDatabaseError, PgSslMode},
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -35,6 +35,14 @@ impl Dialect for Postgres {
         let code = error.code().unwrap_or_default();
         let meaning = error_codes::standard_code(&code, error.message());
         (code.to_string(), error_codes::kind(meaning), error_codes::hint(meaning))
+    }
+
+    fn rejects_password(error: &dyn DatabaseError) -> bool {
+        // LDAP and PAM share their code with other refusals. The name of the routine identifies them in every language,
+        // whereas a pooler sends only a text.
+        error.code().is_some_and(|code| code == "28P01")
+            || error.try_downcast_ref().and_then(PgDatabaseError::routine) == Some("auth_failed")
+            || error.message().contains("authentication failed")
     }
 
     fn configure(mut options: PgConnectOptions, settings: Settings<'_>) -> PgConnectOptions {

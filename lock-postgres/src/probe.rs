@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use lock_core::{Result, backend::Owner};
-use lock_sql::{Connector as _, runtime_shut_down};
+use lock_sql::runtime_shut_down;
 use sqlx::{PgConnection, Row};
 
 use crate::{
@@ -51,18 +51,17 @@ impl Probe {
         rows.first().ok_or(sqlx::Error::RowNotFound)?.try_get_unchecked(0)
     }
 
-    /// Hands the probe's connection to the pool for renewals if it is direct, and closes it otherwise.
-    pub(crate) async fn end(mut self, is_direct: bool, background: &Pool) -> Result<()> {
+    /// Hands the probe's connection to the pool for renewals.
+    pub(crate) async fn end(mut self, background: &Pool) -> Result<()> {
         let connector = background.connector();
-        if is_direct {
-            connector.set_direct();
-            let rename =
-                format!("SELECT set_config('application_name', {}, false)", text(&connector.application));
-            connector.configure(&mut self.connection, &rename).await?;
-            background.put_back(Connection::own(self.connection));
-        } else {
-            connector.close(Connection::own(self.connection)).await;
-        }
+        // If a pooler has not passed on the probe's name, it does not manage that setting, so leave the session alone.
+        let rename = format!(
+            "SELECT set_config('application_name', {}, false) WHERE starts_with(current_setting('application_name'), '{}')",
+            text(&connector.application),
+            self.name
+        );
+        connector.configure(&mut self.connection, &rename).await?;
+        background.put_back(Connection::own(self.connection));
         Ok(())
     }
 }

@@ -43,35 +43,34 @@ pub(crate) async fn set_up(
     let connector = pool.connector();
     let mut connection = pool.checkout().await?;
     // Finish the first login before starting the second, so that a wrong password is tried only once.
-    let probe =
-        async { Ok(if options.listen.is_some() { None } else { Some(Probe::open(background).await) }) };
+    let probe = async { Ok(Probe::open(background).await) };
     let examined = async {
         let examined = examine(&mut connection, connector, options).await;
         name_product(examined, &mut connection, options.sql.login.connect_timeout).await
     };
     let (probe, (mut guarantees, statements)) = tokio::try_join!(probe, examined)?;
-    let probe = probe.transpose()?;
     let is_direct = match &probe {
-        Some(probe) => connector.step("detecting a pooler", probe.is_direct(&mut connection)).await?,
-        None => false,
+        _ if options.listen.is_some() => false,
+        Ok(probe) => connector.step("detecting a pooler", probe.is_direct(&mut connection)).await?,
+        Err(error) => return Err(error.clone()),
     };
+    connector.set_direct(is_direct);
     if is_direct || options.listen.is_some() {
         guarantees.wakeup = Wakeup::Push;
     }
     let deleted = async {
         // A timeout does no harm, because a later cleanup deletes the remaining rows.
         let _ = timeout(options.sql.login.connect_timeout, delete_unused(connection, &statements)).await;
-    };
-    let for_renewals = async {
-        if let Some(probe) = probe {
-            probe.end(is_direct, background).await?;
+        // Give this session back without waiting for the other, or clients that start together could block each other.
+        if !is_direct && options.pool.is_none() {
+            pool.suspend_until_busy().await;
         }
-        // Ignore an error here. Only a client that acquires locks needs this connection, and its acquire reports the
-        // error.
-        let _ = background.ready().await;
-        Ok::<_, Error>(())
     };
-    tokio::join!(deleted, for_renewals).1?;
+    let ((), for_renewals) = tokio::join!(deleted, async { probe?.end(background).await });
+    // A pooler may have no session left for now. The first request then tries again, and reports any error.
+    if is_direct {
+        for_renewals?;
+    }
     let prepared = Prepared::new(&statements, is_direct && options.pool.is_none());
     Ok((guarantees, statements, prepared))
 }

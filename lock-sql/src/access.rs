@@ -29,7 +29,7 @@ pub struct Access<D: Dialect> {
     source: Source<D::Options>,
     account: Account,
     addresses: Addresses,
-    /// The [credentials](Self::credentials) that a server has refused since the last successful login.
+    /// The [credentials](Self::credentials) whose password a server has rejected since the last successful login.
     refused: Mutex<HashSet<String>>,
     certificates: Mutex<BTreeMap<Option<TlsMode>, Arc<Certificates>>>,
     /// The strongest TLS mode in which each server has accepted a login. The default mode depends on whether there is a
@@ -140,11 +140,8 @@ impl<D: Dialect> Access<D> {
             outcome = self.negotiate(&target, &open).await;
         }
         let opened = outcome.map_err(|failure| {
-            let (is_answer, error) = (failure.is_answer(), failure.into_login_error(&target, &self.login));
-            self.refused
-                .lock()
-                .extend((is_answer && error.kind() == ErrorKind::Denied).then_some(credentials));
-            error
+            self.refused.lock().extend(failure.rejects_password().then_some(credentials));
+            failure.into_login_error(&target, &self.login)
         })?;
         self.refused.lock().clear();
         let Target { server, mode, .. } = target;
@@ -152,7 +149,7 @@ impl<D: Dialect> Access<D> {
         Ok(opened)
     }
 
-    /// Returns `true` if the server has refused the credentials of this target, and no login has succeeded since.
+    /// Returns `true` if the server has rejected the password of this target, and no login has succeeded since.
     #[doc(hidden)]
     pub async fn is_refused(&self, target: impl Future<Output = Result<Target>> + Send) -> bool {
         let has_refusals = !self.refused.lock().is_empty();

@@ -79,11 +79,11 @@ impl<R: LockRequests + Renew> SqlBackend<R> {
     fn reserve_connections(&self, claim: &Claim, attempt: &mut Attempt) {
         self.requests.pools().background().reserve(claim.lease);
         let (pool, lease) = (self.requests.pools().application(), claim.lease);
-        let Attempt::Busy(busy) = attempt else { return pool.reserve(lease) };
+        let Attempt::Busy(busy) = attempt else { return pool.granted(lease) };
         if let Some(notification) = busy.notification.take() {
             let pool = pool.clone();
             busy.notification =
-                Some(Box::pin(async move { notification.await.inspect(|_| pool.reserve(lease)) }));
+                Some(Box::pin(async move { notification.await.inspect(|_| pool.granted(lease)) }));
         }
     }
 

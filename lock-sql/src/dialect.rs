@@ -27,6 +27,12 @@ pub trait Dialect: fmt::Debug + Send + Sync + 'static {
     /// Returns the code of an error, its kind, and a hint that is empty or begins with `; `.
     fn describe(error: &dyn DatabaseError) -> (String, ErrorKind, &'static str);
 
+    /// Returns `true` if a login has failed because of its password. Repeating such a login can block the account.
+    #[doc(hidden)]
+    fn rejects_password(_error: &dyn DatabaseError) -> bool {
+        false
+    }
+
     /// Applies the settings that are present, and leaves the other options unchanged.
     fn configure(options: Self::Options, settings: Settings<'_>) -> Self::Options;
 

@@ -11,6 +11,10 @@ use crate::{Class, Dialect, Target, is_local, is_socket, server_name};
 /// The text of the driver's error if the server offers no TLS.
 pub(crate) const NO_TLS: &str = "server does not support TLS";
 
+/// How the MySQL driver's errors begin if the server asks for a login plugin that is turned off, or that it lacks.
+const NO_CLEARTEXT: &str = "mysql_cleartext_plugin disabled";
+const UNKNOWN_PLUGIN: &str = "unknown authentication plugin";
+
 /// Why a request failed.
 #[derive(Debug)]
 pub enum Failure<D> {
@@ -60,6 +64,11 @@ impl<D: Dialect> Failure<D> {
         matches!(self, Self::Sql(..)) && !self.is_disconnect()
     }
 
+    /// See [`Dialect::rejects_password`].
+    pub(crate) fn rejects_password(&self) -> bool {
+        matches!(self, Self::Sql(sqlx::Error::Database(error), _) if D::rejects_password(&**error))
+    }
+
     /// Ranks this failure, so that the most informative error is reported when all addresses of a server fail. An
     /// unreachable address ranks lowest.
     pub(crate) fn relevance(&self) -> u8 {
@@ -92,7 +101,23 @@ impl<D: Dialect> Failure<D> {
             let text = format!("TLS with {name} failed{rule}: {}", problem.explain(login));
             return Error::new(ErrorKind::Denied, text);
         }
+        let driver_says =
+            |words| matches!(&self, Self::Sql(sqlx::Error::Protocol(text), _) if text.starts_with(words));
+        if driver_says(NO_CLEARTEXT) {
+            let remedy = match (password, target.mode) {
+                (None, None) => "call `enable_cleartext_plugin` on the options of your pool".into(),
+                (None, _) => "set the token as the password".into(),
+                _ => login.advice(TlsMode::Verify),
+            };
+            let text = format!(
+                "{} asks for a token or password in plain text, which polylock sends only after verifying the \
+                 server's certificate and name; {remedy}",
+                server_name::<D>(server)
+            );
+            return Error::new(ErrorKind::Denied, text);
+        }
         let remedy = match self.class() {
+            _ if driver_says(UNKNOWN_PLUGIN) => "let this user log in with another plugin".into(),
             // Suggest `Encrypt`, which works with any certificate and is safer than the plain text that was refused.
             Class::NeedsTls => format!(
                 "the server requires TLS, or does not let this user in at all. To encrypt without verifying it, {}",

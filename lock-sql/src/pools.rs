@@ -8,7 +8,7 @@ use std::{
 
 use lock_core::{Result, backend::Connections};
 
-use crate::{Connector, Pool, locked_rows::LockedRows, runtime_shut_down, start};
+use crate::{Connector, Pool, locked_rows::LockedRows, pool::Shared, runtime_shut_down, start};
 
 /// The two pools of a backend: one on the application's runtime, and one on the background thread.
 ///
@@ -28,10 +28,10 @@ impl<C: Connector> Pools<C> {
     /// Fails if the background thread cannot be started.
     pub fn open(application: Arc<C>, background: &Arc<C>, max_connections: u32) -> Result<Self> {
         let mut first = Some(application);
-        let found_dead = Arc::default();
+        let shared = Shared::default();
         let open = || {
             let connector = first.take().unwrap_or_else(|| background.clone());
-            Ok(Pool::reporting_to(Arc::clone(&found_dead), connector, max_connections))
+            Ok(Pool::sharing(shared.clone(), connector, max_connections))
         };
         Ok(Self { pools: Connections::open(open)?, locked_rows: LockedRows::default() })
     }
@@ -49,7 +49,10 @@ impl<C: Connector> Pools<C> {
         if pool.is_shut_down() { self.background() } else { pool }
     }
 
-    pub(crate) fn application(&self) -> &Arc<Pool<C>> {
+    /// Returns the pool that belongs to the application's runtime, even while it is suspended.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn application(&self) -> &Arc<Pool<C>> {
         self.pools.both()[0]
     }
 

@@ -35,6 +35,10 @@ impl Dialect for Mysql {
         (number.to_string(), error_codes::kind(number), error_codes::hint(number))
     }
 
+    fn rejects_password(error: &dyn DatabaseError) -> bool {
+        error_codes::rejects_password(error_codes::number(error))
+    }
+
     fn configure(options: MySqlConnectOptions, settings: Settings<'_>) -> MySqlConnectOptions {
         // Turn off the driver's own session setup, because `session.sql` sets everything in one request.
         let mut options =
@@ -48,6 +52,10 @@ impl Dialect for Mysql {
         }
         if let Some(password) = settings.password {
             options = options.password(password);
+            // Logins with a token need this plugin. Behind the relay, `handshake` answers in place of the driver.
+            if settings.mode == Some(TlsMode::Verify) {
+                options = options.enable_cleartext_plugin(true);
+            }
         }
         if let Some(pem) = settings.ca {
             options = options.ssl_ca_from_pem(pem);

@@ -41,6 +41,11 @@ pub(crate) fn kind(number: u16) -> ErrorKind {
     }
 }
 
+/// Returns `true` for a wrong or missing password, and for an account that MySQL has blocked after several of them.
+pub(crate) fn rejects_password(number: u16) -> bool {
+    matches!(number, 1045 | 1698 | 3955)
+}
+
 /// Returns `true` for a duplicate in an unexpected key, several rows of one lock, a missing index, and a failed
 /// [check of the catalog](crate::statements::table_check).
 pub(crate) fn suggests_damage(number: u16) -> bool {

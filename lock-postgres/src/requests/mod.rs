@@ -65,7 +65,7 @@ impl Requests {
         guarantees: &Guarantees,
     ) -> Self {
         let notifications =
-            (guarantees.wakeup == Wakeup::Push).then(|| Notifications::new(pools.here().clone()));
+            (guarantees.wakeup == Wakeup::Push).then(|| Notifications::new(pools.application().clone()));
         Self {
             pools,
             statements: Arc::new(statements),

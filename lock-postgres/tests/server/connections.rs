@@ -1,5 +1,7 @@
 //! Tests when connections are opened, kept and closed.
 
+use std::sync::Arc;
+
 use lock_conformance::{
     servers::Postgres,
     support::{TIMEOUT, busy, held, until, until_answered},
@@ -7,6 +9,7 @@ use lock_conformance::{
 use lock_core::backend::{Backend, Renewal};
 use lock_postgres::PostgresBackend;
 use sqlx::{Connection, PgConnection};
+use tokio::task::JoinSet;
 
 use crate::{backend, claim, late_answers::LateRelay, options, url};
 
@@ -58,4 +61,19 @@ async fn a_release_follows_a_late_answer_on_its_connection() {
     let (backend, ours) = (PostgresBackend::connect(options).await.unwrap(), claim("a"));
     let is_held = || server.sql("SELECT count(owner) FROM polylock.locks").unwrap() == "1\n";
     relay.a_release_follows_a_late_answer(&backend, &ours, is_held).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pool_grows_again_after_logins_were_forbidden_for_a_moment() {
+    let server = &Postgres::start(&[]).unwrap();
+    let backend = Arc::new(backend(server, "polylock").await);
+    server.sql("ALTER ROLE locks NOLOGIN").unwrap();
+    backend.server_info().await.expect_err("this request needs a new connection");
+    server.sql("ALTER ROLE locks LOGIN").unwrap();
+    let mut readers = JoinSet::new();
+    for backend in std::iter::repeat_n(backend, 4) {
+        readers.spawn(async move { while backend.status(&claim("a").name).await.is_ok() {} });
+    }
+    until("more connections", || server.sql(&format!("SELECT count(*) > 2 {SESSIONS}")).unwrap() == "t\n")
+        .await;
 }

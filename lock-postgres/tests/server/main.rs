@@ -28,6 +28,7 @@ mod restore;
 #[path = "../../../lock-sql/tests/support/rotation.rs"]
 mod rotation;
 mod server_info;
+mod session_pooler;
 #[path = "../../../lock-sql/tests/support/shared_locks.rs"]
 mod shared_locks;
 mod shares;

@@ -129,29 +129,33 @@ impl<C: Connector> Pool<C> {
         mut token: TaskTrackerToken,
         permit: Option<OwnedSemaphorePermit>,
     ) -> Result<InUse<C>> {
+        let is_renewal = permit.is_none();
         if self.connector.is_refused().await {
             drop(token);
-            // Share the open connections instead. Only a renewal, which has no permit, cannot wait for long.
-            let limit =
-                if permit.is_some() { self.connector.timeout() } else { self.patience(RETURN_PATIENCE) };
-            let returned = timeout(limit, self.next_returned_if_any()).await;
-            token = self.in_use.token();
-            if let Ok(Some(returned)) = returned {
-                return Ok((returned, token));
+            // Share the open connections instead. Only a renewal cannot wait for long.
+            let limit = if is_renewal { self.patience(RETURN_PATIENCE) } else { self.connector.timeout() };
+            if let Some(shared) = self.share_open_connection(is_renewal, limit).await {
+                return Ok(shared);
             }
+            token = self.in_use.token();
         }
         let error = match self.new_connection(permit).await {
             Err(error) if !self.borrows() => error,
             outcome => return Ok((outcome?, token)),
         };
         drop(token);
-        let returned = timeout(self.patience(RETURN_PATIENCE), self.next_returned_if_any())
-            .await
-            .ok()
-            .flatten()
-            .ok_or(error)?;
-        self.growth.pause();
-        Ok((returned, self.in_use.token()))
+        self.share_open_connection(is_renewal, self.patience(RETURN_PATIENCE)).await.ok_or(error)
+    }
+
+    /// Waits for a connection that is in use. A request rejoins the queue, and `limit` applies once it is the first
+    /// there, so that a long queue fails no request while it moves.
+    async fn share_open_connection(&self, is_renewal: bool, limit: Duration) -> Option<InUse<C>> {
+        let _first_in_queue = if is_renewal { None } else { Some(self.queue.lock().await) };
+        let connection = match self.take_idle() {
+            Some(idle) => idle.connection,
+            None => timeout(limit, self.next_returned_if_any()).await.ok()??,
+        };
+        Some((connection, self.in_use.token()))
     }
 
     /// Opens a connection, or takes a connection that returns to the pool first. Keeps `permit` until the login has
@@ -162,6 +166,7 @@ impl<C: Connector> Pool<C> {
         let (pool, (caller, mut connected)) = (self.clone(), oneshot::channel());
         self.runtime.spawn(async move {
             let connected = pool.connector.connect().await;
+            pool.growth.login_ended(&connected);
             if connected.is_err() {
                 // Forget the last success, so that the next call of `ready` checks whether the server can still be
                 // reached.

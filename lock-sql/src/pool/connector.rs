@@ -36,7 +36,7 @@ pub trait Connector: fmt::Debug + Send + Sync + 'static {
         false
     }
 
-    /// Returns `true` if the server has refused the current credentials. The pool then opens only the connections that
+    /// Returns `true` if the server has rejected the current password. The pool then opens only the connections that
     /// it cannot do without, because repeated failures can block the account.
     #[doc(hidden)]
     async fn is_refused(&self) -> bool {

@@ -9,10 +9,10 @@ use std::{
     time::Duration,
 };
 
-use lock_core::backend::Moment;
+use lock_core::{ErrorKind, backend::Moment};
 use tokio::time::sleep;
 
-use super::{Connector, Idle, Pool};
+use super::{Connector, Idle, Pool, PooledConnection};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -30,6 +30,9 @@ pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// The shortest reservation, and the pause after a failed login. Both keep the timer from logging in frequently.
 const LOGIN_INTERVAL: Duration = Duration::from_secs(10);
 
+/// A client that has taken this many locks counts as busy. A run of the command takes only one or two.
+const MANY_GRANTS: u32 = 16;
+
 /// Maintains a pool for as long as it exists.
 pub(super) async fn run<C: Connector>(pool: Weak<Pool<C>>) {
     let mut next_login = Moment::now();
@@ -40,11 +43,11 @@ pub(super) async fn run<C: Connector>(pool: Weak<Pool<C>>) {
             let is_optional = pool.state.lock().may_suspend;
             if is_optional && pool.connector.is_refused().await {
                 pool.is_suspended.store(true, Relaxed);
-            } else if let Ok(connection) = pool.checkout().await {
-                connection.put_back();
-                pool.is_suspended.store(false, Relaxed);
-            } else {
+            } else if let Err(error) = pool.checkout().await.map(PooledConnection::put_back) {
+                pool.is_suspended.fetch_or(is_optional && error.kind() == ErrorKind::Denied, Relaxed);
                 next_login = Moment::now() + LOGIN_INTERVAL;
+            } else {
+                pool.is_suspended.store(false, Relaxed);
             }
         }
         pool.maintain_idle_connections();
@@ -66,6 +69,24 @@ impl<C: Connector> Pool<C> {
         self.state.lock().may_suspend = true;
     }
 
+    /// Closes this pool's connections, and keeps it suspended until the client has taken many locks.
+    ///
+    /// A pooler in session mode has few sessions, and each connection occupies one. A second connection is then worth
+    /// its session only for a busy client.
+    #[doc(hidden)]
+    pub async fn suspend_until_busy(&self) {
+        self.state.lock().grants_before_resuming = MANY_GRANTS;
+        self.is_suspended.store(true, Relaxed);
+        self.close_idle_gracefully().await;
+    }
+
+    /// Counts a lock that the client has taken, and reserves a connection for the length of its lease.
+    pub(crate) fn granted(&self, lease: Duration) {
+        self.reserve(lease);
+        let left = &mut self.state.lock().grants_before_resuming;
+        *left = left.saturating_sub(1);
+    }
+
     /// Returns `true` if requests should use the background pool.
     pub(crate) fn is_suspended(&self) -> bool {
         self.is_suspended.load(Relaxed)
@@ -79,7 +100,10 @@ impl<C: Connector> Pool<C> {
         let is_needed = self.is_reserved() && !self.borrows();
         let state = self.state.lock();
         let is_empty = state.idle.is_empty() && self.in_use.is_empty();
-        is_needed && !state.is_closed && (is_empty || self.is_suspended())
+        is_needed
+            && !state.is_closed
+            && state.grants_before_resuming == 0
+            && (is_empty || self.is_suspended())
     }
 
     pub(super) fn maintain_idle_connections(self: &Arc<Self>) {

@@ -36,7 +36,10 @@ use tokio_util::{
 };
 
 pub use self::{checkout::PooledConnection, connector::Connector};
-use self::{growth::Growth, permits::Permits};
+use self::{
+    growth::{Growth, Pause},
+    permits::Permits,
+};
 
 /// A connection that has been idle for this long is tested before use, because the server or a firewall may have closed
 /// it.
@@ -60,7 +63,7 @@ pub struct Pool<C: Connector> {
     state: Mutex<State<C::Connection>>,
     /// Wakes waiting requests when a connection returns to the pool.
     returned: Notify,
-    /// See [`Pool::found_dead_connection`]. Both pools of a backend share this.
+    /// See [`Pool::found_dead_connection`].
     found_dead: Arc<Notify>,
     /// Counts the connections that are in use and are expected to return soon.
     in_use: TaskTracker,
@@ -82,6 +85,13 @@ pub struct Pool<C: Connector> {
     attempt: Mutex<Option<SharedAttempt<()>>>,
 }
 
+/// What the two pools of a backend share.
+#[derive(Clone, Default)]
+pub(crate) struct Shared {
+    found_dead: Arc<Notify>,
+    pause: Pause,
+}
+
 #[derive(Debug)]
 struct State<C> {
     /// The idle connections, with the most recently used connection last.
@@ -97,6 +107,8 @@ struct State<C> {
     reserved_until: Moment,
     /// See [`Pool::allow_suspension`].
     may_suspend: bool,
+    /// See [`Pool::suspend_until_busy`].
+    grants_before_resuming: u32,
     /// Whether the pool was closed after its last reservation. If so, only a request may open a connection.
     is_closed: bool,
     /// See [`Pool::borrows`].
@@ -113,11 +125,11 @@ impl<C: Connector> Pool<C> {
     /// Creates a pool on the current runtime. Ordinary requests and renewals can each use `max_connections`
     /// connections and one spare.
     pub fn new(connector: Arc<C>, max_connections: u32) -> Arc<Self> {
-        Self::reporting_to(Arc::default(), connector, max_connections)
+        Self::sharing(Shared::default(), connector, max_connections)
     }
 
-    pub(crate) fn reporting_to(
-        found_dead: Arc<Notify>,
+    pub(crate) fn sharing(
+        Shared { found_dead, pause }: Shared,
         connector: Arc<C>,
         max_connections: u32,
     ) -> Arc<Self> {
@@ -148,6 +160,7 @@ impl<C: Connector> Pool<C> {
                 round_trip: Duration::ZERO,
                 reserved_until: Moment::now(),
                 may_suspend: false,
+                grants_before_resuming: 0,
                 is_closed: false,
                 borrows: false,
             }),
@@ -155,7 +168,7 @@ impl<C: Connector> Pool<C> {
             found_dead,
             in_use,
             queue: AssertUnwindSafe::default(),
-            growth: Growth::new(),
+            growth: Growth::new(pause),
             is_suspended: AtomicBool::new(false),
             connect_permits: permits(),
             late_permits: permits(),

@@ -4,7 +4,10 @@ use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 
 use async_trait::async_trait;
 use lock_core::{ErrorKind, Result};
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 
 use super::*;
 
@@ -59,8 +62,76 @@ async fn steady_load_gets_a_connection_for_each_task_up_to_the_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_server_fails_no_request_and_is_asked_once_a_second() {
-    assert_eq!(attempts(5, 500, 1).await, 1 + 3);
+async fn a_full_server_fails_no_request_and_is_asked_less_and_less_often() {
+    // The work takes ten seconds, and the pool tries to grow after 0, 1, 3 and 7 of them.
+    assert_eq!(attempts(5, 2000, 1).await, 1 + 4);
+}
+
+const ROUND_TRIP: Duration = Duration::from_millis(150);
+
+/// A distant server that refuses all logins until `opens_at`.
+#[derive(Debug)]
+struct Refusing {
+    opens_at: Instant,
+    rejects_password: bool,
+    refused: AtomicU32,
+    accepted: AtomicU32,
+}
+
+#[async_trait]
+impl Connector for Refusing {
+    type Connection = Box<()>;
+
+    fn timeout(&self) -> Duration {
+        Duration::from_secs(2)
+    }
+
+    async fn connect(&self) -> Result<Box<()>> {
+        sleep(2 * ROUND_TRIP).await;
+        let is_open = Instant::now() >= self.opens_at;
+        if is_open { &self.accepted } else { &self.refused }.fetch_add(1, SeqCst);
+        is_open.then(Box::default).ok_or_else(|| Error::new(ErrorKind::Denied, "refused"))
+    }
+
+    async fn test(&self, _connection: &mut Box<()>) -> bool {
+        true
+    }
+
+    async fn is_refused(&self) -> bool {
+        self.rejects_password && self.refused.load(SeqCst) > 0
+    }
+}
+
+/// Keeps eight tasks busy on one open connection, while the server refuses logins for an hour. No request may fail.
+/// Returns the logins that were refused after the first second, and those that were accepted within ten seconds.
+async fn logins_around_an_hour_of_refusals(rejects_password: bool) -> (u32, u32) {
+    let opens_at = Instant::now() + Duration::from_hours(1);
+    let server = Arc::new(Refusing { opens_at, rejects_password, refused: 0.into(), accepted: 0.into() });
+    let pool = Pool::new(server.clone(), 10);
+    pool.put_back(Box::default());
+    let work = |pool: Arc<Pool<Refusing>>| async move {
+        while Instant::now() < opens_at + Duration::from_secs(10) {
+            let connection = pool.checkout().await.unwrap();
+            sleep(ROUND_TRIP).await;
+            connection.put_back();
+        }
+    };
+    let tasks: JoinSet<_> = (0..8).map(|_| work(pool.clone())).collect();
+    sleep(Duration::from_secs(1)).await;
+    let first = server.refused.load(SeqCst);
+    tasks.join_all().await;
+    (server.refused.load(SeqCst) - first, server.accepted.load(SeqCst))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejected_password_is_never_tried_again_for_an_optional_connection() {
+    assert_eq!(logins_around_an_hour_of_refusals(true).await, (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_other_refusals_a_busy_pool_tries_every_eight_seconds_and_grows_again() {
+    let (refused, accepted) = logins_around_an_hour_of_refusals(false).await;
+    assert!((440..=455).contains(&refused) && accepted >= 7, "{refused} refused, {accepted} accepted");
 }
 
 #[tokio::test(start_paused = true)]
@@ -87,7 +158,7 @@ async fn a_few_connections_stay_for_the_next_burst() {
 async fn cleanups_take_turns_and_pause_after_a_timeout() {
     let pool = Pool::new(Arc::new(Counter { attempts: AtomicU32::new(0), limit: 10 }), 10);
     let (rows, starts) = (crate::UnusedRows::default(), Arc::<Mutex<Vec<_>>>::default());
-    let began = tokio::time::Instant::now();
+    let began = Instant::now();
     for seconds in [1, 100, 1, 1] {
         for starts in std::iter::repeat_n(starts.clone(), 300) {
             rows.row_added(&pool, async move |connection| {

@@ -63,6 +63,7 @@ impl PgBouncer {
              locks = host=127.0.0.1 port={port}\n\
              looked_up = host=127.0.0.1 port={port} dbname=locks auth_user=locks\n\
              by_statement = host=127.0.0.1 port={port} dbname=locks pool_mode=statement\n\
+             by_session = host=127.0.0.1 port={port} dbname=locks pool_mode=session pool_size=3\n\
              [pgbouncer]\n\
              pool_mode = transaction\n\
              listen_addr = 127.0.0.1\n\
