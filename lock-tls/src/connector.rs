@@ -17,7 +17,10 @@ use crate::{files, verifier::Verifier};
 
 /// Performs the client side of TLS handshakes.
 #[derive(Clone, Debug)]
-pub struct Connector(Arc<ClientConfig>);
+pub struct Connector {
+    config: Arc<ClientConfig>,
+    verifies_host: bool,
+}
 
 impl Connector {
     /// Creates a connector, loading the certificate files. It verifies servers unless the settings choose another
@@ -37,7 +40,7 @@ impl Connector {
             _ => None,
         };
         let mut connector = Self::trusting(mode, authorities).await?;
-        Arc::make_mut(&mut connector.0).alpn_protocols =
+        Arc::make_mut(&mut connector.config).alpn_protocols =
             protocols.iter().map(|protocol| protocol.as_bytes().into()).collect();
         let Some(ClientCertificate { certificate, key: file }) = &tls.client else { return Ok(connector) };
         let (key, chain) = (files::private_key(file).await?, files::certificates(certificate).await?);
@@ -79,7 +82,7 @@ impl Connector {
             .map_err(|e| Error::new(ErrorKind::Internal, "TLS could not be set up").with_source(e))?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
-        Ok(Self(Arc::new(config.with_no_client_auth())))
+        Ok(Self { config: Arc::new(config.with_no_client_auth()), verifies_host: mode == TlsMode::Verify })
     }
 
     /// Adds a client certificate, which may be X.509 version 1. Error messages use `names` for `chain` and `key`.
@@ -94,7 +97,7 @@ impl Connector {
         names: [&str; 2],
     ) -> Result<Self> {
         let [chain_name, key_name] = names;
-        let key = self.0.crypto_provider().key_provider.load_private_key(key).map_err(|e| {
+        let key = self.config.crypto_provider().key_provider.load_private_key(key).map_err(|e| {
             Error::invalid_input(format!("{key_name} is of a kind or size that is not supported"))
                 .with_source(e)
         })?;
@@ -104,14 +107,22 @@ impl Connector {
         if identity.keys_match() == Err(InconsistentKeys::KeyMismatch.into()) {
             return Err(Error::invalid_input(format!("{key_name} does not belong to {chain_name}")));
         }
-        Arc::make_mut(&mut self.0).client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(identity));
+        Arc::make_mut(&mut self.config).client_auth_cert_resolver =
+            Arc::new(SingleCertAndKey::from(identity));
         Ok(self)
+    }
+
+    /// Returns `true` if this connector is known to verify a server's certificate and name. This is not public API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn verifies_host(&self) -> bool {
+        self.verifies_host
     }
 
     /// Returns the rustls configuration, for a driver that performs its own handshakes.
     #[must_use]
     pub fn config(&self) -> ClientConfig {
-        ClientConfig::clone(&self.0)
+        ClientConfig::clone(&self.config)
     }
 
     /// Performs the handshake with the server that has this host name.
@@ -133,7 +144,7 @@ impl Connector {
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
             io::Error::new(io::ErrorKind::InvalidInput, format!("{host:?} is not a valid host name for TLS"))
         })?;
-        TlsConnector::from(self.0.clone()).connect(name, stream).await
+        TlsConnector::from(self.config.clone()).connect(name, stream).await
     }
 }
 
@@ -141,6 +152,6 @@ impl Connector {
 /// settings.
 impl From<ClientConfig> for Connector {
     fn from(config: ClientConfig) -> Self {
-        Self(Arc::new(config))
+        Self { config: Arc::new(config), verifies_host: false }
     }
 }

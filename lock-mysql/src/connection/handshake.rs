@@ -35,9 +35,10 @@ pub(crate) async fn start_tls(handshake: Handshake<'_>) -> io::Result<Option<Tls
     write(&mut server, 2, &login).await?;
     loop {
         let (number, packet) = read(&mut server).await?;
-        // `caching_sha2_password` or `sha256_password` asks for the plain password. Answer here, because the driver
-        // does not know that the connection is encrypted, and would request an RSA key instead.
-        if packet == [1, 4] || packet.starts_with(b"\xfesha256_password\0") {
+        let sends_token = packet.starts_with(b"\xfemysql_clear_password\0") && connector.verifies_host();
+        // `caching_sha2_password` and `sha256_password` ask for the plain password too. Answer here, because the driver
+        // does not know that the connection is encrypted, and would request an RSA key or log a warning.
+        if sends_token || packet == [1, 4] || packet.starts_with(b"\xfesha256_password\0") {
             write(&mut server, number.wrapping_add(1), &[password.as_bytes(), &[0]].concat()).await?;
             continue;
         }

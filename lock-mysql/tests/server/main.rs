@@ -39,6 +39,7 @@ mod settings;
 mod shared_locks;
 mod shares;
 mod tables;
+mod tokens;
 #[path = "../../../lock-sql/tests/support/unused_names.rs"]
 mod unused_names;
 #[path = "../../../lock-sql/tests/support/url_table.rs"]
