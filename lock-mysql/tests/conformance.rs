@@ -1,37 +1,25 @@
 //! The conformance suite on MariaDB and on Oracle's MySQL, each with its default configuration.
 
-use std::{io, process::ExitCode, time::Duration};
+use std::{env, io, process::ExitCode, time::Duration};
 
 use lock_conformance::{DriverFixture, Server, Suite, servers::Mysql};
 use lock_core::guarantees::{Fault, Wakeup};
 use lock_mysql::DRIVER;
 
-/// The groups that also run on MySQL. The other groups send the same statements to both servers.
-const ON_MYSQL: &[&str] = &[
-    "cancellation",
-    "exclusion",
-    "fencing",
-    "inspection",
-    "jobs",
-    "laws",
-    "loss",
-    "names",
-    "records",
-    "recovery",
-    "release",
-    "renewal",
-    "shares",
-    "waiting",
-];
-
 fn main() -> ExitCode {
-    let oracle = fixture("oracle-mysql", || {
+    let long_term = fixture("mysql-8.4", || {
+        let missing = || io::Error::other("set POLYLOCK_MYSQL_8_4, or run `cargo xtask test mysql-8.4`");
+        Mysql::oracle(env::var_os("POLYLOCK_MYSQL_8_4").ok_or_else(missing)?, &[])
+    });
+    let newest = fixture("oracle-mysql", || {
         let missing = || io::Error::other("set POLYLOCK_MYSQLD, or put Oracle's mysqld into the PATH");
         Mysql::oracle(Mysql::find_oracle().ok_or_else(missing)?, &[])
     });
+    // A lease must outlast a restart, which takes MySQL seconds.
+    let ttl = Duration::from_millis(1500);
     Suite::new(fixture("mariadb", || Mysql::mariadb(&[])))
-        // Use a longer ttl, because a lease must outlast a restart, which takes MySQL seconds.
-        .in_full(oracle.with_ttl(Duration::from_millis(1500)).with_groups(ON_MYSQL))
+        .in_full(long_term.with_ttl(ttl))
+        .in_full(newest.with_ttl(ttl))
         .run()
 }
 

@@ -20,6 +20,12 @@ pub(crate) struct Backend {
     pub(crate) further: &'static [Server],
 }
 
+/// The argument that selects the conformance suite on the long-term release of Oracle's MySQL, and its fixture's name.
+pub(crate) const MYSQL_LTS: &str = "mysql-8.4";
+
+pub(crate) const MYSQL_LTS_SERVER: Server =
+    Server::new("mysql-server=8.4", MYSQL_LTS, "mysqld", "POLYLOCK_MYSQL_8_4");
+
 const PLAIN: Backend = Backend { name: "", debian: &[], conda: None, unpacked: None, further: &[] };
 
 pub(crate) const ALL: &[Backend] = &[
@@ -75,6 +81,7 @@ pub(crate) const ALL: &[Backend] = &[
             "mysqld",
             "POLYLOCK_MYSQLD",
         )),
+        further: &[MYSQL_LTS_SERVER],
         ..PLAIN
     },
     Backend {

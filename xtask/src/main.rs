@@ -44,8 +44,8 @@ enum Task {
     Cycles,
     /// Install the servers that are missing, and run the tests.
     Test {
-        /// Only the tests of these backends, or of python; without `--full`, kubernetes and s3 run only if they are named
-        #[arg(value_parser = backends::names().chain([setup::PYTHON]).collect::<Vec<_>>())]
+        /// Only the tests of these backends, or of python; without `--full`, kubernetes, s3 and mysql-8.4 run only if they are named
+        #[arg(value_parser = backends::names().chain([backends::MYSQL_LTS, setup::PYTHON]).collect::<Vec<_>>())]
         backends: Vec<String>,
         /// Run everything else instead, or only these parts of it
         #[arg(long, value_name = "PARTS", num_args = 0.., require_equals = true, value_delimiter = ',')]
@@ -124,6 +124,9 @@ fn main() -> ExitCode {
         Task::Test { backends, full: None } => test::run(&backends),
         Task::Test { backends, .. } if backends.iter().any(|name| name == setup::PYTHON) => {
             Err("the Python package has no tests for --full".into())
+        }
+        Task::Test { backends, .. } if backends.iter().any(|name| name == backends::MYSQL_LTS) => {
+            Err("with --full, name mysql, which includes this server".into())
         }
         Task::Test { backends, full: Some(parts) } => test::run_full(&parts, &backends),
         Task::Servers => setup::install_all().map(drop),

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, process::Command};
 
 use crate::{
-    backends,
+    backends::{self, MYSQL_LTS, MYSQL_LTS_SERVER},
     servers::{Part, Places, folder, on_path, packages},
     step::Result,
 };
@@ -58,6 +58,10 @@ pub(crate) fn install(names: &[String]) -> Result {
         // The tutorial uses SQLite.
         parts.push((Part::Program("sqlite3"), "sqlite3"));
     }
+    if names.iter().any(|name| name == MYSQL_LTS) {
+        // The suite administers MySQL with MariaDB's client.
+        names.push("mysql".into());
+    }
     parts.extend(backends::chosen(&names).flat_map(|backend| backend.debian));
     packages(&parts)?;
     let has_redis = backends::chosen(&names).any(|backend| backend.name == "redis");
@@ -83,9 +87,11 @@ pub(crate) fn unpack(backends: &[String]) -> Result<Places> {
 
 /// Installs the servers of the named backends from conda-forge, if Debian does not package them.
 pub(crate) fn install_from_conda(names: &[impl AsRef<str>]) -> Result<Places> {
-    let named = backends::ALL.iter().filter(|backend| names.iter().any(|name| name.as_ref() == backend.name));
+    let is_named = |wanted| names.iter().any(|name| name.as_ref() == wanted);
+    let named = backends::ALL.iter().filter(|backend| is_named(backend.name));
     named
         .filter_map(|backend| backend.conda.as_ref())
+        .chain(is_named(MYSQL_LTS).then_some(&MYSQL_LTS_SERVER))
         .map(|server| Ok((server.variable, server.install()?)))
         .collect()
 }

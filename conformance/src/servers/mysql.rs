@@ -1,5 +1,6 @@
 use std::{
     env, fs,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     io::{self, Read},
     net::{SocketAddr, TcpStream},
     path::{Path, PathBuf},
@@ -114,8 +115,9 @@ impl Mysql {
 
     /// Creates a fresh data directory by copying a template, which the server's own script creates once.
     fn make_data(&self) -> io::Result<()> {
-        let kind = if self.oracle.is_some() { "mysql" } else { "mariadb" };
-        let template = template(kind, |data| self.initialize(data))?;
+        // Each program has its own template, because one version of MySQL cannot open the data of another.
+        let program = BuildHasherDefault::<DefaultHasher>::new().hash_one(&self.oracle);
+        let template = template(&format!("mysql-{program:x}"), |data| self.initialize(data))?;
         output_of(Command::new("cp").arg("-r").args([template, self.process.data()]))?;
         // The init file must have one statement per line.
         let grant = "CREATE DATABASE IF NOT EXISTS locks;\n\
@@ -144,6 +146,8 @@ impl Mysql {
         command.arg("--no-defaults");
         if self.oracle.is_some() {
             command.args(["--innodb-redo-log-capacity=16M", "--disable-log-bin", "--performance-schema=OFF"]);
+            // The X plugin would listen on a fixed port of every interface.
+            command.arg("--loose-mysqlx=OFF");
         } else {
             command.arg("--innodb-log-file-size=8M");
         }

@@ -69,7 +69,7 @@ pub(crate) fn run_full(parts: &[Part], backends: &[String]) -> Result {
             report.step(&format!("--full={}", name.unwrap_or_default()), |count| part.run(backends, count));
         }
     }
-    report.end(Some("`cargo xtask test` and `cargo xtask test kubernetes s3` run all other tests."))
+    report.end(Some("`cargo xtask test` and `cargo xtask test kubernetes s3 mysql-8.4` run all other tests."))
 }
 
 impl Part {

@@ -67,6 +67,8 @@ const DEMANDING: &[(&str, usize)] = &[
     ("full::galera::", PLACES / 2),
     ("full::mysql", PLACES / 4),
     ("bench/workloads full::", PLACES),
+    ("bench/own_backend full::", PLACES),
+    ("bench/own_backend", PLACES / 4),
 ];
 
 /// Which tests to run.
@@ -110,8 +112,16 @@ pub(super) fn list(programs: &[Program], tests: Tests, backends: &[String]) -> R
             is_about(program, test, backends) && !is_left_out
         };
         if program.is_conformance() {
-            if is_wanted("") {
-                jobs.extend(suites(program, tests)?);
+            for (number, server) in program.servers()?.into_iter().enumerate() {
+                let is_in_tier = match tests {
+                    Tests::Usual => !server.only_in_full,
+                    Tests::Slow => server.only_in_full,
+                    Tests::FullTier => number == 0,
+                    Tests::Upgrades | Tests::Backups | Tests::Alerts | Tests::Forks => false,
+                };
+                if is_in_tier && is_wanted("") || server.only_in_full && backends.contains(&server.name) {
+                    jobs.extend(suite(program, &server.name, tests)?);
+                }
             }
         } else if program.is_example {
             // Skip the examples of the backend crates, because they need the URL of a server.
@@ -151,43 +161,32 @@ impl Job {
     }
 }
 
-/// Returns the jobs of a conformance program: a job for each server, and a job for each demanding case.
-fn suites(program: &Program, tests: Tests) -> Result<Vec<Job>> {
+/// Returns the jobs of a conformance program on one server: a job for each demanding case, and one for all others.
+fn suite(program: &Program, server: &str, tests: Tests) -> Result<Vec<Job>> {
     let mut jobs = Vec::new();
-    for (number, server) in program.servers()?.into_iter().enumerate() {
-        let is_wanted = match tests {
-            Tests::Usual => !server.only_in_full,
-            Tests::Slow => server.only_in_full,
-            Tests::FullTier => number == 0,
-            Tests::Upgrades | Tests::Backups | Tests::Alerts | Tests::Forks => false,
-        };
-        if !is_wanted {
-            continue;
-        }
-        let command = || {
-            let mut command = program.command();
-            command.env(SERVER, &server.name).args((tests == Tests::FullTier).then_some("--full"));
-            command
-        };
-        let title = format!("conformance on {}", server.name);
-        // The full tier does ten times the work, and the slow tests run clusters of several servers.
-        let is_heavy = tests != Tests::Usual;
-        let mut suite = command();
-        for case in names(&mut command())?.into_iter().filter(|case| demand(case).is_some()) {
-            suite.args(["--skip", &case]);
-            let mut alone = command();
-            alone.args(["--exact", &case]);
-            let job = Job::single(format!("{title} {case}"), alone);
-            jobs.push(if is_heavy { Job { places: PLACES, ..job } } else { job });
-        }
-        let threads = if is_heavy { HEAVY_CASES_AT_ONCE } else { CASES_AT_ONCE };
-        // In ordinary runs, the backends without a server keep their suite's own, higher number of threads.
-        if is_heavy || !matches!(program.backend(), Some("memory" | "file")) {
-            suite.arg(format!("--test-threads={threads}"));
-        }
-        let places = if is_heavy { PLACES / 2 } else { demand(&title).unwrap_or(SUITE) };
-        jobs.push(Job { title, command: suite, places, is_suite: true, is_example: false });
+    let command = || {
+        let mut command = program.command();
+        command.env(SERVER, server).args((tests == Tests::FullTier).then_some("--full"));
+        command
+    };
+    let title = format!("conformance on {server}");
+    // The full tier does ten times the work, and the slow tests run clusters of several servers.
+    let is_heavy = tests != Tests::Usual;
+    let mut suite = command();
+    for case in names(&mut command())?.into_iter().filter(|case| demand(case).is_some()) {
+        suite.args(["--skip", &case]);
+        let mut alone = command();
+        alone.args(["--exact", &case]);
+        let job = Job::single(format!("{title} {case}"), alone);
+        jobs.push(if is_heavy { Job { places: PLACES, ..job } } else { job });
     }
+    let threads = if is_heavy { HEAVY_CASES_AT_ONCE } else { CASES_AT_ONCE };
+    // In ordinary runs, the backends without a server keep their suite's own, higher number of threads.
+    if is_heavy || !matches!(program.backend(), Some("memory" | "file")) {
+        suite.arg(format!("--test-threads={threads}"));
+    }
+    let places = if is_heavy { PLACES / 2 } else { demand(&title).unwrap_or(SUITE) };
+    jobs.push(Job { title, command: suite, places, is_suite: true, is_example: false });
     Ok(jobs)
 }
 

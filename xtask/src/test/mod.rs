@@ -43,8 +43,9 @@ pub(crate) fn run(names: &[String]) -> Result {
     let mut last_lines = format!("Only `cargo xtask test --full` runs: {}.", Part::summary());
     if names.is_empty() {
         last_lines += &format!(
-            "\nKubernetes and S3 were left out, because their servers need micromamba: `cargo xtask test {}` tests them.",
-            crate::backends::from_conda_forge().join(" ")
+            "\nKubernetes, S3 and Oracle's MySQL were left out, because they need micromamba: `cargo xtask test {} {}` tests them.",
+            crate::backends::from_conda_forge().join(" "),
+            crate::backends::MYSQL_LTS
         );
         last_lines +=
             "\nPython was left out, because it needs packages from PyPI: `cargo xtask test python` tests it.";
