@@ -7,12 +7,10 @@ use lock_core::{
     guarantees::{Guarantees, Promise},
 };
 
+use crate::built_in;
+
 /// The default of [`Fixture::ttl`].
 pub(crate) const TTL: Duration = Duration::from_millis(500);
-
-/// The main fixture of each of polylock's network backends.
-const BUILT_IN: &[&str] =
-    &["etcd", "kubernetes", "mariadb", "memcached", "postgres", "redis", "s3", "zookeeper"];
 
 /// Tells the suite how to start a server and how to connect to it.
 ///
@@ -48,7 +46,7 @@ const BUILT_IN: &[&str] =
 /// ```
 #[async_trait]
 pub trait Fixture: fmt::Debug + Send + Sync + 'static {
-    /// Returns the name under which the backend appears in the output.
+    /// Returns the name under which the backend appears in the output. It has no effect on the cases.
     fn name(&self) -> &'static str;
 
     /// Returns the backend's guarantees on the server that [`serve`](Self::serve) starts. They decide which cases run,
@@ -229,7 +227,7 @@ pub enum Need {
     Promised(Promise),
     /// The backend does not make this promise. The test shows that the guarantee is really absent.
     Absent(Promise),
-    /// The fixture has this name.
+    /// The fixture has this name. No case needs this.
     Fixture(&'static str),
     /// The test runs in its own process and with its own server, so that no other test shares its log, file descriptors
     /// or background thread.
@@ -244,9 +242,12 @@ pub enum Need {
     /// The backend is one of polylock's own, which follow more rules than the laws. This is not public API.
     #[doc(hidden)]
     BuiltIn,
-    /// The fixture has one of these names. This is not public API.
+    /// The backend has one of these names in its guarantees. This is not public API.
     #[doc(hidden)]
-    AnyOf(&'static [&'static str]),
+    Backend(&'static [&'static str]),
+    /// The URL can list several members of a cluster. This is not public API.
+    #[doc(hidden)]
+    Members,
 }
 
 impl Need {
@@ -259,8 +260,8 @@ impl Need {
             Self::Promised(promise) => guarantees.meets(promise),
             Self::Absent(promise) => !guarantees.meets(promise),
             Self::Fixture(name) => fixture.name() == name,
-            Self::BuiltIn => BUILT_IN.contains(&fixture.name()),
-            Self::AnyOf(names) => names.contains(&fixture.name()),
+            Self::BuiltIn => built_in::ALL.contains(&guarantees.backend),
+            Self::Backend(names) => names.contains(&guarantees.backend),
             offered => fixture.offers().contains(&offered),
         }
     }

@@ -1,7 +1,7 @@
 use std::{
     env, io,
     process::{Command, ExitCode},
-    sync::Arc,
+    sync::{Arc, Once},
     time::Duration,
 };
 
@@ -15,6 +15,7 @@ use crate::{
     case::Case,
     cases,
     history::History,
+    law::Law,
     logs, mutants,
     play::{Verdict, explain, play},
     soak::{self, Settings},
@@ -53,7 +54,13 @@ pub(crate) fn run(fixture: Arc<dyn Fixture>, default_threads: Option<usize>) -> 
     arguments.test_threads = arguments.test_threads.or_else(|| default_threads.filter(|_| !full));
     logs::start();
 
-    let harness = Arc::new(Harness { fixture, full, exact: arguments.exact, shared: Mutex::default() });
+    let harness = Arc::new(Harness {
+        fixture,
+        full,
+        exact: arguments.exact,
+        shared: Mutex::default(),
+        first_failure: Once::new(),
+    });
     let all: Vec<_> = cases::all().collect();
     let applicable = all.iter().filter(|(group, case)| applies(group, case, &*harness.fixture, full));
     let near = applicable.clone().map(|(group, case)| harness.trial(group, case, Duration::ZERO));
@@ -113,6 +120,7 @@ struct Harness {
     exact: bool,
     /// The server that is shared by all cases that cannot disturb each other.
     shared: Mutex<Option<Arc<dyn Server>>>,
+    first_failure: Once,
 }
 
 impl Harness {
@@ -129,18 +137,36 @@ impl Harness {
         let distance = if round_trip.is_zero() { "" } else { "at_20_ms::" };
         let (name, law) = (format!("{distance}{group}::{}", case.name), cases::law_of(group, &case));
         Trial::ignorable_test(name.clone(), move || {
-            // Give a case with its own server its own process too. Its load could otherwise delay the proxy and renewal
-            // threads, which all cases in a process share.
-            let is_apart = case.needs.iter().any(|need| matches!(need, Need::OwnProcess | Need::OwnServer));
-            if is_apart && !harness.exact {
-                return harness.play_in_child(&name);
-            }
-            match harness.play(&case, round_trip)? {
-                Verdict::Passed => Ok(Completion::Completed),
-                Verdict::Untested(reason) => Ok(Completion::ignored_with(reason)),
-                Verdict::Failed(failure) => Err(explain(law, &failure).into()),
-            }
+            harness.complete(&name, &case, law, round_trip).inspect_err(|failed| {
+                // The test runner gives its reasons only at the end, which takes minutes if no client can connect.
+                if !harness.exact {
+                    let reason = failed.message().unwrap_or_default();
+                    harness
+                        .first_failure
+                        .call_once(|| eprintln!("\nThe first failure is {name}:\n{reason}\n"));
+                }
+            })
         })
+    }
+
+    fn complete(
+        &self,
+        name: &str,
+        case: &Case,
+        law: Law,
+        round_trip: Duration,
+    ) -> Result<Completion, Failed> {
+        // Give a case with its own server its own process too. Its load could otherwise delay the proxy and renewal
+        // threads, which all cases in a process share.
+        let is_apart = case.needs.iter().any(|need| matches!(need, Need::OwnProcess | Need::OwnServer));
+        if is_apart && !self.exact {
+            return self.play_in_child(name);
+        }
+        match self.play(case, round_trip)? {
+            Verdict::Passed => Ok(Completion::Completed),
+            Verdict::Untested(reason) => Ok(Completion::ignored_with(reason)),
+            Verdict::Failed(failure) => Err(explain(law, &failure).into()),
+        }
     }
 
     fn play_in_child(&self, name: &str) -> Result<Completion, Failed> {

@@ -31,6 +31,7 @@
 #[macro_use]
 mod expect;
 
+mod built_in;
 mod case;
 mod cases;
 mod client;

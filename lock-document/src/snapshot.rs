@@ -15,6 +15,9 @@ pub struct Snapshot {
     /// polylock has never written to it.
     pub body: Option<Vec<u8>>,
     /// The server's time when it answered, rounded down to the [resolution](crate::StoreOptions::resolution).
+    ///
+    /// **Never use the client's clock here.** A client whose clock is ahead would take a lock that is still held, and
+    /// the conformance suite cannot detect that. If the server does not tell its time, leave this field empty.
     pub now: Option<SystemTime>,
     /// The server's time of the last write, or of the last grant or renewal, rounded down in the same way.
     ///

@@ -13,9 +13,14 @@ use crate::{Document, Snapshot, Version};
 /// 2. **Conditional.** The server checks the condition of a write and writes in one step.
 /// 3. **Versioned.** Documents that differ have different versions. A hash of the content is enough, because no two
 ///    writes have the same content.
-/// 4. **Sent once.** A store neither repeats a write nor limits its time. Any future may be dropped at any `await`.
-/// 5. **Honest.** If a write may still take effect, its error is [transient](Error::is_transient). Any other error
-///    says that the server refused it.
+/// 4. **Sent once.** Neither a store nor its driver repeats a write. Any future may be dropped at any `await`.
+/// 5. **Honest.** A request fails if its connection breaks. If a write may still take effect, its error is
+///    [transient](Error::is_transient). Any other error says that the server refused it.
+///
+/// polylock drops a request that takes too long, so most stores need no timeout. But some drivers reconnect in silence,
+/// and leave the requests of the old connection unanswered. With such a driver, fail those requests when it reports the
+/// disconnection, or else give each request a timeout of a few seconds. Return [`ErrorKind::Unavailable`], and do not
+/// send the write again.
 #[async_trait]
 #[allow(unused_variables, reason = "the defaults of the optional requests use none")]
 pub trait Store: fmt::Debug + Send + Sync + 'static {

@@ -20,7 +20,7 @@ fn main() -> ExitCode {
 
 fn fixture(name: &'static str, start: fn() -> io::Result<ZooKeeper>) -> DriverFixture {
     DriverFixture::new(name, DRIVER, move || start().map(WithClient))
-        .with_offers(&[Need::Wire, Need::ServerProcess, Need::DeleteRecord])
+        .with_offers(&[Need::Wire, Need::ServerProcess, Need::DeleteRecord, Need::Members])
         .with_guarantees(|server| server.expiry_lag = 26 * ZooKeeper::TICK / 3 + Duration::from_millis(100))
         .with_leftovers(leftovers)
 }

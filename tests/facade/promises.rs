@@ -150,6 +150,14 @@ fn fault_of(promise: Promise) -> Option<Fault> {
     }
 }
 
+#[test]
+fn a_network_backend_gets_its_cases_under_any_fixture_name() {
+    for driver in drivers() {
+        let runs = runs_case(&fixture(driver), "network::bad_addresses_do_not_hide_a_good_one");
+        assert_eq!(runs, !offers(driver.name).is_empty(), "{}", driver.name);
+    }
+}
+
 /// Returns the promises that the backend makes with the best server settings.
 fn promises(driver: &Driver) -> impl Iterator<Item = Promise> {
     let best = best_guarantees(driver);
@@ -173,11 +181,15 @@ fn best_guarantees(driver: &Driver) -> Guarantees {
     best
 }
 
-fn is_tested(driver: &Driver, promise: Promise) -> bool {
+fn fixture(driver: &Driver) -> DriverFixture {
     let never_started = || Err::<servers::Directory, _>(io::Error::other("it only chooses cases"));
-    let fixture = DriverFixture::new(driver.name, *driver, never_started)
+    DriverFixture::new("any name", *driver, never_started)
         .with_offers(offers(driver.name))
-        .with_guarantees(|guarantees| *guarantees = best_guarantees(driver));
+        .with_guarantees(|guarantees| *guarantees = best_guarantees(driver))
+}
+
+fn is_tested(driver: &Driver, promise: Promise) -> bool {
+    let fixture = fixture(driver);
     let has_case = CASES.iter().any(|(shown, case)| *shown == promise && runs_case(&fixture, case));
     has_case
         || OWN_TESTS.iter().any(|(backend, shown, file, test)| {

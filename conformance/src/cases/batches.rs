@@ -10,7 +10,8 @@ use tokio::{
 };
 
 use crate::{
-    Test,
+    Need, Test,
+    built_in::{ETCD, MYSQL, POSTGRES, REDIS, ZOOKEEPER},
     case::{Case, Failure, Outcome, case},
     client::{Client, Waiting},
     held::Held,
@@ -29,8 +30,8 @@ pub(crate) const CASES: &[Case] = &[
 /// limit on requests in flight.
 const TASKS: usize = 24;
 
-/// The fixtures whose clients send batches through a proxy.
-const BATCHING: &[&str] = &["redis", "etcd", "zookeeper", "mariadb", "postgres"];
+/// What a fixture needs so that the suite can see its clients send batches.
+const BATCHING: [Need; 2] = [Need::Backend(&[REDIS, ETCD, ZOOKEEPER, MYSQL, POSTGRES]), Need::Wire];
 
 /// How long to wait for a batch. On a loaded machine no batch may form, in which case the round is repeated.
 const FORMING: Duration = Duration::from_millis(250);
@@ -93,7 +94,7 @@ impl Scene {
         let begun = begin();
         let sent = link.sent(|now| now.total > before.total || now.connections > before.connections);
         test.within(8.0, "a request", sent).await?;
-        if !BATCHING.contains(&test.fixture().name()) {
+        if !BATCHING.iter().all(|need| need.met_by(test.fixture())) {
             let _ = timeout(FORMING, link.sent(|now| now.total >= before.total + TASKS as u64)).await;
             return Ok(Sent { begun, lacks_batch: false, replies: before.replies });
         }

@@ -7,10 +7,11 @@ use tokio::time::sleep;
 
 use crate::{
     Need, Test,
+    built_in::{ETCD, MYSQL, POSTGRES, REDIS, ZOOKEEPER},
     case::{Case, Failure, Outcome, case},
 };
 
-const SERVERS: [&str; 5] = ["redis", "etcd", "zookeeper", "mariadb", "postgres"];
+const SERVERS: [&str; 5] = [REDIS, ETCD, ZOOKEEPER, MYSQL, POSTGRES];
 
 /// The most requests that each operation may send to each of the [`SERVERS`].
 const LIMITS: [(Operation, [u64; 5]); 4] = [
@@ -24,7 +25,7 @@ const LIMITS: [(Operation, [u64; 5]); 4] = [
 const PAUSE: Duration = Duration::from_millis(1100);
 
 pub(crate) const CASES: &[Case] =
-    &[case!(basic_operations_stay_cheap_in_a_loop_and_after_a_pause, Need::AnyOf(&SERVERS))];
+    &[case!(basic_operations_stay_cheap_in_a_loop_and_after_a_pause, Need::Backend(&SERVERS), Need::Wire)];
 
 #[derive(Clone, Copy, Debug)]
 enum Operation {
@@ -35,7 +36,10 @@ enum Operation {
 }
 
 async fn basic_operations_stay_cheap_in_a_loop_and_after_a_pause(test: Test) -> Outcome {
-    let server = SERVERS.iter().position(|name| *name == test.fixture().name()).ok_or("unknown server")?;
+    let server = SERVERS
+        .iter()
+        .position(|name| *name == test.fixture().guarantees().backend)
+        .ok_or("unknown server")?;
     for (operation, limits) in LIMITS {
         let (counts, limit) = (count_requests(&test, operation).await?, limits[server]);
         expect!(

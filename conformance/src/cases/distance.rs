@@ -16,7 +16,12 @@ pub(crate) const CASES: &[Case] = &[
     case!(the_defaults_work_on_another_continent, Need::Wire),
     case!(a_server_that_takes_most_of_the_timeout_for_each_answer_works, Need::Wire),
     case!(an_acquire_whose_answer_is_too_late_leaves_no_lock, Need::Wire),
-    case!(many_readers_are_listed_from_a_distance, Need::BuiltIn, Need::Promised(Promise::Shares)),
+    case!(
+        many_readers_are_listed_from_a_distance,
+        Need::BuiltIn,
+        Need::Wire,
+        Need::Promised(Promise::Shares)
+    ),
 ];
 
 /// Timeouts apply to each step, so a login that needs many round trips must not time out.

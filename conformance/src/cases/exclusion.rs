@@ -17,6 +17,7 @@ use tokio::{sync::Barrier, task::JoinSet};
 
 use crate::{
     Need, ServerAction, Test,
+    built_in::REDIS_QUORUM,
     case::{Case, Failure, Outcome, case},
     client::Client,
     law::Law,
@@ -106,7 +107,7 @@ async fn one_of_twenty_clients_that_start_together_wins(test: Test) -> Outcome {
         clients.push(Arc::new(test.raw_client().await?));
     }
     // Allow a round without a winner on a Redis quorum, whose servers may each grant the lock to a different client.
-    let fewest = usize::from(!Need::Fixture("redis-quorum").met_by(test.fixture()));
+    let fewest = usize::from(!Need::Backend(&[REDIS_QUORUM]).met_by(test.fixture()));
     let mut name = test.name();
     for round in 0..test.rounds(10, 100) {
         let (start, mut race) = (Arc::new(Barrier::new(clients.len())), JoinSet::new());

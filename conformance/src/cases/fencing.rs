@@ -9,6 +9,7 @@ use lock_core::{
 use super::support::{patient, patient_ttl, renewals_reach};
 use crate::{
     Need, ServerAction, Test,
+    built_in::MEMCACHED,
     case::{Case, Failure, Outcome, case},
     law::Law,
     raw_client::RawClient,
@@ -36,7 +37,7 @@ pub(crate) const CASES: &[Case] = &[
         Need::Promised(Promise::Fencing(Fault::ServerClockStep))
     ),
     case!(tokens_grow_through_an_empty_restart, Need::ServerProcess, Need::Promised(DATA_LOSS)),
-    case!(tokens_grow_through_eviction_from_memcached, Need::Fixture("memcached"), Need::OwnServer),
+    case!(tokens_grow_through_eviction_from_memcached, Need::Backend(&[MEMCACHED]), Need::OwnServer),
 ];
 
 /// Acquires and releases the lock repeatedly, and returns the last token.

@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 use super::stale_reads::a_stale_read_repeats_no_job;
 use crate::{
     Need, Test,
+    built_in::REDIS,
     case::{Case, Failure, Outcome, case},
     raw_client::RawClient,
 };
@@ -37,7 +38,14 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_job_has_a_key_for_each_day_of_a_year, RECORDS, Need::FullTier, Need::OwnServer),
     // This case would take many minutes on slower servers. It only requires a backend to support a lock with many
     // records, which another case checks.
-    case!(five_thousand_jobs_are_listed, RECORDS, Need::FullTier, Need::OwnServer, Need::Fixture("redis")),
+    case!(
+        five_thousand_jobs_are_listed,
+        RECORDS,
+        Need::FullTier,
+        Need::OwnServer,
+        Need::Backend(&[REDIS]),
+        Need::Wire
+    ),
 ];
 
 const DAY: Duration = Duration::from_secs(24 * 3600);

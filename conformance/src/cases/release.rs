@@ -6,8 +6,9 @@ use lock_core::{
     Ended, ErrorKind, Guard, Loss, Options,
     backend::{Release, Renewal},
 };
+use tokio::runtime::Builder;
 
-use super::support::{patient, until};
+use super::support::{current_thread, patient, until};
 use crate::{
     Need, Test,
     case::{Case, Failure, Outcome, case},
@@ -289,13 +290,17 @@ async fn one_lock_value_serves_many_tasks(test: Test) -> Outcome {
 
 /// A thread without a runtime can hold a guard, which is still renewed, and can then drop or release it.
 async fn a_guard_can_end_on_any_thread(test: Test) -> Outcome {
-    let ends: [fn(Guard) -> Outcome; 2] = [
-        |guard| {
+    // polylock's own backends need no timers or sockets from the caller's runtime, but no law demands that.
+    let needs_drivers =
+        !Need::BuiltIn.met_by(test.fixture()) && !Need::Backend(&["file"]).met_by(test.fixture());
+    let ends: [fn(Guard, bool) -> Outcome; 2] = [
+        |guard, _| {
             drop(guard);
             Ok(())
         },
-        |guard| {
-            let runtime = tokio::runtime::Builder::new_current_thread().build()?;
+        |guard, needs_drivers| {
+            let runtime =
+                if needs_drivers { current_thread() } else { Builder::new_current_thread().build() }?;
             expect_eq!(runtime.block_on(guard.release())?, Ended::Released);
             Ok(())
         },
@@ -308,7 +313,7 @@ async fn a_guard_can_end_on_any_thread(test: Test) -> Outcome {
         let thread = tokio::task::spawn_blocking(move || {
             std::thread::spawn(move || {
                 std::thread::sleep(hold);
-                (guard.is_held(), end(guard))
+                (guard.is_held(), end(guard, needs_drivers))
             })
             .join()
         });

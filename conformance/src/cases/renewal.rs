@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 use super::support::{held_throughout, patient, renewals_reach, until};
 use crate::{
     Need, Test,
+    built_in::{MEMCACHED, REDIS},
     case::{Case, Outcome, case},
     law::Law,
     link::Direction,
@@ -20,7 +21,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_held_lock_is_renewed_until_its_release),
     case!(a_renewal_does_not_outlive_the_release, Need::OwnProcess),
     case!(a_lock_taken_again_after_a_loss_is_renewed, Need::DeleteRecord),
-    case!(a_holder_connects_long_before_its_first_renewal, Need::AnyOf(&["memcached", "redis"])),
+    case!(a_holder_connects_long_before_its_first_renewal, Need::Backend(&[MEMCACHED, REDIS]), Need::Wire),
     case!(one_renewal_is_under_way_at_a_time),
     case!(a_link_cut_twice_within_the_ttl_is_no_loss),
     case!(a_link_cut_time_and_again_is_no_loss),

@@ -35,7 +35,7 @@ pub(super) struct Selected {
 /// Returns the cases that concern this backend and whose names contain `filter`.
 pub(super) fn select(target: &Target, filter: &str) -> Result<Vec<Selected>> {
     let is_for_others = |need: &Need| match need {
-        Need::Absent(_) | Need::Fixture(_) => !need.met_by(target),
+        Need::Absent(_) | Need::Backend(_) => !need.met_by(target),
         Need::Commands => target.shared.driver().name != "redis",
         _ => false,
     };

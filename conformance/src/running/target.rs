@@ -9,7 +9,7 @@ use std::{
 use async_trait::async_trait;
 use lock_core::{
     Error, ErrorKind, Name, Result,
-    backend::{Backend, Claim, Owner, Url},
+    backend::{Backend, Claim, Owner},
     guarantees::Guarantees,
 };
 use lock_document::testing::find_store;
@@ -19,7 +19,7 @@ use super::{
     denial::{Denial, missing_permissions},
     namespaces::{Namespace, close, connect},
 };
-use crate::{Fixture, Need, Server, Test, raw_client::SLACK};
+use crate::{Fixture, Need, Server, Test, built_in::REDIS_QUORUM, raw_client::SLACK};
 
 /// The ttls with which the cases work.
 pub(super) const TTLS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(5);
@@ -29,8 +29,6 @@ const TTL: Duration = Duration::from_millis(900);
 
 /// The ttl of long leases on a Redis quorum. With the grace, it stays within the quorum's default `max_lease`.
 const LONG_ON_A_QUORUM: Duration = Duration::from_secs(50);
-
-const QUORUM: &str = "redis-quorum";
 
 #[derive(Clone, Debug)]
 pub(super) struct Target {
@@ -43,7 +41,6 @@ pub(super) struct Target {
     pub(super) has_store: bool,
     pub(super) missing_permissions: Vec<String>,
     pub(super) denial: Denial,
-    name: &'static str,
     guarantees: Guarantees,
 }
 
@@ -63,9 +60,8 @@ impl Target {
     }
 
     async fn ask(backend: &dyn Backend, shared: Namespace, ttl: Option<Duration>) -> Result<Self> {
-        let is_quorum = Url::parse(&shared.url(None))?.scheme().ends_with("-quorum");
-        let (name, long_lease) =
-            if is_quorum { (QUORUM, LONG_ON_A_QUORUM) } else { (shared.driver().name, Test::LONG) };
+        let guarantees = backend.guarantees();
+        let long_lease = if guarantees.backend == REDIS_QUORUM { LONG_ON_A_QUORUM } else { Test::LONG };
         let claim =
             || Ok::<_, Error>(Claim::new(Name::new("probe")?, Owner::random()?, long_lease.mul_f64(1.1)));
         let info = backend.server_info().await?;
@@ -90,7 +86,6 @@ impl Target {
         // Double the ttl on a document store, where each operation takes several round trips.
         let shortest = if has_store { 2 * TTL } else { TTL };
         let ttl = ttl.unwrap_or_else(|| (15 * times[2]).clamp(shortest, *TTLS.end()));
-        let guarantees = backend.guarantees();
         let title = info.version.unwrap_or_else(|| guarantees.backend.into());
         Ok(Self {
             title,
@@ -100,7 +95,6 @@ impl Target {
             has_store,
             missing_permissions,
             denial: Denial::default(),
-            name,
             guarantees,
         })
     }
@@ -109,7 +103,7 @@ impl Target {
 #[async_trait]
 impl Fixture for Target {
     fn name(&self) -> &'static str {
-        self.name
+        self.shared.driver().name
     }
 
     fn guarantees(&self) -> Guarantees {

@@ -29,7 +29,7 @@ struct Member {
 impl Etcd {
     /// The faults and features that this server supports.
     pub const OFFERS: &'static [Need] =
-        &[Need::Wire, Need::ServerProcess, Need::DeleteRecord, Need::ChangePassword];
+        &[Need::Wire, Need::ServerProcess, Need::DeleteRecord, Need::ChangePassword, Need::Members];
 
     /// Starts the `etcd` that is installed, and waits until it is healthy.
     ///

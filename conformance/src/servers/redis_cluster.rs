@@ -21,7 +21,7 @@ const MOVED_AT_ONCE: usize = 50;
 impl RedisCluster {
     /// The faults and features that these servers support.
     pub const OFFERS: &'static [Need] =
-        &[Need::DeleteRecord, Need::LoseData, Need::KillClients, Need::MoveLocks];
+        &[Need::DeleteRecord, Need::LoseData, Need::KillClients, Need::MoveLocks, Need::Members];
 
     /// Starts the nodes with these options, and waits until all hash slots are served.
     ///

@@ -14,7 +14,8 @@ pub struct RedisQuorum {
 impl RedisQuorum {
     /// The faults and features that these servers support. Data loss is left out, because tokens would decrease only
     /// if the clients' clocks differ.
-    pub const OFFERS: &'static [Need] = &[Need::ServerProcess, Need::DeleteRecord, Need::KillClients];
+    pub const OFFERS: &'static [Need] =
+        &[Need::ServerProcess, Need::DeleteRecord, Need::KillClients, Need::Members];
 
     /// Starts `number` servers with these options, and waits until they answer.
     ///

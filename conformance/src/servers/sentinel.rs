@@ -25,7 +25,8 @@ const NAME: &str = "mymaster";
 
 impl SentinelGroup {
     /// The faults and features that these servers support.
-    pub const OFFERS: &'static [Need] = &[Need::ServerProcess, Need::DeleteRecord, Need::LoseData];
+    pub const OFFERS: &'static [Need] =
+        &[Need::ServerProcess, Need::DeleteRecord, Need::LoseData, Need::Members];
 
     /// Starts a primary, a replica and their sentinels, and waits until a failover is possible.
     ///

@@ -33,7 +33,7 @@ struct Member {
 
 impl ZooKeeper {
     /// The faults and features that this server supports. Deleting a node is left out, because it needs a client.
-    pub const OFFERS: &'static [Need] = &[Need::Wire, Need::ServerProcess];
+    pub const OFFERS: &'static [Need] = &[Need::Wire, Need::ServerProcess, Need::Members];
 
     /// The server's `tickTime`, which URLs pass as the option `tick`.
     pub const TICK: Duration = Duration::from_millis(50);

@@ -20,27 +20,27 @@ use self::{
 };
 use super::support::until;
 use crate::{
-    Need::{self, AnyOf, BuiltIn, ChangePassword, Fixture, FullTier, OwnServer, ServerProcess, Wire},
+    Need::{
+        self, Backend, BuiltIn, ChangePassword, FullTier, Members, MoveLocks, OwnServer, ServerProcess, Wire,
+    },
     Server, ServerAction, Test,
+    built_in::{MYSQL, POSTGRES, REDIS},
     case::{Case, Failure, Outcome, case},
     holder::Holder,
     link::{Direction, Link},
     servers::RedisCluster,
 };
 
-/// The fixtures whose URLs can list several members.
-const MEMBERS: Need = AnyOf(&["etcd", "redis-cluster", "redis-quorum", "redis-sentinel", "zookeeper"]);
-
-const SQL: Need = AnyOf(&["mariadb", "postgres"]);
+const SQL: Need = Backend(&[MYSQL, POSTGRES]);
 
 pub(crate) const CASES: &[Case] = &[
     case!(bad_addresses_do_not_hide_a_good_one, BuiltIn, Wire),
     case!(silent_and_stalled_addresses_do_not_use_up_a_long_connect_timeout, SQL, Wire),
     case!(a_slow_login_at_localhost_does_not_lead_to_the_next_address, SQL, Wire),
-    case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_new_client, MEMBERS),
-    case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_recovery, MEMBERS, BuiltIn, ServerProcess),
-    case!(the_lookup_of_an_announced_primary_does_not_hold_up_a_new_client, Fixture("redis-cluster")),
-    case!(a_waiter_that_finds_a_dead_connection_replaces_its_listener, SQL),
+    case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_new_client, BuiltIn, Members),
+    case!(the_lookup_of_a_stopped_member_does_not_hold_up_a_recovery, BuiltIn, Members, Wire, ServerProcess),
+    case!(the_lookup_of_an_announced_primary_does_not_hold_up_a_new_client, Backend(&[REDIS]), MoveLocks),
+    case!(a_waiter_that_finds_a_dead_connection_replaces_its_listener, SQL, Wire),
     case!(a_failed_lookup_is_named_in_the_error, BuiltIn, Wire, FullTier),
     case!(a_holder_connects_and_reconnects_while_lookups_are_slow, BuiltIn, Wire, FullTier),
     case!(a_forgotten_idle_connection_costs_no_request, BuiltIn, Wire, FullTier),
