@@ -23,7 +23,8 @@
 //! ```
 //!
 //! A [`Comparison`] contains the [`Results`](results::Results), and formats them as text, Markdown or HTML.
-//! [`broken()`] lists the measurements that failed or violated a guarantee.
+//! [`broken()`] lists the measurements that failed or violated a guarantee. To measure a backend of your own, use
+//! [`compare_with`].
 //!
 //! The benchmark puts a server under full load. Read `bench/README.md` in the repository before you measure a server
 //! that is in use.
@@ -68,5 +69,5 @@ pub use comparison::Comparison;
 pub use deprecated::record;
 pub use failure::Failure;
 pub use plan::{Plan, Progress, Silent};
-pub use run::{compare, run};
+pub use run::{compare, compare_with, run};
 pub use worker::reexecuted;

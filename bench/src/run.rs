@@ -6,7 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use polylock::backend::Scratch;
+use polylock::{Error, backend::Scratch};
 use tokio::time::timeout;
 
 use crate::{
@@ -19,7 +19,7 @@ use crate::{
     probe::Probe,
     results::{self, Kind, Measurement, Outcome, Results, Settings, Workload},
     servers::store,
-    target::Target,
+    target::{ChooseScratch, Target},
     trial,
     workload::{self, Harness, Outcomes, Participant},
 };
@@ -38,8 +38,25 @@ pub async fn compare(
     progress: &dyn Progress,
     stop: impl Future<Output = ()> + Send,
 ) -> Comparison {
+    let refuse = |_: &str| {
+        Err(Error::invalid_input("a backend that is not built in needs `lock_bench::compare_with`"))
+    };
+    compare_with(plan, refuse, progress, stop).await
+}
+
+/// Like [`compare`], but also measures backends that you have [registered](polylock::backend::register).
+///
+/// `scratch` is called with each URL of such a backend, and chooses a temporary namespace with [`Scratch::new`]. Register
+/// your backends before you call [`reexecuted`](crate::reexecuted), so that the workers know them too. The documentation
+/// of [`polylock::backend`] has an example.
+pub async fn compare_with(
+    plan: &Plan,
+    scratch: fn(&str) -> polylock::Result<Scratch>,
+    progress: &dyn Progress,
+    stop: impl Future<Output = ()> + Send,
+) -> Comparison {
     run_in(
-        Scope { contenders: contenders::on, shortened: |_, _| &[], is_relayed: false },
+        Scope { contenders: contenders::on, shortened: |_, _| &[], is_relayed: false, scratch },
         plan,
         progress,
         stop,
@@ -57,6 +74,8 @@ pub(crate) struct Scope {
     /// Whether the URL leads to a relay. The server is then treated as remote, so it is not pinned and its CPU time is
     /// not read.
     pub(crate) is_relayed: bool,
+    /// Chooses the namespace of a registered backend.
+    pub(crate) scratch: ChooseScratch,
 }
 
 pub(crate) async fn run_in(
@@ -83,7 +102,7 @@ pub(crate) async fn run_in(
     });
     let mut stop = pin!(stop);
     for mut target in plan.urls.iter().flat_map(|url| Target::new(url)) {
-        let scratch = match target.isolate() {
+        let scratch = match target.isolate(scope.scratch) {
             Ok(scratch) => scratch,
             Err(failure) => {
                 add_unreachable(&mut comparison.results, plan, &target, &failure);

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use futures_util::FutureExt;
 use polylock::{
     Error,
-    backend::{Address, Authority, Driver, Password, Scratch, Url},
+    backend::{Address, Authority, Driver, Password, Scratch, Url, driver_for, drivers, is_registered},
+    guarantees::Scope,
 };
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +13,12 @@ use crate::{
     budget::Budget,
     failure::{Failure, Result},
 };
+
+/// A function that chooses a temporary namespace on the server of a URL.
+pub(crate) type ChooseScratch = fn(&str) -> polylock::Result<Scratch>;
+
+/// Stands for every registered backend, so that none is treated as the built-in backend of the same name.
+const REGISTERED: &str = "registered";
 
 /// The URL of a server, and the scratch namespace that this run uses there.
 ///
@@ -32,28 +38,20 @@ pub(crate) struct Target {
 impl Target {
     /// Creates a target. Returns an error if the URL is invalid, or if this build lacks its backend.
     pub(crate) fn new(url: &str) -> std::result::Result<Self, Error> {
-        let parsed = Url::parse(url)?;
-        let target = Self {
+        driver_for(url)?;
+        Ok(Self {
             url: url.into(),
             scratch_url: String::new(),
             id: String::new(),
             budget: Budget::default(),
             lacks_sessions: false,
-        };
-        if target.find(&parsed).is_some() {
-            return Ok(target);
-        }
-        // Call `connect` only for its error, which is immediate and lists the available schemes and the missing
-        // feature.
-        match polylock::connect(url).now_or_never() {
-            Some(Err(error)) => Err(error),
-            _ => Err(Error::invalid_input(format!("unsupported URL scheme `{}:`", parsed.scheme()))),
-        }
+        })
     }
 
     /// Chooses the namespace in which all contenders lock. The caller must remove it.
-    pub(crate) fn isolate(&mut self) -> Result<Scratch> {
-        let scratch = polylock::backend::scratch(&self.url)?;
+    pub(crate) fn isolate(&mut self, of_registered: ChooseScratch) -> Result<Scratch> {
+        let choose = if self.backend() == REGISTERED { of_registered } else { polylock::backend::scratch };
+        let scratch = choose(&self.url)?;
         (self.scratch_url, self.id) = (scratch.url(), scratch.id().into());
         Ok(scratch)
     }
@@ -69,14 +67,19 @@ impl Target {
         Ok(())
     }
 
-    /// Returns the backend's name, such as `redis` or `etcd`.
+    /// Returns the name of a built-in backend, such as `redis` or `etcd`, or else [`REGISTERED`].
     pub(crate) fn backend(&self) -> &'static str {
-        self.parsed().ok().and_then(|url| self.find(&url)).map_or("unknown", |driver| driver.name)
+        self.driver().map_or("unknown", |driver| if is_registered(driver) { REGISTERED } else { driver.name })
     }
 
     /// Returns `redis-sentinel`, `redis-cluster` or `redis-quorum` for those topologies, and otherwise the backend's
     /// name.
     pub(crate) fn kind(&self) -> String {
+        if let (REGISTERED, Ok(Driver { name, .. })) = (self.backend(), self.driver()) {
+            let is_taken =
+                drivers().iter().any(|driver| driver.name == *name || driver.schemes.contains(name));
+            return if is_taken { format!("{name} ({REGISTERED})") } else { (*name).into() };
+        }
         let url = self.parsed();
         match url.as_ref().ok().and_then(|url| url.scheme().rsplit(['-', '+']).next()) {
             Some(topology @ ("sentinel" | "cluster" | "quorum")) => format!("redis-{topology}"),
@@ -90,11 +93,12 @@ impl Target {
     }
 
     pub(crate) fn driver(&self) -> Result<&'static Driver> {
-        self.find(&self.parsed()?).ok_or_else(|| Failure::new("no backend supports this URL"))
+        Ok(driver_for(&self.url)?)
     }
 
-    fn find(&self, url: &Url) -> Option<&'static Driver> {
-        polylock::backend::drivers().iter().find(|driver| driver.schemes.contains(&url.scheme()))
+    /// Returns `true` if the backend's locks exclude only the tasks of one process.
+    pub(crate) fn is_in_process(&self) -> bool {
+        self.driver().is_ok_and(|driver| (driver.guarantees)().scope == Scope::Process)
     }
 
     pub(crate) fn parsed(&self) -> Result<Url> {

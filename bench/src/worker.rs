@@ -14,7 +14,8 @@ use crate::{
 
 /// Runs a benchmark worker and returns its exit code, if this process was started as one.
 ///
-/// Returns `None` otherwise. A program that uses [`run`](crate::run) must call this first in `main`.
+/// Returns `None` otherwise. A program that uses [`run`](crate::run) must call this first in `main`, after it
+/// has registered its own backends.
 #[must_use]
 pub fn reexecuted() -> Option<ExitCode> {
     let arguments: Vec<_> = std::env::args_os().skip(1).collect();

@@ -5,9 +5,9 @@ const NOTE: &str = "
 it leaves out those of the network backends, of upgrades, of the generated documentation,
 and the programs written for releases before 0.1.3. These commands run the rest:
 
-    cargo xtask test                        # the tests on real servers
-    cargo xtask test kubernetes s3 python   # the tests that need conda-forge or PyPI
-    cargo xtask test --full                 # the slow tests
+    cargo xtask test                                  # the tests on real servers
+    cargo xtask test kubernetes s3 mysql-8.4 python   # the tests that need conda-forge or PyPI
+    cargo xtask test --full                           # the slow tests
 ";
 
 fn main() {

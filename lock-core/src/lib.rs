@@ -26,7 +26,8 @@
 //! - [`Options`] sets the lease and the timeouts.
 //! - [`recipes`] builds scheduled jobs, leader election and sets of locks on these types.
 //! - [`guarantees`] describes which faults a backend survives.
-//! - [`backend::Backend`] is the trait to implement for a new server, and [`memory`] is its shortest implementation.
+//! - [`backend::Backend`] is the trait to implement for a new server. The documentation of `polylock::backend` has a
+//!   short example.
 
 #[doc(hidden)]
 pub mod __private;

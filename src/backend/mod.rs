@@ -11,11 +11,29 @@
 //! Implement [`Backend`], describe it in a [`Driver`], and [`register`] that. [`connect`](crate::connect) then opens its
 //! URLs. polylock does the waiting, the timeouts, the renewals and the cleanup.
 //!
+//! ## 1. Write it
+//!
+//! Run `cargo new --lib my-locks` beside your clone of polylock, and complete its `Cargo.toml`:
+//!
+//! ```toml
+//! [dependencies]
+//! polylock = { path = "../polylock", features = ["document"] }
+//! tokio = { version = "1", features = ["macros", "rt"] }
+//!
+//! [dev-dependencies]
+//! lock-bench = { path = "../polylock/bench", features = ["redis"] }
+//! lock-conformance = { path = "../polylock/conformance" }
+//!
+//! [[test]]
+//! name = "conformance"
+//! harness = false
+//! ```
+//!
 //! The following example is a complete backend that stores its locks in an in-memory table. Wherever the example locks
 //! the table, your backend would send a request to its server.
 //!
 //! ```
-//! use std::collections::HashMap;
+//! use std::{collections::BTreeMap, sync::Arc};
 //!
 //! use polylock::{
 //!     FencingToken, Name, Result,
@@ -27,7 +45,7 @@
 //! };
 //!
 //! #[derive(Debug, Default)]
-//! struct Table(Mutex<HashMap<Name, Row>>);
+//! struct Table(Mutex<BTreeMap<Name, Row>>);
 //!
 //! /// A row stays when its lock is released, so that the tokens keep growing.
 //! #[derive(Debug, Default)]
@@ -86,13 +104,19 @@
 //!     }
 //! }
 //!
-//! const DRIVER: Driver = Driver {
+//! /// Stands in for your server. All clients with the same URL share one table.
+//! static TABLES: Mutex<BTreeMap<String, Arc<Table>>> = Mutex::new(BTreeMap::new());
+//!
+//! pub const DRIVER: Driver = Driver {
 //!     name: "table",
 //!     schemes: &["table"],
 //!     example: "table:",
 //!     guarantees: || Guarantees::nothing("table", Scope::Process),
 //!     remedies: &[],
-//!     connect: |url| connecting(async move { url.deny_unknown_options(&[]).map(|()| Table::default()) }),
+//!     connect: |url| connecting(async move {
+//!         url.deny_unknown_options(&[])?;
+//!         Ok(TABLES.lock().entry(url.rest().into()).or_default().clone())
+//!     }),
 //!     key: |_, name| Ok(format!("the row {name}")),
 //! };
 //!
@@ -108,10 +132,82 @@
 //! }
 //! ```
 //!
-//! The documentation of [`Backend`] has the laws that a backend must keep. The crate `lock-conformance` tests them.
+//! The documentation of [`Backend`] has the laws that a backend must keep.
 //!
 //! If your server can replace a value on the condition that it is unchanged, there is a shorter way: implement the three
 //! requests of the trait `Store` in the module `document`, which comes with the feature of that name.
+//! `bench/tests/own_backend` in the repository has such a backend for a real server, with both of the next steps.
+//!
+//! ## 2. Test it
+//!
+//! Put the backend into `src/lib.rs`, without `main`, and this program into `tests/conformance.rs`. Then run
+//! `cargo test -- --test-threads=8`, also in your CI.
+//!
+//! ```no_run
+//! # use polylock::backend::memory as my_locks;
+//! use lock_conformance::{DriverFixture, servers::Directory};
+//!
+//! fn main() -> std::process::ExitCode {
+//!     // `Directory` only provides a new URL. For a real server, implement `lock_conformance::Server`.
+//!     lock_conformance::main(DriverFixture::new("table", my_locks::DRIVER, || Directory::new("table")))
+//! }
+//! ```
+//!
+//! The cases depend on the guarantees that you declare, and on the faults that your fixture offers.
+//! `conformance/README.md` in the repository explains both, and lists what a pass does not rule out.
+//!
+//! ## 3. Measure it
+//!
+//! The benchmark locks in a temporary namespace, so add a function that chooses one to `src/lib.rs`:
+//!
+//! ```
+//! # use polylock::{Result, backend::{Mutex, async_trait, memory::DRIVER}};
+//! # static TABLES: Mutex<std::collections::BTreeMap<String, ()>> = Mutex::new(std::collections::BTreeMap::new());
+//! use polylock::backend::{Namespace, Scratch};
+//!
+//! pub fn scratch(url: &str) -> Result<Scratch> {
+//!     Scratch::new(&DRIVER, url, |url, id| {
+//!         url.push_path(id);
+//!         Ok(TableName(url.rest().into()))
+//!     })
+//! }
+//!
+//! struct TableName(String);
+//!
+//! #[async_trait]
+//! impl Namespace for TableName {
+//!     fn location(&self) -> String {
+//!         format!("the table {}", self.0)
+//!     }
+//!
+//!     async fn remove(&self) -> Result<Option<String>> {
+//!         TABLES.lock().remove(&self.0);
+//!         Ok(None)
+//!     }
+//! }
+//! ```
+//!
+//! Put this program into `examples/bench.rs`, and run `cargo run --release --example bench -- table: redis://127.0.0.1`
+//! with a Redis server that nobody else needs. The workloads with several processes run if your backend's
+//! [scope](crate::guarantees::Scope) allows them.
+//!
+//! ```ignore
+//! use lock_bench::{Plan, Silent};
+//!
+//! fn main() -> Result<std::process::ExitCode, Box<dyn std::error::Error>> {
+//!     // Register first, because some workloads start copies of this program as workers.
+//!     polylock::backend::register(&my_locks::DRIVER)?;
+//!     if let Some(code) = lock_bench::reexecuted() {
+//!         return Ok(code);
+//!     }
+//!     let plan = Plan::new(std::env::args().skip(1)).quick();
+//!     plan.check().map_err(|failure| failure.to_string())?;
+//!     let comparison = lock_bench::compare_with(&plan, my_locks::scratch, &Silent, std::future::pending());
+//!     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+//!     println!("{}", runtime.block_on(comparison).table());
+//!     Ok(std::process::ExitCode::SUCCESS)
+//! }
+//! ```
 
 mod registry;
 mod scratch;
@@ -183,6 +279,8 @@ pub use lock_s3 as s3;
 pub use lock_document as document;
 
 pub(crate) use self::registry::is_memory;
+#[doc(hidden)]
+pub use self::registry::is_registered;
 
 /// Returns the drivers of the built-in backends, in the order of their features in `Cargo.toml`. The list excludes
 /// drivers that were added with [`register`].

@@ -50,8 +50,8 @@ pub fn driver_for(url: &str) -> Result<&'static Driver> {
 }
 
 /// Returns `true` if the program has registered this driver. Drivers are compared by address, because a registered
-/// driver may have the same name as a built-in driver.
-pub(super) fn is_registered(driver: &Driver) -> bool {
+/// driver may have the same name as a built-in driver. This is not public API.
+pub fn is_registered(driver: &Driver) -> bool {
     REGISTERED.lock().iter().any(|other| std::ptr::eq(*other, driver))
 }
 

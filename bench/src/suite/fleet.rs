@@ -159,7 +159,7 @@ impl Counter {
             return Ok(Self { relay, probe: None });
         }
         // A probe needs a namespace in order to connect, but it creates nothing there.
-        let _scratch = target.isolate()?;
+        let _scratch = target.isolate(polylock::backend::scratch)?;
         Ok(Self { relay, probe: Some(backends::probe(&target).await?) })
     }
 

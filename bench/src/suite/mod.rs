@@ -50,9 +50,8 @@ pub async fn run(
     stop: impl Future<Output = ()> + Send,
 ) -> Results {
     let contenders = if setting == Setting::Local { contenders::on } else { contenders::rivals };
-    run_in(Scope { contenders, shortened, is_relayed: setting == Setting::Link }, plan, progress, stop)
-        .await
-        .results
+    let (is_relayed, scratch) = (setting == Setting::Link, polylock::backend::scratch);
+    run_in(Scope { contenders, shortened, is_relayed, scratch }, plan, progress, stop).await.results
 }
 
 /// Returns the workloads in which a contender's figure is secondary. The section "Method" of `docs/benchmarks.md` lists

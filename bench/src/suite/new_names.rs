@@ -32,7 +32,7 @@ enum Names {
 /// If you drop the future, some locks may stay held.
 pub async fn new_names(url: &str, plan: &Plan) -> Result<Vec<NameRates>> {
     let mut target = Target::new(url)?;
-    target.isolate()?;
+    target.isolate(polylock::backend::scratch)?;
     let mut all = Vec::new();
     for contender in contenders::on(&target, plan.peers) {
         if contender.identity().kind != Kind::Raw && contender.lacks(Workload::Throughput).is_none() {

@@ -22,7 +22,7 @@ const PAIRS: u32 = 20;
 /// If you drop the future, the locks are not removed from the server.
 pub async fn requests_of_a_pair(url: &str, link: &mut Link) -> Result<BTreeMap<String, f64>> {
     let mut target = Target::new(url)?;
-    let scratch = target.isolate()?;
+    let scratch = target.isolate(polylock::backend::scratch)?;
     let counts = count(&target, link).await;
     scratch.remove().await?;
     counts.map_err(|failure| Failure::new(target.redact(failure.text())))

@@ -240,7 +240,7 @@ impl Harness<'_> {
     /// Returns the outcome to record if the backend cannot share locks between processes.
     fn one_process(&self) -> Option<Outcome> {
         let text = "in-memory locks cannot be shared between processes";
-        (self.target.backend() == "memory").then(|| Outcome::Absent(text.into()))
+        self.target.is_in_process().then(|| Outcome::Absent(text.into()))
     }
 }
 

@@ -37,10 +37,11 @@ pub(crate) async fn waiting(harness: &mut Harness<'_>, probe: &mut dyn Probe) ->
 
 async fn turn(harness: &Harness<'_>, participant: &Participant, probe: &mut dyn Probe) -> Result<Figures> {
     let waiters = participant.open(harness.target).await?;
-    // The holder uses a separate connection, except with the memory backend.
-    let holder = match harness.target.backend() {
-        "memory" => waiters.clone(),
-        _ => participant.open(harness.target).await?,
+    // The holder uses a separate connection, unless the locks are in this process's memory.
+    let holder = if harness.target.is_in_process() {
+        waiters.clone()
+    } else {
+        participant.open(harness.target).await?
     };
     let figures = look(harness, &*holder, &*waiters, probe).await;
     holder.close().await;

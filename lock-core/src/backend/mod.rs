@@ -1,8 +1,8 @@
 //! Everything that the author of a backend needs.
 //!
 //! A backend implements the trait [`Backend`], whose three required requests acquire, renew and release a [`Claim`]. It
-//! also exports a [`Driver`], which creates the backend from a URL. The module [`memory`](crate::memory) is the
-//! shortest complete example, and the crate `lock-conformance` can test any backend.
+//! also exports a [`Driver`], which creates the backend from a URL. The documentation of `polylock::backend` has a short
+//! example, and shows how to test and measure it.
 
 pub(crate) mod config;
 pub(crate) mod contract;
@@ -73,8 +73,9 @@ use crate::{
 
 /// The interface through which polylock acquires, renews and releases locks on a server.
 ///
-/// A backend only translates these requests into its server's commands. polylock implements everything else: waiting,
-/// timeouts, retries, scheduling renewals, detecting a lost lock, cleanup after cancellation, statistics and tracing.
+/// A backend keeps its connections, and translates these requests into its server's commands. polylock implements
+/// everything else: waiting, timeouts, retries, scheduling renewals, detecting a lost lock, cleanup after cancellation,
+/// statistics and tracing.
 ///
 /// Each of the three requests takes a [`Claim`], which is one client's request to hold a lock. A claim consists of the
 /// lock's name, a random ID called the [`Owner`], and the length of its lease.
@@ -119,6 +120,16 @@ use crate::{
 ///
 /// polylock sends only one request at a time for each claim, except that it may write a record during a renewal. To
 /// combine the requests of many claims into one round trip, use [`Batches`].
+///
+/// A request must fail if its connection breaks, and a later request must reconnect. Renewals and releases must work
+/// while the application's runtime is blocked or has shut down, so open your connection on the [`BackgroundThread`], or
+/// keep one on each runtime with [`Connections`].
+///
+/// # Wrappers
+///
+/// A backend that wraps another must forward every method, including those with a default. Otherwise it compiles, but
+/// loses jobs, [`ready`](Self::ready) and [`close`](Self::close). Put `#[deny(clippy::missing_trait_methods)]` on your
+/// implementation to have that checked.
 ///
 /// # Laws for records
 ///

@@ -8,8 +8,7 @@
 //! in that test follow the paused time, and a lease does not expire when the time jumps. Other tests that share the
 //! same `Locks` use real time.
 //!
-//! This is also the shortest complete [`Backend`]: it has leases, a queue, and a release that hands the lock
-//! to the next in the queue.
+//! To write a [`Backend`] of your own, start with the short example in the documentation of `polylock::backend`.
 
 mod expiry;
 mod records;
