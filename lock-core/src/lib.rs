@@ -43,7 +43,7 @@ pub mod statistics;
 mod concurrent;
 mod duration;
 mod engine;
-mod engines;
+mod engine_selector;
 mod error;
 mod fencing;
 mod guard;

@@ -7,7 +7,7 @@ use crate::{
     backend::{Moment, RecordNotification, Shares},
     concurrent::concurrently,
     engine::{HeldLock, Settings, Stopwatch},
-    engines::Engines,
+    engine_selector::Engines,
     events::EventKind,
     state::{ClaimStatus, LockStatus, Record},
 };

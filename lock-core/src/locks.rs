@@ -6,7 +6,7 @@ use crate::{
         Backend, BackgroundThread, Clock, Connecting, ServerInfo, Shares, SystemClock, current_runtime,
     },
     engine::{Engine, LazyBackend, Observer, Settings},
-    engines::Engines,
+    engine_selector::Engines,
     events::Event,
     guarantees::{Guarantees, Promise},
     memory::Memory,
