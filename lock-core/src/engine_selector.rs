@@ -12,12 +12,12 @@ use crate::{Name, engine::Engine};
 /// whose tasks all run on the test's runtime, and therefore end with the test. But other tests may share the `Locks`
 /// through a `static`, so they get a regular engine on the same store.
 #[derive(Debug)]
-pub(crate) struct Engines {
+pub(crate) struct EngineSelector {
     regular: Arc<Engine>,
     paused: Option<Arc<Engine>>,
 }
 
-impl Engines {
+impl EngineSelector {
     pub(crate) fn new(regular: Engine, paused: Option<Engine>) -> Self {
         Self { regular: Arc::new(regular), paused: paused.map(Arc::new) }
     }
@@ -31,7 +31,7 @@ impl Engines {
     }
 }
 
-impl Deref for Engines {
+impl Deref for EngineSelector {
     type Target = Arc<Engine>;
 
     fn deref(&self) -> &Arc<Engine> {

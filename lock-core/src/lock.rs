@@ -7,7 +7,7 @@ use crate::{
     backend::{Moment, RecordNotification, Shares},
     concurrent::concurrently,
     engine::{HeldLock, Settings, Stopwatch},
-    engine_selector::Engines,
+    engine_selector::EngineSelector,
     events::EventKind,
     state::{ClaimStatus, LockStatus, Record},
 };
@@ -40,7 +40,7 @@ const HELPER_TTL: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub struct Lock {
     pub(crate) name: Name,
-    pub(crate) engine: Arc<Engines>,
+    pub(crate) engine: Arc<EngineSelector>,
     pub(crate) settings: Arc<Settings>,
 }
 

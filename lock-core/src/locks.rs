@@ -6,7 +6,7 @@ use crate::{
         Backend, BackgroundThread, Clock, Connecting, ServerInfo, Shares, SystemClock, current_runtime,
     },
     engine::{Engine, LazyBackend, Observer, Settings},
-    engine_selector::Engines,
+    engine_selector::EngineSelector,
     events::Event,
     guarantees::{Guarantees, Promise},
     memory::Memory,
@@ -40,7 +40,7 @@ use crate::{
 /// ```
 #[derive(Clone)]
 pub struct Locks {
-    pub(crate) engine: Arc<Engines>,
+    pub(crate) engine: Arc<EngineSelector>,
     settings: Arc<Settings>,
 }
 
@@ -93,7 +93,7 @@ impl Locks {
         // tests, so it must outlive this test's runtime.
         let _inside = paused.is_some().then(|| background.enter());
         let regular = Engine::new(backend, &settings, Arc::new(clock), &background, Some(thread))?;
-        Ok(Self { engine: Arc::new(Engines::new(regular, paused)), settings: Arc::new(settings) })
+        Ok(Self { engine: Arc::new(EngineSelector::new(regular, paused)), settings: Arc::new(settings) })
     }
 
     /// Returns locks that call `connect` at their first request, so that a program can start while its server is down.
@@ -120,7 +120,7 @@ impl Locks {
         let application = current_runtime()?;
         let settings = Settings::new(options)?;
         let engine = Engine::new(backend, &settings, clock, &application, None)?;
-        Ok(Self { engine: Arc::new(Engines::new(engine, None)), settings: Arc::new(settings) })
+        Ok(Self { engine: Arc::new(EngineSelector::new(engine, None)), settings: Arc::new(settings) })
     }
 
     /// Returns a clone with a different [`max_hold`](Options::max_hold). The clone shares this connection.
