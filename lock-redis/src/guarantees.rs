@@ -65,6 +65,7 @@ pub(crate) fn minimum() -> Guarantees {
     guarantees.records = true;
     guarantees.inspection = true;
     guarantees.shares = true;
+    guarantees.readers_ask_together = true;
     guarantees
 }
 

@@ -1,6 +1,7 @@
 //! Shared locks: concurrent readers, an exclusive writer, and the permits of a semaphore.
 
 use std::{
+    collections::BTreeSet,
     sync::{
         Arc,
         atomic::{AtomicU32, Ordering},
@@ -9,12 +10,13 @@ use std::{
 };
 
 use lock_core::{
-    ErrorKind, Name,
+    ErrorKind, Lock, Name,
     backend::{Claim, Release, Renewal, Shares},
     guarantees::Promise,
 };
 use tokio::task::JoinSet;
 
+use super::support::until;
 use crate::{
     Need, Test,
     case::{Case, Outcome, case},
@@ -33,6 +35,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(each_holder_is_shown_and_evicted_alone, SHARES, Need::Promised(Promise::Inspection)),
     case!(a_semaphore_lets_as_many_work_as_it_has_permits, SHARES),
     case!(tasks_of_one_client_share_a_lock, SHARES),
+    case!(many_readers_of_one_client_enter_between_two_writers, SHARES),
     case!(a_backend_without_shared_locks_says_so, Need::Absent(Promise::Shares)).checks(Law::Declared),
 ];
 
@@ -276,5 +279,26 @@ async fn a_backend_without_shared_locks_says_so(test: Test) -> Outcome {
     let semaphore = client.locks.semaphore(name.as_str(), 2)?;
     expect_eq!(semaphore.try_acquire().await.map(drop).map_err(|e| e.kind()), Err(ErrorKind::Unsupported));
     client.acquire(&name).await?.release().await?;
+    Ok(())
+}
+
+/// Many readers of one client may ask together. Each must get its own token, and exclude a writer.
+async fn many_readers_of_one_client_enter_between_two_writers(test: Test) -> Outcome {
+    let (client, other, name) = (test.patient_client().await?, test.patient_client().await?, test.name());
+    let (first, lock) = (other.acquire(&name).await?.into_guard(), client.lock(&name));
+    let read = |lock: Lock| async move { lock.acquire().await };
+    let readers: JoinSet<_> = (0..20).map(|_| read(lock.shared())).collect();
+    until(&test, "all readers in the queue", || client.locks.statistics().waiting == 20).await?;
+    let mut tokens = BTreeSet::from([first.fencing_token()]);
+    first.release().await?;
+    let readers = test.within(8.0, "all readers", readers.join_all()).await?;
+    for reader in readers {
+        let reader = reader?;
+        expect!(tokens.insert(reader.fencing_token()), "two holders have the same token");
+        expect!(other.try_acquire(&name).await?.is_none(), "a writer holds beside a reader");
+        reader.release().await?;
+    }
+    let last = other.acquire(&name).await?.into_guard();
+    expect!(tokens.iter().all(|token| *token < last.fencing_token()));
     Ok(())
 }

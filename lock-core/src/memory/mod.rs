@@ -222,6 +222,7 @@ fn guarantees() -> Guarantees {
     guarantees.record_wakeup = Wakeup::Push;
     guarantees.inspection = true;
     guarantees.shares = true;
+    guarantees.readers_ask_together = true;
     guarantees
 }
 

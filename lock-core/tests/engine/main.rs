@@ -22,6 +22,7 @@ mod notifications;
 mod observer;
 mod overload;
 mod paused_time;
+mod readers;
 mod recipes;
 mod run_within;
 mod shutdown;
