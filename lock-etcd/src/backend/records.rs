@@ -83,8 +83,15 @@ impl EtcdBackend {
     ) -> Result<Written, Failure> {
         let keys = self.keys(claim);
         let record_key = self.options.prefix.record(&claim.name, &write.key);
+        // The lease ID is derived from the record's key, so a record never gets a second lease. If a cancelled write
+        // leaves the lease behind, the next write reuses it.
+        let (id, length) = (lease_id(&record_key), seconds(Record::LIFETIME) + MARGIN);
         loop {
-            let Found { record, holder } = self.find(&keys.queue, &record_key).await?;
+            // Renew the lease during the read. If the write is then refused, the old record merely lives longer.
+            let requests = self.requests();
+            let renewal = async { Ok(requests.keep_alive(Lease::assumed(id, length)).await) };
+            let (Found { record, holder }, renewed) =
+                tokio::try_join!(self.find(&keys.queue, &record_key), renewal)?;
             let own =
                 holder.filter(|holder| keys.matches(holder) && queue::token(holder) == write.version.token);
             let Some(own) = own else { return Ok(Written::NotHeld) };
@@ -108,7 +115,10 @@ impl EtcdBackend {
                 WriteDecision::AlreadyWritten => return Ok(Written::Written),
                 WriteDecision::Refuse => return Ok(Written::Changed),
             }
-            let lease = self.record_lease(&record_key).await?;
+            let lease = match renewed? {
+                Some(lease) => lease,
+                None => self.requests().grant(id, length).await?,
+            };
             let unchanged = record.map_or(0, |record| record.mod_revision());
             let request = Txn::new()
                 .when([
@@ -139,19 +149,6 @@ impl EtcdBackend {
                 Ok(Found { record: record.take_kvs().pop(), holder: holder.take_kvs().pop() })
             }
             _ => Err(error::unexpected_answer()),
-        }
-    }
-
-    /// Renews the lease of a record, or creates the lease if it does not exist.
-    ///
-    /// The lease ID is derived from the record's key, so a record never gets a second lease. If a cancelled write
-    /// leaves the lease behind, the next write reuses it.
-    async fn record_lease(&self, record_key: &str) -> Result<Lease, Failure> {
-        let length = seconds(Record::LIFETIME) + MARGIN;
-        let id = lease_id(record_key);
-        match self.requests().keep_alive(Lease::assumed(id, length)).await? {
-            Some(lease) => Ok(lease),
-            None => self.requests().grant(id, length).await,
         }
     }
 }
