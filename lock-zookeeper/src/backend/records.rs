@@ -13,12 +13,10 @@ use crate::error;
 impl ZookeeperBackend {
     pub(super) async fn find_record(&self, name: &Name, key: &str) -> Result<Option<Record>> {
         let (path, directory) = (&self.options.root.record(name, key), &self.options.root.directory(name));
-        let found = self.request(async || Ok(self.sessions.ready().await?.latest_data(path).await)).await?;
-        let Some((data, stat)) = found else { return Ok(None) };
+        let read = async || Ok(self.sessions.ready().await?.record_and_holder(path, directory).await);
+        let Some((data, stat, holder)) = self.request(read).await? else { return Ok(None) };
         let (version, value) =
             RecordWrite::version_and_value(&data).ok_or_else(|| error::unknown_format(path))?;
-        let holder =
-            self.request(async || Ok(self.sessions.ready().await?.read_holder(directory).await)).await?;
         let writer_holds = holder
             .is_some_and(|holder| holder.token().value() == version.token && !predates(&stat, &holder.stat));
         Ok(Some(Record::new(value, version, writer_holds)))
@@ -38,14 +36,13 @@ impl ZookeeperBackend {
         // Use the claim's own session, whose view of the queue is at least as recent as the grant.
         let session = || self.sessions.session(entry, claim.lease);
         loop {
-            let holder =
-                self.request(async || Ok(session().await?.read_holder(entry.directory()).await)).await?;
+            let read = async || Ok(session().await?.read_before_write(entry.directory(), path).await);
+            let (holder, found) = self.request(read).await?;
             let own = holder.filter(|holder| {
                 holder.owner() == Some(claim.owner) && holder.token().value() == write.version.token
             });
             let Some(own) = &own else { return Ok(Written::NotHeld) };
-            let found = &self.request(async || Ok(session().await?.latest_data(path).await)).await?;
-            let present = match found {
+            let present = match &found {
                 Some((data, _)) => {
                     RecordWrite::version_and_value(data).ok_or_else(|| error::unknown_format(path))?.0
                 }

@@ -13,6 +13,7 @@ use zookeeper_client::{CreateMode, Error, Stat};
 use super::{
     Session,
     answers::{empty_if_missing, none_if_missing},
+    inspection::QueuedNode,
     parents::parent,
     predecessor::Watch,
 };
@@ -34,6 +35,32 @@ impl Session {
         // The sync prevents a stale read. Some servers refuse to sync a missing node, which is not an error here.
         none_if_missing(synced.await)?;
         none_if_missing(data.await)
+    }
+
+    /// Reads a record and then the holder of its lock. Returns `None` as soon as the record turns out to be missing.
+    ///
+    /// If the holder were read first, a job that starts between the reads would seem abandoned. Both requests are sent
+    /// at once, which keeps their order because they belong to one session.
+    pub(crate) async fn record_and_holder(
+        &self,
+        path: &str,
+        directory: &str,
+    ) -> Result<Option<(Vec<u8>, Stat, Option<QueuedNode>)>, Error> {
+        self.connected().await?;
+        let record = async { self.latest_data(path).await?.ok_or(Error::NoNode) };
+        let both = tokio::try_join!(biased; record, self.read_holder(directory));
+        none_if_missing(both.map(|((data, stat), holder)| (data, stat, holder)))
+    }
+
+    /// Reads the holder of a lock and a record in any order, which is enough before a write that checks both again.
+    pub(crate) async fn read_before_write(
+        &self,
+        directory: &str,
+        path: &str,
+    ) -> Result<(Option<QueuedNode>, Option<(Vec<u8>, Stat)>), Error> {
+        // A request on a connection that is being replaced would never be answered.
+        self.connected().await?;
+        tokio::try_join!(self.read_holder(directory), self.latest_data(path))
     }
 
     /// Lists the keys of a lock's records. This must search all parents, because records are distributed by hash.
