@@ -1,6 +1,6 @@
 //! Explains why the first session cannot be opened. The driver reports every closed connection in the same way.
 
-use std::pin::pin;
+use std::{io, pin::pin};
 
 use lock_core::{
     __private::resolve,
@@ -59,6 +59,7 @@ async fn examine(connector: &Connector, index: usize) -> Option<Error> {
         // Append a newline, because a TLS port waits for five bytes before it rejects a plain-text client.
         let answer = timeout(limit, four_letters::ask(&server, &addresses, tls.as_ref(), "srvr\n")).await;
         Ok::<_, Error>(answer.ok().map(|answer| match answer {
+            Err(cause) if was_closed(&cause) => closes_connections(&server, &login),
             Err(cause) => Error::new(ErrorKind::Unavailable, no_session).with_source(cause),
             Ok(text) if !text.starts_with(char::is_alphabetic) => closes_connections(&server, &login),
             Ok(status) => {
@@ -67,6 +68,12 @@ async fn examine(connector: &Connector, index: usize) -> Option<Error> {
         }))
     });
     cause.wait().await.ok()?
+}
+
+/// Returns `true` if the server accepted the connection, but closed it before `connect` or the TLS handshake returned.
+fn was_closed(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
+    matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
 }
 
 /// Uses a server's answer to `srvr` to explain why the server does not accept sessions.

@@ -52,6 +52,18 @@ async fn a_server_that_closes_connections_is_named() {
     assert!(error.is_transient() && error.to_string().contains("`secureClientPort`"), "{error}");
 }
 
+/// The reset can reach a client before or after its `connect` returns, so many clients try.
+#[tokio::test]
+async fn every_client_beyond_the_connection_limit_is_told_of_that_limit() {
+    let server = Ensemble::configured(1, "maxClientCnxns=1\n");
+    let (_only, options) = (server.backend().await, server.options());
+    let clients: JoinSet<_> = (0..20).map(|_| ZookeeperBackend::connect(options.clone())).collect();
+    for refused in clients.join_all().await {
+        let error = refused.unwrap_err();
+        assert!(error.to_string().contains("`maxClientCnxns`"), "{error:?}");
+    }
+}
+
 /// Creating the nodes of this path one after the other would take longer than the timeout.
 #[tokio::test]
 async fn a_long_path_is_created_at_a_distance() {
