@@ -4,6 +4,7 @@ use sqlx::{MySqlConnection, Row};
 use crate::{
     connection::{connector::Connector, error::Failure, pool::PooledConnection, session_lock::SessionLock},
     sql_text::on_primary,
+    statements::Dialect,
 };
 
 pub(crate) const REMEDIES: &[(Promise, &str)] = &[
@@ -39,27 +40,28 @@ pub(crate) fn minimum() -> Guarantees {
     minimum
 }
 
-/// Reads what this server guarantees.
+/// Reads what this server guarantees, and which dialect it speaks.
 pub(crate) async fn read(
     connection: &mut PooledConnection,
     connector: &Connector,
-) -> Result<Guarantees, Failure> {
+) -> Result<(Guarantees, Dialect), Failure> {
     let mut guarantees = minimum();
-    let flush = connector.step(variable(connection, "innodb_flush_log_at_trx_commit")).await?;
+    let names = ["innodb_flush_log_at_trx_commit", "wsrep_on", "version"];
+    let [flush, galera, version] = connector.step(variables(connection, names)).await?;
     // With 1 or 2, each commit reaches the operating system before it is acknowledged, so it survives a crash of the
     // server process.
     if matches!(flush.as_deref(), Some("1" | "2")) {
         guarantees.exclusion = guarantees.exclusion.with(Fault::ServerRestart);
     }
     // Two nodes of a Galera cluster can grant the same lock before they see each other's writes.
-    if connector.step(variable(connection, "wsrep_on")).await?.is_some_and(|on| on.eq_ignore_ascii_case("on"))
-    {
+    if galera.is_some_and(|on| on.eq_ignore_ascii_case("on")) {
         (guarantees.exclusion, guarantees.fencing) = (Faults::NONE, Faults::NONE);
     }
     if connector.step(can_notify(connection)).await? {
         guarantees.wakeup = Wakeup::Push;
     }
-    Ok(guarantees)
+    let is_mariadb = version.is_some_and(|version| version.contains("MariaDB"));
+    Ok((guarantees, if is_mariadb { Dialect::MariaDb } else { Dialect::MySql }))
 }
 
 /// Returns `true` if notifications work. They need user-level locks, which the nodes of a cluster may refuse, and real
@@ -73,11 +75,19 @@ async fn can_notify(connection: &mut PooledConnection) -> Result<bool, Failure> 
     Ok(row.and_then(|row| row.try_get_unchecked::<i64, _>(0)).is_ok_and(|works| works == 1))
 }
 
-pub(crate) async fn variable(
+/// Reads global variables in one round trip. A value is `None` if the server has no such variable.
+pub(crate) async fn variables<const N: usize>(
     connection: &mut MySqlConnection,
-    name: &'static str,
-) -> Result<Option<String>, Failure> {
-    let row = on_primary(format!("SHOW GLOBAL VARIABLES WHERE variable_name = '{name}'"));
-    let row = row.fetch_optional(connection).await?;
-    Ok(row.map(|row| row.try_get_unchecked(1)).transpose()?)
+    names: [&'static str; N],
+) -> Result<[Option<String>; N], Failure> {
+    let query =
+        on_primary(format!("SHOW GLOBAL VARIABLES WHERE variable_name IN ('{}')", names.join("', '")));
+    let mut values = [const { None }; N];
+    for row in query.fetch_all(connection).await? {
+        let found: &str = row.try_get_unchecked(0)?;
+        if let Some(index) = names.iter().position(|name| name.eq_ignore_ascii_case(found)) {
+            values[index] = Some(row.try_get_unchecked(1)?);
+        }
+    }
+    Ok(values)
 }

@@ -1,6 +1,6 @@
 use lock_core::{Error, ErrorKind, Result, guarantees::Guarantees};
 use lock_sql::{__private::KeepUnused, Class, Connector as _};
-use sqlx::{AssertSqlSafe, Row};
+use sqlx::AssertSqlSafe;
 use tokio::time::timeout;
 
 use crate::{
@@ -16,7 +16,6 @@ use crate::{
         migration::migrate,
         unused_rows::delete_unused,
     },
-    sql_text::on_primary,
     statements::{
         Dialect, Statements,
         layout::{LOCKS, QUEUES},
@@ -97,8 +96,7 @@ async fn prepare(
     }
     connector.step(check_keys(connection, table)).await?;
 
-    let guarantees = guarantees::read(connection, connector).await?;
-    Ok((guarantees, connector.step(dialect(connection)).await?))
+    guarantees::read(connection, connector).await
 }
 
 /// Creates the tables of locks, queues and fences if they are missing. `more` is the SQL for any further tables that a
@@ -195,10 +193,4 @@ async fn check_keys(connection: &mut PooledConnection, table: &Table) -> Result<
         // permission.
         _ => Ok(()),
     }
-}
-
-async fn dialect(connection: &mut PooledConnection) -> Result<Dialect, Failure> {
-    let row = on_primary("SELECT VERSION()").fetch_one(&mut **connection).await?;
-    let version: String = row.try_get_unchecked(0)?;
-    Ok(if version.contains("MariaDB") { Dialect::MariaDb } else { Dialect::MySql })
 }

@@ -12,7 +12,7 @@ use sqlx::{AssertSqlSafe, MySqlConnection, Row};
 
 use crate::{
     connection::{connector::Connector, error::Failure},
-    guarantees::variable,
+    guarantees::variables,
     schema::{
         catalog::{existing_tables, is_read_only},
         damage,
@@ -140,5 +140,6 @@ async fn settings(connection: &mut MySqlConnection) -> Result<Vec<Finding>, Fail
 }
 
 async fn is(connection: &mut MySqlConnection, name: &'static str, value: &str) -> Result<bool, Failure> {
-    Ok(variable(connection, name).await?.is_some_and(|found| found.eq_ignore_ascii_case(value)))
+    let [found] = variables(connection, [name]).await?;
+    Ok(found.is_some_and(|found| found.eq_ignore_ascii_case(value)))
 }
