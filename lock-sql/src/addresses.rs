@@ -16,10 +16,6 @@ use crate::is_local;
 /// because MySQL blocks a host after `max_connect_errors` interrupted logins. A TCP probe would count as one too.
 const LOGIN_DELAY: Duration = Duration::from_secs(1);
 
-/// The delay for `localhost`, which is so long that logins do not race. The two addresses of that name often lead to
-/// different servers, such as a local one and one in a container.
-const LOCAL_LOGIN_DELAY: Duration = Duration::from_secs(24 * 60 * 60);
-
 /// Remembers the address at which each server last accepted a login, so that it is tried first.
 #[derive(Debug, Default)]
 pub(crate) struct Addresses(Mutex<HashMap<Address, SocketAddr>>);
@@ -55,7 +51,9 @@ impl Addresses {
             }
         };
         let attempts = addresses.into_iter().map(attempt).collect();
-        let delay = if is_local(server) { LOCAL_LOGIN_DELAY } else { LOGIN_DELAY };
+        // Logins at `localhost` do not race. The two addresses of that name often lead to different servers, such as a
+        // local one and one in a container.
+        let delay = (!is_local(server)).then_some(LOGIN_DELAY);
         match first_success(attempts, delay).await {
             Ok((address, opened)) => {
                 self.0.lock().insert(server.clone(), address);

@@ -114,7 +114,7 @@ impl Route {
         };
         let began = Instant::now();
         let opened =
-            first_success((first..first + addresses.len()).map(attempt).collect(), ATTEMPT_DELAY).await;
+            first_success((first..first + addresses.len()).map(attempt).collect(), Some(ATTEMPT_DELAY)).await;
         let (connection, position) = opened.map_err(|errors| {
             let most_telling =
                 errors.into_iter().min_by_key(|error| (error.is_transient(), error.is_unreachable()));

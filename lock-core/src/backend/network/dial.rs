@@ -1,10 +1,10 @@
 //! Connects to the first address of a server that works.
 
-use std::{future::poll_fn, io, net::SocketAddr, pin::pin, task::Poll, time::Duration};
+use std::{future::poll_fn, io, net::SocketAddr, task::Poll, time::Duration};
 
 use tokio::{
     net::TcpStream,
-    time::{Instant, sleep, timeout},
+    time::{sleep, timeout},
 };
 
 use super::lookup::resolve;
@@ -76,29 +76,27 @@ pub async fn connect_tcp(addresses: &[SocketAddr], limit: Duration) -> io::Resul
         Ok((address, socket))
     };
     let attempts = addresses.iter().copied().map(connect).collect();
-    let connected = first_success(attempts, ATTEMPT_DELAY).await;
+    let connected = first_success(attempts, Some(ATTEMPT_DELAY)).await;
     connected.map_err(|mut errors| errors.pop().unwrap_or_else(|| io::ErrorKind::AddrNotAvailable.into()))
 }
 
 /// Returns the result of the first attempt that succeeds, and drops the others.
 ///
-/// The attempts start in order. The next one starts after `delay`, or as soon as an attempt fails.
+/// The attempts start in order. The next one starts as soon as an attempt fails, or after `delay` if there is one.
 ///
 /// # Errors
 ///
 /// If all attempts fail, returns their errors in the order in which they occurred.
 pub async fn first_success<T: Send, E: Send>(
     attempts: Vec<impl Future<Output = Result<T, E>> + Send>,
-    delay: Duration,
+    delay: Option<Duration>,
 ) -> Result<T, Vec<E>> {
     let (mut waiting, mut running, mut errors) = (attempts.into_iter(), Vec::new(), Vec::new());
-    let mut timer = pin!(sleep(delay));
     loop {
         running.extend(waiting.next().map(Box::pin));
         if running.is_empty() {
             return Err(errors);
         }
-        timer.as_mut().reset(Instant::now() + delay);
         let next_outcome = poll_fn(|context| {
             for index in 0..running.len() {
                 if let Poll::Ready(outcome) = running[index].as_mut().poll(context) {
@@ -114,7 +112,7 @@ pub async fn first_success<T: Send, E: Send>(
                 Ok(value) => return Ok(value),
                 Err(error) => errors.push(error),
             },
-            () = &mut timer, if waiting.len() > 0 => {}
+            () = sleep(delay.unwrap_or_default()), if delay.is_some() && waiting.len() > 0 => {}
         }
     }
 }
@@ -122,6 +120,8 @@ pub async fn first_success<T: Send, E: Send>(
 #[cfg(test)]
 mod tests {
     use std::net::TcpListener;
+
+    use tokio::time::Instant;
 
     use super::*;
 
@@ -133,7 +133,7 @@ mod tests {
         };
         let race = async |attempts| {
             let began = Instant::now();
-            (first_success(attempts, ATTEMPT_DELAY).await, began.elapsed().as_millis())
+            (first_success(attempts, Some(ATTEMPT_DELAY)).await, began.elapsed().as_millis())
         };
         assert_eq!(
             race(vec![attempt(9000, Ok(1)), attempt(10, Err(2)), attempt(10, Ok(3))]).await,

@@ -119,7 +119,7 @@ impl<I: Copy + Eq + Send, C: Send> Search<'_, I, C> {
                 .map(|addresses| Member { index, addresses })
                 .map_err(|error| failures.lock().push((index, error)))
         };
-        let lookups = first_success(self.untried.iter().copied().map(look_up).collect(), ATTEMPT_DELAY);
+        let lookups = first_success(self.untried.iter().copied().map(look_up).collect(), Some(ATTEMPT_DELAY));
         let has_enough = self.members.identity().is_none() && self.acceptable_identity().is_some();
         let delays = self.untried.iter().skip(1).map(|_| ATTEMPT_DELAY).sum();
         let patience = match (has_enough, self.unreached.is_empty()) {

@@ -130,7 +130,7 @@ impl Topology {
             Err(self.known.foreign_node(&server))
         };
         let attempts = self.nodes().into_iter().map(ask).collect();
-        let errors = match first_success(attempts, ATTEMPT_DELAY).await {
+        let errors = match first_success(attempts, Some(ATTEMPT_DELAY)).await {
             Ok(map) => return self.adopt(map),
             Err(errors) => errors,
         };
