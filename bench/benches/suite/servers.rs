@@ -1,6 +1,6 @@
 //! The servers that the suite starts for itself, and what it measures on each.
 
-use std::{env, fmt, net::SocketAddr, time::Duration};
+use std::{env, fmt, io, net::SocketAddr, time::Duration};
 
 use clap::ValueEnum;
 use lock_bench::{results::Workload, suite::Link};
@@ -14,8 +14,8 @@ use lock_conformance::{
 
 use crate::{Part, Result};
 
-/// A connection limit that is high enough to run every workload in full.
-const CONNECTIONS: &str = "--max-connections=500";
+/// The default size of InnoDB's buffer pool, and a connection limit that lets every workload run in full.
+const INNODB: &[&str] = &["--innodb-buffer-pool-size=128M", "--max-connections=500"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Backend {
@@ -113,12 +113,13 @@ impl Backend {
             Self::RedisQuorum => Box::new(RedisQuorum::start(5, Redis::DURABLE)?),
             Self::Etcd => Box::new(Etcd::start()?),
             Self::Etcd35 => Box::new(Etcd::start_with(&Etcd::newer()?, 1, &[])?),
-            Self::Zookeeper => Box::new(ZooKeeper::start()?),
-            Self::Mariadb => Box::new(Mysql::mariadb(&[CONNECTIONS])?),
+            Self::Zookeeper => Box::new(zookeeper("")?),
+            Self::Mariadb => Box::new(mariadb(&[])?),
             Self::Mysql => {
-                Box::new(Mysql::oracle(Mysql::find_oracle().ok_or("there is no mysqld")?, &[CONNECTIONS])?)
+                let options = [INNODB, &["--innodb-redo-log-capacity=100M"]].concat();
+                Box::new(Mysql::oracle(Mysql::find_oracle().ok_or("there is no mysqld")?, &options)?)
             }
-            Self::Postgres => Box::new(Postgres::start(&[])?),
+            Self::Postgres => Box::new(postgres(&[])?),
             Self::Pgbouncer => Box::new(PgBouncer::start()?),
             Self::Kubernetes => Box::new(Kubernetes::start()?),
             Self::S3 => Box::new(Minio::start()?),
@@ -130,36 +131,24 @@ impl Backend {
     pub(crate) fn start_for_fleet(self) -> Result<Running> {
         let server: Box<dyn Server> = match self {
             // These are ZooKeeper's usual settings, which determine how often a client pings.
-            Self::Zookeeper => {
-                Box::new(ZooKeeper::start_with(1, "tickTime=2000\nmaxSessionTimeout=40000\n", &[])?)
-            }
-            Self::Mariadb => Box::new(Mysql::mariadb(&["--max-connections=1500"])?),
-            Self::Postgres => Box::new(Postgres::start(&["max_connections=1500"])?),
+            Self::Zookeeper => Box::new(zookeeper("tickTime=2000\nmaxSessionTimeout=40000\n")?),
+            Self::Mariadb => Box::new(mariadb(&["--max-connections=1500"])?),
+            Self::Postgres => Box::new(postgres(&["max_connections=1500"])?),
             _ => return self.start(),
         };
         Ok(Running { backend: self, server: Some(server) })
     }
 
-    /// Starts a server that syncs each write before it answers, with logs as large as by default.
+    /// Starts a server that syncs each write before it answers.
     pub(crate) fn start_durable(self) -> Result<Running> {
         let server: Box<dyn Server> = match self {
             Self::Redis => Box::new(Redis::start(Redis::DURABLE)?),
             Self::Etcd => Box::new(Etcd::start()?),
-            Self::Zookeeper => {
-                Box::new(ZooKeeper::start_with(1, "forceSync=yes\npreAllocSize=65536\n", &[])?)
+            Self::Zookeeper => Box::new(zookeeper("forceSync=yes\n")?),
+            Self::Mariadb => Box::new(mariadb(&["--innodb-flush-log-at-trx-commit=1"])?),
+            Self::Postgres => {
+                Box::new(postgres(&["fsync=on", "synchronous_commit=on", "full_page_writes=on"])?)
             }
-            Self::Mariadb => Box::new(Mysql::mariadb(&[
-                CONNECTIONS,
-                "--innodb-flush-log-at-trx-commit=1",
-                "--innodb-log-file-size=96M",
-            ])?),
-            Self::Postgres => Box::new(Postgres::start(&[
-                "fsync=on",
-                "synchronous_commit=on",
-                "full_page_writes=on",
-                "min_wal_size=80MB",
-                "max_wal_size=1GB",
-            ])?),
             _ => return Err(format!("{self} is not measured on a disk").into()),
         };
         Ok(Running { backend: self, server: Some(server) })
@@ -203,4 +192,18 @@ impl Running {
         let url = self.url(Some(&link));
         Ok((link, url))
     }
+}
+
+// The tests shrink their servers to run many at once. These functions restore each server's default sizes.
+
+fn mariadb(options: &[&str]) -> io::Result<Mysql> {
+    Mysql::mariadb(&[INNODB, &["--innodb-log-file-size=96M"], options].concat())
+}
+
+fn postgres(settings: &[&str]) -> io::Result<Postgres> {
+    Postgres::start(&[&["shared_buffers=128MB", "min_wal_size=80MB", "max_wal_size=1GB"], settings].concat())
+}
+
+fn zookeeper(settings: &str) -> io::Result<ZooKeeper> {
+    ZooKeeper::start_with(1, &format!("preAllocSize=65536\n{settings}"), &["-Xmx1000m"])
 }
