@@ -27,6 +27,10 @@ pub(super) struct Cost {
 }
 
 impl Cost {
+    /// The cost of an operation that may never finish.
+    pub(super) const UNBOUNDED: Self =
+        Self { typical: f64::INFINITY, best: f64::INFINITY, worst: f64::INFINITY };
+
     /// Creates a cost from its typical value. `rounds` only gives the relative spread, so its unit may differ from the
     /// unit of `typical`.
     pub(super) fn new(typical: f64, rounds: Vec<f64>) -> Option<Self> {
@@ -90,12 +94,13 @@ pub(super) fn conclusion(candidates: &[Candidate], rounds: usize) -> String {
 }
 
 /// Returns the candidates that are not clearly beaten in the cost at `index`. Returns `None` if that cost was measured
-/// for fewer than two candidates.
+/// for fewer than two candidates, or is unbounded for all.
 fn fastest(candidates: &[Candidate], index: usize) -> Option<Vec<&str>> {
     let costs: Vec<_> =
         candidates.iter().filter_map(|it| Some((it.name.as_str(), it.costs[index]?))).collect();
     let unbeaten = costs.iter().filter(|(_, own)| !costs.iter().any(|(_, other)| other.beats(*own)));
-    (costs.len() > 1).then(|| unbeaten.map(|(name, _)| *name).collect())
+    let is_bounded = costs.iter().any(|(_, cost)| cost.typical.is_finite());
+    (costs.len() > 1 && is_bounded).then(|| unbeaten.map(|(name, _)| *name).collect())
 }
 
 /// Returns the safest candidates, or `None` if any guarantees are unknown. Only the candidates with the widest scope

@@ -33,13 +33,18 @@ pub(super) fn sections(comparison: &Comparison) -> Vec<Section> {
 
 fn summary(Comparison { results, guarantees, .. }: &Comparison) -> Section {
     let (mut lines, mut candidates, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+    let mut starved = Vec::new();
     for (index, described) in results.servers.iter().enumerate() {
         let (name, guarantees) = (server(results, index), guarantees.get(&index).copied());
         let ours =
             || results.measurements.iter().filter(|it| it.server == index && it.contender.kind == Kind::Ours);
         let figures = [Workload::Uncontended, Workload::Throughput, Workload::HandoverBetween]
             .map(|workload| figure(ours().find(|it| it.workload == workload)));
-        let costs = figures.each_ref().map(|(_, cost)| *cost);
+        let mut costs = figures.each_ref().map(|(_, cost)| *cost);
+        if ours().any(has_starved_a_waiter) {
+            costs[2] = Some(Cost::UNBOUNDED);
+            starved.push(name.clone());
+        }
         let [latency, throughput, handover] = figures.map(|(text, _)| text);
         lines.push(vec![
             name.clone(),
@@ -65,6 +70,11 @@ fn summary(Comparison { results, guarantees, .. }: &Comparison) -> Section {
         conclusion += &format!(" (not counting {}, where a measurement failed)", list(&names, "and"));
     }
     conclusion.push('.');
+    if !starved.is_empty() {
+        let names: Vec<_> = starved.iter().map(String::as_str).collect();
+        conclusion +=
+            &format!(" A waiter starved on {}, which counts as the slowest hand-over.", list(&names, "and"));
+    }
     let columns = vec![
         words("server"),
         words("version"),
@@ -82,6 +92,13 @@ fn has_failed(measurement: &Measurement) -> bool {
         Outcome::Failed(_) => true,
         Outcome::Absent(_) => false,
     }
+}
+
+/// Returns `true` if one waiter got the lock less than a tenth as often as another.
+fn has_starved_a_waiter(measurement: &Measurement) -> bool {
+    let Outcome::Measured(Figures::Handover { shares, .. }) = &measurement.outcome else { return false };
+    // Add one, because the measurement may have ended just before that waiter's turn.
+    shares.iter().min().zip(shares.iter().max()).is_some_and(|(least, most)| (least + 1) * 10 <= *most)
 }
 
 /// Returns the text of a cell, and the cost by which the server is ranked.

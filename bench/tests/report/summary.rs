@@ -64,6 +64,21 @@ fn a_server_is_recommended_only_if_no_other_is_better_in_any_respect() {
 }
 
 #[test]
+fn a_server_on_which_a_waiter_starved_is_not_credited_with_the_fastest_hand_over() {
+    let mut unfair = comparison([(100.0, &[]), (500.0, &[])]);
+    let Outcome::Measured(Figures::Handover { shares, .. }) = &mut unfair.results.measurements[2].outcome
+    else {
+        panic!("this is not the hand-over of redis");
+    };
+    shares[0] = 0;
+    assert_says(
+        &unfair,
+        "depends on what you need: redis has the lowest latency and the highest throughput;",
+    );
+    assert_says(&unfair, "A waiter starved on redis");
+}
+
+#[test]
 fn a_difference_within_the_noise_is_too_close_to_call() {
     assert_says(
         &comparison([(100.0, &[]), (130.0, &[])]),
