@@ -9,20 +9,31 @@ use polylock::{
 
 use crate::promises::{BY_DESIGN, BY_SETTINGS, ByDesign, driver, is_by_design};
 
+/// Compares the page's generated tables with the code, or writes them when `POLYLOCK_BLESS` is set.
 #[test]
 fn the_page_about_guarantees_agrees_with_the_code() {
-    check("docs/guarantees.md", &page());
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/guarantees.md");
+    let found = fs::read_to_string(&file).unwrap();
+    let mut wanted = found.clone();
+    replace_table(&mut wanted, "## Exclusion and features", &overview());
+    replace_table(&mut wanted, "## Fencing tokens", &fencing());
+    replace_table(&mut wanted, "## Guarantees that follow from the design", &by_design());
+    if std::env::var_os("POLYLOCK_BLESS").is_some() {
+        fs::write(&file, wanted).unwrap();
+    } else {
+        assert!(
+            found == wanted,
+            "docs/guarantees.md is out of date; `cargo xtask docs` writes it:\n{wanted}"
+        );
+    }
 }
 
-/// Compares a document with what it should be, or writes it when `POLYLOCK_BLESS` is set.
-fn check(path: &str, wanted: &str) {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
-    let found = fs::read_to_string(&file).unwrap_or_default();
-    if std::env::var_os("POLYLOCK_BLESS").is_some() {
-        fs::write(&file, wanted).expect("the document can be written");
-    } else {
-        assert!(found == wanted, "{path} is out of date; `cargo xtask docs` writes it:\n{wanted}");
-    }
+/// Replaces the first table after a heading.
+fn replace_table(page: &mut String, heading: &str, table: &str) {
+    let section = page.find(heading).expect("the page has this heading");
+    let start = section + page[section..].find("\n|").expect("a table follows the heading") + 1;
+    let end = start + page[start..].find("\n\n").expect("an empty line follows the table");
+    page.replace_range(start..=end, table);
 }
 
 /// Returns the overview table, which has a column for each backend.
@@ -41,15 +52,8 @@ fn overview() -> String {
     row(&mut out, "observers are notified of a new leader", |driver, _| tick(driver, Promise::RecordPush));
     row(&mut out, "show and evict the holder", |_, guaranteed| mark(guaranteed.inspection).into());
     row(&mut out, "shared locks and semaphores", |_, guaranteed| mark(guaranteed.shares).into());
-    out + FOOTNOTE
+    out
 }
-
-const FOOTNOTE: &str = "
-- ✓ means guaranteed, ✗ means not guaranteed, and – means that the fault cannot happen on this backend.
-- ¹ The guarantee depends on the server's settings. For `file:`, the directory must be on a disk.
-- ² The guarantee [follows from the design](#guarantees-that-follow-from-the-design), but no test causes this fault.
-  Every other ✓ is tested on the real backend.
-";
 
 fn fault_rows(out: &mut String, promise: fn(Fault) -> Promise) {
     for fault in Fault::ALL {
@@ -87,18 +91,20 @@ fn what_happens(fault: Fault) -> &'static str {
     }
 }
 
-fn page() -> String {
-    let mut out = String::from(PREFACE);
-    out += &overview();
-    out += TOKENS;
-    out += &head("");
+fn fencing() -> String {
+    let mut out = head("");
     fault_rows(&mut out, Promise::Fencing);
-    out += DESIGN;
+    out
+}
+
+fn by_design() -> String {
+    let mut out = String::from("| backend | fault | why the guarantee holds, and why no test shows it |\n");
+    out += "| --- | --- | --- |\n";
     for ByDesign { backend, fault, reason } in BY_DESIGN {
         let backend = (driver(backend).guarantees)().backend;
         out += &format!("| {backend} | {} | {reason} |\n", what_happens(*fault));
     }
-    out + REMARKS
+    out
 }
 
 fn head(corner: &str) -> String {
@@ -134,66 +140,3 @@ fn takeover(guaranteed: &Guarantees) -> String {
         _ => unreachable!("a takeover without a text"),
     }
 }
-
-const PREFACE: &str = "\
-<!-- Written by `cargo xtask docs` from the code. A test fails if it is out of date. -->
-
-# Guarantees
-
-This page shows which [faults](#the-faults) each backend survives. polylock makes two separate guarantees:
-
-- **Exclusion:** a lock has only one holder at a time, unless you ask for a shared lock or a semaphore.
-- **Fencing:** each new holder gets a larger [fencing token](concepts.md#fencing-tokens) than the previous one.
-
-Exclusion alone cannot stop a process that checks its lock, freezes until the lock has expired, and then writes. To
-reject that write, [let your database check the token](fencing.md).
-
-Some guarantees depend on your server's settings. Run `polylock guarantees URL` to see what yours provides, and
-[require the guarantees that you depend on](choosing.md#enforce-your-choice) when your program starts.
-
-## Exclusion and features
-
-";
-
-const TOKENS: &str = "
-## Fencing tokens
-
-A ✓ in this table means that tokens keep growing despite the fault. A database that checks tokens can then reject the
-earlier holder's late writes, even if the fault has left the lock with two holders.
-
-";
-
-const DESIGN: &str = "
-## Guarantees that follow from the design
-
-| backend | fault | why the guarantee holds, and why no test shows it |
-| --- | --- | --- |
-";
-
-const REMARKS: &str = "
-## The faults
-
-| Fault | Name in `polylock guarantees` | What happens |
-| --- | --- | --- |
-| The holder crashes | holder crash | The holder's process is killed. |
-| The holder is paused | holder pause | The process freezes for longer than its [lease](concepts.md#leases), for example on a suspended machine. When it resumes, polylock reports the lock as lost. |
-| The network fails | partition | The holder cannot reach the server, or gets no replies. |
-| The server restarts | server restart | The server's process is killed and restarted with its data. This does not include a power failure. |
-| Another server takes over | failover | A replica, which may lack the latest writes, replaces the server. |
-| The server's clock jumps | server clock step | The server's system clock is set forward or back. |
-| The server's memory is full | eviction | The server may delete keys to make room. |
-| The server's data is lost | data loss | The server is flushed, or restarts empty. |
-
-The `memory:` backend is meant for tests. Its locks disappear with the process, so it makes no guarantees about faults.
-
-## Assumptions
-
-All guarantees assume that the clocks of client and server run at nearly the same speed. The `drift` option sets the
-tolerated difference, which is 1% by default.
-
-On etcd, exclusion assumes that the cluster's leader never [freezes](../lock-etcd/README.md#a-frozen-leader) for longer
-than a lease and then resumes. Use fencing tokens, which keep growing even then.
-
-The guarantees also assume that only polylock changes a lock's keys, rows or files. Each backend's page lists its
-further assumptions.
-";
