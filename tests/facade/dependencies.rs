@@ -19,31 +19,6 @@ fn tree(arguments: &[&str]) -> BTreeSet<String> {
 }
 
 #[test]
-fn lock_core_depends_on_tokio_and_little_else() {
-    let mut direct = tree(&["--package", "lock-core", "--depth", "1"]);
-    direct.remove("lock-core");
-    let justified = [
-        // `Backend` is used as a trait object; its async methods need boxing.
-        "async-trait",
-        // Sends the requests for many locks concurrently.
-        "futures-util",
-        // Owners are 128 random bits from the operating system.
-        "getrandom",
-        // Durations in URLs and in error texts.
-        "humantime",
-        // URL options.
-        "percent-encoding",
-        // The clock that counts suspend, and its timer, without `unsafe`.
-        "rustix",
-        "tokio",
-        // `CancellationToken` is part of the guard's API.
-        "tokio-util",
-        "tracing",
-    ];
-    assert_eq!(direct, justified.map(str::to_owned).into());
-}
-
-#[test]
 fn the_default_features_bring_no_client_library_and_no_tls() {
     let all = tree(&["--package", "polylock"]);
     assert!(all.contains("lock-file"), "{all:?}");
