@@ -4,10 +4,10 @@ use super::UrlArgument;
 
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "\
-The check connects, acquires, renews and releases a lock of its own, writes and reads its record, and hands \
-the lock over to a waiting client. Then three clients race for locks for a few seconds, to test that only one of them \
-wins, that fencing tokens grow, and that each \
-holder reads the record of the one before it. A short race can show a fault, but cannot prove that there is none.
+The check connects, acquires, renews and releases a lock of its own, and writes and reads its record. \
+Then three clients race for locks for a few seconds, to test that only one of them wins, that fencing tokens grow, and \
+that each holder reads the record of the one before it. Finally, the check hands a lock over to a waiting client. \
+A short race can show a fault, but cannot prove that there is none.
 
 All names begin with polylock-check/. Steps that the backend does not support are skipped.
 
