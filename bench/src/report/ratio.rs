@@ -22,7 +22,7 @@ pub(crate) fn ratio(results: &Results, measurement: &Measurement) -> Option<Cell
     Some(Cell { figure, unit, text, values: vec![least, overall, most] })
 }
 
-/// A figure over all rounds, with its lowest and highest value in a single round.
+/// A figure over all rounds, and a range that contains it and the value of every round.
 pub(crate) struct Spread {
     pub(crate) overall: f64,
     pub(crate) least: f64,
@@ -34,7 +34,8 @@ impl Spread {
     pub(crate) fn new(overall: f64, rounds: &[f64]) -> Option<Self> {
         let finite = || rounds.iter().copied().filter(|round| round.is_finite());
         let (least, most) = (finite().reduce(f64::min)?, finite().reduce(f64::max)?);
-        overall.is_finite().then_some(Self { overall, least, most })
+        // A ratio of two overall medians can lie just outside the ratios of the rounds.
+        overall.is_finite().then_some(Self { overall, least: least.min(overall), most: most.max(overall) })
     }
 
     /// Returns the ratio of two measurements. The overall ratio divides the figures that the tables print, so that a

@@ -51,7 +51,7 @@ fn assert_shows(results: &SuiteResults, texts: &[&str]) {
 }
 
 #[test]
-fn each_setting_compares_polylock_with_the_right_lock() {
+fn each_lock_is_compared_with_polylock_on_the_same_server_and_in_the_same_setting() {
     let redis = [
         (Workload::Throughput, Kind::Ours, "polylock", 300.0),
         (Workload::Throughput, Kind::Cheapest, "cheapest", 900.0),
@@ -76,12 +76,15 @@ fn each_setting_compares_polylock_with_the_right_lock() {
     assert_shows(
         &results,
         &[
-            "| redis | in memory | 300 (300-300) | fast | 400 (400-400) | 0.75 (0.75-0.75) |",
-            "| redis | in memory | 150 (150-150) | cheapest | 100 (100-100) | 1.50 (1.50-1.50) |",
-            "| redis | in memory | 120 (120-120) | slow | 100 (100-100) | 1.20 (1.20-1.20) |",
-            "| postgres | in memory | 100 (100-100) | row | 50.0 (50.0-50.0) | 2.00 (2.00-2.00) |",
-            "| postgres | 1 ms away | 200 (200-200) | advisory lock | 100 (100-100) | 2.00 (2.00-2.00) |",
-            "| mariadb | on disk | 25.0 (25.0-25.0) | GET\\_LOCK | 100 (100-100) | 0.25 (0.25-0.25) |",
+            "| redis | polylock | 150 (150-150) |",
+            "| 300 (300-300) | 120 (120-120) |",
+            "| 400 (0.75×) |",
+            "| 100 (1.50×) |",
+            "| 100 (3.00×) | 100 (1.20×) |",
+            "| 900 (had two holders) |",
+            "| 900 (0.11×) |",
+            "(advisory lock) |  | 100 (2.00×) |",
+            "(GET\\_LOCK) |  | 100 (0.25×) |",
         ],
     );
 }
@@ -93,7 +96,7 @@ fn a_merge_replaces_only_the_workloads_of_its_server() {
     results.merge(Setting::Local, of("redis", &[(Workload::Uncontended, Kind::Ours, "polylock", 555.0)]));
     results.merge(Setting::Local, of("redis", &[(Workload::Throughput, Kind::Ours, "polylock", 666.0)]));
     assert_eq!((results.local.servers.len(), results.local.measurements.len()), (2, 4));
-    assert_shows(&results, &["| etcd | polylock |  |  | 111 |", "| redis | polylock | 555 |", "| 666 |"]);
+    assert_shows(&results, &["| etcd | polylock |  |  | 111 (", "| redis | polylock | 555 (", "| 666 ("]);
 }
 
 #[test]
@@ -111,7 +114,7 @@ fn the_page_has_the_link_the_disk_the_command_and_the_requests() {
             "12.0 µs",
             "0.250 ms",
             "| etcd | etcdctl lock | 20.0 | 30.0 |",
-            "| s3 | polylock |  |  | 111 |  | 3.00 |",
+            "| s3 | polylock |  |  | 111 (111-111) |  | 3.00 |",
         ],
     );
 }
@@ -131,7 +134,17 @@ fn a_ratio_is_the_quotient_of_the_rates_beside_it() {
     let rounds = vec![200.0, 200.0, 200.0, 300.0, 600.0];
     results.measurements[1].outcome =
         Outcome::Measured(Figures::Throughput { pairs_per_second: 300.0, cpu_us_per_pair: 1.0, rounds });
-    assert_shows(&results.into(), &["| 600 (600-600) | advisory lock | 300 (200-600) | 2.00 (1.00-3.00) |"]);
+    assert_shows(&results.into(), &["| 600 (600-600) |", "| 300 (2.00×) |"]);
+}
+
+#[test]
+fn a_ratio_lies_within_its_range() {
+    let mut results = pairs("redis", 600.0, 300.0);
+    let rounds = vec![400.0; 5];
+    results.measurements[1].outcome =
+        Outcome::Measured(Figures::Throughput { pairs_per_second: 300.0, cpu_us_per_pair: 1.0, rounds });
+    let report = lock_bench::report::table(&results);
+    assert!(report.contains("2.00x (1.50-2.00)"), "{report}");
 }
 
 #[test]

@@ -3,13 +3,14 @@
 use super::{
     cell::Cell,
     chart::{Group, chart},
-    comparison, escape, markdown,
+    escape, markdown,
     number::{count, median, number},
     page::{Section, Table, numbers, words},
+    ratio::{Spread, main_figure},
     row::{Row, server},
 };
 use crate::{
-    results::{Figures, Kind, Outcome, Results, Server, Settings, Since, Workload},
+    results::{Figures, Kind, Measurement, Outcome, Results, Server, Settings, Since, Workload},
     suite::{LinkTimes, NameRates, SuiteResults},
 };
 
@@ -39,12 +40,15 @@ const HOLDING: [Source; 4] = [
 /// The figures that are also measured with added network latency, and with the server's data on disk.
 const COMPARED: [Source; 4] = [SPEED[0], SPEED[2], SPEED[3], SPEED[4]];
 
+/// The main figure of each workload, which is followed by its range or its ratio.
+const MAIN: [Source; 3] = [SPEED[0], SPEED[2], SPEED[3]];
+
 /// One lock on one server, with a row for each workload in which it was measured.
 struct Contender {
     server: usize,
     kind: Kind,
     name: String,
-    rows: Vec<(Workload, Row)>,
+    rows: Vec<(Measurement, Row)>,
 }
 
 pub(super) fn files(all: &SuiteResults) -> Vec<(&'static str, String)> {
@@ -62,9 +66,6 @@ pub(super) fn files(all: &SuiteResults) -> Vec<(&'static str, String)> {
         ("{round_trip}", link(|times| times.round_trip_ms)),
         ("{relay_cpu}", link(|times| times.cpu_us_per_reply)),
         ("{sync}", number(median(all.sync_ms.values().copied().collect()))),
-        ("{throughput}", shown(comparison::table(all, Workload::Throughput))),
-        ("{handovers}", shown(comparison::table(all, Workload::HandoverBetween))),
-        ("{latency}", shown(comparison::table(all, Workload::Uncontended))),
         ("{speed}", shown(without_empty_lines(speed(results, &contenders, &SPEED), 2))),
         ("{link}", shown(compared(&all.link))),
         ("{disk}", shown(compared(&all.disk))),
@@ -100,9 +101,6 @@ pub(super) fn summary(all: &SuiteResults) -> Vec<Section> {
         ("New names", new_names(all)),
         ("The command", commands(all)),
         ("Many clients", fleets(all)),
-        ("Locks a second", comparison::table(all, Workload::Throughput)),
-        ("Hand-overs a second", comparison::table(all, Workload::HandoverBetween)),
-        ("Lock and unlock, median µs", comparison::table(all, Workload::Uncontended)),
     ];
     let section = |(title, table)| Section::of_table(title, table);
     tables.into_iter().filter(|(_, table)| !table.lines.is_empty()).map(section).collect()
@@ -127,7 +125,7 @@ fn contenders(results: &Results) -> Vec<Contender> {
     let chunks =
         measured.chunk_by(|one, other| one.server == other.server && one.contender == other.contender);
     let contenders = chunks.map(|own| {
-        let rows: Vec<_> = own.iter().map(|it| (it.workload, Row::new(results, it))).collect();
+        let rows: Vec<_> = own.iter().map(|it| ((*it).clone(), Row::new(results, it))).collect();
         Contender {
             server: own[0].server,
             kind: own[0].contender.kind,
@@ -140,7 +138,7 @@ fn contenders(results: &Results) -> Vec<Contender> {
 
 impl Contender {
     fn cell(&self, (_, workload, figure, unit): Source) -> Option<&Cell> {
-        let (_, row) = self.rows.iter().find(|(own, _)| *own == workload)?;
+        let (_, row) = self.rows.iter().find(|(own, _)| own.workload == workload)?;
         row.cells.iter().find(|cell| (cell.figure, cell.unit) == (figure, unit))
     }
 
@@ -148,6 +146,34 @@ impl Contender {
         let text =
             |source: &Source| self.cell(*source).map(|cell| cell.text.replace('–', "")).unwrap_or_default();
         sources.iter().map(text).collect()
+    }
+
+    fn measurement(&self, workload: Workload) -> Option<&Measurement> {
+        self.rows.iter().map(|(measurement, _)| measurement).find(|it| it.workload == workload)
+    }
+
+    /// Returns the range of polylock's rounds, or for another lock, polylock's figure divided by that lock's.
+    fn range_or_ratio(&self, workload: Workload, all: &[Self]) -> Option<String> {
+        let own = self.measurement(workload)?;
+        if self.kind == Kind::Ours {
+            let (overall, rounds) = main_figure(own)?;
+            let Spread { least, most, .. } = Spread::new(overall, rounds)?;
+            return Some(format!("{}-{}", number(least), number(most)));
+        }
+        if matches!(own.outcome, Outcome::Measured(Figures::Handover { overlaps: 1.., .. })) {
+            return Some("had two holders".into());
+        }
+        let ours = all.iter().find(|it| it.server == self.server && it.kind == Kind::Ours)?;
+        Some(format!("{:.2}×", Spread::of_ratio(ours.measurement(workload)?, own)?.overall))
+    }
+}
+
+/// Returns the name of the cheapest lock on a server where that lock is built in.
+fn own_lock(backend: &str) -> Option<&'static str> {
+    match backend {
+        "mariadb" | "mysql" => Some("GET_LOCK"),
+        "postgres" => Some("advisory lock"),
+        _ => None,
     }
 }
 
@@ -157,12 +183,16 @@ fn speed(results: &Results, contenders: &[Contender], sources: &[Source]) -> Tab
         let first = contenders.iter().find(|first| first.server == contender.server);
         let is_first = first.is_some_and(|first| first.name == contender.name);
         let server = server(results, contender.server);
-        let name = match comparison::own_lock(&server) {
+        let name = match own_lock(&server) {
             Some(own) if contender.kind == Kind::Cheapest => format!("{} ({own})", contender.name),
             _ => contender.name.clone(),
         };
         let server = if is_first { server } else { String::new() };
-        [vec![server, name], contender.texts(sources)].concat()
+        let mut texts = contender.texts(sources);
+        for (text, (_, workload, ..)) in texts.iter_mut().zip(sources).filter(|(_, it)| MAIN.contains(it)) {
+            text.extend(contender.range_or_ratio(*workload, contenders).map(|note| format!(" ({note})")));
+        }
+        [vec![server, name], texts].concat()
     };
     let columns =
         ["server", "lock"].map(words).into_iter().chain(sources.iter().map(|(head, ..)| numbers(head)));
@@ -216,8 +246,7 @@ fn new_names(all: &SuiteResults) -> Table {
     for (backend, rates) in &all.new_names {
         lines.extend(rates.chunk_by(|one, other| one.contender == other.contender).map(|rates| {
             let lock = &rates[0].contender;
-            let name =
-                comparison::own_lock(backend).filter(|_| lock.kind == Kind::Cheapest).unwrap_or(&lock.name);
+            let name = own_lock(backend).filter(|_| lock.kind == Kind::Cheapest).unwrap_or(&lock.name);
             [backend.clone(), name.into()].into_iter().chain(rates.iter().flat_map(cells)).collect()
         }));
     }

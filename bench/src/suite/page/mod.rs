@@ -1,7 +1,6 @@
 //! Writes the benchmark page of polylock's manual.
 
 mod chart;
-mod comparison;
 mod manual;
 
 use std::{fs, io, ops::Range, path::Path};
