@@ -96,11 +96,11 @@ impl Signals {
         }
     }
 
-    /// Returns a signal that has already arrived, without waiting for one.
-    pub(crate) async fn pending(&mut self) -> Option<Signal> {
+    /// Returns a signal that has already arrived and asks a command to end. Discards the other signals before it.
+    pub(crate) async fn take_end_request(&mut self) -> Option<Signal> {
         // Let the runtime collect what its signal handler has noted.
         tokio::task::yield_now().await;
-        self.next().now_or_never()
+        std::iter::from_fn(|| self.next().now_or_never()).find(|signal| asks_to_end(*signal))
     }
 }
 
@@ -111,7 +111,7 @@ pub(crate) struct EndRequest(Option<(Signal, Moment)>);
 impl EndRequest {
     /// Notes a signal, if it is one that asks a command to end.
     pub(crate) fn note(&mut self, signal: Signal) {
-        if [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT].contains(&signal) {
+        if asks_to_end(signal) {
             self.0 = Some((signal, Moment::now()));
         }
     }
@@ -120,6 +120,10 @@ impl EndRequest {
     pub(crate) fn recent(&self) -> Option<Signal> {
         self.0.filter(|(_, arrived)| Moment::now() < *arrived + TO_END).map(|(signal, _)| signal)
     }
+}
+
+fn asks_to_end(signal: Signal) -> bool {
+    [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT].contains(&signal)
 }
 
 fn poll(streams: &mut [(Signal, Stream)], context: &mut Context<'_>) -> Poll<Signal> {

@@ -198,7 +198,7 @@ impl Supervisor {
                         let event = event(status);
                         command_runs &= !matches!(event, Event::Ended(_));
                         if !command_runs
-                            && let Some(signal) = self.signals.pending().await.or_else(|| end_request.recent())
+                            && let Some(signal) = self.signals.take_end_request().await.or_else(|| end_request.recent())
                         {
                             link.send(Event::Interrupted(signal));
                         }

@@ -260,7 +260,7 @@ impl<'a> Running<'a> {
     /// Decides whether COMMAND was interrupted, and ends the processes that it has left unless it exited by itself.
     async fn exited(&mut self, exit: Exit, mut end_request: EndRequest) -> End {
         // A signal that coincides with the exit may have reached COMMAND too, even if the supervisor has not seen it.
-        if let Some(signal) = self.signals.pending().await
+        if let Some(signal) = self.signals.take_end_request().await
             && (signal != Signal::TERM || self.run.process.drain.is_none())
         {
             end_request.note(signal);
