@@ -48,7 +48,26 @@ pub async fn compare(
 ///
 /// `scratch` is called with each URL of such a backend, and chooses a temporary namespace with [`Scratch::new`]. Register
 /// your backends before you call [`reexecuted`](crate::reexecuted), so that the workers know them too. The documentation
-/// of [`polylock::backend`] has an example.
+/// of [`polylock::backend`] shows how to write a backend and this function.
+///
+/// ```no_run
+/// # mod my_locks { pub use polylock::backend::{memory::DRIVER, scratch}; }
+/// use lock_bench::{Plan, Silent};
+///
+/// fn main() -> Result<std::process::ExitCode, Box<dyn std::error::Error>> {
+///     // Register first, because some workloads start copies of this program as workers.
+///     polylock::backend::register(&my_locks::DRIVER)?;
+///     if let Some(code) = lock_bench::reexecuted() {
+///         return Ok(code);
+///     }
+///     let plan = Plan::new(std::env::args().skip(1)).quick();
+///     plan.check().map_err(|failure| failure.to_string())?;
+///     let comparison = lock_bench::compare_with(&plan, my_locks::scratch, &Silent, std::future::pending());
+///     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+///     println!("{}", runtime.block_on(comparison).table());
+///     Ok(std::process::ExitCode::SUCCESS)
+/// }
+/// ```
 pub async fn compare_with(
     plan: &Plan,
     scratch: fn(&str) -> polylock::Result<Scratch>,

@@ -187,27 +187,9 @@
 //! }
 //! ```
 //!
-//! Put this program into `examples/bench.rs`, and run `cargo run --release --example bench -- table: redis://127.0.0.1`
-//! with a Redis server that nobody else needs. The workloads with several processes run if your backend's
-//! [scope](crate::guarantees::Scope) allows them.
-//!
-//! ```ignore
-//! use lock_bench::{Plan, Silent};
-//!
-//! fn main() -> Result<std::process::ExitCode, Box<dyn std::error::Error>> {
-//!     // Register first, because some workloads start copies of this program as workers.
-//!     polylock::backend::register(&my_locks::DRIVER)?;
-//!     if let Some(code) = lock_bench::reexecuted() {
-//!         return Ok(code);
-//!     }
-//!     let plan = Plan::new(std::env::args().skip(1)).quick();
-//!     plan.check().map_err(|failure| failure.to_string())?;
-//!     let comparison = lock_bench::compare_with(&plan, my_locks::scratch, &Silent, std::future::pending());
-//!     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-//!     println!("{}", runtime.block_on(comparison).table());
-//!     Ok(std::process::ExitCode::SUCCESS)
-//! }
-//! ```
+//! Copy the example of `lock_bench::compare_with` (in the repository's `bench/src/run.rs`) into `examples/bench.rs`, and
+//! run `cargo run --release --example bench -- table: redis://127.0.0.1` with a Redis server that nobody else needs. The
+//! workloads with several processes run if your backend's [scope](crate::guarantees::Scope) allows them.
 
 mod registry;
 mod scratch;

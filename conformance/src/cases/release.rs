@@ -291,16 +291,16 @@ async fn one_lock_value_serves_many_tasks(test: Test) -> Outcome {
 /// A thread without a runtime can hold a guard, which is still renewed, and can then drop or release it.
 async fn a_guard_can_end_on_any_thread(test: Test) -> Outcome {
     // polylock's own backends need no timers or sockets from the caller's runtime, but no law demands that.
-    let needs_drivers =
+    let needs_timers_and_io =
         !Need::BuiltIn.met_by(test.fixture()) && !Need::Backend(&["file"]).met_by(test.fixture());
     let ends: [fn(Guard, bool) -> Outcome; 2] = [
         |guard, _| {
             drop(guard);
             Ok(())
         },
-        |guard, needs_drivers| {
+        |guard, needs_timers_and_io| {
             let runtime =
-                if needs_drivers { current_thread() } else { Builder::new_current_thread().build() }?;
+                if needs_timers_and_io { current_thread() } else { Builder::new_current_thread().build() }?;
             expect_eq!(runtime.block_on(guard.release())?, Ended::Released);
             Ok(())
         },
@@ -313,7 +313,7 @@ async fn a_guard_can_end_on_any_thread(test: Test) -> Outcome {
         let thread = tokio::task::spawn_blocking(move || {
             std::thread::spawn(move || {
                 std::thread::sleep(hold);
-                (guard.is_held(), end(guard, needs_drivers))
+                (guard.is_held(), end(guard, needs_timers_and_io))
             })
             .join()
         });
