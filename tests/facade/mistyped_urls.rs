@@ -27,7 +27,11 @@ fn settings(text: &str) -> Result<String> {
         "redis" => format!("{:?}", backend::redis::RedisOptions::from_url(url)),
         "s3" => format!("{:?}", backend::s3::S3Options::from_url(url)),
         "zookeeper" => format!("{:?}", backend::zookeeper::ZookeeperOptions::from_url(url)),
-        _ => String::new(),
+        #[cfg(feature = "etcd")]
+        "etcd" => format!("{:?}", backend::etcd::EtcdOptions::from_url(url)),
+        #[cfg(feature = "kubernetes")]
+        "kubernetes" => format!("{:?}", backend::kubernetes::KubernetesOptions::from_url(url)),
+        other => panic!("the options of {other} are not checked"),
     };
     Ok(format!("{common:?} {key} {own}"))
 }
