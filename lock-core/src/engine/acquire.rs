@@ -60,7 +60,8 @@ impl Engine {
         self.check_shares(name, settings.shares)?;
         let now = self.requests.clock.now();
         self.wait_for_own_releases(name).await;
-        let ticket = self.queues.enter(name, self.turn(settings.shares))?;
+        // Ask alone. On etcd, a claim that does not queue must start over whenever another claim joins.
+        let ticket = self.queues.enter(name, Turn::Alone)?;
         let head = if settings.shares == Shares::ALL {
             ticket.try_become_head().then(|| ticket.into_head())
         } else {
@@ -87,7 +88,7 @@ impl Engine {
     /// Waits for the release of a guard that was just dropped, or the server would report the lock as busy.
     async fn wait_for_own_releases(&self, name: &Name) {
         tokio::select! {
-            () = self.cleanup.pending.none_of(name) => {}
+            () = self.cleanup.pending.finished_so_far(name) => {}
             () = self.requests.sleep(self.requests.timeout) => {}
         }
     }

@@ -1,13 +1,20 @@
 //! Tests which tasks of one process ask for a lock together.
 
 use lock_core::{Guard, Lock};
-use tokio::{task::JoinHandle, time::sleep};
+use tokio::{
+    task::JoinHandle,
+    time::{sleep, timeout},
+};
 
-use crate::support::{World, millis};
+use crate::support::{
+    World,
+    faulty::{Injection, RequestKind},
+    millis, secs,
+};
 
 /// Starts a task that waits for the lock, and lets it get as far as it can.
 async fn start(lock: Lock) -> JoinHandle<Guard> {
-    let task = tokio::spawn(async move { lock.acquire().await.unwrap() });
+    let task = tokio::spawn(async move { timeout(secs(60), lock.acquire()).await.unwrap().unwrap() });
     sleep(millis(5)).await;
     task
 }
@@ -59,4 +66,15 @@ async fn a_writer_that_gives_up_leaves_its_places_to_the_readers() {
     writer.abort();
     let _second = start(lock.shared()).await;
     assert_eq!(lock.status().await.unwrap().waiting.len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn readers_that_only_try_take_turns() {
+    let (locks, script) = World::new().client();
+    script.always(RequestKind::Acquire, Injection::HangBefore);
+    for lock in vec![locks.lock("a").unwrap().shared(); 3] {
+        tokio::spawn(async move { lock.try_acquire().await });
+    }
+    sleep(millis(5)).await;
+    assert_eq!(script.calls(RequestKind::Acquire), 1);
 }

@@ -1,5 +1,5 @@
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -7,7 +7,6 @@ use std::{
 };
 
 use tokio::sync::{MutexGuard, Notify};
-use tokio_util::sync::CancellationToken;
 
 use crate::{Name, backend::Mutex};
 
@@ -23,16 +22,18 @@ pub(crate) struct BackgroundReleases {
 
 #[derive(Debug, Default)]
 struct Names {
-    pending: HashMap<Name, (Arc<Turns>, usize)>,
+    /// The pending releases of each lock, which are numbered in the order in which they began.
+    pending: HashMap<Name, (Arc<Turns>, BTreeSet<u64>)>,
+    last_number: u64,
     /// The locks whose release has failed since `Locks::close` was called, or `None` before that call.
     unconfirmed: Option<HashSet<Name>>,
 }
 
-/// Lets the releases of one lock take turns, and signals when all have finished.
+/// Lets the releases of one lock take turns, and signals when one has finished.
 #[derive(Debug, Default)]
 struct Turns {
     turn: tokio::sync::Mutex<()>,
-    all_done: CancellationToken,
+    finished: Notify,
 }
 
 /// A guard that counts one release as pending until dropped.
@@ -41,6 +42,7 @@ pub(crate) struct BackgroundRelease {
     all: Arc<BackgroundReleases>,
     turns: Arc<Turns>,
     name: Name,
+    number: u64,
 }
 
 impl BackgroundReleases {
@@ -59,16 +61,25 @@ impl BackgroundReleases {
         }
     }
 
-    /// Waits until no release of the lock `name` is pending.
-    pub(crate) async fn none_of(&self, name: &Name) {
+    /// Waits for the releases of the lock `name` that are pending now. Later ones do not count, because a stream of
+    /// readers can keep some release pending forever.
+    pub(crate) async fn finished_so_far(&self, name: &Name) {
         if self.count() == 0 {
             return;
         }
+        let newest = self.names.lock().last_number;
+        let turns_if_pending = || {
+            let names = self.names.lock();
+            let (turns, numbers) = names.pending.get(name)?;
+            (*numbers.first()? <= newest).then(|| turns.clone())
+        };
+        let Some(turns) = turns_if_pending() else { return };
         loop {
-            let Some(turns) = self.names.lock().pending.get(name).map(|(turns, _)| turns.clone()) else {
+            let finished = turns.finished.notified();
+            if turns_if_pending().is_none() {
                 return;
-            };
-            turns.all_done.cancelled().await;
+            }
+            finished.await;
         }
     }
 
@@ -91,12 +102,14 @@ impl BackgroundReleases {
 impl BackgroundRelease {
     pub(crate) fn new(all: &Arc<BackgroundReleases>, name: &Name) -> Self {
         let mut names = all.names.lock();
-        let (turns, count) = names.pending.entry(name.clone()).or_default();
-        *count += 1;
+        names.last_number += 1;
+        let number = names.last_number;
+        let (turns, numbers) = names.pending.entry(name.clone()).or_default();
+        numbers.insert(number);
         let turns = turns.clone();
         all.count.fetch_add(1, Relaxed);
         drop(names);
-        Self { all: all.clone(), turns, name: name.clone() }
+        Self { all: all.clone(), turns, name: name.clone(), number }
     }
 
     /// Waits for this release's turn among the releases of the same lock.
@@ -115,16 +128,38 @@ impl BackgroundRelease {
 impl Drop for BackgroundRelease {
     fn drop(&mut self) {
         let mut names = self.all.names.lock();
-        if let Some((_, count)) = names.pending.get_mut(&self.name) {
-            *count -= 1;
+        if let Some((_, numbers)) = names.pending.get_mut(&self.name) {
+            numbers.remove(&self.number);
             self.all.count.fetch_sub(1, Relaxed);
-            if *count == 0 {
+            if numbers.is_empty() {
                 names.pending.remove(&self.name);
-                self.turns.all_done.cancel();
             }
+            self.turns.finished.notify_waiters();
             if names.pending.is_empty() {
                 self.all.all_done.notify_waiters();
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn a_caller_waits_for_earlier_releases_and_not_for_later_ones() {
+        let (all, name) = (Arc::<BackgroundReleases>::default(), Name::new("a").unwrap());
+        let earlier = BackgroundRelease::new(&all, &name);
+        let mut finished = pin!(all.finished_so_far(&name));
+        assert!(finished.as_mut().now_or_never().is_none());
+        drop(BackgroundRelease::new(&all, &name));
+        let _later = BackgroundRelease::new(&all, &name);
+        assert!(finished.as_mut().now_or_never().is_none());
+        drop(earlier);
+        assert!(finished.now_or_never().is_some());
     }
 }
