@@ -131,7 +131,7 @@ impl Session {
                 }
                 Some(Position::Behind { .. }) if claim.shares != Shares::ALL => {
                     self.require_ephemeral_holder(entry, &children).await?;
-                    if let Some(notification) = self.clone().watch_queue(entry, &node).await? {
+                    if let Some(notification) = self.clone().watch_queue(entry, &node, &children).await? {
                         return Ok(self.busy(Some(notification), claim));
                     }
                     found = self.check_node(entry, node).await?;

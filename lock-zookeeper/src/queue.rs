@@ -102,6 +102,14 @@ pub(crate) fn position<'a>(
     })
 }
 
+/// Returns the nearest exclusive node ahead of the node `own`, or `None` if the sequence numbers show no such node.
+pub(crate) fn writer_ahead<'a>(children: &'a [String], own: &str) -> Option<&'a str> {
+    let own = order(own, None)?;
+    let writers = claims(children).filter(|child| shares(child) == Shares::ALL);
+    let ordered = writers.filter_map(|child| Some((order(child, None)?, child)));
+    ordered.filter(|(order, _)| *order < own).max().map(|(_, child)| child)
+}
+
 /// Returns `true` if this claim can share the lock with all other claims in the queue.
 pub(crate) fn has_room(children: &[String], entry: &QueueEntry, wanted: Shares) -> bool {
     let others = claims(children).filter(|child| !child.starts_with(entry.prefix()));

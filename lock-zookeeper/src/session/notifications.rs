@@ -49,15 +49,25 @@ impl Session {
         })
     }
 
-    /// Watches the whole queue for a shared claim, because deleting any earlier node may free enough shares. Returns
-    /// `None` if the claim no longer has to wait.
+    /// Returns a notification that resolves when a shared claim should ask again, or `None` if it should ask now.
     ///
-    /// The notification resolves when the claim should ask again.
+    /// A claim behind a writer watches only that writer. Any other claim watches the whole queue, because deleting any
+    /// earlier node may free enough shares.
     pub(crate) async fn watch_queue(
         self: Arc<Self>,
         entry: &Arc<QueueEntry>,
         node: &Arc<Node>,
+        children: &[String],
     ) -> Result<Option<Notification>, Error> {
+        if let Some(writer) = queue::writer_ahead(children, node.name()) {
+            let Some(mut writer) = Watch::set(&self.connection(), &entry.sibling(writer)).await? else {
+                return Ok(None);
+            };
+            return Ok(Some(Box::pin(async move {
+                writer.changed().await;
+                None
+            })));
+        }
         let (entry, node) = (entry.clone(), node.clone());
         let Some(mut change) = self.watch_if_behind(&entry, &node).await? else { return Ok(None) };
         Ok(Some(Box::pin(async move {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, pin::pin, time::Duration};
 
 use lock_conformance::servers::ZooKeeper;
-use lock_core::backend::{Backend, Claim, Owner, Release};
+use lock_core::backend::{Backend, Claim, Owner, Release, Shares};
 use lock_zookeeper::{ZookeeperBackend, ZookeeperOptions};
 use tokio::time::timeout;
 use zookeeper_client::{Acls, Client, CreateMode};
@@ -142,4 +142,23 @@ async fn a_claim_holds_the_lock_without_a_request_when_its_predecessor_is_delete
     let grant = timeout(TIMEOUT, notification).await.unwrap().unwrap().expect("a grant for the third");
     assert_eq!(tap.counted().1, BTreeMap::new());
     assert_eq!(held(&last, &third).await.token, grant.token);
+}
+
+#[tokio::test]
+async fn a_reader_behind_a_writer_sends_nothing_when_others_join_the_queue() {
+    let server = Ensemble::start(1);
+    let tap = Tap::on(server.servers().remove(0)).await;
+    let (others, ours) = (server.backend().await, backend(&tap).await);
+    let reader = || long_claim("a").queued(true).sharing(Shares::ONE);
+    let (writer, first) = (long_claim("a"), reader());
+    held(&others, &writer).await;
+    let notification = tokio::spawn(busy(&ours, &first).await.notification.unwrap());
+    tap.reset();
+    for _ in 0..5 {
+        busy(&others, &reader()).await;
+    }
+    others.release(&writer).await.unwrap();
+    timeout(TIMEOUT, notification).await.unwrap().unwrap();
+    assert_eq!(tap.counted().1, BTreeMap::new());
+    held(&ours, &first).await;
 }
