@@ -147,15 +147,26 @@ impl<C: Connector> Pool<C> {
         self.share_open_connection(is_renewal, self.patience(RETURN_PATIENCE)).await.ok_or(error)
     }
 
-    /// Waits for a connection that is in use. A request rejoins the queue, and `limit` applies once it is the first
-    /// there, so that a long queue fails no request while it moves.
+    /// Waits for a connection that is in use. A request rejoins the queue, and gives up only if no connection returns
+    /// within `limit`, so that a long queue fails no request while it moves.
     async fn share_open_connection(&self, is_renewal: bool, limit: Duration) -> Option<InUse<C>> {
-        let _first_in_queue = if is_renewal { None } else { Some(self.queue.lock().await) };
+        let _first_in_queue = if is_renewal { None } else { Some(self.rejoin_queue(limit).await?) };
         let connection = match self.take_idle() {
             Some(idle) => idle.connection,
             None => timeout(limit, self.next_returned_if_any()).await.ok()??,
         };
         Some((connection, self.in_use.token()))
+    }
+
+    async fn rejoin_queue(&self, limit: Duration) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+        let mut first_in_queue = std::pin::pin!(self.queue.lock());
+        loop {
+            let returns = self.state.lock().returns;
+            let first = timeout(limit, &mut first_in_queue).await.ok();
+            if first.is_some() || self.state.lock().returns == returns {
+                return first;
+            }
+        }
     }
 
     /// Opens a connection, or takes a connection that returns to the pool first. Keeps `permit` until the login has

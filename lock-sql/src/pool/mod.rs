@@ -98,6 +98,8 @@ struct State<C> {
     idle: Vec<Idle<C>>,
     /// When a request last succeeded. This is reset when a connection breaks or fails to open.
     last_success: Option<Moment>,
+    /// How often a connection has been put back.
+    returns: u64,
     /// Whether a connection has broken or timed out, and the server has not answered since.
     is_in_doubt: bool,
     last_refusal: Option<(Moment, Error)>,
@@ -161,6 +163,7 @@ impl<C: Connector> Pool<C> {
                 reserved_until: Moment::now(),
                 may_suspend: false,
                 grants_before_resuming: 0,
+                returns: 0,
                 is_closed: false,
                 borrows: false,
             }),
@@ -265,6 +268,7 @@ impl<C: Connector> Pool<C> {
         let (now, kept) = (Moment::now(), self.connector.keep(connection));
         let mut state = self.state.lock();
         state.last_success = Some(now);
+        state.returns += 1;
         // Report this only now, so that the listener does not fail its test merely because the server has stalled.
         if std::mem::take(&mut state.is_in_doubt) {
             self.found_dead.notify_one();

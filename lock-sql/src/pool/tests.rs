@@ -135,6 +135,17 @@ async fn after_other_refusals_a_busy_pool_tries_every_eight_seconds_and_grows_ag
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_request_reports_its_refused_login_without_waiting_for_the_logins_of_others() {
+    let opens_at = Instant::now() + Duration::from_hours(1);
+    let server = Refusing { opens_at, rejects_password: false, refused: 0.into(), accepted: 0.into() };
+    let (pool, began) = (Pool::new(Arc::new(server), 32), Instant::now());
+    let request = |pool: Arc<Pool<Refusing>>| async move { pool.checkout().await.map(drop) };
+    let mut requests: JoinSet<_> = (0..32).map(|_| request(pool.clone())).collect();
+    assert_eq!(requests.join_next().await.unwrap().unwrap().unwrap_err().kind(), ErrorKind::Denied);
+    assert!(began.elapsed() < Duration::from_secs(1), "{:?} of paused time", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
 async fn dead_idle_connections_are_replaced_within_a_short_request_timeout() {
     let pool = Pool::new(Arc::new(Counter { attempts: AtomicU32::new(0), limit: 1 }), 10);
     let dead = || Idle { connection: Box::default(), since: Moment::now() - TEST_AFTER_IDLE };
