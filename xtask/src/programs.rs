@@ -91,6 +91,11 @@ impl Program {
         self.target == "conformance"
     }
 
+    /// Returns `false` for the suite of the benchmark's example backend, which needs no soak and no full tier.
+    pub(crate) fn is_suite_of_the_product(&self) -> bool {
+        self.is_conformance() && self.package() != "bench"
+    }
+
     /// Asks a conformance program for its servers. The default server comes first.
     pub(crate) fn servers(&self) -> Result<Vec<Server>> {
         let lines = stdout_of(self.command().arg("--list-servers"))?;

@@ -141,7 +141,7 @@ fn judge(history: &Path) -> Result<Command> {
 
 fn targets(programs: &[Program]) -> Result<VecDeque<Target<'_>>> {
     let mut targets = VecDeque::new();
-    for program in programs.iter().filter(|program| program.is_conformance()) {
+    for program in programs.iter().filter(|program| program.is_suite_of_the_product()) {
         for (number, server) in program.servers()?.into_iter().enumerate() {
             let is_plain = number == 0;
             let name = program.backend().filter(|_| is_plain).unwrap_or(&server.name).into();

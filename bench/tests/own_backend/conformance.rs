@@ -5,11 +5,17 @@ mod my_locks;
 
 use std::{net::SocketAddr, process::ExitCode};
 
-use lock_conformance::{DriverFixture, Need, Server, servers::Redis};
+use lock_conformance::{DriverFixture, Need, Server, Suite, servers::Redis};
 
 fn main() -> ExitCode {
-    let fixture = DriverFixture::new("own-backend", my_locks::DRIVER, || Redis::start(&[]).map(MyServer));
-    lock_conformance::main(fixture.with_offers(&[Need::Wire, Need::ReadsFirst]))
+    let fixture = |name| {
+        DriverFixture::new(name, my_locks::DRIVER, || Redis::start(&[]).map(MyServer))
+            .with_offers(&[Need::Wire, Need::ReadsFirst])
+    };
+    // All groups take three minutes, so most are left to `cargo xtask test --full`.
+    Suite::new(fixture("own-backend").with_groups(&["laws", "release", "store_rules"]))
+        .in_full(fixture("own-backend-all-groups"))
+        .run()
 }
 
 #[derive(Debug)]

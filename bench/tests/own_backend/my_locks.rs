@@ -61,8 +61,7 @@ const WRITE: &str = "if (redis.call('HGET', KEYS[1], 'text:' .. ARGV[1]) or '') 
     redis.call('HSET', KEYS[1], 'text:' .. ARGV[1], ARGV[3], 'stamp:' .. ARGV[1], now)
     return 1";
 
-/// Many drivers have such a timeout, for which they need Tokio's timers.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 struct Hash {
@@ -102,14 +101,20 @@ impl Hash {
         connecting.await.map_err(unavailable)?
     }
 
-    async fn run<T: FromRedisValue + Send>(&self, script: &str, arguments: &[&str]) -> Result<T> {
+    async fn run<T: FromRedisValue + Send + 'static>(&self, script: &str, arguments: &[&str]) -> Result<T> {
         let (mut connection, mut command) = (self.connection().await?, redis::cmd("EVAL"));
         command.arg([NOW, script].concat()).arg(1).arg(&self.key).arg(arguments);
-        let answer = timeout(TIMEOUT, command.query_async(&mut connection)).await;
-        if !matches!(answer, Ok(Ok(_))) {
-            self.connection.lock().await.take();
-        }
-        answer.map_err(unavailable)?.map_err(unavailable)
+        // A separate task notices a silent connection even if polylock has dropped the request by then.
+        let shared = self.connection.clone();
+        let request = self.thread.runtime().spawn(async move {
+            let answer = timeout(TIMEOUT, command.query_async(&mut connection)).await;
+            if !matches!(answer, Ok(Ok(_))) {
+                shared.lock().await.take();
+            }
+            answer.map_err(unavailable)?.map_err(unavailable)
+        });
+        // Many drivers also need the timers of the caller's runtime, which the suite must allow.
+        timeout(TIMEOUT, request).await.map_err(unavailable)?.map_err(unavailable)?
     }
 
     /// Writes a document if the stored text is as expected. The text is its own version.

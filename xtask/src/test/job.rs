@@ -116,7 +116,7 @@ pub(super) fn list(programs: &[Program], tests: Tests, backends: &[String]) -> R
                 let is_in_tier = match tests {
                     Tests::Usual => !server.only_in_full,
                     Tests::Slow => server.only_in_full,
-                    Tests::FullTier => number == 0,
+                    Tests::FullTier => number == 0 && program.is_suite_of_the_product(),
                     Tests::Upgrades | Tests::Backups | Tests::Alerts | Tests::Forks => false,
                 };
                 if is_in_tier && is_wanted("") || server.only_in_full && backends.contains(&server.name) {
