@@ -80,6 +80,8 @@ fn no_mistake_in_a_url_reveals_its_password() {
 fn a_correct_url_may_mention_a_password() {
     for url in [
         "redis://me:password=1@db",
+        "redis://me:My#Pass=1@db",
+        "redis://me:x;pwd=1@db",
         "redis://db?password=a?password=b",
         "redis://db?prefix=password%3D&label=bypass=1",
         "redis://db/0?prefix=app:&label=me@web:1",

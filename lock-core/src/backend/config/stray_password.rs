@@ -28,8 +28,13 @@ pub fn password_start(text: &str) -> Option<usize> {
 pub(super) fn is_in_rest(rest: &str) -> bool {
     let Some(start) = password_start(rest) else { return false };
     let (before, after) = rest.split_at(start);
-    let begins_login =
-        |login: &str| login.contains(':') && !login.contains(SEPARATORS) && !login.contains(['/', '@', '[']);
+    // A short form after a separator, as in `My#Pass=1`, may well be part of a real password.
+    let is_spelt_out = rest.to_ascii_lowercase().contains("password");
+    let begins_login = |login: &str| {
+        login.contains(':')
+            && !(is_spelt_out && login.contains(SEPARATORS))
+            && !login.contains(['/', '@', '['])
+    };
     let location = after.split_once('@').filter(|_| before.strip_prefix("//").is_some_and(begins_login));
     location.is_none_or(|(_, location)| password_start(location).is_some())
 }
