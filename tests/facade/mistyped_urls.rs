@@ -58,6 +58,10 @@ fn mistyped(scheme: &str, random: &mut Rng) -> String {
         parts[index] =
             ["", "", "?", "&", ",", ";", "/", "//", " ", "#", ":", "&amp;", "%26", "\n"][random.usize(..14)];
     }
+    // `db:app,password=a@b` is a correct URL, with the user `db` and the host `b`.
+    if parts[5..7] == ["db", ":"] && password.contains('@') {
+        parts[6] = "/";
+    }
     parts.concat().repeat(copies)
 }
 
@@ -82,6 +86,11 @@ fn a_correct_url_may_mention_a_password() {
         "redis://me:password=1@db",
         "redis://me:My#Pass=1@db",
         "redis://me:x;pwd=1@db",
+        "redis://me:1#Pass=2@db",
+        "redis://me:a/password=1@db",
+        "redis://me:a/b;pwd=1@db",
+        "redis://:[x],password=y@db",
+        "postgres://me@server:password=1@db/app",
         "redis://db?password=a?password=b",
         "redis://db?prefix=password%3D&label=bypass=1",
         "redis://db/0?prefix=app:&label=me@web:1",
