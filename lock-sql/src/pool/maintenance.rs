@@ -10,7 +10,7 @@ use std::{
 };
 
 use lock_core::{ErrorKind, backend::Moment};
-use tokio::time::sleep;
+use tokio::{sync::Notify, time::timeout};
 
 use super::{Connector, Idle, Pool, PooledConnection};
 
@@ -34,11 +34,14 @@ const LOGIN_INTERVAL: Duration = Duration::from_secs(10);
 const MANY_GRANTS: u32 = 16;
 
 /// Maintains a pool for as long as it exists.
-pub(super) async fn run<C: Connector>(pool: Weak<Pool<C>>) {
+pub(super) async fn run<C: Connector>(pool: Weak<Pool<C>>, resumed: Arc<Notify>) {
     let mut next_login = Moment::now();
     loop {
-        sleep(INTERVAL).await;
+        let other_has_resumed = timeout(INTERVAL, resumed.notified()).await.is_ok();
         let Some(pool) = pool.upgrade() else { return };
+        if other_has_resumed {
+            pool.shrink_to_one_connection().await;
+        }
         if next_login <= Moment::now() && pool.lacks_reserved_connection() {
             let is_optional = pool.state.lock().may_suspend;
             if is_optional && pool.connector.is_refused().await {
@@ -46,8 +49,8 @@ pub(super) async fn run<C: Connector>(pool: Weak<Pool<C>>) {
             } else if let Err(error) = pool.checkout().await.map(PooledConnection::put_back) {
                 pool.is_suspended.fetch_or(is_optional && error.kind() == ErrorKind::Denied, Relaxed);
                 next_login = Moment::now() + LOGIN_INTERVAL;
-            } else {
-                pool.is_suspended.store(false, Relaxed);
+            } else if pool.is_suspended.swap(false, Relaxed) {
+                resumed.notify_waiters();
             }
         }
         pool.maintain_idle_connections();
@@ -122,6 +125,15 @@ impl<C: Connector> Pool<C> {
             && let Some(connection) = self.take_oldest(KEEPALIVE_INTERVAL, 0)
         {
             self.test_in_background(connection);
+        }
+    }
+
+    /// Closes the connections that the background pool has opened for the application's requests. Otherwise both pools
+    /// would hold enough connections for a whole burst.
+    async fn shrink_to_one_connection(&self) {
+        let _ = timeout(INTERVAL, self.in_use.wait()).await;
+        while let Some(connection) = self.take_oldest(Duration::ZERO, 1) {
+            self.close_in_background(connection);
         }
     }
 

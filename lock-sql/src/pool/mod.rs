@@ -89,6 +89,8 @@ pub struct Pool<C: Connector> {
 #[derive(Clone, Default)]
 pub(crate) struct Shared {
     found_dead: Arc<Notify>,
+    /// Tells the background pool that the application's pool has resumed.
+    resumed: Arc<Notify>,
     pause: Pause,
 }
 
@@ -131,7 +133,7 @@ impl<C: Connector> Pool<C> {
     }
 
     pub(crate) fn sharing(
-        Shared { found_dead, pause }: Shared,
+        Shared { found_dead, resumed, pause }: Shared,
         connector: Arc<C>,
         max_connections: u32,
     ) -> Arc<Self> {
@@ -177,7 +179,7 @@ impl<C: Connector> Pool<C> {
             late_permits: permits(),
             attempt: Mutex::default(),
         });
-        let maintenance = maintenance::run(Arc::downgrade(&pool));
+        let maintenance = maintenance::run(Arc::downgrade(&pool), resumed);
         pool.runtime.spawn(async move {
             pool_dropped.run_until_cancelled(maintenance).await;
             drop(guard);

@@ -166,6 +166,23 @@ async fn a_few_connections_stay_for_the_next_burst() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_background_pool_closes_its_surplus_when_the_other_pool_resumes() {
+    let (shared, server) = (Shared::default(), Arc::new(Counter { attempts: AtomicU32::new(0), limit: 1 }));
+    let [application, background] = [(); 2].map(|()| Pool::sharing(shared.clone(), server.clone(), 10));
+    application.suspend_until_busy().await;
+    (0..5).for_each(|_| background.put_back(Box::default()));
+    let in_flight = background.checkout().await.unwrap();
+    while application.is_suspended() {
+        assert_eq!(background.state.lock().idle.len(), 4);
+        application.granted(Duration::from_mins(1));
+        sleep(ROUND_TRIP).await;
+    }
+    in_flight.put_back();
+    sleep(ROUND_TRIP).await;
+    assert_eq!(background.state.lock().idle.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn cleanups_take_turns_and_pause_after_a_timeout() {
     let pool = Pool::new(Arc::new(Counter { attempts: AtomicU32::new(0), limit: 10 }), 10);
     let (rows, starts) = (crate::UnusedRows::default(), Arc::<Mutex<Vec<_>>>::default());
