@@ -1,6 +1,6 @@
 //! Code that polylock's own crates share. It is not public API, and can change in any release.
 
-use std::{ops::Range, time::SystemTime};
+use std::{io, ops::Range, time::SystemTime};
 
 pub use crate::backend::{
     config::{
@@ -29,6 +29,13 @@ use crate::{
 #[must_use]
 pub fn is_worth_retrying(error: &Error) -> bool {
     error.is_worth_retrying()
+}
+
+/// Returns `true` if the other side accepted the connection and then closed it.
+#[must_use]
+pub fn was_closed(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
+    matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
 }
 
 /// Returns a job's history, and the span whose scheduled times should all have a run, if that is known.

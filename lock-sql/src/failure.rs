@@ -1,6 +1,7 @@
 use std::{io, marker::PhantomData};
 
 use lock_core::{
+    __private::was_closed,
     Error, ErrorKind,
     backend::{Address, Login, TlsMode, hide_password},
 };
@@ -178,20 +179,19 @@ pub fn unsupported_product(product: &str, error: &Error) -> Error {
 
 /// Distinguishes a connection that was accepted and then closed from one that could not be opened.
 fn connection_error<D: Dialect>(mut cause: io::Error, step: &str, server: &Address) -> Error {
-    use io::ErrorKind::{
-        BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset, NotFound, UnexpectedEof,
-    };
+    use io::ErrorKind::{ConnectionRefused, NotFound};
     let name = server_name::<D>(server);
     // Treat a missing Unix socket as a refused connection, because a server removes its socket when it stops.
     if cause.kind() == NotFound && is_socket(server) {
         cause = io::Error::new(ConnectionRefused, cause);
     }
-    let text = match cause.kind() {
-        BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof => format!(
+    let text = if was_closed(&cause) {
+        format!(
             "{name} closed the connection during {step}; look for the reason in the log of the server, or of a proxy \
              in front of it"
-        ),
-        _ => format!("the connection to {name} failed"),
+        )
+    } else {
+        format!("the connection to {name} failed")
     };
     Error::new(ErrorKind::Unavailable, text).with_source(cause)
 }

@@ -1,9 +1,9 @@
 //! Explains why the first session cannot be opened. The driver reports every closed connection in the same way.
 
-use std::{io, pin::pin};
+use std::pin::pin;
 
 use lock_core::{
-    __private::resolve,
+    __private::{resolve, was_closed},
     Error, ErrorKind, Result,
     backend::{Address, Login, SharedAttempt, TlsMode},
 };
@@ -68,12 +68,6 @@ async fn examine(connector: &Connector, index: usize) -> Option<Error> {
         }))
     });
     cause.wait().await.ok()?
-}
-
-/// Returns `true` if the server accepted the connection, but closed it before `connect` or the TLS handshake returned.
-fn was_closed(error: &io::Error) -> bool {
-    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
-    matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
 }
 
 /// Uses a server's answer to `srvr` to explain why the server does not accept sessions.

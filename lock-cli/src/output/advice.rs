@@ -2,6 +2,7 @@
 
 use std::{error::Error as _, io, iter};
 
+use lock_core::__private::was_closed;
 use polylock::{Error, ErrorKind, backend::Driver};
 
 /// The cause of a failed request, as far as the kind and the sources of its error show it.
@@ -64,13 +65,12 @@ impl Advice {
     }
 
     fn of_io(error: &io::Error) -> Option<Self> {
-        use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, TimedOut, UnexpectedEof};
         // The standard library reports a failed lookup without an error number, and with the kind that it uses for
         // unknown numbers. That kind has no stable name.
         let uncategorized = io::Error::from_raw_os_error(i32::MAX).kind();
         match error.kind() {
-            BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof => Some(Self::HungUp),
-            TimedOut => Some(Self::TimedOut),
+            _ if was_closed(error) => Some(Self::HungUp),
+            io::ErrorKind::TimedOut => Some(Self::TimedOut),
             kind if kind == uncategorized && error.raw_os_error().is_none() => Some(Self::UnknownHost),
             _ => None,
         }
