@@ -21,6 +21,9 @@ use crate::{Document, Snapshot, Version};
 /// and leave the requests of the old connection unanswered. With such a driver, fail those requests when it reports the
 /// disconnection, or else give each request a timeout of a few seconds. Return [`ErrorKind::Unavailable`], and do not
 /// send the write again.
+///
+/// A firewall can also silence a connection without closing it. Replace a connection that stops answering, even if
+/// polylock has already dropped the request that was waiting on it.
 #[async_trait]
 #[allow(unused_variables, reason = "the defaults of the optional requests use none")]
 pub trait Store: fmt::Debug + Send + Sync + 'static {
