@@ -101,18 +101,23 @@ fn a_signal_that_polylock_was_told_to_ignore_interrupts_nothing() {
     assert_eq!((service.run.code(), result(&place)), (Some(0), "done".into()));
 }
 
-#[test]
-fn a_job_that_survives_the_signal_for_ten_seconds_is_done() {
-    let services = [&["--once=v1"][..], &["--once=v1", "--drain=5m"]].map(|flags| {
-        let place = Place::new();
-        let service = Service::run(&place, flags, "");
-        service.signal_all(Signal::TERM);
-        (place, service)
-    });
-    // The extra time allows for processes that handle the signal late.
-    thread::sleep(Duration::from_secs(15));
-    for (place, mut service) in services {
-        fs::write(place.path("enough"), "").unwrap();
-        assert_eq!((service.run.code(), result(&place)), (Some(0), "done".into()));
+mod full {
+    use super::*;
+
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn a_job_that_survives_the_signal_for_ten_seconds_is_done() {
+        let services = [&["--once=v1"][..], &["--once=v1", "--drain=5m"]].map(|flags| {
+            let place = Place::new();
+            let service = Service::run(&place, flags, "");
+            service.signal_all(Signal::TERM);
+            (place, service)
+        });
+        // The extra time allows for processes that handle the signal late.
+        thread::sleep(Duration::from_secs(15));
+        for (place, mut service) in services {
+            fs::write(place.path("enough"), "").unwrap();
+            assert_eq!((service.run.code(), result(&place)), (Some(0), "done".into()));
+        }
     }
 }
