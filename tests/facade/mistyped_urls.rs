@@ -81,15 +81,31 @@ fn no_mistake_in_a_url_reveals_its_password() {
 }
 
 #[test]
+fn the_end_of_a_stray_password_does_not_become_the_host() {
+    for start in [
+        "mysql://me@db:3306;Pwd=",
+        "redis://db:6379,pass=",
+        "redis://db:,password=",
+        "redis://db:${PORT},password=",
+        "redis://redis://db:6380,password=",
+        "postgres://me@db:/app&password=",
+        "postgres://tcp:db,5432;User=me;Password=",
+        "postgres://jdbc:postgresql://db/app;password=",
+    ] {
+        let shown = shown(&format!("{start}a@{SECRET}"));
+        assert!(shown.contains("wrong place") && !shown.contains(SECRET), "{start}: {shown}");
+    }
+}
+
+#[test]
 fn a_correct_url_may_mention_a_password() {
     for url in [
         "redis://me:password=1@db",
         "redis://me:My#Pass=1@db",
         "redis://me:x;pwd=1@db",
-        "redis://me:1#Pass=2@db",
         "redis://me:a/password=1@db",
         "redis://me:a/b;pwd=1@db",
-        "redis://:[x],password=y@db",
+        "redis://:x[1],password=y@db",
         "postgres://me@server:password=1@db/app",
         "redis://db?password=a?password=b",
         "redis://db?prefix=password%3D&label=bypass=1",

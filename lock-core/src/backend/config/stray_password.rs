@@ -28,13 +28,6 @@ pub fn password_start(text: &str) -> Option<usize> {
 pub(super) fn is_in_rest(rest: &str) -> bool {
     let Some(start) = password_start(rest) else { return false };
     let (before, after) = rest.split_at(start);
-    // A short form after a separator, as in `1#Pass=2`, may well be part of a real password.
-    let is_spelt_out = rest.to_ascii_lowercase().contains("password");
-    // A stray password with an `@` makes `host:6380,password=a@b` look like a login too.
-    let may_follow_host = |text: &str| {
-        let has_separator = text.contains('/') || is_spelt_out && text.contains(SEPARATORS);
-        text.contains('@') || has_separator && text.starts_with(|c: char| c.is_ascii_digit())
-    };
     let begins_login = |login: &str| {
         login.split_once(':').is_some_and(|(user, password)| {
             !user.contains(SEPARATORS) && !user.contains(['/', '[']) && !may_follow_host(password)
@@ -42,6 +35,15 @@ pub(super) fn is_in_rest(rest: &str) -> bool {
     };
     let location = after.split_once('@').filter(|_| before.strip_prefix("//").is_some_and(begins_login));
     location.is_none_or(|(_, location)| password_start(location).is_some())
+}
+
+/// Returns `true` if the start of a login's password, up to its `password=`, could also be a port and some settings.
+///
+/// A stray password with an `@` makes `db:6380,password=a@b` look like a login. The port may be an empty variable, and
+/// a pasted connection string has more colons or settings.
+fn may_follow_host(text: &str) -> bool {
+    let is_plain = text.starts_with(char::is_alphabetic) && text.matches([':', '=']).count() == 1;
+    text.contains('@') || (text.contains(SEPARATORS) || text.contains('/')) && !is_plain
 }
 
 /// Returns `true` if an option has a password anywhere but in the value of a secret option.
