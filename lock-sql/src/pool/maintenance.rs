@@ -49,8 +49,11 @@ pub(super) async fn run<C: Connector>(pool: Weak<Pool<C>>, resumed: Arc<Notify>)
             } else if let Err(error) = pool.checkout().await.map(PooledConnection::put_back) {
                 pool.is_suspended.fetch_or(is_optional && error.kind() == ErrorKind::Denied, Relaxed);
                 next_login = Moment::now() + LOGIN_INTERVAL;
-            } else if pool.is_suspended.swap(false, Relaxed) {
-                resumed.notify_waiters();
+            } else {
+                pool.is_suspended.store(false, Relaxed);
+                if pool.state.lock().grants_before_resuming.take_if(|left| *left == 0).is_some() {
+                    resumed.notify_waiters();
+                }
             }
         }
         pool.maintain_idle_connections();
@@ -78,7 +81,7 @@ impl<C: Connector> Pool<C> {
     /// its session only for a busy client.
     #[doc(hidden)]
     pub async fn suspend_until_busy(&self) {
-        self.state.lock().grants_before_resuming = MANY_GRANTS;
+        self.state.lock().grants_before_resuming = Some(MANY_GRANTS);
         self.is_suspended.store(true, Relaxed);
         self.close_idle_gracefully().await;
     }
@@ -86,8 +89,9 @@ impl<C: Connector> Pool<C> {
     /// Counts a lock that the client has taken, and reserves a connection for the length of its lease.
     pub(crate) fn granted(&self, lease: Duration) {
         self.reserve(lease);
-        let left = &mut self.state.lock().grants_before_resuming;
-        *left = left.saturating_sub(1);
+        if let Some(left) = &mut self.state.lock().grants_before_resuming {
+            *left = left.saturating_sub(1);
+        }
     }
 
     /// Returns `true` if requests should use the background pool.
@@ -105,7 +109,7 @@ impl<C: Connector> Pool<C> {
         let is_empty = state.idle.is_empty() && self.in_use.is_empty();
         is_needed
             && !state.is_closed
-            && state.grants_before_resuming == 0
+            && matches!(state.grants_before_resuming, None | Some(0))
             && (is_empty || self.is_suspended())
     }
 
@@ -129,7 +133,7 @@ impl<C: Connector> Pool<C> {
     }
 
     /// Closes the connections that the background pool has opened for the application's requests. Otherwise both pools
-    /// would hold enough connections for a whole burst.
+    /// would hold enough of a pooler's sessions for a whole burst.
     async fn shrink_to_one_connection(&self) {
         let _ = timeout(INTERVAL, self.in_use.wait()).await;
         while let Some(connection) = self.take_oldest(Duration::ZERO, 1) {

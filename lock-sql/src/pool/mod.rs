@@ -89,7 +89,7 @@ pub struct Pool<C: Connector> {
 #[derive(Clone, Default)]
 pub(crate) struct Shared {
     found_dead: Arc<Notify>,
-    /// Tells the background pool that the application's pool has resumed.
+    /// Tells the background pool that the application's pool has resumed after [`Pool::suspend_until_busy`].
     resumed: Arc<Notify>,
     pause: Pause,
 }
@@ -112,7 +112,7 @@ struct State<C> {
     /// See [`Pool::allow_suspension`].
     may_suspend: bool,
     /// See [`Pool::suspend_until_busy`].
-    grants_before_resuming: u32,
+    grants_before_resuming: Option<u32>,
     /// Whether the pool was closed after its last reservation. If so, only a request may open a connection.
     is_closed: bool,
     /// See [`Pool::borrows`].
@@ -164,7 +164,7 @@ impl<C: Connector> Pool<C> {
                 round_trip: Duration::ZERO,
                 reserved_until: Moment::now(),
                 may_suspend: false,
-                grants_before_resuming: 0,
+                grants_before_resuming: None,
                 returns: 0,
                 is_closed: false,
                 borrows: false,
