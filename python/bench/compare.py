@@ -3,7 +3,8 @@
 pair        the median time of `with lock: pass` on a free lock, in turns of 100
 hand-overs  how often in a second a lock passes to another process; each holds it for a millisecond
 
-It fails if a pair is slower than redis-py's. Run it with the wheel of `cargo xtask wheel`.
+It fails if a pair is slower than redis-py's. That target applies to the wheel of `cargo xtask wheel`, which
+has link-time optimisation. The manual shows the build of `pip install`, which the README recommends.
 """
 
 import argparse
@@ -35,7 +36,8 @@ PAGES = [ROOT / "docs/benchmarks.md", ROOT / "bench/src/suite/page/manual.md.in"
 SECTION = """## Python
 
 This section compares polylock {version} with the `Lock` of redis-py {redis_py}, on Python {python} with
-Redis on the same machine. To measure the installed wheel, run `python python/bench/compare.py --write`.
+Redis on the same machine. To repeat it, run `pip install ./python redis` and
+`python python/bench/compare.py --write`.
 
 The first table shows how long `with lock: pass` takes on a free lock. The two libraries take turns in
 {rounds} rounds of {seconds:g} s. For "1 ms away", a relay delays each request.
