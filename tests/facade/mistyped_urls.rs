@@ -59,7 +59,9 @@ fn mistyped(scheme: &str, random: &mut Rng) -> String {
             ["", "", "?", "&", ",", ";", "/", "//", " ", "#", ":", "&amp;", "%26", "\n"][random.usize(..14)];
     }
     // `db:app,password=a@b` is a correct URL, with the user `db` and the host `b`.
-    if parts[5..7] == ["db", ":"] && password.contains('@') {
+    let looks_like_login =
+        !login.contains(':') && matches!(parts[5..10], ["db", ":", "app", between, ""] if between != "?");
+    if looks_like_login && password.contains('@') {
         parts[6] = "/";
     }
     parts.concat().repeat(copies)
