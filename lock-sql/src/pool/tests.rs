@@ -172,7 +172,9 @@ async fn the_background_pool_closes_its_surplus_when_the_other_pool_resumes() {
     application.suspend_until_busy().await;
     (0..5).for_each(|_| background.put_back(Box::default()));
     let in_flight = background.checkout().await.unwrap();
+    let began = Instant::now();
     while application.is_suspended() {
+        assert!(began.elapsed() < Duration::from_mins(1), "the application's pool did not resume");
         assert_eq!(background.state.lock().idle.len(), 4);
         application.granted(Duration::from_mins(1));
         sleep(ROUND_TRIP).await;
