@@ -37,7 +37,8 @@ SECTION = """## Python
 
 This section compares polylock {version} with the `Lock` of redis-py {redis_py}, on Python {python} with
 Redis on the same machine. To repeat it, run `pip install ./python redis` and
-`python python/bench/compare.py --write`.
+`python python/bench/compare.py --write`. The script updates this section, and then exits with 1 if
+polylock was the slower library in the first table.
 
 The first table shows how long `with lock: pass` takes on a free lock. The two libraries take turns in
 {rounds} rounds of {seconds:g} s. For "1 ms away", a relay delays each request.
