@@ -47,3 +47,4 @@ mod v0_1_4;
 mod v0_1_5;
 #[cfg(feature = "memory")]
 mod v0_1_6;
+mod v0_1_7;
