@@ -29,8 +29,7 @@ pub struct Guarantees {
     pub takeover: Takeover,
     /// The longest time for which a lock can remain unavailable after its lease has ended.
     pub expiry_lag: Duration,
-    /// Which process gets the lock next. Within a process, tasks get it in order, except that consecutive
-    /// [readers](crate::Lock::shared) may be admitted in any order.
+    /// Which process gets the lock next. Within a process, tasks always get it in order.
     pub fairness: Fairness,
     /// How a waiting process learns that the lock may be free.
     pub wakeup: Wakeup,
@@ -42,9 +41,9 @@ pub struct Guarantees {
     pub inspection: bool,
     /// Whether several guards can [share](crate::Lock::shared) a lock.
     pub shares: bool,
-    /// Whether several readers of one process may ask for a lock at once. This suits a server that keeps a fair queue,
-    /// and on which shared claims are so cheap that they hardly delay a writer.
+    /// Has no effect.
     #[doc(hidden)]
+    #[deprecated(note = "this is ignored, because the readers of a process always ask one after the other")]
     pub readers_ask_together: bool,
 }
 
@@ -65,6 +64,7 @@ impl Guarantees {
             record_wakeup: Wakeup::Poll,
             inspection: false,
             shares: false,
+            #[allow(deprecated, reason = "the field still needs a value")]
             readers_ask_together: false,
         }
     }

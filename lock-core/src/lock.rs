@@ -17,9 +17,9 @@ const HELPER_TTL: Duration = Duration::from_secs(30);
 
 /// A lock, identified by its name. It is cheap to create and to clone.
 ///
-/// Tasks of one process get the lock in the order in which they ask, except that consecutive [readers](Self::shared)
-/// may be admitted in any order. A lock is not reentrant, so a task that acquires a lock which it already holds can
-/// wait forever. If you need reentrancy, use a [`LockScope`](crate::recipes::LockScope).
+/// Tasks of one process get the lock in the order in which they ask. A lock is not reentrant, so a task that acquires a
+/// lock which it already holds can wait forever. If you need reentrancy, use a
+/// [`LockScope`](crate::recipes::LockScope).
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]

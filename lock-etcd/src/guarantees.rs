@@ -25,6 +25,5 @@ pub(crate) fn least() -> Guarantees {
     guarantees.record_wakeup = Wakeup::Push;
     guarantees.inspection = true;
     guarantees.shares = true;
-    guarantees.readers_ask_together = true;
     guarantees
 }

@@ -65,7 +65,6 @@ pub(crate) fn minimum() -> Guarantees {
     guarantees.records = true;
     guarantees.inspection = true;
     guarantees.shares = true;
-    guarantees.readers_ask_together = true;
     guarantees
 }
 

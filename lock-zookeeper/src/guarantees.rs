@@ -34,6 +34,5 @@ pub(crate) fn with_tick(tick: Duration) -> Guarantees {
     guarantees.record_wakeup = Wakeup::Push;
     guarantees.inspection = true;
     guarantees.shares = true;
-    guarantees.readers_ask_together = true;
     guarantees
 }

@@ -282,7 +282,7 @@ async fn a_backend_without_shared_locks_says_so(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Many readers of one client may ask together. Each must get its own token, and exclude a writer.
+/// Each of a client's many readers must get its own token, and exclude a writer.
 async fn many_readers_of_one_client_enter_between_two_writers(test: Test) -> Outcome {
     let (client, other, name) = (test.patient_client().await?, test.patient_client().await?, test.name());
     let (first, lock) = (other.acquire(&name).await?.into_guard(), client.lock(&name));

@@ -7,7 +7,7 @@ use super::{
     Engine, HeldLock, Settings,
     cleanup::ReleaseOnDrop,
     close_called, closed,
-    local_queue::{Head, Ticket, Turn},
+    local_queue::{Head, Ticket},
     waiting::{Next, Pause, Waiter},
 };
 use crate::{
@@ -33,7 +33,7 @@ impl Engine {
             if deadline.is_some_and(|deadline| deadline <= self.requests.clock.now()) {
                 self.wait_for_own_releases(name).await;
             }
-            let ticket = self.queues.enter(name, self.turn(settings.shares))?;
+            let ticket = self.queues.enter(name)?;
             let Some(head) = self.become_head(ticket, settings.shares, deadline).await? else {
                 return Ok(None);
             };
@@ -60,8 +60,7 @@ impl Engine {
         self.check_shares(name, settings.shares)?;
         let now = self.requests.clock.now();
         self.wait_for_own_releases(name).await;
-        // Ask alone. On etcd, a claim that does not queue must start over whenever another claim joins.
-        let ticket = self.queues.enter(name, Turn::Alone)?;
+        let ticket = self.queues.enter(name)?;
         let head = if settings.shares == Shares::ALL {
             ticket.try_become_head().then(|| ticket.into_head())
         } else {
@@ -73,15 +72,6 @@ impl Engine {
         match lock.as_ref().and_then(|lock| lock.ended()) {
             Some(ended) => Err(lost_before_use(name, ended)),
             None => Ok(lock),
-        }
-    }
-
-    /// Lets only readers ask together, because programs may rely on the order of a semaphore's permits.
-    fn turn(&self, shares: Shares) -> Turn {
-        if shares == Shares::ONE && self.guarantees().readers_ask_together {
-            Turn::Together
-        } else {
-            Turn::Alone
         }
     }
 

@@ -1,6 +1,5 @@
 use std::{
     collections::{HashMap, hash_map::Entry},
-    mem,
     sync::Arc,
 };
 
@@ -12,23 +11,10 @@ use crate::{
     backend::{Moment, Mutex, Shares},
 };
 
-/// The number of places at the head of a queue, and thus the most readers that ask for a lock together.
-const PLACES: u32 = 16;
-
-/// Whether a task shares the head of its queue with others.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Turn {
-    /// The task needs all [`PLACES`], so it keeps its order with respect to every other task.
-    Alone,
-    /// The task needs one place. The server decides the order of tasks that are heads at the same time.
-    Together,
-}
-
 /// The tasks of this process that want a lock, in one queue for each name.
 ///
 /// Only the head of a queue sends requests. So a thousand waiting tasks cost the server no more than one, and
-/// within a process locks are granted in order. The exception is that consecutive readers can take their [`Turn`]
-/// together. A queue exists while a task is in it.
+/// within a process locks are granted in order. A queue exists while a task is in it.
 #[derive(Debug)]
 pub(crate) struct LocalQueues {
     queues: Mutex<Queues>,
@@ -45,7 +31,8 @@ struct Queues {
 
 #[derive(Debug)]
 struct LocalQueue {
-    /// The free [`PLACES`]. Tokio's semaphore is fair, so a reader cannot take a place for which a writer is waiting.
+    /// A semaphore whose only permit belongs to the head of the queue. Tokio's semaphore is fair, which keeps the tasks
+    /// in order.
     head: Semaphore,
     last_head: Mutex<LastHead>,
     answered: Notify,
@@ -60,8 +47,8 @@ struct LastHead {
     /// The previous head's guard, if that task acquired the lock exclusively while other tasks were waiting. The next
     /// head takes this value, and waits briefly for the guard to end.
     guard: Option<PreviousGuard>,
-    /// How many heads have found the lock busy and keep waiting. The lock is then busy for every task behind them.
-    waiting: usize,
+    /// Whether the current head has found the lock busy and keeps waiting. No task overtakes it, however small its claim.
+    is_waiting: bool,
 }
 
 /// Information about the guard of the task that was previously first in the queue.
@@ -79,7 +66,6 @@ pub(crate) struct Ticket {
     queues: Arc<LocalQueues>,
     queue: Arc<LocalQueue>,
     name: Name,
-    places: u32,
 }
 
 /// The first place in the queue of a name. Dropping it makes the next task the head.
@@ -88,7 +74,6 @@ pub(crate) struct Head {
     ticket: Ticket,
     /// The time at which the previous task's guard ended, if this task was waiting for that guard.
     pub(crate) notified_at: Option<Moment>,
-    is_waiting: bool,
 }
 
 impl LocalQueues {
@@ -97,7 +82,7 @@ impl LocalQueues {
     }
 
     /// Joins the end of the queue for the lock `name`.
-    pub(crate) fn enter(self: &Arc<Self>, name: &Name, turn: Turn) -> Result<Ticket> {
+    pub(crate) fn enter(self: &Arc<Self>, name: &Name) -> Result<Ticket> {
         let Queues { by_name, tickets: total } = &mut *self.queues.lock();
         let entry = by_name.entry(name.clone());
         let here = if let Entry::Occupied(queue) = &entry { queue.get().1 } else { 0 };
@@ -113,11 +98,7 @@ impl LocalQueues {
         let (queue, tickets) = entry.or_insert_with(|| (Arc::new(LocalQueue::new()), 0));
         *tickets += 1;
         *total += 1;
-        let places = match turn {
-            Turn::Alone => PLACES,
-            Turn::Together => 1,
-        };
-        Ok(Ticket { queues: self.clone(), queue: queue.clone(), name: name.clone(), places })
+        Ok(Ticket { queues: self.clone(), queue: queue.clone(), name: name.clone() })
     }
 
     /// Returns how many tasks are in all queues.
@@ -128,7 +109,7 @@ impl LocalQueues {
 
 impl LocalQueue {
     fn new() -> Self {
-        Self { head: Semaphore::new(PLACES as usize), last_head: Mutex::default(), answered: Notify::new() }
+        Self { head: Semaphore::new(1), last_head: Mutex::default(), answered: Notify::new() }
     }
 }
 
@@ -141,17 +122,16 @@ impl Ticket {
     ///
     /// If the future is dropped, the next call waits at the end of the queue.
     pub(crate) async fn become_head(&self) {
-        let places = self.queue.head.acquire_many(self.places).await;
-        places.expect("the semaphore of a queue is never closed").forget();
+        self.queue.head.acquire().await.expect("the semaphore of a queue is never closed").forget();
     }
 
     /// Returns `true` if this ticket is first in the queue, in which case you must call [`into_head`](Self::into_head).
     pub(crate) fn try_become_head(&self) -> bool {
-        self.queue.head.try_acquire_many(self.places).map(SemaphorePermit::forget).is_ok()
+        self.queue.head.try_acquire().map(SemaphorePermit::forget).is_ok()
     }
 
     pub(crate) fn into_head(self) -> Head {
-        Head { ticket: self, notified_at: None, is_waiting: false }
+        Head { ticket: self, notified_at: None }
     }
 
     /// Waits until the head of the queue knows that the lock is busy for a claim of `wanted` shares. If the head's last
@@ -163,7 +143,7 @@ impl Ticket {
             match &*self.queue.last_head.lock() {
                 LastHead { answer: Some(Err(error)), .. } => return Err(error.clone()),
                 LastHead { answer: Some(Ok(busy_from)), .. } if *busy_from <= wanted => return Ok(()),
-                LastHead { waiting: 1.., .. } => return Ok(()),
+                LastHead { is_waiting: true, .. } => return Ok(()),
                 _ => {}
             }
             answered.await;
@@ -189,34 +169,27 @@ impl Head {
     }
 
     /// Tells the other tasks in the queue that this task is waiting for the lock, so the lock is busy for all of them.
-    pub(crate) fn keeps_waiting(&mut self) {
-        if !mem::replace(&mut self.is_waiting, true) {
-            self.ticket.queue.last_head.lock().waiting += 1;
-        }
+    pub(crate) fn keeps_waiting(&self) {
+        self.ticket.queue.last_head.lock().is_waiting = true;
         self.ticket.queue.answered.notify_waiters();
     }
 
     /// Tells the other tasks in the queue that this task holds the lock until `guard_ended` is cancelled. `found_free`
     /// says whether this task got the lock at its first request.
-    pub(crate) fn acquired(&mut self, guard_ended: &CancellationToken, found_free: bool) {
+    pub(crate) fn acquired(&self, guard_ended: &CancellationToken, found_free: bool) {
         // The map and each ticket hold one reference, so a third reference means that another task is waiting.
         let others_wait = Arc::strong_count(&self.ticket.queue) > 2;
         let guard = others_wait.then(|| PreviousGuard { ended: guard_ended.clone(), found_free });
-        self.holds(Shares::ONE, guard);
+        *self.ticket.queue.last_head.lock() =
+            LastHead { answer: Some(Ok(Shares::ONE)), guard, is_waiting: false };
+        self.ticket.queue.answered.notify_waiters();
     }
 
     /// Tells the other tasks that this head holds part of the lock. The lock is now busy for exclusive claims, whereas
     /// shared claims must ask the server.
-    pub(crate) fn acquired_part(&mut self) {
-        self.holds(Shares::ALL, None);
-    }
-
-    fn holds(&mut self, busy_from: Shares, guard: Option<PreviousGuard>) {
-        let mut last_head = self.ticket.queue.last_head.lock();
-        let waiting = last_head.waiting - usize::from(mem::take(&mut self.is_waiting));
-        *last_head = LastHead { answer: Some(Ok(busy_from)), guard, waiting };
-        drop(last_head);
-        self.ticket.queue.answered.notify_waiters();
+    pub(crate) fn acquired_part(&self) {
+        *self.ticket.queue.last_head.lock() = LastHead::default();
+        self.answered(Ok(Shares::ALL));
     }
 
     /// Removes and returns the previous task's guard information, so that only one task waits for that guard to end.
@@ -227,10 +200,8 @@ impl Head {
 
 impl Drop for Head {
     fn drop(&mut self) {
-        if self.is_waiting {
-            self.ticket.queue.last_head.lock().waiting -= 1;
-        }
-        self.ticket.queue.head.add_permits(self.ticket.places as usize);
+        self.ticket.queue.last_head.lock().is_waiting = false;
+        self.ticket.queue.head.add_permits(1);
     }
 }
 
@@ -260,9 +231,9 @@ mod tests {
     async fn tasks_become_head_in_order_and_an_empty_queue_is_removed() {
         let queues = Arc::new(LocalQueues::new(10));
         let (a, b, c) = (
-            queues.enter(&name("x"), Turn::Alone).unwrap(),
-            queues.enter(&name("x"), Turn::Alone).unwrap(),
-            queues.enter(&name("x"), Turn::Alone).unwrap(),
+            queues.enter(&name("x")).unwrap(),
+            queues.enter(&name("x")).unwrap(),
+            queues.enter(&name("x")).unwrap(),
         );
         assert!(a.try_become_head() && !b.try_become_head());
         let first = a.into_head();
@@ -289,11 +260,11 @@ mod tests {
     fn only_the_next_head_learns_of_a_guard() {
         let queues = Arc::new(LocalQueues::new(10));
         let head = || {
-            let ticket = queues.enter(&name("x"), Turn::Alone).unwrap();
+            let ticket = queues.enter(&name("x")).unwrap();
             assert!(ticket.try_become_head());
             ticket.into_head()
         };
-        let _behind = queues.enter(&name("x"), Turn::Alone).unwrap();
+        let _behind = queues.enter(&name("x")).unwrap();
         for found_free in [true, false] {
             assert!(head().take_previous_guard().is_none());
             head().acquired(&CancellationToken::new(), found_free);
@@ -304,20 +275,15 @@ mod tests {
     #[test]
     fn waiters_are_limited_for_one_name_and_for_all() {
         let queues = Arc::new(LocalQueues::new(2));
-        let _x =
-            [queues.enter(&name("x"), Turn::Alone).unwrap(), queues.enter(&name("x"), Turn::Alone).unwrap()];
-        assert_eq!(queues.enter(&name("x"), Turn::Alone).unwrap_err().kind(), ErrorKind::TooManyWaiters);
-        let others: Vec<Ticket> =
-            (0..18).map(|i| queues.enter(&name(&format!("n{i}")), Turn::Alone).unwrap()).collect();
-        assert_eq!(
-            queues.enter(&name("one more"), Turn::Alone).unwrap_err().kind(),
-            ErrorKind::TooManyWaiters
-        );
+        let _x = [queues.enter(&name("x")).unwrap(), queues.enter(&name("x")).unwrap()];
+        assert_eq!(queues.enter(&name("x")).unwrap_err().kind(), ErrorKind::TooManyWaiters);
+        let others: Vec<Ticket> = (0..18).map(|i| queues.enter(&name(&format!("n{i}"))).unwrap()).collect();
+        assert_eq!(queues.enter(&name("one more")).unwrap_err().kind(), ErrorKind::TooManyWaiters);
         assert!(
             !queues.queues.lock().by_name.contains_key(&name("one more")),
             "a refused task left a queue behind"
         );
         drop(others);
-        assert!(queues.enter(&name("one more"), Turn::Alone).is_ok());
+        assert!(queues.enter(&name("one more")).is_ok());
     }
 }

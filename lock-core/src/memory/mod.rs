@@ -222,7 +222,6 @@ fn guarantees() -> Guarantees {
     guarantees.record_wakeup = Wakeup::Push;
     guarantees.inspection = true;
     guarantees.shares = true;
-    guarantees.readers_ask_together = true;
     guarantees
 }
 

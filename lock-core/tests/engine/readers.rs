@@ -1,4 +1,4 @@
-//! Tests which tasks of one process ask for a lock together.
+//! Tests that the readers of one process ask for a lock one after the other.
 
 use lock_core::{Guard, Lock};
 use tokio::{
@@ -20,19 +20,19 @@ async fn start(lock: Lock) -> JoinHandle<Guard> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn sixteen_readers_ask_together_but_permits_and_writers_ask_alone() {
+async fn many_waiting_tasks_have_one_claim_in_the_queue_of_the_server() {
     let world = World::new();
     let ((ours, _), (theirs, _)) = (world.client(), world.client());
-    for (lock, expected) in [
-        (ours.lock("read").unwrap().shared(), 16),
-        (ours.semaphore("permits", 65_536).unwrap(), 1),
-        (ours.lock("write").unwrap(), 1),
+    for lock in [
+        ours.lock("read").unwrap().shared(),
+        ours.semaphore("permits", 65_536).unwrap(),
+        ours.lock("write").unwrap(),
     ] {
         let _holder = theirs.lock(lock.name()).unwrap().acquire().await.unwrap();
         for _ in 0..20 {
             drop(start(lock.clone()).await);
         }
-        assert_eq!(lock.status().await.unwrap().waiting.len(), expected, "{}", lock.name());
+        assert_eq!(lock.status().await.unwrap().waiting.len(), 1, "{}", lock.name());
     }
 }
 
@@ -42,30 +42,18 @@ async fn no_reader_overtakes_a_writer_of_its_own_or_of_another_process() {
         let world = World::new();
         let [ours, theirs] = [(); 2].map(|()| world.client().0.lock("a").unwrap());
         let holder = theirs.acquire().await.unwrap();
-        let earlier = [start(ours.shared()).await, start(ours.shared()).await];
+        let earlier = start(ours.shared()).await;
         let writer = start(if is_own { ours.clone() } else { theirs }).await;
         let later = start(ours.shared()).await;
         holder.release().await.unwrap();
-        for reader in earlier {
-            let reader = reader.await.unwrap();
-            assert!(ours.shared().try_acquire().await.unwrap().is_none() && !writer.is_finished());
-            reader.release().await.unwrap();
-        }
+        let reader = earlier.await.unwrap();
+        assert!(ours.shared().try_acquire().await.unwrap().is_none() && !writer.is_finished());
+        reader.release().await.unwrap();
         let writer = writer.await.unwrap();
         assert!(!later.is_finished());
         writer.release().await.unwrap();
         assert!(later.await.unwrap().is_held());
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_writer_that_gives_up_leaves_its_places_to_the_readers() {
-    let lock = World::new().client().0.lock("a").unwrap();
-    let _holder = lock.acquire().await.unwrap();
-    let (_first, writer) = (start(lock.shared()).await, start(lock.clone()).await);
-    writer.abort();
-    let _second = start(lock.shared()).await;
-    assert_eq!(lock.status().await.unwrap().waiting.len(), 2);
 }
 
 #[tokio::test(start_paused = true)]
