@@ -4,8 +4,9 @@ use std::{io, ops::Range, time::SystemTime};
 
 pub use crate::backend::{
     config::{
-        stray_password::{STRAY_PASSWORD, password_start},
-        url::follow_url_file,
+        redaction::Redaction,
+        stray_password::{password_start, stray_password_error},
+        url::{follow_url_file, location_hash},
     },
     network::{
         credentials::Credentials,
@@ -22,8 +23,23 @@ pub use crate::recipes::jobs::stored::job_index::{JobList, job_list};
 pub use crate::shell::shell_quoted;
 use crate::{
     Error, Lock, Result,
+    backend::{Login, Url},
     recipes::{History, Outcome, Run},
 };
+
+impl Redaction {
+    /// Returns what errors about the text of this URL must hide.
+    #[must_use]
+    pub fn of_url(url: &Url) -> Self {
+        url.redaction
+    }
+
+    /// Returns what errors about connecting with this login must hide.
+    #[must_use]
+    pub fn of_login(login: &Login) -> Self {
+        login.redaction
+    }
+}
 
 /// Returns `true` if the error is transient, or is a refused login of a client that has worked before.
 #[must_use]

@@ -10,6 +10,7 @@ use std::{fmt, sync::Arc};
 
 use async_trait::async_trait;
 use lock_core::{
+    __private::Redaction,
     Error, ErrorKind, FencingToken, Name, Result,
     backend::{
         Attempt, Backend, BackgroundThread, Batches, Claim, Connections, Owner, RecordNotification,
@@ -75,10 +76,13 @@ impl EtcdBackend {
     /// # Ok(()) }
     /// ```
     pub async fn connect(options: EtcdOptions) -> Result<Self> {
-        if let Some(prefix) = options.prefix.with_trailing_slash() {
+        Redaction::of_login(&options.login).apply(Self::connect_unredacted(options).await)
+    }
+
+    async fn connect_unredacted(options: EtcdOptions) -> Result<Self> {
+        if options.prefix.with_trailing_slash().is_some() {
             warn!(
                 target: "polylock::url",
-                prefix,
                 "the etcd prefix ends with a slash; clients that leave it out have other locks, and are not excluded"
             );
         }

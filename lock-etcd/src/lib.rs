@@ -69,12 +69,6 @@ pub const DRIVER: Driver = Driver {
     example: "etcd://127.0.0.1:2379",
     guarantees: guarantees::least,
     remedies: &[],
-    connect: |url| {
-        connecting(async {
-            let options = EtcdOptions::from_url(url)?;
-            let login = options.login.clone();
-            EtcdBackend::connect(options).await.map_err(|error| login.redact(error))
-        })
-    },
+    connect: |url| connecting(async { EtcdBackend::connect(EtcdOptions::from_url(url)?).await }),
     key: |url, name| Ok(EtcdOptions::from_url(url.clone())?.prefix.lock(name)),
 };

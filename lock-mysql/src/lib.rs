@@ -54,13 +54,7 @@ pub const DRIVER: Driver = Driver {
     example: "mysql://locks@db.internal/app?password_file=/run/secrets/mysql",
     guarantees: guarantees::minimum,
     remedies: guarantees::REMEDIES,
-    connect: |url| {
-        connecting(async {
-            let options = MysqlOptions::from_url(url)?;
-            let login = options.sql.login.clone();
-            MysqlBackend::connect(options).await.map_err(|error| login.redact(error))
-        })
-    },
+    connect: |url| connecting(async { MysqlBackend::connect(MysqlOptions::from_url(url)?).await }),
     key: |url, name| {
         let options = MysqlOptions::from_url(url.clone())?;
         Ok(options.table.row(&options.sql.database, name))

@@ -80,12 +80,6 @@ pub const DRIVER: Driver = Driver {
     example: "postgres://locks@db.internal/app?password_file=/run/secrets/postgres",
     guarantees: guarantees::minimum,
     remedies: guarantees::REMEDIES,
-    connect: |url| {
-        connecting(async {
-            let options = PostgresOptions::from_url(url)?;
-            let login = options.sql.login.clone();
-            PostgresBackend::connect(options).await.map_err(|error| login.redact(error))
-        })
-    },
+    connect: |url| connecting(async { PostgresBackend::connect(PostgresOptions::from_url(url)?).await }),
     key: |url, name| Ok(PostgresOptions::from_url(url.clone())?.schema.row(name)),
 };

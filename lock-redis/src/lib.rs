@@ -93,11 +93,7 @@ pub const DRIVER: Driver = Driver {
         if is_quorum(&url) {
             connecting(async { RedisQuorum::connect(QuorumOptions::from_url(url)?).await })
         } else {
-            connecting(async {
-                let options = RedisOptions::from_url(url)?;
-                let login = options.login.clone();
-                RedisBackend::connect(options).await.map_err(|error| login.redact(error))
-            })
+            connecting(async { RedisBackend::connect(RedisOptions::from_url(url)?).await })
         }
     },
     key: |url, name| Ok(servers(url)?[0].prefix.keys(name).lock),

@@ -1,6 +1,10 @@
 use std::{sync::Arc, time::Duration};
 
-use lock_core::{__private::Logins, Error, Result, backend::current_runtime};
+use lock_core::{
+    __private::{Logins, Redaction},
+    Error, Result,
+    backend::current_runtime,
+};
 use lock_document::DocumentBackend;
 
 use crate::{
@@ -45,6 +49,10 @@ impl S3Backend {
     /// # Ok(()) }
     /// ```
     pub async fn connect(options: S3Options) -> Result<Self> {
+        Redaction::of_login(&options.login).apply(Self::connect_unredacted(options).await)
+    }
+
+    async fn connect_unredacted(options: S3Options) -> Result<Self> {
         current_runtime()?;
         let (mut protocol, keys) = (options.protocol, &options.keys);
         let context = |place, key_service, given_keys| {

@@ -57,12 +57,6 @@ pub const DRIVER: Driver = Driver {
     example: "zookeeper://zk1:2181,zk2:2181,zk3:2181/locks",
     guarantees: guarantees::least,
     remedies: &[],
-    connect: |url| {
-        connecting(async {
-            let options = ZookeeperOptions::from_url(url)?;
-            let login = options.login.clone();
-            ZookeeperBackend::connect(options).await.map_err(|error| login.redact(error))
-        })
-    },
+    connect: |url| connecting(async { ZookeeperBackend::connect(ZookeeperOptions::from_url(url)?).await }),
     key: |url, name| Ok(ZookeeperOptions::from_url(url.clone())?.root.directory(name)),
 };

@@ -70,7 +70,7 @@ class Locks:
 
     def __init__(self, native: _native.Locks) -> None:
         self._native = native
-        self._server = native if native.is_private else native.masked_url
+        self._server = native if native.is_private else native.store_id
 
     def lock(
         self,

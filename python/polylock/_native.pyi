@@ -24,6 +24,7 @@ class Logs:
 
 class Locks:
     masked_url: str
+    store_id: str
     is_private: bool
     def __init__(
         self, url: object, ttl: object, grace: object, max_hold: object, label: object, observer: int | None

@@ -60,6 +60,12 @@ impl Locks {
         Ok(Self { driver, url, options, observer, masked_url, session, session_of_test, all_sessions })
     }
 
+    /// Returns a text that identifies the store. The masked URL alone may hide the part in which two URLs differ.
+    #[getter]
+    fn store_id(&self) -> String {
+        format!("{} {:x}", self.masked_url, lock_core::__private::location_hash(&self.url))
+    }
+
     /// Returns `true` for an unnamed `memory:` store, which no other client can reach.
     #[getter]
     fn is_private(&self) -> bool {

@@ -13,6 +13,15 @@ import polylock
 from support import Server, until
 
 
+@pytest.mark.parametrize("url", ["memory:{}@x", "memory:password={}"])
+def test_stores_whose_urls_are_masked_alike_have_separate_locks(url):
+    with (
+        polylock.connect(url.format("alice")).lock("n", wait=5) as first,
+        polylock.connect(url.format("bob")).lock("n", wait=5) as second,
+    ):
+        assert first.held and second.held
+
+
 def test_a_block_holds_the_lock_and_tokens_grow(locks: polylock.Locks, server: Server, name: str) -> None:
     with locks.lock(name, ttl=timedelta(minutes=10)) as first:
         first.check()

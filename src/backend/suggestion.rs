@@ -1,17 +1,18 @@
 //! Suggests a polylock URL for a server address that is written in another tool's format.
 
-use lock_core::__private::{STRAY_PASSWORD, password_start};
+use lock_core::__private::{Redaction, password_start, stray_password_error};
 
 use super::{Address, MaskedUrl, Url};
 
 /// Returns a message that suggests a polylock URL, if `text` is an address in a known format of another tool.
 pub(super) fn suggestion(text: &str) -> Option<String> {
-    let masked = |url: String| Some(Url::parse(&url).ok().filter(|url| url.authority().is_ok())?.masked());
+    let is_sound = |url: &Url| url.authority().is_ok() && Redaction::of_url(url) == Redaction::None;
+    let masked = |url: String| Some(Url::parse(&url).ok().filter(is_sound)?.masked());
     if let Some(url) = with_scheme(text).and_then(masked) {
         return Some(format!("the URL has no scheme; write for example {url}"));
     }
     if !text.contains("://") && password_start(text).is_some() {
-        return Some(STRAY_PASSWORD.into());
+        return Some(stray_password_error().to_string());
     }
     if let Some(url) = of_sentinels(text) {
         return Some(format!(

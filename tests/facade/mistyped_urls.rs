@@ -1,39 +1,37 @@
-//! However a URL is pasted or mistyped, its password is not shown and is not used as anything else.
+//! However a URL is pasted or mistyped, its password appears in no error and in no displayed URL.
+
+use std::time::Duration;
 
 use fastrand::Rng;
 use polylock::{
-    Name, Options, Result,
-    backend::{self, Url, driver_for, drivers},
+    Error, ErrorKind, Name, Options, Result,
+    backend::{self, Login, Url, driver_for, drivers},
 };
 
 const SECRET: &str = "s3cr3t";
 
-/// Returns all that polylock shows of a URL, and all that it reads from it, without connecting.
+/// Returns all that polylock shows of a URL without connecting.
 fn shown(text: &str) -> String {
     let url = Url::parse(text).map(|url| format!("{url:?} {} {:?}", url.masked(), url.authority()));
-    format!("{url:?} {:?}", settings(text)).to_lowercase()
+    format!("{url:?} {:?} {:?} {:?}", validate(text), connection_error(text), backend::scratch(text))
+        .to_lowercase()
 }
 
-fn settings(text: &str) -> Result<String> {
+/// Reads all settings of a URL, which `key` does without connecting.
+fn validate(text: &str) -> Result<()> {
     let (driver, mut url) = (driver_for(text)?, Url::parse(text)?);
-    let common = url.take_core_options(Options::default())?;
-    let key = (driver.key)(&url, &Name::new("n")?)?;
-    let own = match driver.name {
-        // These have no login, and a directory or a store may have any name.
-        "file" | "memory" => return Ok(format!("{common:?}")),
-        "memcached" => format!("{:?}", backend::memcached::MemcachedOptions::from_url(url)),
-        "mysql" => format!("{:?}", backend::mysql::MysqlOptions::from_url(url)),
-        "postgres" => format!("{:?}", backend::postgres::PostgresOptions::from_url(url)),
-        "redis" => format!("{:?}", backend::redis::RedisOptions::from_url(url)),
-        "s3" => format!("{:?}", backend::s3::S3Options::from_url(url)),
-        "zookeeper" => format!("{:?}", backend::zookeeper::ZookeeperOptions::from_url(url)),
-        #[cfg(feature = "etcd")]
-        "etcd" => format!("{:?}", backend::etcd::EtcdOptions::from_url(url)),
-        #[cfg(feature = "kubernetes")]
-        "kubernetes" => format!("{:?}", backend::kubernetes::KubernetesOptions::from_url(url)),
-        other => panic!("the options of {other} are not checked"),
-    };
-    Ok(format!("{common:?} {key} {own}"))
+    url.take_core_options(Options::default())?;
+    (driver.key)(&url, &Name::new("n")?).map(drop)
+}
+
+/// Returns what remains of a connection error that quotes every setting except the password.
+fn connection_error(text: &str) -> Result<Error> {
+    let mut url = Url::parse(text)?;
+    let authority = url.authority()?;
+    let options = ["label", "prefix", "user", "ca", "password_file"].map(|key| url.option(key));
+    let quoted = format!("{:?} {} {} {options:?}", authority.user, authority.servers, authority.path);
+    let login = Login::new(Duration::ZERO).read(&mut url, &authority, &[])?;
+    Ok(login.redact(Error::new(ErrorKind::Unavailable, quoted)))
 }
 
 /// Builds a URL in which a few separators are missing, doubled or wrong, or which was pasted twice.
@@ -74,7 +72,7 @@ fn no_mistake_in_a_url_reveals_its_password() {
     for scheme in schemes.chain(&["", "sentinel", "jdbc:postgresql", "pigeon"]) {
         for _ in 0..300 {
             let url = mistyped(scheme, &mut random);
-            accepted += usize::from(settings(&url).is_ok());
+            accepted += usize::from(validate(&url).is_ok());
             leaks.extend(Some(shown(&url)).filter(|shown| shown.contains(SECRET)).map(|shown| (url, shown)));
         }
     }
@@ -83,7 +81,7 @@ fn no_mistake_in_a_url_reveals_its_password() {
 }
 
 #[test]
-fn the_end_of_a_stray_password_does_not_become_the_host() {
+fn a_host_that_may_be_the_end_of_a_stray_password_is_hidden() {
     for start in [
         "mysql://me@db:3306;Pwd=",
         "redis://db:6379,pass=",
@@ -115,9 +113,25 @@ fn a_correct_url_may_mention_a_password() {
         "redis://db/0?label=job:me@web",
         "postgres://me@db/password?password_file=/run/password",
         "postgres://me@db/app?password=a:b@c",
+        "redis://me:1#Pass=2@db",
+        "redis://me:a@password=1@db",
+        "redis://me:1/password=1@db",
+        "redis://db/0?label=docker://app:1@sha256:ab",
+        "redis://db/0?prefix=a,pass=1:",
+        "postgres://me@db/app?options=-c%20app.password=x",
+        "mysql://me@db/app?label=reset-password=1",
+        "memcached://db?prefix=password=",
+        "zookeeper://db/password=1",
         "zookeeper://db/team@prod",
         "file:///var/password=1/a:b@c",
     ] {
-        settings(url).expect(url);
+        validate(url).expect(url);
     }
+}
+
+#[test]
+fn the_url_of_a_scratch_namespace_hides_a_stray_password_too() {
+    let scratch = backend::scratch(&format!("redis://db:1?prefix=a?pwd={SECRET}%40b")).unwrap();
+    validate(&scratch.url()).unwrap();
+    assert!(scratch.url().contains(SECRET) && !shown(&scratch.url()).contains(SECRET));
 }

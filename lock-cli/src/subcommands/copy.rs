@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, convert::identity, path::PathBuf, time::Duration};
 
+use lock_core::__private::location_hash;
 use polylock::{ErrorKind, FencingToken, Locks, Name, Options, recipes::Copied};
 
 use crate::{
@@ -42,10 +43,10 @@ fn find(flag: &str, url: Option<String>, url_file: Option<PathBuf>) -> Result<Lo
 }
 
 /// Returns the parts of a URL that can choose where the locks are: its address, and its backend's options with their
-/// values.
-fn identity_of(location: &Location) -> BTreeSet<String> {
+/// values. The hash covers the parts that are masked because they look like a password.
+fn identity_of(location: &Location) -> (BTreeSet<String>, u64) {
     let url = location.url.masked().without(Options::URL_KEYS).to_string();
-    url.split(['?', '&']).map(str::to_owned).collect()
+    (url.split(['?', '&']).map(str::to_owned).collect(), location_hash(&location.url))
 }
 
 async fn copy_all(what: &args::Copy, from: &Locks, to: &Locks) -> Result<u8, Failure> {

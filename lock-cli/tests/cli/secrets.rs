@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use lock_conformance::support::free_port;
+use polylock::{ErrorKind, backend::driver_for};
 use rustix::process::Pid;
 
 use crate::support::{Place, Process, Redis, pid_in, polylock, run_at, supervisor_of, text, until};
@@ -118,6 +120,40 @@ fn a_pasted_connection_string_is_never_repeated_with_its_password() {
         for arguments in [&[][..], &["key", "n"], &["key", "n", "--url-file"], &["run", "n", "--ttl"]] {
             refusal(arguments, url);
         }
+    }
+}
+
+#[test]
+fn a_misplaced_password_causes_one_warning_and_is_hidden_while_connecting() {
+    let (place, port) = (Place::new(), free_port());
+    let (server, stray) = (format!("127.0.0.1:{port}"), format!(";password={SECRET}"));
+    // In these URLs, the server could be the end of the password.
+    let with_login = [
+        ("redis", ""),
+        ("redis-cluster", ""),
+        ("redis-sentinel", "/main"),
+        ("etcd", ""),
+        ("zookeeper", ""),
+        ("mysql", "/app"),
+        ("postgres", "/app"),
+    ];
+    let with_login = with_login.map(|(scheme, path)| format!("{scheme}://db:1{stray}@{server}{path}"));
+    let others = [
+        format!("redis-quorum://db:1{stray}@{server},127.0.0.2:{port},127.0.0.3:{port}"),
+        format!("etcd://{server}/app{stray}/"),
+        format!("memcached://{server}?tls=verify&ca=/missing{stray}"),
+        format!("s3://dummy:dummy@bucket/locks{stray}?endpoint=http://{server}"),
+        format!("kubernetes:?kubeconfig={}{stray}", place.path("config").display()),
+        format!("file:///dev/null/locks{stray}"),
+    ];
+    let is_built =
+        |url: &&String| !driver_for(url).is_err_and(|error| error.kind() == ErrorKind::Unsupported);
+    for url in with_login.iter().chain(&others).filter(is_built) {
+        let output = polylock().args(["check", "-vvv", url]).output().unwrap();
+        let shown = [text(&output.stderr), text(&output.stdout)].concat();
+        assert_eq!(shown.matches("is used as written").count(), 1, "{url}: {shown}");
+        assert!(shown.contains("hidden") && !shown.contains(SECRET), "{url}: {shown}");
+        assert!(!url.contains("db:1") || !shown.contains(&server), "{url}: {shown}");
     }
 }
 

@@ -30,7 +30,7 @@ const PROBE_AFTER: Duration = Duration::from_millis(500);
 
 /// Opens sockets with the settings of a [`Login`], and diagnoses TLS failures.
 pub(crate) struct Dialer {
-    login: Login,
+    pub(super) login: Login,
     credentials: Credentials,
     tls: Option<Reloading>,
     logins: Logins,

@@ -2,6 +2,7 @@ use std::fmt;
 
 use percent_encoding::percent_decode_str;
 
+use super::redaction::Redaction;
 use crate::backend::Address;
 
 /// The part of a server's URL before its options: `//[user[:password]@]servers[/path]`. All fields except `servers` are
@@ -19,8 +20,7 @@ pub struct Authority {
     pub servers: String,
     /// The part after the first slash.
     pub path: String,
-    /// Whether the servers and the start of the path could also be the end of a password, as in `me:p@ss/word@host`.
-    pub(super) is_ambiguous: bool,
+    pub(super) redaction: Redaction,
 }
 
 impl Authority {
@@ -31,12 +31,13 @@ impl Authority {
         let (servers, path) = location.split_once('/').unwrap_or((location, ""));
         let decoded = |text| percent_decode_str(text).decode_utf8().ok().map(String::from);
         let unless_empty = |text: String| Some(text).filter(|text| !text.is_empty());
+        let is_ambiguous = path.contains('@') && (!login.is_empty() || servers.contains(':'));
         Some(Self {
             user: unless_empty(decoded(user)?),
             password: unless_empty(decoded(password)?),
             servers: servers.into(),
             path: decoded(path)?,
-            is_ambiguous: path.contains('@') && (!login.is_empty() || servers.contains(':')),
+            redaction: if is_ambiguous { Redaction::AmbiguousLogin } else { Redaction::None },
         })
     }
 }
@@ -60,7 +61,7 @@ pub(super) fn are_servers(text: &str) -> bool {
 impl fmt::Debug for Authority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("Authority");
-        if !self.is_ambiguous {
+        if self.redaction == Redaction::None {
             out.field("servers", &self.servers).field("path", &self.path);
         }
         out.finish_non_exhaustive()

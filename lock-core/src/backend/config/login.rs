@@ -1,6 +1,6 @@
-use std::{error::Error as _, fmt, io, iter, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
-use super::url::UrlFile;
+use super::{redaction::Redaction, url::UrlFile};
 use crate::{
     Error, Result,
     backend::{Authority, MaskedUrl, Password, Tls, TlsMode, TlsSpelling, Url},
@@ -39,8 +39,7 @@ pub struct Login {
     spellings: Vec<TlsSpelling>,
     /// The plain and the secure scheme, such as `redis` and `rediss`, if the scheme selects TLS.
     schemes: Option<[String; 2]>,
-    /// Whether the URL's servers and path could be part of its password.
-    is_ambiguous: bool,
+    pub(crate) redaction: Redaction,
     /// The backend's default for `connect_timeout`, unless the URL has set that option.
     default_connect_timeout: Option<Duration>,
     url_file: Option<Arc<UrlFile>>,
@@ -63,7 +62,7 @@ impl Login {
             url,
             spellings: vec![TlsSpelling::OWN],
             schemes,
-            is_ambiguous: false,
+            redaction: Redaction::None,
             default_connect_timeout: Some(connect_timeout),
             url_file: None,
         }
@@ -79,7 +78,8 @@ impl Login {
     pub fn read(mut self, url: &mut Url, authority: &Authority, spellings: &[TlsSpelling]) -> Result<Self> {
         self.url = Some(url.masked());
         self.spellings = [spellings, &[TlsSpelling::OWN]].concat();
-        self.is_ambiguous = authority.is_ambiguous;
+        self.redaction = authority.redaction;
+        url.warn_if_suspect();
         self.user.clone_from(&authority.user);
         self.password = url.take_password(authority.password.clone())?;
         self.tls = Tls::take(url, &self.spellings)?;
@@ -153,30 +153,18 @@ impl Login {
     ///
     /// `me:p@ss/word@host` is a valid URL for the server `ss` and the path `word@host`, but its author may have meant the
     /// password `p@ss/word`. For such a URL, the returned error explains how to encode it, and keeps only the kinds of the
-    /// error and of its I/O error. For any other URL, the error is returned unchanged.
+    /// error and of its I/O error. The same applies to a URL that seems to have a password in its path or in an ordinary
+    /// option. For any other URL, the error is returned unchanged.
     #[must_use]
     pub fn redact(&self, error: Error) -> Error {
-        if !self.is_ambiguous {
-            return error;
-        }
-        let redacted = Error::new(
-            error.kind(),
-            "could not connect (details are hidden, because the URL has an @ after a /, so part of the password \
-             may have been read as the server; write / as %2F in a password, and @ as %40 in a path)",
-        );
-        let kind = iter::successors(error.source(), |&cause| cause.source())
-            .find_map(|cause| cause.downcast_ref::<io::Error>().map(io::Error::kind));
-        match kind {
-            Some(kind) => redacted.with_source(io::Error::from(kind)),
-            None => redacted,
-        }
+        self.redaction.redact(error)
     }
 
     /// Returns a path or key prefix from the URL, with `***` for any part that [could be a password](Self::redact).
     #[must_use]
     pub fn redact_path(&self, path: &str) -> String {
         match path.rsplit_once('@') {
-            Some((_, rest)) if self.is_ambiguous => format!("***@{rest}"),
+            Some((_, rest)) if self.redaction != Redaction::None => format!("***@{rest}"),
             _ => path.to_owned(),
         }
     }
@@ -254,6 +242,8 @@ type Key = fn(&TlsSpelling) -> &'static str;
 
 #[cfg(test)]
 mod tests {
+    use std::io;
+
     use super::*;
 
     const LIBPQ: TlsSpelling = TlsSpelling {

@@ -43,8 +43,10 @@ impl MaskedUrl {
             },
         };
         let options = query.split('&').filter_map(|pair| pair.split_once('='));
-        let options =
-            options.map(|(key, value)| (key.into(), if is_secret(key) { MASK } else { value }.into()));
+        let options = options.map(|(key, value)| {
+            let is_hidden = is_secret(key) || stray_password::is_in_value(key, value);
+            (key.into(), if is_hidden { MASK } else { value }.into())
+        });
         Self { scheme: scheme.into(), rest, options: options.collect() }
     }
 

@@ -1,17 +1,38 @@
 //! Recognises a password that a mistake has put into another part of a URL.
 //!
-//! Hosts, paths and ordinary options appear in errors and logs, and are sent to servers, so such a URL is refused. Only
-//! text that is not percent-encoded counts, which leaves a way to write anything that merely looks like a password.
+//! A correct URL can look the same, so polylock refuses only a password in the list of servers or in an option's name.
+//! It uses any other such URL as written, but masks it and hides the details of its errors. Only text that is not
+//! percent-encoded counts, which leaves a way to write anything that merely looks like a password.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use percent_encoding::percent_decode_str;
 
-/// The error message for a URL with a stray password. It repeats no part of the URL.
-pub const STRAY_PASSWORD: &str = "the URL has a password in the wrong place. Write it as in \
-    rediss://:PASSWORD@HOST:PORT or postgres://USER:PASSWORD@HOST/DATABASE, with ? before the first option and & \
-    between options. In text that only looks like a password, write = as %3D and @ as %40";
+use crate::Error;
+
+pub(super) const PASSWORD_ADVICE: &str = "Write a password as in rediss://:PASSWORD@HOST:PORT or \
+    postgres://USER:PASSWORD@HOST/DATABASE, with ? before the first option and & between options. If the URL is \
+    correct, write = as %3D and @ as %40 in its password, path and values";
 
 /// The characters that separate settings in the connection strings of other clients, or in a mistyped URL.
 const SEPARATORS: [char; 8] = [',', ';', '&', '?', '#', ' ', '\t', '\n'];
+
+/// Returns the error for a URL that certainly has a stray password. It repeats no part of the URL.
+#[must_use]
+pub fn stray_password_error() -> Error {
+    Error::invalid_input(format!("the URL has a password in the wrong place. {PASSWORD_ADVICE}"))
+}
+
+/// Warns of a URL that may have a stray password. A process warns only once, because it parses its URL many times.
+pub(super) fn warn_once() {
+    static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+    if !HAS_WARNED.swap(true, Relaxed) {
+        tracing::warn!(
+            target: "polylock::url",
+            "the URL may have a password in the wrong place, and is used as written. {PASSWORD_ADVICE}"
+        );
+    }
+}
 
 /// Returns the position after the first `password=`, in any letter case, or after a short form such as `;Pwd=`.
 #[must_use]
@@ -46,14 +67,14 @@ fn may_follow_host(text: &str) -> bool {
     text.contains('@') || (text.contains(SEPARATORS) || text.contains('/')) && !is_plain
 }
 
-/// Returns `true` if an option has a password anywhere but in the value of a secret option.
-pub(super) fn is_in_option(key: &str, value: &str) -> bool {
-    key.contains('@')
-        || if is_secret(key) {
-            key.contains(':')
-        } else {
-            password_start(value).is_some() || has_login(value)
-        }
+/// Returns `true` if the name of an option contains part of a login.
+pub(super) fn is_in_key(key: &str) -> bool {
+    key.contains('@') || is_secret(key) && key.contains(':')
+}
+
+/// Returns `true` if the value of an option that is not secret seems to contain a password.
+pub(super) fn is_in_value(key: &str, value: &str) -> bool {
+    !is_secret(key) && (password_start(value).is_some() || has_login(value))
 }
 
 /// Returns `true` if the text has `//user:password@`, as after a slash too many or a URL that was pasted twice.

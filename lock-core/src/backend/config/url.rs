@@ -5,10 +5,11 @@ use std::{fmt, sync::Arc, time::Duration};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
 pub(crate) use self::file::UrlFile;
-pub use self::file::follow_url_file;
+pub use self::file::{follow_url_file, location_hash};
 use super::{
     authority::{are_servers, split_login},
-    stray_password::{self, STRAY_PASSWORD},
+    redaction::Redaction,
+    stray_password::{self, stray_password_error},
 };
 use crate::{
     Error, Options, Result,
@@ -17,7 +18,11 @@ use crate::{
 };
 
 /// The characters that are percent-encoded in the keys and values of options.
-const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'&').add(b'=').add(b'?').add(b'@');
+const ENCODED: &AsciiSet = &IN_STRAY_SETTING.add(b' ').add(b'=').add(b'?');
+
+/// The characters that are encoded even in a value with a stray password, which must remain recognisable.
+const IN_STRAY_LOGIN: &AsciiSet = &CONTROLS.add(b'%').add(b'&');
+const IN_STRAY_SETTING: &AsciiSet = &IN_STRAY_LOGIN.add(b'@');
 
 /// The URL of a backend: `scheme:rest?key=value&…`.
 ///
@@ -28,6 +33,7 @@ pub struct Url {
     rest: String,
     query: Vec<(String, String)>,
     masked: MaskedUrl,
+    pub(crate) redaction: Redaction,
     pub(super) file: Option<Arc<UrlFile>>,
 }
 
@@ -37,7 +43,7 @@ impl Url {
     /// # Errors
     ///
     /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if there is no scheme, if the options are
-    /// not written `key=value&…` with each key once, or if a password has become part of another option. The error does
+    /// not written `key=value&…` with each key once, or if a password has become part of such a key. The error does
     /// not repeat the URL, which may contain a password.
     pub fn parse(url: &str) -> Result<Self> {
         let invalid = |text: &str| Error::invalid_input(text);
@@ -59,17 +65,23 @@ impl Url {
         })?;
         let scheme = scheme.to_ascii_lowercase();
         let masked = MaskedUrl::new(&scheme, rest, query);
-        let mut parsed = Self { scheme, rest: rest.into(), query: Vec::new(), masked, file: None };
+        let redaction = if has_stray_password(rest) { Redaction::StrayPassword } else { Redaction::None };
+        let mut parsed = Self { scheme, rest: rest.into(), query: Vec::new(), masked, redaction, file: None };
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (key, value) = pair.split_once('=').ok_or_else(|| {
                 invalid("the options of the URL are not valid; write them as ?key=value&key=value")
             })?;
-            if stray_password::is_in_option(key, value) {
-                return Err(invalid(STRAY_PASSWORD));
+            if stray_password::is_in_key(key) {
+                return Err(stray_password_error());
+            }
+            if stray_password::is_in_value(key, value) {
+                parsed.redaction = Redaction::StrayPassword;
             }
             let (key, value) = (decode(key)?, decode(value)?);
             if parsed.option(&key).is_some() {
-                return Err(invalid(&format!("the URL has the option {key:?} twice")));
+                return parsed
+                    .redaction
+                    .apply(Err(invalid(&format!("the URL has the option {key:?} twice"))));
             }
             parsed.query.push((key, value));
         }
@@ -93,7 +105,7 @@ impl Url {
     #[must_use]
     pub fn respelled(self, scheme: &str, rest: &str) -> Self {
         let masked = self.masked.respelled(scheme, rest);
-        Self { scheme: scheme.into(), rest: rest.into(), query: self.query, masked, file: self.file }
+        Self { scheme: scheme.into(), rest: rest.into(), masked, ..self }
     }
 
     /// Returns the URL as it was written, with its secrets masked. Use it to suggest a corrected URL in an error.
@@ -111,7 +123,7 @@ impl Url {
     /// # Errors
     ///
     /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the text after the scheme does not start
-    /// with `//`, is not UTF-8, or has a password outside the login. The error repeats no part of the URL.
+    /// with `//`, is not UTF-8, or has a password among its servers. The error repeats no part of the URL.
     pub fn authority(&self) -> Result<Authority> {
         self.authority_by(split_login)
     }
@@ -129,11 +141,24 @@ impl Url {
         let rest = self.rest.strip_prefix("//");
         let rest = rest.ok_or_else(|| self.invalid(&format!("it must start with {}://", self.scheme)))?;
         let (login, location) = split(rest);
-        if stray_password::is_in_rest(&self.rest) || stray_password::has_login(&format!("/{location}")) {
-            return Err(Error::invalid_input(STRAY_PASSWORD));
+        let mut authority = Authority::decode(login, location)
+            .ok_or_else(|| self.invalid("its percent-encoded characters are not UTF-8"))?;
+        if stray_password::password_start(&authority.servers).is_some() {
+            return Err(stray_password_error());
         }
-        Authority::decode(login, location)
-            .ok_or_else(|| self.invalid("its percent-encoded characters are not UTF-8"))
+        authority.redaction = authority.redaction.max(self.redaction);
+        Ok(authority)
+    }
+
+    /// Returns `true` if the URL seems to have a password in the wrong place.
+    pub(crate) fn is_suspect(&self) -> bool {
+        self.redaction == Redaction::StrayPassword
+    }
+
+    pub(super) fn warn_if_suspect(&self) {
+        if self.is_suspect() {
+            stray_password::warn_once();
+        }
     }
 
     /// Returns the value of an option, decoded.
@@ -171,7 +196,12 @@ impl Url {
     pub(crate) fn with_secrets(&self) -> String {
         let mut text = format!("{}:{}", self.scheme, self.rest);
         for (i, (key, value)) in self.options().enumerate() {
-            let [key, value] = [key, value].map(|part| utf8_percent_encode(part, ENCODED));
+            let encoded = match self.is_suspect() && stray_password::is_in_value(key, value) {
+                true if stray_password::password_start(value).is_some() => IN_STRAY_SETTING,
+                true => IN_STRAY_LOGIN,
+                false => ENCODED,
+            };
+            let (key, value) = (utf8_percent_encode(key, ENCODED), utf8_percent_encode(value, encoded));
             text += &format!("{}{key}={value}", if i == 0 { '?' } else { '&' });
         }
         text
@@ -204,7 +234,7 @@ impl Url {
     /// Creates an error that describes a problem with this URL, without repeating the URL.
     #[must_use]
     pub fn invalid(&self, problem: &str) -> Error {
-        Error::invalid_input(format!("invalid {} URL: {problem}", self.scheme()))
+        self.redaction.redact(Error::invalid_input(format!("invalid {} URL: {problem}", self.scheme())))
     }
 
     /// Removes the options that every URL may have (`ttl`, `grace`, …) and sets them in `options`.
@@ -216,9 +246,10 @@ impl Url {
         // Read the deprecated option names first, so that the current name wins if the URL has both.
         for key in OLD_URL_KEYS.iter().map(|(old, _)| old).chain(Options::URL_KEYS) {
             if let Some(value) = self.take_option(key) {
-                options = options.set(key, &value)?;
+                options = self.redaction.apply(options.set(key, &value))?;
             }
         }
+        self.warn_if_suspect();
         Ok(options)
     }
 
@@ -231,9 +262,6 @@ impl Url {
         let unknown: Vec<_> =
             self.query.iter().map(|(key, _)| &**key).filter(|key| !known.contains(key)).collect();
         let Some(key) = unknown.first() else { return Ok(()) };
-        if stray_password::is_in_rest(&self.rest) {
-            return Err(Error::invalid_input(STRAY_PASSWORD));
-        }
         if Options::URL_KEYS.contains(key) {
             return Err(Error::invalid_input(format!(
                 "the option {key:?} belongs to the locks, not to their backend; call `Url::take_core_options` first"
@@ -241,10 +269,17 @@ impl Url {
         }
         let (scheme, known) = (&self.scheme, [known, Options::URL_KEYS].concat().join(", "));
         let without = self.masked().without(&unknown);
-        Err(Error::invalid_input(format!(
+        self.redaction.apply(Err(Error::invalid_input(format!(
             "unknown option {key:?} in a {scheme} URL; known options: {known}. If you do not need it, use {without}"
-        )))
+        ))))
     }
+}
+
+/// Returns `true` if the part between a URL's scheme and its options seems to have a password outside its login.
+fn has_stray_password(rest: &str) -> bool {
+    let location = rest.strip_prefix("//").map(|rest| split_login(rest).1);
+    stray_password::is_in_rest(rest)
+        || location.is_some_and(|it| stray_password::has_login(&format!("/{it}")))
 }
 
 /// Splits the text at the `?` that starts the options. Returns `None` if a later `@` is ambiguous, because it could

@@ -1,6 +1,7 @@
 //! Notices new credentials in the file from which a URL was read.
 
 use std::{
+    hash::{DefaultHasher, Hash, Hasher},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -44,6 +45,14 @@ impl UrlFile {
         }
         Ok(Some(url).filter(|url| url.with_secrets() != self.original.with_secrets()))
     }
+}
+
+/// Hashes a URL without its credentials. Within a process, this tells apart URLs whose masked forms are equal.
+#[must_use]
+pub fn location_hash(url: &Url) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    without_credentials(url).hash(&mut hasher);
+    hasher.finish()
 }
 
 fn without_credentials(url: &Url) -> (&str, &str, Vec<(&str, &str)>) {
