@@ -217,6 +217,13 @@ pub(crate) fn batch_failed(error: Error) -> Failure {
     Failure { error, outcome: Outcome::Unknown }
 }
 
+/// Reports a keep-alive that was answered with less than the whole lease.
+pub(crate) fn unconfirmed_renewal() -> Failure {
+    let text = "etcd did not confirm the renewal of a lease; if the URL names `etcd grpc-proxy`, which cannot renew \
+                leases that need a login, name the members of the cluster instead";
+    failure(ErrorKind::Unavailable, text, Outcome::Unknown)
+}
+
 /// Reports an answer that does not match its request.
 pub(crate) fn unexpected_answer() -> Failure {
     failure(ErrorKind::Unavailable, "etcd returned an unexpected answer", Outcome::Unknown)

@@ -11,6 +11,8 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, client::Grpc, codegen::http::uri::PathAndQuery};
 use tonic_prost::ProstCodec;
 
+use crate::lease::Lease;
+
 /// How long a stream may stay open after its caller has stopped waiting.
 const STREAM_END_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -66,9 +68,15 @@ impl KeepAlives {
 }
 
 impl Answer {
-    /// Returns `false` if the lease had already expired.
-    pub(crate) fn is_renewed(&self) -> bool {
-        self.ttl > 0
+    /// Returns `true` if the lease had already expired.
+    pub(crate) fn has_expired(&self) -> bool {
+        self.ttl <= 0
+    }
+
+    /// Returns `true` if the lease was renewed for its whole length. When etcd's gRPC proxy cannot renew a lease, it
+    /// answers with the shorter time that the lease has left.
+    pub(crate) fn confirms(&self, lease: Lease) -> bool {
+        self.ttl >= lease.granted
     }
 }
 

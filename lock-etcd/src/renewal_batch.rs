@@ -5,7 +5,7 @@
 //! keep-alives, and the claims that are left without an answer renew alone.
 
 use std::{
-    collections::HashSet,
+    collections::HashMap,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
     time::Duration,
 };
@@ -16,7 +16,12 @@ use lock_core::{
     backend::{Batch, Moment},
 };
 
-use crate::{keep_alive::KeepAlives, lease::Lease, requests::Requests, txn_limit::TxnLimit};
+use crate::{
+    keep_alive::{Answer, KeepAlives},
+    lease::Lease,
+    requests::Requests,
+    txn_limit::TxnLimit,
+};
 
 /// After its read, a batch waits for its keep-alives for a hundredth of the shortest lease, and at most this long.
 const LONGEST_WAIT: Duration = Duration::from_millis(100);
@@ -49,15 +54,15 @@ impl Renewals {
         Self { requests, per_stream: AtomicUsize::new(limit.get()), limit }
     }
 
-    /// Returns the IDs of the leases whose renewal is confirmed in time.
-    async fn renewed(&self, holders: &[Holder], mut keep_alives: KeepAlives) -> HashSet<i64> {
+    /// Returns the answers that arrive in time, by the ID of their lease.
+    async fn answers(&self, holders: &[Holder], mut keep_alives: KeepAlives) -> HashMap<i64, Answer> {
         let wait = holders.iter().map(|holder| holder.lease.length() / 100).fold(LONGEST_WAIT, Duration::min);
-        let mut renewed = HashSet::new();
+        let mut answers = HashMap::new();
         let collect = async {
             for _ in holders {
                 // After an error, each remaining claim finds out the cause with its own request.
                 let Ok(answer) = keep_alives.next().await else { break };
-                renewed.extend(answer.is_renewed().then_some(answer.id));
+                answers.insert(answer.id, answer);
             }
         };
         tokio::select! {
@@ -65,7 +70,7 @@ impl Renewals {
             () = collect => self.per_stream.fetch_max(holders.len() + 1, Relaxed),
             () = self.requests.connections.sleep(wait) => self.per_stream.fetch_min((holders.len() / 2).max(2), Relaxed),
         };
-        renewed
+        answers
     }
 }
 
@@ -90,9 +95,10 @@ impl Batch for Renewals {
             Ok(answer) => answer.op_responses(),
             Err(failure) => return self.limit.batch_failed(holders.len(), failure),
         };
-        let renewed = self.renewed(holders, keep_alives).await;
+        let answers = self.answers(holders, keep_alives).await;
+        let is_renewed = |lease: Lease| answers.get(&lease.id).is_some_and(|answer| answer.confirms(lease));
         let answer = |(holder, read): (&Holder, _)| match read {
-            TxnOpResponse::Get(read) if renewed.contains(&holder.lease.id) => {
+            TxnOpResponse::Get(read) if is_renewed(holder.lease) => {
                 Renewed::Yes(Lease { since, ..holder.lease }, read)
             }
             _ => Renewed::Unconfirmed,

@@ -13,7 +13,7 @@ use crate::{
     connection::Connection,
     connection_manager::ConnectionManager,
     error::{self, Failure, Outcome},
-    keep_alive::{Answer, KeepAlives},
+    keep_alive::KeepAlives,
     lease::Lease,
     pending_request::PendingRequest,
 };
@@ -70,7 +70,7 @@ impl Requests {
         Ok(Lease { id, requested: seconds, granted: answer.await?.ttl(), since, needs_check: false })
     }
 
-    /// Renews a lease. Returns `None` if it has expired.
+    /// Renews a lease. Returns `None` if it has expired, and a transient error if it is alive but was not renewed.
     pub(crate) async fn keep_alive(&self, lease: Lease) -> Result<Option<Lease>, Failure> {
         let since = Moment::now();
         let kept = self.send("a lease renewal", async |connection| {
@@ -78,7 +78,11 @@ impl Requests {
                 .next()
                 .await
         });
-        Ok(none_if_expired(kept.await)?.filter(Answer::is_renewed).map(|_| Lease { since, ..lease }))
+        match none_if_expired(kept.await)?.filter(|answer| !answer.has_expired()) {
+            Some(answer) if answer.confirms(lease) => Ok(Some(Lease { since, ..lease })),
+            Some(_) => Err(error::unconfirmed_renewal()),
+            None => Ok(None),
+        }
     }
 
     /// Returns the granted and the remaining duration of a lease, or `None` if the lease has expired.

@@ -15,7 +15,7 @@ pub(crate) struct Backend {
     /// names the backend.
     pub(crate) conda: Option<Server>,
     /// Further servers for `--full`, from other suites of Debian.
-    pub(crate) unpacked: Option<Unpacked>,
+    pub(crate) unpacked: &'static [Unpacked],
     /// Further servers for `--full`, from conda-forge.
     pub(crate) further: &'static [Server],
 }
@@ -26,7 +26,7 @@ pub(crate) const MYSQL_LTS: &str = "mysql-8.4";
 pub(crate) const MYSQL_LTS_SERVER: Server =
     Server::new("mysql-server=8.4", MYSQL_LTS, "mysqld", "POLYLOCK_MYSQL_8_4");
 
-const PLAIN: Backend = Backend { name: "", debian: &[], conda: None, unpacked: None, further: &[] };
+const PLAIN: Backend = Backend { name: "", debian: &[], conda: None, unpacked: &[], further: &[] };
 
 pub(crate) const ALL: &[Backend] = &[
     Backend { name: "memory", ..PLAIN },
@@ -34,12 +34,12 @@ pub(crate) const ALL: &[Backend] = &[
     Backend {
         name: "redis",
         debian: &[(Program("redis-server"), "redis-server")],
-        unpacked: Some(Unpacked::new(
+        unpacked: &[Unpacked::new(
             "valkey",
             include_str!("servers/valkey.sh"),
             "valkey-server",
             "POLYLOCK_VALKEY",
-        )),
+        )],
         further: &[
             Server::new("redis-server", "newest-redis-server", "redis-server", "POLYLOCK_NEWEST_REDIS"),
             Server::new("valkey-server", "newest-valkey-server", "valkey-server", "POLYLOCK_NEWEST_VALKEY"),
@@ -49,7 +49,15 @@ pub(crate) const ALL: &[Backend] = &[
     Backend {
         name: "etcd",
         debian: &[(Program("etcd"), "etcd-server"), (Program("etcdctl"), "etcd-client")],
-        unpacked: Some(Unpacked::new("etcd-3.5", include_str!("servers/etcd35.sh"), "etcd", "POLYLOCK_ETCD")),
+        unpacked: &[
+            Unpacked::new("etcd-3.5", include_str!("servers/etcd35.sh"), "etcd", "POLYLOCK_ETCD"),
+            Unpacked::new(
+                "newest-etcd",
+                include_str!("servers/newest_etcd.sh"),
+                "etcd",
+                "POLYLOCK_NEWEST_ETCD",
+            ),
+        ],
         ..PLAIN
     },
     Backend {
@@ -75,12 +83,7 @@ pub(crate) const ALL: &[Backend] = &[
             (File("/usr/lib/galera/libgalera_smm.so"), "galera-4"),
         ],
         // MySQL 9 comes from a Debian suite that changes often, so the package is sometimes unavailable.
-        unpacked: Some(Unpacked::new(
-            "mysql-9",
-            include_str!("servers/mysql9.sh"),
-            "mysqld",
-            "POLYLOCK_MYSQLD",
-        )),
+        unpacked: &[Unpacked::new("mysql-9", include_str!("servers/mysql9.sh"), "mysqld", "POLYLOCK_MYSQLD")],
         further: &[MYSQL_LTS_SERVER],
         ..PLAIN
     },

@@ -76,7 +76,7 @@ pub(crate) fn unpack(backends: &[String]) -> Result<Places> {
         Ok(program) => places.push((variable, program)),
         Err(error) => eprintln!("\n{name} is unavailable, so its tests will fail: {error}\n"),
     };
-    for server in backends::chosen(backends).filter_map(|backend| backend.unpacked.as_ref()) {
+    for server in backends::chosen(backends).flat_map(|backend| backend.unpacked) {
         add(server.name, server.variable, server.unpack(&folder.join(server.name)));
     }
     for server in backends::chosen(backends).flat_map(|backend| backend.conda.iter().chain(backend.further)) {
@@ -133,7 +133,7 @@ mod tests {
     #[test]
     fn the_install_scripts_are_scripts() {
         assert!(succeeds(Command::new("sh").arg("-n").arg(crate::workspace::root().join(INSTALL))));
-        for server in backends::ALL.iter().filter_map(|backend| backend.unpacked.as_ref()) {
+        for server in backends::ALL.iter().flat_map(|backend| backend.unpacked) {
             assert!(succeeds(Command::new("bash").args(["-n", "-c", server.script])), "{}", server.name);
         }
     }

@@ -149,12 +149,10 @@ impl EtcdBackend {
         if own.lease() == 0 {
             return Err(error::key_overwritten(own.key()));
         }
-        let lease = Lease::assumed(own.lease(), 0);
-        let (kept, found) =
-            try_join!(self.requests().keep_alive(lease), self.requests().time_to_live(lease.id))?;
-        let (Some(lease), Some(found)) = (kept, found) else { return Ok(None) };
-        let granted = found.granted_ttl();
-        let lease = Lease { requested: granted, granted, ..lease };
+        // Look up the length first, because only an answer with that length confirms a renewal.
+        let Some(found) = self.requests().time_to_live(own.lease()).await? else { return Ok(None) };
+        let lease = Lease::assumed(own.lease(), found.granted_ttl());
+        let Some(lease) = self.requests().keep_alive(lease).await? else { return Ok(None) };
         // Set `in_doubt`, because the process that created the claim may still have requests in flight that use this
         // lease.
         let state = ClaimState {

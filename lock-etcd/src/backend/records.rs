@@ -89,7 +89,8 @@ impl EtcdBackend {
         loop {
             // Renew the lease during the read. If the write is then refused, the old record merely lives longer.
             let requests = self.requests();
-            let renewal = async { Ok(requests.keep_alive(Lease::assumed(id, length)).await) };
+            // The lease only has to outlast the record, so a proxy's answer may fall short by a part of the margin.
+            let renewal = async { Ok(requests.keep_alive(Lease::assumed(id, length - MARGIN / 2)).await) };
             let (Found { record, holder }, renewed) =
                 tokio::try_join!(self.find(&keys.queue, &record_key), renewal)?;
             let own =

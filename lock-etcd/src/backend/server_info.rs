@@ -61,7 +61,7 @@ impl EtcdBackend {
         let voters: Vec<_> = list.members().iter().filter(|member| !member.is_learner()).collect();
         // etcd's gRPC proxy lists itself as a member without peer URLs.
         Ok(if voters.iter().all(|member| member.peer_urls().is_empty()) {
-            let problem = "this is a gRPC proxy, which can confirm a renewal that it has not made";
+            let problem = "this is a gRPC proxy, which delays renewals, and cannot make them if etcd requires a login for them";
             Some(Finding::risk(problem, "name the members of the cluster in the URL"))
         } else if voters.len() < 3 {
             let problem = "the cluster has fewer than three members, so no lock works while one is down";

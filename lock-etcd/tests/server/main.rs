@@ -22,4 +22,5 @@ mod uncontended;
 
 mod full {
     mod members;
+    mod proxy;
 }

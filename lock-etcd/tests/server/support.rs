@@ -28,6 +28,12 @@ impl Server {
         Self(Etcd::start_with("etcd", 1, &[&[CHEAP_PASSWORDS], arguments].concat()).unwrap())
     }
 
+    /// Starts one member of the newest etcd that `cargo xtask test --full` installs.
+    pub(crate) fn newest() -> Self {
+        let program = std::env::var("POLYLOCK_NEWEST_ETCD").expect("POLYLOCK_NEWEST_ETCD is not set");
+        Self(Etcd::start_with(&program, 1, &[CHEAP_PASSWORDS]).unwrap())
+    }
+
     /// Starts a cluster with three members.
     pub(crate) fn cluster(program: &str) -> Vec<Self> {
         Etcd::cluster(program).unwrap().into_members().into_iter().map(Self).collect()
