@@ -31,7 +31,7 @@ impl Held {
     }
 
     /// Returns `true` if the guard is held now, and records the answer in the history.
-    pub(crate) fn seen(&self) -> bool {
+    pub(crate) fn check_held(&self) -> bool {
         let at = Moment::now();
         let remaining = self.remaining();
         if remaining.is_zero() {

@@ -94,7 +94,7 @@ impl Test {
     }
 
     /// Returns `of_ttl` times the ttl.
-    pub(crate) fn part(&self, of_ttl: f64) -> Duration {
+    pub(crate) fn ttls(&self, of_ttl: f64) -> Duration {
         self.ttl().mul_f64(of_ttl)
     }
 
@@ -112,7 +112,7 @@ impl Test {
     /// 1.5 ttls for a loaded machine. This is shorter than the poll interval of a waiter that is not
     /// notified.
     pub(crate) fn takeover(&self) -> Duration {
-        self.lease() + self.fixture.guarantees().expiry_lag + self.part(1.5)
+        self.lease() + self.fixture.guarantees().expiry_lag + self.ttls(1.5)
     }
 
     /// Returns the number of repetitions: `full` in the full tier, and `few` otherwise.
@@ -134,7 +134,7 @@ impl Test {
 
     /// Connects a client whose leases outlast the case, so that only a release frees its locks. Its request timeout
     /// allows for a slow server.
-    pub(crate) async fn patient_client(&self) -> Result<Client, Failure> {
+    pub(crate) async fn long_lease_client(&self) -> Result<Client, Failure> {
         let options = self.options().with_ttl(self.long).with_request_timeout(Duration::from_secs(5));
         self.client_with(options).await
     }
@@ -179,7 +179,7 @@ impl Test {
 
     /// Connects a client whose leases are long enough to survive a short stall of the machine.
     pub(crate) async fn steady_client(&self) -> Result<Client, Failure> {
-        let ttl = self.part(6.0).max(Duration::from_secs(4));
+        let ttl = self.ttls(6.0).max(Duration::from_secs(4));
         self.client_with(Options::default().with_ttl(ttl).with_request_timeout(ttl)).await
     }
 
@@ -192,7 +192,7 @@ impl Test {
     /// Returns a new claim with a lease of `of_ttl` times the ttl.
     pub(crate) fn claim_for(&self, name: &Name, of_ttl: f64) -> Claim {
         let mut claim = self.claim(name);
-        claim.lease = self.part(of_ttl).min(self.long);
+        claim.lease = self.ttls(of_ttl).min(self.long);
         claim
     }
 
@@ -209,7 +209,7 @@ impl Test {
     }
 
     /// Starts a client in a child process, with leases that outlast the case.
-    pub(crate) async fn patient_holder(&self) -> Result<Holder, Failure> {
+    pub(crate) async fn long_lease_holder(&self) -> Result<Holder, Failure> {
         Holder::start(&self.server.url(None), self.long, self.history.clone()).await
     }
 
@@ -248,13 +248,13 @@ impl Test {
     }
 
     /// Sleeps for `of_ttl` times the ttl. Use it for timed holds, never to wait for an event.
-    pub(crate) async fn pass(&self, of_ttl: f64) {
-        tokio::time::sleep(self.part(of_ttl)).await;
+    pub(crate) async fn sleep_ttls(&self, of_ttl: f64) {
+        tokio::time::sleep(self.ttls(of_ttl)).await;
     }
 
     /// Returns the timeout for something that takes `of_ttl` ttls on an idle machine.
     pub(crate) fn limit(&self, of_ttl: f64) -> Duration {
-        self.part(of_ttl) + SLACK
+        self.ttls(of_ttl) + SLACK
     }
 
     /// Awaits the future, and fails if that takes longer than the [`limit`](Self::limit).

@@ -49,7 +49,7 @@ struct Scene {
 
 impl Scene {
     async fn new(test: &Test) -> Result<Self, Failure> {
-        let (client, other) = (Arc::new(test.patient_client().await?), test.patient_client().await?);
+        let (client, other) = (Arc::new(test.long_lease_client().await?), test.long_lease_client().await?);
         let scene = Self { client, other, names: names(test, "in_batch")? };
         release(granted(test, scene.start()).await?).await?;
         Ok(scene)
@@ -226,9 +226,9 @@ async fn a_batch_that_arrives_late_takes_no_lock(test: Test) -> Outcome {
         let Sent { begun, lacks_batch, .. } =
             scene.held_back(&test, Direction::ToServer, || scene.start()).await?;
         drop(begun);
-        test.pass(0.5).await;
-        scene.client.link.heal_late(test.part(1.0));
-        test.pass(1.5).await;
+        test.sleep_ttls(0.5).await;
+        scene.client.link.heal_late(test.ttls(1.0));
+        test.sleep_ttls(1.5).await;
         scene.all_free(&test).await?;
         if !lacks_batch {
             return Ok(());

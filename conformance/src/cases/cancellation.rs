@@ -36,13 +36,13 @@ pub(crate) const CASES: &[Case] = &[
 
 /// Drops the acquire after 0, 1, 2, … polls, until it completes or blocks. Covers a free lock and a held one.
 async fn an_acquire_dropped_at_any_poll_leaves_nothing(test: Test) -> Outcome {
-    let (client, other) = (test.patient_client().await?, test.patient_client().await?);
+    let (client, other) = (test.long_lease_client().await?, test.long_lease_client().await?);
     for held in [false, true] {
         for polls in 0.. {
             let name = test.name();
             let holder = if held { Some(other.acquire(&name).await?) } else { None };
             let acquiring = poll_times(client.acquire(&name), polls);
-            let done = match tokio::time::timeout(test.part(0.2), acquiring).await {
+            let done = match tokio::time::timeout(test.ttls(0.2), acquiring).await {
                 Ok(acquired) => acquired.transpose()?.is_some(),
                 Err(_) => true,
             };
@@ -59,11 +59,11 @@ async fn an_acquire_dropped_at_any_poll_leaves_nothing(test: Test) -> Outcome {
 
 /// Drops the acquire after a varying time of up to two round trips on a slow link.
 async fn an_acquire_dropped_at_any_time_leaves_nothing(test: Test) -> Outcome {
-    let (client, other) = (test.patient_client().await?, test.patient_client().await?);
-    client.link.delay(Direction::Both, test.part(0.004));
+    let (client, other) = (test.long_lease_client().await?, test.long_lease_client().await?);
+    client.link.delay(Direction::Both, test.ttls(0.004));
     for round in 0..test.rounds(20, 500) {
         let name = test.name();
-        let time = test.part(0.0015) * (round % 12);
+        let time = test.ttls(0.0015) * (round % 12);
         if let Ok(held) = tokio::time::timeout(time, client.acquire(&name)).await {
             drop(held?);
         }
@@ -75,14 +75,14 @@ async fn an_acquire_dropped_at_any_time_leaves_nothing(test: Test) -> Outcome {
 
 /// Two tasks wait, and the first is dropped. The second task gets the lock when the holder releases it.
 async fn a_dropped_wait_is_passed_over(test: Test) -> Outcome {
-    let (holder, near) = (test.patient_client().await?, Arc::new(test.patient_client().await?));
-    let far = Arc::new(test.patient_client().await?);
+    let (holder, near) = (test.long_lease_client().await?, Arc::new(test.long_lease_client().await?));
+    let far = Arc::new(test.long_lease_client().await?);
     for second in [&near, &far] {
         let name = test.name();
         let held = holder.acquire(&name).await?;
         let dropped = near.waiting(&name).await;
         let waiting = second.start_waiting(&name);
-        test.pass(0.1).await;
+        test.sleep_ttls(0.1).await;
         drop(dropped);
         held.release().await?;
         let next = test.within(8.0, "the lock after a dropped wait", waiting).await???;
@@ -91,13 +91,13 @@ async fn a_dropped_wait_is_passed_over(test: Test) -> Outcome {
     Ok(())
 }
 
-/// A waiter times out, and then the holder releases. The client that queued behind that waiter gets the lock.
+/// A waiter times out, and another client starts to wait. When the holder releases, that client gets the lock.
 async fn a_wait_that_ran_out_is_passed_over(test: Test) -> Outcome {
-    let (holder, second) = (test.patient_client().await?, test.patient_client().await?);
-    let third = Arc::new(test.patient_client().await?);
+    let (holder, second) = (test.long_lease_client().await?, test.long_lease_client().await?);
+    let third = Arc::new(test.long_lease_client().await?);
     let name = test.name();
     let held = holder.acquire(&name).await?;
-    expect!(second.acquire_within(&name, test.part(0.4)).await?.is_none());
+    expect!(second.acquire_within(&name, test.ttls(0.4)).await?.is_none());
     let waiting = third.waiting(&name).await;
     held.release().await?;
     let next = test.within(8.0, "the lock after a wait that ran out", waiting).await???;
@@ -106,7 +106,7 @@ async fn a_wait_that_ran_out_is_passed_over(test: Test) -> Outcome {
 }
 
 async fn a_client_whose_wait_was_dropped_can_wait_again(test: Test) -> Outcome {
-    let (holder, client) = (test.patient_client().await?, Arc::new(test.patient_client().await?));
+    let (holder, client) = (test.long_lease_client().await?, Arc::new(test.long_lease_client().await?));
     let name = test.name();
     let held = holder.acquire(&name).await?;
     for _ in 0..3 {
@@ -114,7 +114,7 @@ async fn a_client_whose_wait_was_dropped_can_wait_again(test: Test) -> Outcome {
         drop(waiting);
     }
     let waiting = client.start_waiting(&name);
-    test.pass(0.1).await;
+    test.sleep_ttls(0.1).await;
     held.release().await?;
     test.within(8.0, "the lock after dropped waits", waiting).await???.release().await?;
     Ok(())
@@ -122,7 +122,7 @@ async fn a_client_whose_wait_was_dropped_can_wait_again(test: Test) -> Outcome {
 
 /// The claim is released even if the reply to its grant is lost and the caller is gone.
 async fn an_acquire_dropped_while_its_reply_is_lost_leaves_nothing(test: Test) -> Outcome {
-    let (client, other) = (Arc::new(test.patient_client().await?), test.patient_client().await?);
+    let (client, other) = (Arc::new(test.long_lease_client().await?), test.long_lease_client().await?);
     let name = test.name();
     // Warm up: some requests are sent only once per connection, before the first wait, or once per name.
     let held = other.acquire(&name).await?;
@@ -156,7 +156,7 @@ async fn an_acquire_dropped_while_its_reply_is_lost_leaves_nothing(test: Test) -
             if !is_free {
                 return Outcome::Ok(());
             }
-            test.pass(0.01).await;
+            test.sleep_ttls(0.01).await;
         }
     };
     test.within(8.0, "the grant whose reply is lost", busy).await??;
@@ -172,7 +172,7 @@ async fn an_acquire_dropped_while_its_reply_is_lost_leaves_nothing(test: Test) -
 /// must reach the server even though all replies remain late and no new connection opens in time.
 async fn a_late_grant_of_a_lock_that_was_used_before_is_released(test: Test) -> Outcome {
     const DELAY: Duration = Duration::from_secs(3);
-    let (other, test) = (Arc::new(test.patient_client().await?), Arc::new(test));
+    let (other, test) = (Arc::new(test.long_lease_client().await?), Arc::new(test));
     let late_grant = |runtime: &Handle| {
         let (test, other) = (test.clone(), other.clone());
         runtime.spawn(async move {
@@ -199,7 +199,7 @@ async fn a_late_grant_of_a_lock_that_was_used_before_is_released(test: Test) -> 
 /// a lock that the client can no longer release.
 async fn a_late_grant_of_the_first_request_of_a_client_is_released(test: Test) -> Outcome {
     const DELAY: Duration = Duration::from_secs(3);
-    let (other, name) = (test.patient_client().await?, test.name());
+    let (other, name) = (test.long_lease_client().await?, test.name());
     other.acquire(&name).await?.release().await?;
     let client = test.client_with(Options::default().with_ttl(test.long())).await?;
     client.link.delay(Direction::ToClient, DELAY);
@@ -213,7 +213,7 @@ async fn a_late_grant_of_the_first_request_of_a_client_is_released(test: Test) -
 
 /// If the reply to a grant is lost, the repeated request recognizes the claim as its own.
 async fn a_lost_reply_does_not_keep_the_client_from_asking_again(test: Test) -> Outcome {
-    let client = test.patient_client().await?;
+    let client = test.long_lease_client().await?;
     client.acquire(&test.name()).await?.release().await?;
     for _ in 0..3 {
         let name = test.name();
@@ -221,7 +221,7 @@ async fn a_lost_reply_does_not_keep_the_client_from_asking_again(test: Test) -> 
         client.link.lose_next_reply();
         let held = test.within(12.0, "the lock after a lost reply", client.acquire(&name)).await??;
         expect!(client.link.cuts() > cuts, "no reply was lost");
-        expect!(held.seen());
+        expect!(held.check_held());
         test.within(8.0, "the release", held.release()).await??;
     }
     Ok(())
@@ -229,7 +229,7 @@ async fn a_lost_reply_does_not_keep_the_client_from_asking_again(test: Test) -> 
 
 /// The link is cut after the first, second, … request of acquire and release.
 async fn a_fault_at_any_request_leaves_the_lock_to_be_had(test: Test) -> Outcome {
-    let (client, other) = (test.patient_client().await?, test.patient_client().await?);
+    let (client, other) = (test.long_lease_client().await?, test.long_lease_client().await?);
     client.acquire(&test.name()).await?.release().await?;
     for requests in 1..=test.rounds(4, 12) {
         let name = test.name();
@@ -275,7 +275,7 @@ async fn a_wait_ends_in_time_though_the_server_is_stopped(test: Test) -> Outcome
 }
 
 async fn ends_in_time(test: &Test, client: &Client) -> Outcome {
-    let (name, patience) = (test.name(), test.part(1.0));
+    let (name, patience) = (test.name(), test.ttls(1.0));
     let began = Moment::now();
     let Err(error) = client.acquire_within(&name, patience).await else {
         return Err("an answer from a server that is silent".into());
@@ -294,16 +294,16 @@ async fn ends_in_time(test: &Test, client: &Client) -> Outcome {
 
 /// The wait returns `None` only after its timeout, and does not affect the holder.
 async fn a_wait_for_a_held_lock_ends_with_busy(test: Test) -> Outcome {
-    let (holder, client) = (test.patient_client().await?, test.steady_client().await?);
+    let (holder, client) = (test.long_lease_client().await?, test.steady_client().await?);
     let name = test.name();
     let held = holder.acquire(&name).await?;
-    for patience in [Duration::ZERO, test.part(0.3), test.part(1.5)] {
+    for patience in [Duration::ZERO, test.ttls(0.3), test.ttls(1.5)] {
         let began = Moment::now();
         expect!(client.acquire_within(&name, patience).await?.is_none());
         let took = Moment::now().saturating_since(began);
         expect!(took >= patience, "gave up {:?} early", patience.saturating_sub(took));
         expect!(took <= patience + test.limit(1.0), "it took {took:?} with a timeout of {patience:?}");
-        expect!(held.seen());
+        expect!(held.check_held());
     }
     held.release().await?;
     Ok(())
@@ -311,11 +311,11 @@ async fn a_wait_for_a_held_lock_ends_with_busy(test: Test) -> Outcome {
 
 /// After the wait has ended, the client has no local waiter, so `try_acquire` must ask the server.
 async fn a_try_after_a_wait_asks_the_server(test: Test) -> Outcome {
-    let (holder, client) = (test.patient_client().await?, test.patient_client().await?);
+    let (holder, client) = (test.long_lease_client().await?, test.long_lease_client().await?);
     for _ in 0..test.rounds(20, 200) {
         let name = test.name();
         let held = holder.acquire(&name).await?;
-        expect!(client.acquire_within(&name, test.part(0.02)).await?.is_none());
+        expect!(client.acquire_within(&name, test.ttls(0.02)).await?.is_none());
         held.release().await?;
         let free = client.try_acquire(&name).await?.ok_or("busy, without asking the server")?;
         free.release().await?;
@@ -324,7 +324,7 @@ async fn a_try_after_a_wait_asks_the_server(test: Test) -> Outcome {
 }
 
 async fn a_dropped_guard_is_released(test: Test) -> Outcome {
-    let (holder, waiter) = (test.patient_client().await?, Arc::new(test.patient_client().await?));
+    let (holder, waiter) = (test.long_lease_client().await?, Arc::new(test.long_lease_client().await?));
     let name = test.name();
     let held = holder.acquire(&name).await?;
     let waiting = waiter.waiting(&name).await;

@@ -25,13 +25,13 @@ fn names(test: &Test, count: usize) -> Vec<Name> {
 async fn each_choice_has_one_holder_and_every_waiter_gets_one(test: Test) -> Outcome {
     let (names, mut clients) = (names(&test, 2), JoinSet::<Outcome>::new());
     for _ in 0..4 {
-        let (client, rounds, work) = (test.patient_client().await?, test.rounds(2, 10), test.part(0.05));
+        let (client, rounds, work) = (test.long_lease_client().await?, test.rounds(2, 10), test.ttls(0.05));
         let any = client.locks.lock_any(&names)?;
         clients.spawn(async move {
             for _ in 0..rounds {
                 let held = Held::new(any.acquire().await?, &client.history);
                 tokio::time::sleep(work).await;
-                expect!(held.seen());
+                expect!(held.check_held());
                 held.release().await?;
             }
             drop(client);
@@ -44,7 +44,7 @@ async fn each_choice_has_one_holder_and_every_waiter_gets_one(test: Test) -> Out
 /// The waiter chooses among more locks than `lock_any` requests at once.
 async fn a_waiter_gets_the_one_of_many_choices_that_is_released(test: Test) -> Outcome {
     let (names, holder, waiter) =
-        (names(&test, 40), test.patient_client().await?, test.patient_client().await?);
+        (names(&test, 40), test.long_lease_client().await?, test.long_lease_client().await?);
     let mut held = Vec::new();
     for name in &names {
         held.push(holder.acquire(name).await?);
@@ -60,7 +60,7 @@ async fn a_waiter_gets_the_one_of_many_choices_that_is_released(test: Test) -> O
 
 async fn a_waiter_leaves_nothing_but_its_choice(test: Test) -> Outcome {
     let (names, holder, waiter) =
-        (names(&test, 3), test.patient_client().await?, test.patient_client().await?);
+        (names(&test, 3), test.long_lease_client().await?, test.long_lease_client().await?);
     let (all, any) = (holder.locks.lock_any(&names)?, waiter.locks.lock_any(&names)?);
     let held = [all.acquire().await?, all.acquire().await?, all.acquire().await?];
     expect!(all.try_acquire().await?.is_none());
@@ -71,7 +71,7 @@ async fn a_waiter_leaves_nothing_but_its_choice(test: Test) -> Outcome {
     let prefix = guard.name().as_str().trim_end_matches(|c: char| c.is_ascii_digit());
     let given_back = async {
         while listed(holder.locks.names(prefix).await)? != [guard.name().clone()] {
-            test.pass(0.05).await;
+            test.sleep_ttls(0.05).await;
         }
         Ok(())
     };

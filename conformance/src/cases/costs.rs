@@ -53,7 +53,7 @@ async fn basic_operations_stay_cheap_in_a_loop_and_after_a_pause(test: Test) -> 
 /// Returns the requests of one operation in a loop, and after a pause. Each is the smallest of several counts, because
 /// pings, cleanups and the first use of a connection add requests now and then.
 async fn count_requests(test: &Test, operation: Operation) -> Result<[u64; 2], Failure> {
-    let (client, rival) = (test.patient_client().await?, test.patient_client().await?);
+    let (client, rival) = (test.long_lease_client().await?, test.long_lease_client().await?);
     let (used, taken, job, slot) = (test.name(), test.name(), test.name(), Slot::key("v1")?.unlisted());
     let _held = rival.acquire(&taken).await?;
     if let Once::Due(job) = rival.lock(&job).once(&slot).await? {

@@ -27,7 +27,7 @@ pub(crate) const CASES: &[Case] = &[
 /// Timeouts apply to each step, so a login that needs many round trips must not time out.
 async fn the_defaults_work_on_another_continent(test: Test) -> Outcome {
     // Let a client without latency do the server's one-time setup.
-    let near = test.patient_client().await?;
+    let near = test.long_lease_client().await?;
     drop(near.acquire(&test.name()).await?);
     let wire = test.server().wire().ok_or("the server has no address")?;
     let distance = Distance::to(wire, Duration::from_millis(180))?;
@@ -74,7 +74,7 @@ async fn hold_once(test: &Test, client: &Client, name: &Name) -> Outcome {
 /// The server grants the lock, but the client has given up. Its release must arrive although answers stay late.
 async fn an_acquire_whose_answer_is_too_late_leaves_no_lock(test: Test) -> Outcome {
     let client = test.client_with(Options::default().with_ttl(test.long())).await?;
-    let (other, name) = (test.patient_client().await?, test.name());
+    let (other, name) = (test.long_lease_client().await?, test.name());
     // Warm up, so that the request that times out is the acquire itself rather than the upload of a script.
     client.acquire(&test.name()).await?.release().await?;
     client.link.delay(Direction::ToClient, Duration::from_secs(3));

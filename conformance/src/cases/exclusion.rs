@@ -66,7 +66,7 @@ async fn enter(client: &Client, name: &lock_core::Name, inside: &AtomicUsize) ->
     let held = client.acquire(name).await?;
     expect_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two hold {name} at once");
     tokio::time::sleep(Duration::from_millis(1)).await;
-    expect!(held.seen());
+    expect!(held.check_held());
     expect_eq!(inside.fetch_sub(1, Ordering::SeqCst), 1, "two hold {name} at once");
     held.release().await?;
     Ok(())
@@ -77,7 +77,7 @@ async fn contend(test: &Test, clients: u32, tasks: u32, rounds: u32) -> Outcome 
     let inside = Arc::new(AtomicUsize::new(0));
     let mut contenders = JoinSet::new();
     for _ in 0..clients {
-        let client = Arc::new(test.patient_client().await?);
+        let client = Arc::new(test.long_lease_client().await?);
         for _ in 0..tasks {
             let (client, name, inside) = (client.clone(), name.clone(), inside.clone());
             contenders.spawn(async move {
@@ -146,7 +146,7 @@ async fn processes_lose_no_update(test: Test) -> Outcome {
     std::fs::write(&file, "0")?;
     let times = test.rounds(20, 500);
     let mut holders =
-        [test.patient_holder().await?, test.patient_holder().await?, test.patient_holder().await?];
+        [test.long_lease_holder().await?, test.long_lease_holder().await?, test.long_lease_holder().await?];
     for holder in &mut holders {
         holder.increment(&name, &file, times)?;
     }
@@ -167,12 +167,12 @@ async fn processes_lose_no_update(test: Test) -> Outcome {
 
 /// There is no reentrancy: the holder's own client finds the lock busy too.
 async fn a_second_acquire_by_the_holder_is_busy(test: Test) -> Outcome {
-    let client = test.patient_client().await?;
+    let client = test.long_lease_client().await?;
     let name = test.name();
     let held = client.acquire(&name).await?;
     expect!(client.try_acquire(&name).await?.is_none());
-    expect!(client.acquire_within(&name, test.part(0.6)).await?.is_none());
-    expect!(held.seen());
+    expect!(client.acquire_within(&name, test.ttls(0.6)).await?.is_none());
+    expect!(held.check_held());
     expect_eq!(held.release().await?, Ended::Released);
     let again = client.try_acquire(&name).await?.ok_or("it is still busy")?;
     again.release().await?;
@@ -223,19 +223,19 @@ async fn a_busy_try_leaves_nothing_behind(test: Test) -> Outcome {
     }
     holder.release(&claim).await?;
     // Give any claim that was wrongly left in the queue time to take the lock.
-    test.pass(0.2).await;
+    test.sleep_ttls(0.2).await;
     rival.held(&test.claim(&name)).await?;
     Ok(())
 }
 
 async fn two_names_are_held_at_once(test: Test) -> Outcome {
-    let (first, second) = (test.patient_client().await?, test.patient_client().await?);
+    let (first, second) = (test.long_lease_client().await?, test.long_lease_client().await?);
     let (one, other) = (test.name(), test.name());
     let held = first.acquire(&one).await?;
     let beside = second.try_acquire(&other).await?.ok_or("another name is busy")?;
-    expect!(held.seen() && beside.seen());
+    expect!(held.check_held() && beside.check_held());
     held.release().await?;
-    expect!(beside.seen());
+    expect!(beside.check_held());
     beside.release().await?;
     Ok(())
 }
@@ -260,10 +260,10 @@ async fn a_killed_process_keeps_the_lock_for_its_lease(test: Test) -> Outcome {
 
 async fn a_killed_process_gives_the_lock_up_at_once(test: Test) -> Outcome {
     let name = test.name();
-    let (mut holder, bare) = (test.holder().await?, test.raw_client().await?);
+    let (mut holder, raw) = (test.holder().await?, test.raw_client().await?);
     let hold = holder.acquire(&name).await?;
     holder.kill()?;
-    let Attempt::Held(grant) = bare.backend.acquire(&test.claim(&name)).await? else {
+    let Attempt::Held(grant) = raw.backend.acquire(&test.claim(&name)).await? else {
         return Err("the lock of a process that is gone is still busy".into());
     };
     expect_above!(grant.token, hold.token);
@@ -274,7 +274,7 @@ async fn a_killed_process_gives_the_lock_up_at_once(test: Test) -> Outcome {
 /// check reports the loss.
 async fn a_stopped_process_does_not_hold_when_it_goes_on(test: Test) -> Outcome {
     let name = test.name();
-    let (mut holder, client) = (test.holder().await?, test.patient_client().await?);
+    let (mut holder, client) = (test.holder().await?, test.long_lease_client().await?);
     let hold = holder.acquire(&name).await?;
     holder.stop()?;
     let next = test.within(8.0, "the take-over", client.acquire(&name)).await??;
@@ -285,19 +285,19 @@ async fn a_stopped_process_does_not_hold_when_it_goes_on(test: Test) -> Outcome 
     holder.resume()?;
     let look = holder.granted().await?;
     expect!(!look.held && look.remaining.is_zero(), "{look:?}");
-    expect!(next.seen());
+    expect!(next.check_held());
     expect!(!holder.release().await?, "a stale release said that the lock was held");
-    expect!(next.seen());
+    expect!(next.check_held());
     expect!(client.try_acquire(&name).await?.is_none(), "the stale holder's release freed the lock");
     next.release().await?;
     Ok(())
 }
 
 async fn a_lock_survives_a_server_restart(test: Test) -> Outcome {
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let name = test.name();
     let claim = test.long_claim(&name);
-    let token = bare.held(&claim).await?.token;
+    let token = raw.held(&claim).await?.token;
     test.act(ServerAction::Kill)?;
     test.act(ServerAction::Start)?;
     let again = test.raw_client().await?;
@@ -318,9 +318,9 @@ async fn without_kept_data_a_restart_lets_two_hold(test: Test) -> Outcome {
 }
 
 async fn restarted_lets_two_hold(test: &Test, start: ServerAction<'_>) -> Outcome {
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let name = test.name();
-    let lease = bare.held(&test.long_claim(&name)).await?.lease;
+    let lease = raw.held(&test.long_claim(&name)).await?.lease;
     test.act(ServerAction::Kill)?;
     test.act(start)?;
     test.raw_client().await?.held(&test.claim(&name)).await?;
@@ -329,24 +329,24 @@ async fn restarted_lets_two_hold(test: &Test, start: ServerAction<'_>) -> Outcom
 }
 
 async fn lost_data_lets_two_hold(test: Test) -> Outcome {
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let name = test.name();
-    let lease = bare.held(&test.long_claim(&name)).await?.lease;
+    let lease = raw.held(&test.long_claim(&name)).await?.lease;
     test.act(ServerAction::LoseData)?;
-    bare.held(&test.claim(&name)).await?;
+    raw.held(&test.claim(&name)).await?;
     expect!(Moment::now() < lease.end(), "the first lease is over");
     Ok(())
 }
 
 async fn a_lock_survives_a_step_of_the_servers_clock(test: Test) -> Outcome {
     test.act(ServerAction::StepClock(0))?;
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let claim = test.long_claim(&test.name());
-    bare.held(&claim).await?;
+    raw.held(&claim).await?;
     for hours in [1, -2, 25] {
         test.act(ServerAction::StepClock(hours * 3600))?;
-        bare.busy(&test.claim(&claim.name)).await?;
-        expect_match!(bare.renew(&claim).await?, Renewal::Kept(_));
+        raw.busy(&test.claim(&claim.name)).await?;
+        expect_match!(raw.renew(&claim).await?, Renewal::Kept(_));
     }
     Ok(())
 }
@@ -354,11 +354,11 @@ async fn a_lock_survives_a_step_of_the_servers_clock(test: Test) -> Outcome {
 /// Shows why exclusion is not promised after a clock step: the server's clock ends the lease early.
 async fn a_step_of_the_servers_clock_lets_two_hold(test: Test) -> Outcome {
     test.act(ServerAction::StepClock(0))?;
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let name = test.name();
-    let lease = bare.held(&test.long_claim(&name)).await?.lease;
+    let lease = raw.held(&test.long_claim(&name)).await?.lease;
     test.act(ServerAction::StepClock(3600))?;
-    bare.held(&test.claim(&name)).await?;
+    raw.held(&test.claim(&name)).await?;
     expect!(Moment::now() < lease.end(), "the first lease is over");
     Ok(())
 }

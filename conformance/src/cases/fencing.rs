@@ -6,7 +6,7 @@ use lock_core::{
     guarantees::{Fault, Promise},
 };
 
-use super::support::{patient, patient_ttl, renewals_reach};
+use super::support::{medium_lease_options, medium_ttl, renewals_reach};
 use crate::{
     Need, ServerAction, Test,
     built_in::MEMCACHED,
@@ -42,7 +42,7 @@ pub(crate) const CASES: &[Case] = &[
 
 /// Acquires and releases the lock repeatedly, and returns the last token.
 async fn grow(
-    bare: &RawClient,
+    raw: &RawClient,
     test: &Test,
     name: &lock_core::Name,
     times: u32,
@@ -50,10 +50,10 @@ async fn grow(
     let mut last = None;
     for _ in 0..times {
         let claim = test.claim(name);
-        let token = bare.held(&claim).await?.token;
+        let token = raw.held(&claim).await?.token;
         expect_above!(Some(token), last);
         last = Some(token);
-        bare.release(&claim).await?;
+        raw.release(&claim).await?;
     }
     last.ok_or_else(|| Failure::new("no grant"))
 }
@@ -63,8 +63,8 @@ async fn tokens_grow_with_every_grant(test: Test) -> Outcome {
     let name = test.name();
     let mut last = grow(&first, &test, &name, 3).await?;
     for _ in 0..test.rounds(5, 500) {
-        for bare in [&second, &first] {
-            let token = grow(bare, &test, &name, 2).await?;
+        for raw in [&second, &first] {
+            let token = grow(raw, &test, &name, 2).await?;
             expect_above!(token, last);
             last = token;
         }
@@ -74,57 +74,57 @@ async fn tokens_grow_with_every_grant(test: Test) -> Outcome {
 
 /// After an expiry, the next grant has a larger token, even if it goes to an earlier owner.
 async fn tokens_grow_through_expiry(test: Test) -> Outcome {
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let name = test.name();
     let (expired, next) = (test.claim_for(&name, 0.5), test.claim_for(&name, 0.5));
-    let first = bare.held(&expired).await?.token;
-    let second = test.within(6.0, "the end of a lease", bare.held_eventually(&next)).await??.token;
-    let third = test.within(6.0, "the end of a lease", bare.held_eventually(&expired)).await??.token;
+    let first = raw.held(&expired).await?.token;
+    let second = test.within(6.0, "the end of a lease", raw.held_eventually(&next)).await??.token;
+    let third = test.within(6.0, "the end of a lease", raw.held_eventually(&expired)).await??.token;
     expect!(first < second && second < third, "{first}, {second}, {third}");
     Ok(())
 }
 
 async fn busy_tries_do_not_disturb_the_tokens(test: Test) -> Outcome {
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let name = test.name();
     let claim = test.long_claim(&name);
-    let token = bare.held(&claim).await?.token;
+    let token = raw.held(&claim).await?.token;
     for _ in 0..10 {
-        bare.busy(&test.claim(&name)).await?;
+        raw.busy(&test.claim(&name)).await?;
     }
-    expect_eq!(bare.held(&claim).await?.token, token);
-    bare.release(&claim).await?;
-    expect_above!(bare.held(&test.claim(&name)).await?.token, token);
+    expect_eq!(raw.held(&claim).await?.token, token);
+    raw.release(&claim).await?;
+    expect_above!(raw.held(&test.claim(&name)).await?.token, token);
     Ok(())
 }
 
 async fn a_repeat_or_a_renewal_leaves_the_token_alone(test: Test) -> Outcome {
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let name = test.name();
     let claim = test.long_claim(&name);
-    let token = bare.held(&claim).await?.token;
+    let token = raw.held(&claim).await?.token;
     for _ in 0..100 {
-        expect_match!(bare.renew(&claim).await?, Renewal::Kept(_));
-        expect_eq!(bare.held(&claim).await?.token, token);
+        expect_match!(raw.renew(&claim).await?, Renewal::Kept(_));
+        expect_eq!(raw.held(&claim).await?.token, token);
     }
-    bare.release(&claim).await?;
-    expect_above!(bare.held(&test.claim(&name)).await?.token, token);
+    raw.release(&claim).await?;
+    expect_above!(raw.held(&test.claim(&name)).await?.token, token);
     Ok(())
 }
 
 /// The guard's token matches the one on the server, even after renewals.
 async fn the_guard_has_the_servers_token(test: Test) -> Outcome {
-    let (client, bare) = (test.client_with(patient(&test)).await?, test.raw_client().await?);
+    let (client, raw) = (test.client_with(medium_lease_options(&test)).await?, test.raw_client().await?);
     let name = test.name();
     let held = client.acquire(&name).await?;
     // Repeating the acquire restarts the lease, so this claim must ask for the same lease as the client.
-    let claim = Claim::new(name.clone(), held.owner(), patient_ttl(&test) + test.grace());
-    expect_eq!(bare.held(&claim).await?.token, held.fencing_token());
+    let claim = Claim::new(name.clone(), held.owner(), medium_ttl(&test) + test.grace());
+    expect_eq!(raw.held(&claim).await?.token, held.fencing_token());
     let before = held.fencing_token();
     renewals_reach(&test, &client, 2).await?;
-    expect!(held.seen());
+    expect!(held.check_held());
     expect_eq!(held.fencing_token(), before);
-    expect_eq!(bare.held(&claim).await?.token, before);
+    expect_eq!(raw.held(&claim).await?.token, before);
     Ok(())
 }
 
@@ -147,7 +147,7 @@ async fn a_stale_holders_write_is_refused(test: Test) -> Outcome {
         expect!(register.write(after.fencing_token()), "the new holder's write was refused");
         client.link.heal();
         expect!(!register.write(held.fencing_token()), "a stale write was accepted");
-        expect!(!held.seen(), "a stale holder believes that it holds");
+        expect!(!held.check_held(), "a stale holder believes that it holds");
         after.release().await?;
     }
     Ok(())
@@ -170,24 +170,24 @@ async fn tokens_grow_through_a_crash(test: Test) -> Outcome {
 }
 
 async fn tokens_grow_through_the_deletion_of_a_lock(test: Test) -> Outcome {
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let name = test.name();
-    grow(&bare, &test, &name, 3).await?;
+    grow(&raw, &test, &name, 3).await?;
     let claim = test.claim(&name);
-    let held = bare.held(&claim).await?.token;
+    let held = raw.held(&claim).await?.token;
     test.delete_key(&name)?;
-    let next = bare.held(&test.claim(&name)).await?.token;
+    let next = raw.held(&test.claim(&name)).await?.token;
     expect!(next > held, "{next} after {held}");
     Ok(())
 }
 
 async fn tokens_grow_through_the_loss_of_all_data(test: Test) -> Outcome {
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let name = test.name();
     for _ in 0..3 {
-        let last = grow(&bare, &test, &name, 10).await?;
+        let last = grow(&raw, &test, &name, 10).await?;
         test.act(ServerAction::LoseData)?;
-        let next = grow(&bare, &test, &name, 1).await?;
+        let next = grow(&raw, &test, &name, 1).await?;
         expect!(next > last, "{next} after {last}");
     }
     Ok(())
@@ -195,19 +195,19 @@ async fn tokens_grow_through_the_loss_of_all_data(test: Test) -> Outcome {
 
 /// Shows why fencing is not promised after data loss.
 async fn tokens_start_again_when_all_data_is_lost(test: Test) -> Outcome {
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let name = test.name();
-    let last = grow(&bare, &test, &name, 10).await?;
+    let last = grow(&raw, &test, &name, 10).await?;
     test.act(ServerAction::LoseData)?;
-    let next = grow(&bare, &test, &name, 1).await?;
+    let next = grow(&raw, &test, &name, 1).await?;
     expect!(next <= last, "{next} after {last}: this could be promised");
     Ok(())
 }
 
 /// Fills the server with items of the lock's size, because memcached evicts an item only for one of a similar size.
 async fn tokens_grow_through_eviction_from_memcached(test: Test) -> Outcome {
-    let (bare, name) = (test.raw_client().await?, test.name());
-    let (first, key) = (bare.held(&test.long_claim(&name)).await?, test.key(&name)?);
+    let (raw, name) = (test.raw_client().await?, test.name());
+    let (first, key) = (raw.held(&test.long_claim(&name)).await?, test.key(&name)?);
     // With the flag `u`, a read does not count as a use.
     let look = format!("mg {key} s u");
     let size: usize = test.command(&[&look])?.trim_start_matches("HD s").parse()?;
@@ -218,7 +218,7 @@ async fn tokens_grow_through_eviction_from_memcached(test: Test) -> Outcome {
         filled += 10_000;
         expect!(filled < 1_000_000, "the lock is never evicted");
     }
-    let next = bare.held(&test.claim(&name)).await?.token;
+    let next = raw.held(&test.claim(&name)).await?.token;
     expect!(Moment::now() < first.lease.end(), "the lock has expired instead");
     expect!(next > first.token, "{next} after {}", first.token);
     Ok(())
@@ -234,11 +234,11 @@ async fn tokens_grow_through_an_empty_restart(test: Test) -> Outcome {
 
 async fn restarted(test: &Test, start: ServerAction<'_>) -> Outcome {
     let name = test.name();
-    let bare = test.raw_client().await?;
-    let last = grow(&bare, test, &name, 10).await?;
+    let raw = test.raw_client().await?;
+    let last = grow(&raw, test, &name, 10).await?;
     // Acquire another lock to flush the last release to disk. Otherwise the crash could undo that release.
-    bare.held(&test.claim(&test.name())).await?;
-    drop(bare);
+    raw.held(&test.claim(&test.name())).await?;
+    drop(raw);
     test.act(ServerAction::Kill)?;
     test.act(start)?;
     let began = Moment::now();
@@ -249,12 +249,12 @@ async fn restarted(test: &Test, start: ServerAction<'_>) -> Outcome {
 
 async fn tokens_grow_through_steps_of_the_servers_clock(test: Test) -> Outcome {
     test.act(ServerAction::StepClock(0))?;
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let name = test.name();
-    let mut last = grow(&bare, &test, &name, 3).await?;
+    let mut last = grow(&raw, &test, &name, 3).await?;
     for hours in [1, -24, 48, -1, -1000] {
         test.act(ServerAction::StepClock(hours * 3600))?;
-        let next = grow(&bare, &test, &name, 3).await?;
+        let next = grow(&raw, &test, &name, 3).await?;
         expect!(next > last, "{next} after {last}, the clock moved by {hours} hours");
         last = next;
     }

@@ -96,8 +96,8 @@ async fn the_names_of_taken_locks_are_listed(test: Test) -> Outcome {
 
 /// An eviction only tells the holder to stop. The lock passes on when the guard is dropped.
 async fn an_evicted_holder_stops_before_the_next_one_starts(test: Test) -> Outcome {
-    let options = Options::default().with_ttl(test.part(40.0)).with_label("evicted");
-    let (holder, other) = (test.client_with(options).await?, Arc::new(test.patient_client().await?));
+    let options = Options::default().with_ttl(test.ttls(40.0)).with_label("evicted");
+    let (holder, other) = (test.client_with(options).await?, Arc::new(test.long_lease_client().await?));
     let held = holder.acquire(&test.name()).await?;
     let lock = other.lock(held.name());
     let evicted: Vec<_> = lock.evict().await?.into_iter().map(|holder| holder.label).collect();

@@ -187,7 +187,7 @@ async fn a_high_floor_is_kept_or_refused(test: Test) -> Outcome {
 
 /// The job is copied from a memory backend to the server, runs there, and is then copied to another memory backend.
 async fn a_copied_job_repeats_no_run(test: Test) -> Outcome {
-    let (client, name, memory) = (test.patient_client().await?, test.name(), Memory::new());
+    let (client, name, memory) = (test.long_lease_client().await?, test.name(), Memory::new());
     memory.raise_token(&name, FencingToken::new(token_in(DAY)?)).await?;
     let (first, last) = (Locks::new(memory)?.lock(&name)?, Locks::new(Memory::new())?);
     let now = SystemTime::now();
@@ -220,7 +220,7 @@ async fn a_copied_job_repeats_no_run(test: Test) -> Outcome {
 }
 
 async fn a_copier_misses_no_run_that_follows_its_scan(test: Test) -> Outcome {
-    let (client, target) = (test.patient_client().await?, Locks::new(Memory::new())?);
+    let (client, target) = (test.long_lease_client().await?, Locks::new(Memory::new())?);
     let (names, before, after) = ([test.name(), test.name()], Slot::key("before")?, Slot::key("after")?);
     for name in &names {
         expect!(run(&client.lock(name), &before).await?);
@@ -237,7 +237,7 @@ async fn a_copier_misses_no_run_that_follows_its_scan(test: Test) -> Outcome {
 
 /// The pause is stored under a second lock, whose derived name must not exceed the maximum length either.
 async fn a_job_is_paused_while_it_runs(test: Test) -> Outcome {
-    let (worker, operator) = (test.patient_client().await?, test.patient_client().await?);
+    let (worker, operator) = (test.long_lease_client().await?, test.long_lease_client().await?);
     let name = test.name();
     for name in [longest(&name, 'a')?, name] {
         let (job, control) = (worker.lock(&name), operator.lock(&name));
@@ -296,7 +296,7 @@ async fn a_job_has_a_key_for_each_day_of_a_year(test: Test) -> Outcome {
 
 /// Each job has a name of 100 bytes.
 async fn five_thousand_jobs_are_listed(test: Test) -> Outcome {
-    let client = Arc::new(test.patient_client().await?);
+    let client = Arc::new(test.long_lease_client().await?);
     let names = (0..5000).map(|number| Name::new(format!("{number:0100}"))).collect::<Result<Vec<_>, _>>()?;
     let mut workers = JoinSet::new();
     for part in names.chunks(names.len() / 4) {

@@ -51,35 +51,35 @@ async fn named_by_the_caller(test: Test) -> Outcome {
 
 /// Repeating a request while the claim is alive returns the same answer and the same token.
 async fn idempotent(test: Test) -> Outcome {
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let name = test.name();
     let (claim, rival) = (test.claim_for(&name, 20.0), test.claim_for(&name, 20.0));
-    let token = bare.held(&claim).await?.token;
+    let token = raw.held(&claim).await?.token;
     for _ in 0..3 {
-        expect_eq!(bare.held(&claim).await?.token, token);
-        bare.busy(&rival).await?;
-        bare.busy(&rival.clone().queued(true)).await?;
-        expect_match!(bare.renew(&claim).await?, Renewal::Kept(_));
+        expect_eq!(raw.held(&claim).await?.token, token);
+        raw.busy(&rival).await?;
+        raw.busy(&rival.clone().queued(true)).await?;
+        expect_match!(raw.renew(&claim).await?, Renewal::Kept(_));
     }
-    bare.release(&rival).await?;
-    expect_eq!(bare.release(&claim).await?, Release::Removed);
+    raw.release(&rival).await?;
+    expect_eq!(raw.release(&claim).await?, Release::Removed);
     for _ in 0..3 {
-        expect_eq!(bare.release(&claim).await?, Release::Absent);
-        expect_eq!(bare.renew(&claim).await?, Renewal::Lost);
+        expect_eq!(raw.release(&claim).await?, Release::Absent);
+        expect_eq!(raw.renew(&claim).await?, Renewal::Lost);
     }
-    expect_above!(bare.held(&rival).await?.token, token);
+    expect_above!(raw.held(&rival).await?.token, token);
     Ok(())
 }
 
 /// A request returns even while another owner holds the lock, and says when to retry.
 async fn never_waits_for_another_owner(test: Test) -> Outcome {
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let name = test.name();
     let (claim, rival) = (test.claim_for(&name, 6.0), test.claim_for(&name, 6.0));
-    bare.held(&claim).await?;
+    raw.held(&claim).await?;
     for queue in [false, true] {
         let rival = rival.clone().queued(queue);
-        let busy = test.within(3.0, "busy, from a lock that is held for twice as long", bare.busy(&rival));
+        let busy = test.within(3.0, "busy, from a lock that is held for twice as long", raw.busy(&rival));
         let busy = busy.await??;
         let bound = claim.lease + test.fixture().guarantees().expiry_lag;
         expect!(busy.retry_within <= bound, "{:?} > {bound:?}", busy.retry_within);
@@ -88,23 +88,23 @@ async fn never_waits_for_another_owner(test: Test) -> Outcome {
             let _ = poll_times(wake, 1).await;
         }
     }
-    test.within(3.0, "an answer for the holder", bare.renew(&claim)).await??;
-    test.within(3.0, "the release", bare.release(&claim)).await??;
-    bare.held(&rival).await?;
+    test.within(3.0, "an answer for the holder", raw.renew(&claim)).await??;
+    test.within(3.0, "the release", raw.release(&claim)).await??;
+    raw.held(&rival).await?;
     Ok(())
 }
 
 /// Catches a backend that waits for a while before it reports a busy lock. Only the fastest answer counts, so a stall
 /// of the machine cannot fail the case.
 async fn a_busy_answer_takes_no_longer_than_a_grant(test: Test) -> Outcome {
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     for queue in [false, true] {
         let (mut slowest_grant, mut fastest_busy) = (Duration::ZERO, Duration::MAX);
         for _ in 0..5 {
             let (name, start) = (test.name(), Moment::now());
-            bare.held(&test.long_claim(&name)).await?;
+            raw.held(&test.long_claim(&name)).await?;
             let granted = Moment::now();
-            bare.busy(&test.long_claim(&name).queued(queue)).await?;
+            raw.busy(&test.long_claim(&name).queued(queue)).await?;
             slowest_grant = slowest_grant.max(granted.saturating_since(start));
             fastest_busy = fastest_busy.min(Moment::now().saturating_since(granted));
         }
@@ -140,7 +140,7 @@ async fn a_release_after_a_busy_answer_is_notified(test: Test) -> Outcome {
 
 /// The lock is released while the subscription is delayed. The check after subscribing finds the lock free.
 async fn a_release_before_the_subscription_is_seen(test: Test) -> Outcome {
-    let (holder, waiter) = (test.raw_client().await?, Arc::new(test.patient_client().await?));
+    let (holder, waiter) = (test.raw_client().await?, Arc::new(test.long_lease_client().await?));
     let claim = test.long_claim(&test.name());
     holder.held(&claim).await?;
     let before = waiter.link.requests().of("SUBSCRIBE");
@@ -156,49 +156,49 @@ async fn a_release_before_the_subscription_is_seen(test: Test) -> Outcome {
 
 /// Each request affects only its own claim.
 async fn exact(test: Test) -> Outcome {
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let name = test.name();
     let (claim, stranger) = (test.claim_for(&name, 20.0), test.claim_for(&name, 20.0));
-    expect_eq!(bare.release(&claim).await?, Release::Absent);
-    expect_eq!(bare.renew(&claim).await?, Renewal::Lost);
+    expect_eq!(raw.release(&claim).await?, Release::Absent);
+    expect_eq!(raw.renew(&claim).await?, Renewal::Lost);
 
-    let token = bare.held(&claim).await?.token;
-    expect_eq!(bare.renew(&stranger).await?, Renewal::Lost);
-    expect_eq!(bare.release(&stranger).await?, Release::Absent);
-    bare.busy(&stranger).await?;
-    expect_eq!(bare.release(&stranger).await?, Release::Absent, "a try that was busy left its claim behind");
+    let token = raw.held(&claim).await?.token;
+    expect_eq!(raw.renew(&stranger).await?, Renewal::Lost);
+    expect_eq!(raw.release(&stranger).await?, Release::Absent);
+    raw.busy(&stranger).await?;
+    expect_eq!(raw.release(&stranger).await?, Release::Absent, "a try that was busy left its claim behind");
     // The same owner under another name is another claim.
     let elsewhere = Claim::new(test.name(), claim.owner, claim.lease);
-    expect_eq!(bare.release(&elsewhere).await?, Release::Absent);
-    expect_eq!(bare.renew(&elsewhere).await?, Renewal::Lost);
+    expect_eq!(raw.release(&elsewhere).await?, Release::Absent);
+    expect_eq!(raw.renew(&elsewhere).await?, Renewal::Lost);
 
-    expect_eq!(bare.held(&claim).await?.token, token);
-    expect_eq!(bare.release(&claim).await?, Release::Removed);
-    expect_eq!(bare.release(&claim).await?, Release::Absent);
+    expect_eq!(raw.held(&claim).await?.token, token);
+    expect_eq!(raw.release(&claim).await?, Release::Removed);
+    expect_eq!(raw.release(&claim).await?, Release::Absent);
     Ok(())
 }
 
 /// A request may be dropped at any await. A release cleans up immediately; otherwise the lease expires.
 async fn droppable(test: Test) -> Outcome {
-    let (bare, other) = (test.raw_client().await?, test.raw_client().await?);
+    let (raw, other) = (test.raw_client().await?, test.raw_client().await?);
     let mut abandoned = Vec::new();
     for polls in 0.. {
         let released = test.claim_for(&test.name(), 20.0);
         let left = test.claim(&test.name());
-        poll_times(bare.backend.acquire(&released), polls).await.transpose()?;
-        bare.answer(|| bare.backend.release(&released)).await?;
+        poll_times(raw.backend.acquire(&released), polls).await.transpose()?;
+        raw.answer(|| raw.backend.release(&released)).await?;
         other.held(&test.claim_for(&released.name, 20.0)).await?;
 
-        let acquired = poll_times(bare.backend.acquire(&left), polls).await.transpose()?;
+        let acquired = poll_times(raw.backend.acquire(&left), polls).await.transpose()?;
         abandoned.push((Moment::now(), left));
-        renew_and_release_dropped(&test, &bare, &other, polls).await?;
+        renew_and_release_dropped(&test, &raw, &other, polls).await?;
         if acquired.is_some() {
             break;
         }
     }
     let stalls = Stalls::start();
     // Give the dropped requests time to reach the server.
-    test.pass(0.2).await;
+    test.sleep_ttls(0.2).await;
     for (dropped, claim) in abandoned {
         let asked = Moment::now().saturating_since(dropped);
         let free = other.held_eventually(&test.claim_for(&claim.name, 20.0));
@@ -206,61 +206,56 @@ async fn droppable(test: Test) -> Outcome {
         let after = Moment::now().saturating_since(dropped);
         // Extend the bound if this check began late. The names are checked one after another, which can take longer
         // than a takeover on a busy machine.
-        let bound = test.takeover().max(asked) + test.part(1.0) + stalls.worst();
+        let bound = test.takeover().max(asked) + test.ttls(1.0) + stalls.worst();
         expect!(after < bound, "an abandoned claim was kept for {after:?}, more than {bound:?}");
     }
     Ok(())
 }
 
-async fn renew_and_release_dropped(
-    test: &Test,
-    bare: &RawClient,
-    other: &RawClient,
-    polls: usize,
-) -> Outcome {
+async fn renew_and_release_dropped(test: &Test, raw: &RawClient, other: &RawClient, polls: usize) -> Outcome {
     let claim = test.claim_for(&test.name(), 20.0);
-    bare.held(&claim).await?;
-    poll_times(bare.backend.renew(&claim), polls).await.transpose()?;
-    bare.held(&claim).await?;
-    poll_times(bare.backend.release(&claim), polls).await.transpose()?;
-    bare.answer(|| bare.backend.release(&claim)).await?;
+    raw.held(&claim).await?;
+    poll_times(raw.backend.renew(&claim), polls).await.transpose()?;
+    raw.held(&claim).await?;
+    poll_times(raw.backend.release(&claim), polls).await.transpose()?;
+    raw.answer(|| raw.backend.release(&claim)).await?;
     other.held(&test.claim_for(&claim.name, 20.0)).await?;
     Ok(())
 }
 
 /// A backend reports only what the server has answered. A lost reply is an unknown outcome.
 async fn honest(test: Test) -> Outcome {
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let (claim, new) = (test.long_claim(&test.name()), test.long_claim(&test.name()));
-    let token = bare.held(&claim).await?.token;
+    let token = raw.held(&claim).await?.token;
 
-    bare.link.down();
+    raw.link.down();
     for claim in [&claim, &new] {
-        says_nothing(&test, bare.backend.acquire(claim)).await?;
-        says_nothing(&test, bare.backend.renew(claim)).await?;
-        says_nothing(&test, bare.backend.release(claim)).await?;
+        says_nothing(&test, raw.backend.acquire(claim)).await?;
+        says_nothing(&test, raw.backend.renew(claim)).await?;
+        says_nothing(&test, raw.backend.release(claim)).await?;
     }
-    bare.link.heal();
+    raw.link.heal();
     let back = async {
-        while bare.backend.renew(&new).await.is_err() {
+        while raw.backend.renew(&new).await.is_err() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
     test.within(20.0, "answers, once the link has healed", back).await?;
-    expect_eq!(bare.held(&claim).await?.token, token, "nothing was asked of the server meanwhile");
+    expect_eq!(raw.held(&claim).await?.token, token, "nothing was asked of the server meanwhile");
 
-    bare.link.lose_next_reply();
-    if let Ok(attempt) = bare.backend.acquire(&new).await {
+    raw.link.lose_next_reply();
+    if let Ok(attempt) = raw.backend.acquire(&new).await {
         // The backend may have retried, in which case the answer comes from the server.
         expect!(matches!(attempt, Attempt::Held(_)), "{attempt:?}");
     }
     test.within(20.0, "answers, after a reply was lost", async {
-        while bare.backend.renew(&claim).await.is_err() {
+        while raw.backend.renew(&claim).await.is_err() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     })
     .await?;
-    bare.held(&new).await?;
+    raw.held(&new).await?;
     Ok(())
 }
 
@@ -269,7 +264,7 @@ async fn says_nothing<T: std::fmt::Debug>(
     test: &Test,
     request: impl Future<Output = lock_core::Result<T>>,
 ) -> Outcome {
-    match tokio::time::timeout(test.part(0.5), request).await {
+    match tokio::time::timeout(test.ttls(0.5), request).await {
         Ok(Ok(word)) => {
             Err(Failure::new(format!("expected an error while the server is unreachable, but saw {word:?}")))
         }
@@ -279,20 +274,20 @@ async fn says_nothing<T: std::fmt::Debug>(
 
 /// An acquire or a renewal keeps the claim for another lease. Without either, the claim expires.
 async fn alive(test: Test) -> Outcome {
-    let (bare, other) = (test.raw_client().await?, test.raw_client().await?);
+    let (raw, other) = (test.raw_client().await?, test.raw_client().await?);
     let name = test.name();
     let lag = test.fixture().guarantees().expiry_lag;
     // Use a lease of several seconds, because a busy machine can delay a request that long.
     let parts = (5.0 + 2.0 * lag.as_secs_f64()) / test.ttl().as_secs_f64();
     let (claim, rival) = (test.claim_for(&name, parts), test.claim_for(&name, parts));
-    let lease = bare.held(&claim).await?.lease.length;
+    let lease = raw.held(&claim).await?.lease.length;
     // One pause is shorter than the lease. Two are longer than the lease plus the server's expiry lag.
     let pause = (lease + lag).mul_f64(0.55);
     tokio::time::sleep(pause).await;
-    bare.held(&claim).await?;
+    raw.held(&claim).await?;
     tokio::time::sleep(pause).await;
     other.busy(&rival).await?;
-    let Renewal::Kept(_) = bare.renew(&claim).await? else {
+    let Renewal::Kept(_) = raw.renew(&claim).await? else {
         return Err(Failure::new("the repeated acquire did not keep the claim"));
     };
     tokio::time::sleep(pause).await;

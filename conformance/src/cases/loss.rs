@@ -53,9 +53,9 @@ async fn a_lease_counts_from_before_its_request(test: Test) -> Outcome {
     let (first, second) = (test.raw_client().await?, test.raw_client().await?);
     for late in [0.0, 0.4] {
         let name = test.name();
-        first.link.delay(Direction::ToClient, test.part(late));
+        first.link.delay(Direction::ToClient, test.ttls(late));
         let lease = first.held(&test.claim(&name)).await?.lease;
-        assert_began_before_its_reply(lease, test.part(late));
+        assert_began_before_its_reply(lease, test.ttls(late));
         second.held_eventually(&test.claim(&name)).await?;
         let early = lease.end().saturating_since(Moment::now());
         expect!(early.is_zero(), "taken over {early:?} before the end of the lease");
@@ -70,16 +70,16 @@ async fn a_renewal_counts_from_the_request_that_proves_it(test: Test) -> Outcome
     for late in [0.0, 0.2] {
         let name = test.name();
         let claim = test.claim_for(&name, 2.5);
-        first.link.delay(Direction::ToClient, test.part(late));
+        first.link.delay(Direction::ToClient, test.ttls(late));
         let mut lease = first.held(&claim).await?.lease;
         for _ in 0..2 {
-            test.pass(0.2).await;
+            test.sleep_ttls(0.2).await;
             match first.renew(&claim).await? {
                 Renewal::Kept(kept) => lease = kept,
                 _ if Moment::now() >= lease.end() => break,
                 _ => return Err("lost before the end of its lease".into()),
             }
-            assert_began_before_its_reply(lease, test.part(late));
+            assert_began_before_its_reply(lease, test.ttls(late));
         }
         second.held_eventually(&test.claim(&name)).await?;
         let early = lease.end().saturating_since(Moment::now());
@@ -126,13 +126,13 @@ async fn a_renewal_of_what_another_owner_holds_says_lost(test: Test) -> Outcome 
 }
 
 async fn a_short_lease_ends_on_time_beside_a_long_one(test: Test) -> Outcome {
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let (long, short) = (test.long_claim(&test.name()), test.claim_for(&test.name(), 0.5));
-    bare.held(&long).await?;
-    bare.held(&short).await?;
-    let next = bare.held_eventually(&test.claim(&short.name));
+    raw.held(&long).await?;
+    raw.held(&short).await?;
+    let next = raw.held_eventually(&test.claim(&short.name));
     test.within(6.0, "the end of the short lease", next).await??;
-    bare.busy(&test.claim(&long.name)).await?;
+    raw.busy(&test.claim(&long.name)).await?;
     Ok(())
 }
 
@@ -141,7 +141,7 @@ async fn the_loss_is_told_before_a_waiter_holds(test: Test) -> Outcome {
     let (holder, waiter) = (test.client().await?, test.steady_client().await?);
     let name = test.name();
     let held = holder.acquire(&name).await?;
-    let told = tokio::spawn(held.ended());
+    let ended = tokio::spawn(held.ended());
     holder.link.blackhole(Direction::Both);
     let next = test.within(8.0, "the take-over", waiter.acquire(&name)).await??;
     // The guard must report the loss from the current time, even if its timer has not fired yet.
@@ -150,13 +150,13 @@ async fn the_loss_is_told_before_a_waiter_holds(test: Test) -> Outcome {
         Some(Ended::Lost(Loss::Expired)),
         "another client holds before the loss is reported"
     );
-    expect_eq!(test.within(8.0, "the loss", told).await??, Ended::Lost(Loss::Expired));
-    expect!(!held.seen() && held.cancellation().is_cancelled());
+    expect_eq!(test.within(8.0, "the loss", ended).await??, Ended::Lost(Loss::Expired));
+    expect!(!held.check_held() && held.cancellation().is_cancelled());
     expect_above!(next.fencing_token(), held.fencing_token());
     expect_eq!(held.ensure(Duration::ZERO).map_err(|error| error.kind()), Err(ErrorKind::Lost));
     holder.link.heal();
     expect_match!(held.release().await?, Ended::Lost(Loss::Expired));
-    expect!(next.seen(), "the stale release freed the next one's lock");
+    expect!(next.check_held(), "the stale release freed the next one's lock");
     Ok(())
 }
 
@@ -166,7 +166,7 @@ async fn the_loss_is_told_at_the_deadline_though_the_renewal_hangs(test: Test) -
         let client = test.client().await?;
         let held = client.acquire(&test.name()).await?;
         client.link.blackhole(way);
-        told_in_time(&test, &held).await?;
+        learns_of_loss_in_time(&test, &held).await?;
     }
     Ok(())
 }
@@ -175,29 +175,30 @@ async fn the_loss_is_told_though_the_server_is_stopped(test: Test) -> Outcome {
     let client = test.client().await?;
     let held = client.acquire(&test.name()).await?;
     test.act(ServerAction::Stop)?;
-    let told = told_in_time(&test, &held).await;
+    let result = learns_of_loss_in_time(&test, &held).await;
     test.act(ServerAction::Continue)?;
-    told
+    result
 }
 
 /// Checks that the loss is reported at the holder's current deadline, not earlier and not much later.
-async fn told_in_time(test: &Test, held: &Held) -> Outcome {
+async fn learns_of_loss_in_time(test: &Test, held: &Held) -> Outcome {
     let deadline = deadline(held);
-    let told = async { (held.ended().await, Moment::now()) };
+    let ended = async { (held.ended().await, Moment::now()) };
     // Compare with a timer for the same deadline, because all timers fire late on a busy machine.
     let timer = async {
         tokio::time::sleep(deadline.saturating_since(Moment::now())).await;
         Moment::now()
     };
-    let ((loss, told), timer) = test.within(8.0, "the loss", async { tokio::join!(told, timer) }).await?;
+    let ((loss, ended_at), timer) =
+        test.within(8.0, "the loss", async { tokio::join!(ended, timer) }).await?;
     expect_eq!(loss, Ended::Lost(Loss::Expired));
     expect!(
-        told >= deadline - Duration::from_millis(1),
+        ended_at >= deadline - Duration::from_millis(1),
         "given up {:?} early",
-        deadline.saturating_since(told)
+        deadline.saturating_since(ended_at)
     );
-    let late = told.saturating_since(timer);
-    expect!(late <= test.part(2.0), "told {late:?} late");
+    let late = ended_at.saturating_since(timer);
+    expect!(late <= test.ttls(2.0), "the loss was reported {late:?} late");
     expect!(!held.is_held() && held.remaining().is_zero());
     test.within(4.0, "the cancellation", held.cancellation().cancelled()).await?;
     Ok(())
@@ -205,9 +206,9 @@ async fn told_in_time(test: &Test, held: &Held) -> Outcome {
 
 /// The guard must count its lease from before the request, however long the reply takes.
 async fn a_grant_whose_reply_is_late_is_no_longer_than_its_lease(test: Test) -> Outcome {
-    let client = test.client_with(test.options().with_request_timeout(test.part(2.0))).await?;
+    let client = test.client_with(test.options().with_request_timeout(test.ttls(2.0))).await?;
     client.acquire(&test.name()).await?.release().await?;
-    let late = test.part(0.4);
+    let late = test.ttls(0.4);
     client.link.delay(Direction::ToClient, late);
     let held = client.acquire(&test.name()).await?;
     // A renewal is already due, so read the remaining time before healing the link.
@@ -224,12 +225,12 @@ async fn a_late_renewal_revives_nothing(test: Test) -> Outcome {
         let held = client.acquire(&test.name()).await?;
         client.link.blackhole(Direction::ToClient);
         // A renewal's reply may have passed the link just before the fault, so let it take effect first.
-        test.pass(0.3).await;
+        test.sleep_ttls(0.3).await;
         let deadline = deadline(&held);
-        tokio::time::sleep((deadline + test.part(after)).saturating_since(Moment::now())).await;
-        expect!(!held.seen());
+        tokio::time::sleep((deadline + test.ttls(after)).saturating_since(Moment::now())).await;
+        expect!(!held.check_held());
         client.link.heal();
-        let until = Moment::now() + test.part(0.5);
+        let until = Moment::now() + test.ttls(0.5);
         while Moment::now() < until {
             expect!(!held.is_held() && held.remaining().is_zero(), "a late renewal made it held again");
             tokio::time::sleep(Duration::from_millis(2)).await;
@@ -293,8 +294,8 @@ async fn a_lock_that_passed_on_does_not_come_back(test: Test) -> Outcome {
     let next = test.within(8.0, "the take-over", other.acquire(&name)).await??;
     next.release().await?;
     holder.link.heal();
-    test.pass(1.0).await;
-    expect!(!held.seen());
+    test.sleep_ttls(1.0).await;
+    expect!(!held.check_held());
     let again = other.try_acquire(&name).await?.ok_or("a late renewal took the lock again")?;
     again.release().await?;
     Ok(())
@@ -333,7 +334,7 @@ async fn work_is_stopped_before_another_holds(test: Test) -> Outcome {
 
 /// `max_hold` ends a lock even though its renewals succeed. A waiter gets the lock when the guard is dropped.
 async fn a_hung_task_holds_no_longer_than_allowed(test: Test) -> Outcome {
-    let longest = test.part(1.5);
+    let longest = test.ttls(1.5);
     let options = test.options().with_ttl(test.long()).with_max_hold(longest);
     let holder = test.client_with(options).await?;
     let waiter = test.client().await?;
@@ -342,7 +343,7 @@ async fn a_hung_task_holds_no_longer_than_allowed(test: Test) -> Outcome {
     let held = holder.acquire(&name).await?;
     let loss = test.within(8.0, "the end of the longest hold", held.ended()).await?;
     expect_eq!(loss, Ended::Lost(Loss::MaxHold));
-    expect!(Moment::now() >= began + longest && !held.seen());
+    expect!(Moment::now() >= began + longest && !held.check_held());
     drop(held);
     let next = test.within(8.0, "the take-over", waiter.acquire(&name)).await??;
     next.release().await?;
@@ -354,7 +355,7 @@ async fn a_stopped_process_knows_its_loss_first_thing(test: Test) -> Outcome {
     let mut holder = test.holder().await?;
     holder.acquire(&test.name()).await?;
     holder.stop()?;
-    test.pass(1.2).await;
+    test.sleep_ttls(1.2).await;
     holder.look()?;
     holder.resume()?;
     let look = holder.granted().await?;

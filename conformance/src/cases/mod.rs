@@ -16,9 +16,9 @@
 //! | Disrupt a client's connection | `cut`, `blackhole`, `delay` or `lose_next_reply` on `client.link` |
 //! | Call the backend directly | `test.raw_client()` and `test.claim` |
 //! | Kill or pause a holder | `test.holder()`, which runs in its own process |
-//! | Keep leases from expiring on a slow machine | `test.patient_client()` |
+//! | Keep leases from expiring on a slow machine | `test.long_lease_client()` |
 //! | Change the server | `test.act(ServerAction::…)`, `test.delete_key(&name)` or `test.command(&[…])` |
-//! | Express a duration in ttls | `test.part(0.5)`, `test.pass(1.5)` or `test.within(2.0, "what", future)` |
+//! | Express a duration in ttls | `test.ttls(0.5)`, `test.sleep_ttls(1.5)` or `test.within(2.0, "what", future)` |
 //! | Run the case in its own process, or only with `--full` | `Need::OwnProcess` or `Need::FullTier` |
 //! | Name the case's law, if it differs from the rest of the group | `case!(…).checks(Law::Exact)` |
 //! | Share a helper between groups | `support.rs` |

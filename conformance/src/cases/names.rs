@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use lock_core::{ErrorKind, Name, backend::Release};
 use tokio::task::JoinSet;
 
-use super::support::patient;
+use super::support::medium_lease_options;
 use crate::{
     Need, Test,
     case::{Case, Outcome, case},
@@ -153,8 +153,8 @@ async fn what_is_no_name_is_refused_before_anything_is_sent(test: Test) -> Outco
         &long_in_bytes,
     ];
     for name in bad {
-        let told = client.locks.lock(name);
-        let Err(error) = told else { return Err(format!("{name:?} was taken").into()) };
+        let result = client.locks.lock(name);
+        let Err(error) = result else { return Err(format!("{name:?} was taken").into()) };
         expect_eq!(error.kind(), ErrorKind::InvalidInput, "{name:?}");
     }
     expect_eq!(client.link.requests().total, sent);
@@ -163,7 +163,7 @@ async fn what_is_no_name_is_refused_before_anything_is_sent(test: Test) -> Outco
 
 /// One client holds all the names, and another finds each of them busy.
 async fn names_that_look_alike_are_held_at_the_same_time(test: Test) -> Outcome {
-    let options = patient(&test).with_ttl(test.long());
+    let options = medium_lease_options(&test).with_ttl(test.long());
     let (client, rival) = (test.client_with(options).await?, test.raw_client().await?);
     for _ in 0..test.rounds(1, 2) {
         let mut held = Vec::new();
@@ -175,7 +175,7 @@ async fn names_that_look_alike_are_held_at_the_same_time(test: Test) -> Outcome 
         }
         for held in &held {
             rival.busy(&test.claim(held.name())).await?;
-            expect!(held.seen(), "{:?}", held.name());
+            expect!(held.check_held(), "{:?}", held.name());
         }
         for held in held {
             held.release().await?;
@@ -185,28 +185,28 @@ async fn names_that_look_alike_are_held_at_the_same_time(test: Test) -> Outcome 
 }
 
 async fn a_release_of_one_name_frees_no_other(test: Test) -> Outcome {
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let claims: Vec<_> = names().iter().map(|name| test.long_claim(name)).collect();
     let mut tokens = Vec::new();
     for claim in &claims {
-        tokens.push(bare.held(claim).await?.token);
+        tokens.push(raw.held(claim).await?.token);
     }
     for (released, claim) in claims.iter().enumerate() {
-        expect_eq!(bare.release(claim).await?, Release::Removed, "{:?}", claim.name);
+        expect_eq!(raw.release(claim).await?, Release::Removed, "{:?}", claim.name);
         // Check that the release has freed neither the next lock in the list nor a lock much further on.
         for other in [released + 1, released + claims.len() / 2].into_iter().filter(|i| *i < claims.len()) {
-            bare.busy(&test.claim(&claims[other].name)).await?;
+            raw.busy(&test.claim(&claims[other].name)).await?;
         }
     }
     for (claim, token) in claims.iter().zip(tokens) {
         let next = test.long_claim(&claim.name);
-        expect!(bare.held(&next).await?.token > token, "{:?}", claim.name);
+        expect!(raw.held(&next).await?.token > token, "{:?}", claim.name);
     }
     Ok(())
 }
 
 async fn a_waiter_is_woken_whatever_the_name(test: Test) -> Outcome {
-    let options = patient(&test).with_ttl(test.long());
+    let options = medium_lease_options(&test).with_ttl(test.long());
     let (holder, waiter) = (test.raw_client().await?, Arc::new(test.client_with(options).await?));
     let claims: Vec<_> = names().iter().map(|name| test.long_claim(name)).collect();
     let mut waiting = JoinSet::new();
@@ -231,16 +231,16 @@ async fn a_waiter_is_woken_whatever_the_name(test: Test) -> Outcome {
 
 /// A lock such as `a` is independent of nested names such as `a/b`, whether they are held, released or waited for.
 async fn a_name_below_another_is_no_contender(test: Test) -> Outcome {
-    let options = patient(&test).with_ttl(test.long());
+    let options = medium_lease_options(&test).with_ttl(test.long());
     let (first, second) = (test.client_with(options.clone()).await?, test.client_with(options).await?);
     let name = |name: &str| Name::new(name).unwrap_or_else(|error| panic!("{error}"));
     let (above, below) = (name("x"), name("x/0"));
     first.acquire(&below).await?.release().await?;
     let held = test.within(4.0, "the name above", second.acquire(&above)).await??;
     let under = test.within(4.0, "the name below", first.acquire(&below)).await??;
-    expect!(held.seen() && under.seen());
+    expect!(held.check_held() && under.check_held());
     held.release().await?;
-    expect!(under.seen());
+    expect!(under.check_held());
     expect!(second.try_acquire(&below).await?.is_none());
     under.release().await?;
     Ok(())

@@ -49,7 +49,7 @@ async fn a_burst_of_locks_that_are_kept_loses_none(test: Test) -> Outcome {
 /// Waits are cancelled faster than the server can answer the releases that clean up after them.
 async fn dropped_waits_do_not_pile_up(test: Test) -> Outcome {
     const NAMES: usize = 4;
-    let (holder, client) = (test.patient_client().await?, test.patient_client().await?);
+    let (holder, client) = (test.long_lease_client().await?, test.long_lease_client().await?);
     let (mut held, mut tasks) = (Vec::new(), JoinSet::new());
     // Open the connections before adding latency.
     client.acquire(&test.name()).await?.release().await?;

@@ -213,7 +213,7 @@ async fn a_dropped_acquire_has_no_effect_after_its_release(test: Test) -> Outcom
         }
     }
     // Give any dropped requests that are still in flight time to reach the server.
-    test.pass(1.0).await;
+    test.sleep_ttls(1.0).await;
     for name in names {
         client.held(&test.claim(&name)).await?;
     }

@@ -90,7 +90,7 @@ async fn every_step_ends_in_time(test: &Test, outage: Outage) -> Outcome {
     let _busy = other.acquire(&waited).await?;
     let asked = next_request(&client);
     let waiting = tokio::spawn({
-        let (lock, patience) = (client.lock(&waited), test.part(2.0));
+        let (lock, patience) = (client.lock(&waited), test.ttls(2.0));
         async move { timed(lock.acquire_within(patience)).await }
     });
     asked.await;
@@ -148,8 +148,8 @@ async fn a_waiter_goes_on_after_the_server_was_stopped(test: Test) -> Outcome {
     let pause = async {
         asked.await;
         test.act(ServerAction::Stop)?;
-        test.pass(2.0).await;
-        expect!(!held.seen(), "held, although no renewal was answered for two ttls");
+        test.sleep_ttls(2.0).await;
+        expect!(!held.check_held(), "held, although no renewal was answered for two ttls");
         test.act(ServerAction::Continue)?;
         Outcome::Ok(())
     };
@@ -161,7 +161,7 @@ async fn a_waiter_goes_on_after_the_server_was_stopped(test: Test) -> Outcome {
 
 /// The waiter gets a lock that was released while its link was silent.
 async fn a_waiter_goes_on_after_its_own_link_was_silent(test: Test) -> Outcome {
-    let (holder, waiter) = (test.patient_client().await?, test.client().await?);
+    let (holder, waiter) = (test.long_lease_client().await?, test.client().await?);
     let name = test.name();
     let held = holder.acquire(&name).await?;
     let asked = next_request(&waiter);
@@ -169,7 +169,7 @@ async fn a_waiter_goes_on_after_its_own_link_was_silent(test: Test) -> Outcome {
         asked.await;
         waiter.link.blackhole(Direction::Both);
         expect_eq!(held.release().await?, Ended::Released);
-        test.pass(1.5).await;
+        test.sleep_ttls(1.5).await;
         waiter.link.heal();
         Outcome::Ok(())
     };
@@ -195,7 +195,7 @@ async fn holder_and_waiter_outlive_a_server_restart(test: Test) -> Outcome {
         test.act(ServerAction::Kill)?;
         test.act(ServerAction::Start)?;
         renewals_reach(&test, &holder, holder.locks.statistics().renewals + 1).await?;
-        expect!(held.seen());
+        expect!(held.check_held());
         expect_eq!(held.release().await?, Ended::Released);
         Outcome::Ok(())
     };
@@ -225,10 +225,10 @@ async fn a_server_that_comes_back_empty_tells_its_holders(test: Test) -> Outcome
 /// the lock.
 async fn short_breaks_of_the_link_cost_no_lock(test: Test) -> Outcome {
     // The case lasts longer than this ttl, so the lock survives only if renewals succeed.
-    let ttl = test.part(3.0).max(Duration::from_secs(3));
+    let ttl = test.ttls(3.0).max(Duration::from_secs(3));
     let options = test.options().with_ttl(ttl).with_request_timeout(Duration::from_secs(2));
     let holder = test.client_with(options).await?;
-    let rival = test.patient_client().await?;
+    let rival = test.long_lease_client().await?;
     let name = test.name();
     let held = holder.acquire(&name).await?;
     for round in 0..test.rounds(6, 200) {
@@ -238,13 +238,13 @@ async fn short_breaks_of_the_link_cost_no_lock(test: Test) -> Outcome {
             test.within(8.0, "a renewal", holder.link.cut_more_than(cuts)).await?;
         } else {
             holder.link.down();
-            test.pass(0.2).await;
+            test.sleep_ttls(0.2).await;
             holder.link.heal();
         }
         let before = holder.locks.statistics().renewals;
         let renewed = || holder.locks.statistics().renewals > before || !held.is_held();
         until(&test, "a renewal after the break", renewed).await?;
-        expect!(held.seen(), "lost in round {round}");
+        expect!(held.check_held(), "lost in round {round}");
         expect!(rival.try_acquire(&name).await?.is_none(), "passed on in round {round}");
     }
     expect_eq!(held.release().await?, Ended::Released);
@@ -260,8 +260,8 @@ async fn connections_that_the_server_breaks_cost_no_lock(test: Test) -> Outcome 
         asked.await;
         for round in 0..test.rounds(10, 100) {
             test.act(ServerAction::KillClients)?;
-            test.pass(0.5).await;
-            expect!(held.seen(), "lost in round {round}");
+            test.sleep_ttls(0.5).await;
+            expect!(held.check_held(), "lost in round {round}");
         }
         expect!(holder.link.requests().connections > 1, "no connection was broken");
         expect_eq!(held.release().await?, Ended::Released);
@@ -304,7 +304,7 @@ async fn attempts_are_few_while_nothing_can_be_reached(test: Test) -> Outcome {
         let (before, cpu, began) = (client.link.requests(), cpu_time()?, Moment::now());
         let mut waiting = JoinSet::new();
         for _ in 0..5 {
-            let (lock, patience) = (client.lock(&test.name()), test.part(4.0));
+            let (lock, patience) = (client.lock(&test.name()), test.ttls(4.0));
             waiting.spawn(async move { lock.acquire_within(patience).await });
         }
         while let Some(waited) = waiting.join_next().await {

@@ -219,7 +219,7 @@ async fn a_backend_that_cannot_notify_says_so(test: Test) -> Outcome {
 /// The leases are so long that a follower that relies on notifications would not poll before the case times out.
 async fn followers_learn_who_leads(test: Test) -> Outcome {
     let [first, second, follower] =
-        [test.patient_client().await?, test.patient_client().await?, test.patient_client().await?];
+        [test.long_lease_client().await?, test.long_lease_client().await?, test.long_lease_client().await?];
     let name = test.name();
     let mut observer = Election::new(follower.lock(&name)).observe();
     expect_eq!(observer.next().await?, None);
@@ -227,7 +227,7 @@ async fn followers_learn_who_leads(test: Test) -> Outcome {
     for (client, address) in [(&first, "first"), (&second, "second"), (&first, "third")] {
         let campaign = async {
             // Give the follower time to start waiting. If it is slower, it finds the leader when it reads the record.
-            test.pass(0.2).await;
+            test.sleep_ttls(0.2).await;
             Election::new(client.lock(&name)).campaign(address).await
         };
         let new_leader = async {
@@ -251,13 +251,13 @@ async fn followers_learn_who_leads(test: Test) -> Outcome {
 
 /// The engine repeats the write until the server answers.
 async fn a_guard_writes_its_record_although_the_link_fails(test: Test) -> Outcome {
-    let (client, reader) = (test.patient_client().await?, test.patient_client().await?);
+    let (client, reader) = (test.long_lease_client().await?, test.long_lease_client().await?);
     let held = client.acquire(&test.name()).await?;
     client.link.lose_next_reply();
     let first = held.write_record("first").await?;
     client.link.down();
     let (second, ()) = tokio::join!(held.write_record("second"), async {
-        test.pass(0.5).await;
+        test.sleep_ttls(0.5).await;
         client.link.heal();
     });
     let second = second?;

@@ -42,7 +42,7 @@ async fn hold(test: &Test, client: &Client) -> Result<Vec<Held>, Failure> {
 
 #[track_caller]
 fn all_held(held: &[Held], client: &Client, when: &str) {
-    let left = held.iter().filter(|held| held.seen()).count();
+    let left = held.iter().filter(|held| held.check_held()).count();
     expect_eq!(left, HELD, "held {when}; {:?}", client.locks.statistics());
 }
 
@@ -50,7 +50,7 @@ fn all_held(held: &[Held], client: &Client, when: &str) {
 /// holds must be renewed meanwhile.
 async fn a_burst_of_acquires_costs_no_lock(test: Test) -> Outcome {
     // The leases are short compared to the burst. The requests of the burst get a long timeout.
-    let options = test.options().with_ttl(test.part(4.0)).with_request_timeout(test.part(20.0));
+    let options = test.options().with_ttl(test.ttls(4.0)).with_request_timeout(test.ttls(20.0));
     let client = test.client_with(options).await?;
     let held = hold(&test, &client).await?;
     // The last task waits for all others. Backends built on a `Store` get fewer tasks and more time, because each task
@@ -84,7 +84,7 @@ async fn a_burst_of_acquires_costs_no_lock(test: Test) -> Outcome {
 /// Many tasks go on trying while the server cannot be reached. When it is back, everything that was held is
 /// renewed before its lease ends, and the tasks get their locks.
 async fn an_outage_shorter_than_the_lease_costs_no_lock(test: Test) -> Outcome {
-    let client = Arc::new(test.client_with(test.options().with_ttl(test.part(14.0))).await?);
+    let client = Arc::new(test.client_with(test.options().with_ttl(test.ttls(14.0))).await?);
     let held = hold(&test, &client).await?;
     // Start the outage right after the renewals, so that each lock has the same time left even on a busy machine.
     let renewed = || client.locks.statistics().renewals >= HELD as u64;
@@ -94,7 +94,7 @@ async fn an_outage_shorter_than_the_lease_costs_no_lock(test: Test) -> Outcome {
     let tasks_at_once = test.rounds(300, 3_000) as usize;
     for _ in 0..tasks_at_once {
         let (client, name, over, served) = (client.clone(), test.name(), over.clone(), served.clone());
-        let pause = test.part(0.1);
+        let pause = test.ttls(0.1);
         tasks.spawn(async move {
             while !served_after(&client, &name, &over).await {
                 tokio::time::sleep(pause).await;
@@ -103,7 +103,7 @@ async fn an_outage_shorter_than_the_lease_costs_no_lock(test: Test) -> Outcome {
         });
     }
     client.link.down();
-    test.pass(6.0).await;
+    test.sleep_ttls(6.0).await;
     client.link.heal();
     over.store(true, SeqCst);
     let back = Moment::now();
@@ -111,14 +111,14 @@ async fn an_outage_shorter_than_the_lease_costs_no_lock(test: Test) -> Outcome {
     let renewed = |held: &Held| Moment::now() + held.remaining() > back + held.ttl().mul_f64(0.9);
     while !held.iter().all(renewed) {
         all_held(&held, &client, "after the outage");
-        test.pass(0.1).await;
+        test.sleep_ttls(0.1).await;
     }
     // A busy machine may take longer to serve all tasks, but it must make progress.
     while served.load(SeqCst) < tasks_at_once {
         let before = served.load(SeqCst);
         test.within(20.0, "the lock of another task", async {
             while served.load(SeqCst) == before {
-                test.pass(0.1).await;
+                test.sleep_ttls(0.1).await;
             }
         })
         .await?;
@@ -154,7 +154,7 @@ async fn tries_during_an_outage_need_no_release(test: Test) -> Outcome {
 /// delay the connections for renewals.
 async fn tries_on_a_silent_server_open_few_connections(test: Test) -> Outcome {
     const TRIES: u64 = 200;
-    let client = test.patient_client().await?;
+    let client = test.long_lease_client().await?;
     // Raise the client's limit on concurrent requests, which grows by one with each quick answer.
     let lock = client.lock(&test.name());
     for _ in 0..TRIES {
@@ -177,16 +177,16 @@ async fn tries_on_a_silent_server_open_few_connections(test: Test) -> Outcome {
 /// The client abandons an acquire while the server is unreachable. If the request arrives later on a replaced
 /// connection, it must not take the lock, because nobody would hold it.
 async fn a_request_that_arrives_late_takes_no_lock(test: Test) -> Outcome {
-    let (client, other) = (test.patient_client().await?, test.patient_client().await?);
+    let (client, other) = (test.long_lease_client().await?, test.long_lease_client().await?);
     for round in 0..test.rounds(3, 30) {
         let name = test.name();
         drop(client.acquire(&test.name()).await?);
         client.link.blackhole(Direction::ToServer);
-        let given_up = client.acquire_within(&name, test.part(0.5 + f64::from(round % 3))).await;
+        let given_up = client.acquire_within(&name, test.ttls(0.5 + f64::from(round % 3))).await;
         expect!(given_up.is_err(), "{given_up:?}, without a reply from the server");
-        client.link.heal_late(test.part(2.0));
+        client.link.heal_late(test.ttls(2.0));
         drop(test.within(6.0, "a lock that nobody holds", other.acquire(&name)).await??);
-        test.pass(2.5).await;
+        test.sleep_ttls(2.5).await;
         drop(test.within(6.0, "a lock that a late request has taken", other.acquire(&name)).await??);
     }
     Ok(())

@@ -64,23 +64,23 @@ fn link(test: &Test) -> io::Result<Link> {
 }
 
 async fn scripts_that_are_flushed_before_a_request_run_again(test: Test) -> Outcome {
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let (claim, rival) = (test.claim_for(&test.name(), 20.0), test.name());
     let rival = test.claim_for(&rival, 20.0);
     for _ in 0..3 {
         let flush = || test.command(&["SCRIPT", "FLUSH"]);
         flush()?;
-        let token = bare.held(&claim).await?.token;
+        let token = raw.held(&claim).await?.token;
         flush()?;
-        expect_eq!(bare.held(&claim).await?.token, token);
+        expect_eq!(raw.held(&claim).await?.token, token);
         flush()?;
-        expect_match!(bare.renew(&claim).await?, Renewal::Kept(_));
+        expect_match!(raw.renew(&claim).await?, Renewal::Kept(_));
         flush()?;
-        expect_eq!(bare.renew(&rival).await?, Renewal::Lost);
+        expect_eq!(raw.renew(&rival).await?, Renewal::Lost);
         flush()?;
-        expect_eq!(bare.release(&claim).await?, Release::Removed);
+        expect_eq!(raw.release(&claim).await?, Release::Removed);
         flush()?;
-        expect_eq!(bare.release(&claim).await?, Release::Absent);
+        expect_eq!(raw.release(&claim).await?, Release::Absent);
     }
     Ok(())
 }
@@ -95,11 +95,11 @@ async fn a_server_that_is_read_only_for_a_while_costs_no_lock(test: Test) -> Out
     let refused = client.try_acquire(&other).await.err().ok_or("a replica granted a lock")?;
     expect!(refused.is_transient(), "{refused}");
     until(&test, "a renewal", || client.locks.statistics().renewal_failures > failures).await?;
-    expect!(held.seen(), "lost by a refusal, before its time");
+    expect!(held.check_held(), "lost by a refusal, before its time");
     test.command(&["REPLICAOF", "NO", "ONE"])?;
     let again = client.acquire_within(&other, test.limit(12.0)).await?;
     drop(again.ok_or("busy, although nobody has ever held it")?);
-    expect!(held.seen());
+    expect!(held.check_held());
     expect_eq!(held.release().await?, Ended::Released);
     Ok(())
 }
@@ -113,7 +113,7 @@ async fn a_full_server_refuses_new_locks_and_keeps_the_old_ones(test: Test) -> O
     expect!(refused.is_transient(), "{refused}");
     expect!(refused.to_string().contains("memory"), "{refused}");
     renewals_reach(&test, &client, client.locks.statistics().renewals + 4).await?;
-    expect!(held.seen() && dropped.seen(), "a full server lost a lock");
+    expect!(held.check_held() && dropped.check_held(), "a full server lost a lock");
     expect_eq!(held.release().await?, Ended::Released);
     drop(dropped);
     test.command(&["CONFIG", "SET", "maxmemory", "0"])?;
@@ -126,16 +126,16 @@ async fn a_full_server_refuses_new_locks_and_keeps_the_old_ones(test: Test) -> O
 
 /// Shows why exclusion is not promised if the server evicts keys.
 async fn eviction_lets_two_hold_and_tokens_grow(test: Test) -> Outcome {
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let name = test.name();
-    let first = bare.held(&test.long_claim(&name)).await?;
+    let first = raw.held(&test.long_claim(&name)).await?;
     test.command(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"])?;
     test.command(&["CONFIG", "SET", "maxmemory", "1"])?;
     // There is no room for this key under any policy, so the server evicts all that it can.
     let _ = test.command(&["SET", "filler", "x"]);
     test.command(&["CONFIG", "SET", "maxmemory", "0"])?;
     expect_eq!(test.command(&["KEYS", "*"])?.trim(), "", "the counter of tokens is not evicted");
-    let next = bare.held(&test.claim(&name)).await?.token;
+    let next = raw.held(&test.claim(&name)).await?.token;
     expect!(Moment::now() < first.lease.end(), "the first lease is over");
     expect!(next > first.token, "{next} after {}", first.token);
     Ok(())
@@ -186,7 +186,7 @@ async fn idle_connections_may_be_closed_by_the_server(test: Test) -> Outcome {
         let closed = tokio::time::timeout(Duration::from_secs(20), closed);
         closed.await.map_err(|_| "the idle connection was not closed, or nobody noticed")?;
         tokio::time::sleep(Duration::from_secs(test.rounds(0, 60).into())).await;
-        expect!(held.seen());
+        expect!(held.check_held());
         expect_eq!(held.release().await?, Ended::Released);
         Outcome::Ok(())
     };
@@ -203,7 +203,7 @@ async fn a_crash_storm_leaves_the_fencing_counters_and_nothing_else(test: Test) 
         let (mut holder, mut waiter) = (test.holder().await?, test.holder().await?);
         holder.acquire(name).await?;
         waiter.ask(name)?;
-        test.pass(0.1).await;
+        test.sleep_ttls(0.1).await;
         waiter.kill()?;
         holder.kill()?;
     }
@@ -246,7 +246,7 @@ async fn a_password_that_changes_is_denied_and_not_tried_again_and_again(test: T
     let lock = locks.lock(test.name().as_str())?;
     let denied = async {
         loop {
-            match lock.acquire_within(test.part(20.0)).await {
+            match lock.acquire_within(test.ttls(20.0)).await {
                 // A request that was in flight when the link was cut fails with a transient error.
                 Err(error) if error.is_transient() => {}
                 other => return other,
@@ -256,7 +256,7 @@ async fn a_password_that_changes_is_denied_and_not_tried_again_and_again(test: T
     let error = test.within(6.0, "an answer", denied).await?.err().ok_or("the old password works")?;
     expect_eq!(error.kind(), ErrorKind::Denied, "{error}");
     expect_eq!(test.within(4.0, "the end of the lease", guard.ended()).await?, Ended::Lost(Loss::Expired));
-    test.pass(1.0).await;
+    test.sleep_ttls(1.0).await;
     let tried = link.requests().connections - connections;
     expect!(tried <= 10, "{tried} connections with a password that is refused");
     Ok(())

@@ -8,7 +8,7 @@ use lock_core::{
 };
 use tokio::runtime::Builder;
 
-use super::support::{current_thread, patient, until};
+use super::support::{current_thread, medium_lease_options, until};
 use crate::{
     Need, Test,
     case::{Case, Failure, Outcome, case},
@@ -35,7 +35,7 @@ pub(crate) const CASES: &[Case] = &[
 
 /// Returns options whose lease is so long that only a release can free the lock within a case.
 fn long(test: &Test) -> Options {
-    patient(test).with_ttl(test.long())
+    medium_lease_options(test).with_ttl(test.long())
 }
 
 /// Waits until the client's link works again after a fault.
@@ -60,20 +60,23 @@ async fn freed(test: &Test, rival: &RawClient, name: &lock_core::Name) -> Outcom
 /// A holder is cut off until another client has the lock. Then the old holder's delayed requests arrive, and it
 /// releases its guard.
 async fn a_stale_guard_does_nothing_to_the_next_owner(test: Test) -> Outcome {
-    let (client, next) = (test.client_with(patient(&test)).await?, test.client_with(patient(&test)).await?);
+    let (client, next) = (
+        test.client_with(medium_lease_options(&test)).await?,
+        test.client_with(medium_lease_options(&test)).await?,
+    );
     let third = test.raw_client().await?;
     let name = test.name();
     let stale = client.acquire(&name).await?;
     client.link.blackhole(Direction::Both);
     let held = test.within(8.0, "the take-over", next.acquire(&name)).await??;
-    expect!(!stale.seen());
+    expect!(!stale.check_held());
 
     client.link.heal();
     answers(&test, &client).await?;
-    expect!(held.seen());
+    expect!(held.check_held());
     third.busy(&test.claim(&name)).await?;
     expect_eq!(stale.release().await?, Ended::Lost(Loss::Expired));
-    expect!(held.seen());
+    expect!(held.check_held());
     third.busy(&test.claim(&name)).await?;
     expect_eq!(held.release().await?, Ended::Released);
     Ok(())
@@ -82,14 +85,14 @@ async fn a_stale_guard_does_nothing_to_the_next_owner(test: Test) -> Outcome {
 /// For a claim that expired, was taken over or was deleted, renew returns `Lost` and release returns
 /// `Absent`. Neither changes anything.
 async fn verbs_on_a_claim_that_is_gone_say_so(test: Test) -> Outcome {
-    let (bare, other) = (test.raw_client().await?, test.raw_client().await?);
+    let (raw, other) = (test.raw_client().await?, test.raw_client().await?);
     let brief = || test.claim_for(&test.name(), 0.4);
     let (expired, taken, released) = (brief(), brief(), brief());
     let (owner, guest) = (test.long_claim(&taken.name), test.long_claim(&released.name));
     let mut gone = vec![("taken and released", released.clone()), ("taken", taken.clone())];
     for claim in [&expired, &taken, &released] {
-        bare.held(claim).await?;
-        bare.look_at(&claim.name).await;
+        raw.held(claim).await?;
+        raw.look_at(&claim.name).await;
     }
     test.within(6.0, "the take-over", other.held_eventually(&owner)).await??;
     test.within(6.0, "the take-over", other.held_eventually(&guest)).await??;
@@ -100,17 +103,17 @@ async fn verbs_on_a_claim_that_is_gone_say_so(test: Test) -> Outcome {
     gone.push(("expired", expired));
     if test.fixture().offers().contains(&Need::DeleteRecord) {
         let deleted = test.long_claim(&test.name());
-        bare.held(&deleted).await?;
+        raw.held(&deleted).await?;
         test.delete_key(&deleted.name)?;
         gone.push(("deleted", deleted));
     }
 
     for (how, claim) in gone {
-        expect_eq!(bare.renew(&claim).await?, Renewal::Lost, "{how}");
-        expect_eq!(bare.release(&claim).await?, Release::Absent, "{how}");
-        expect_eq!(bare.renew(&claim).await?, Renewal::Lost, "{how}, released");
+        expect_eq!(raw.renew(&claim).await?, Renewal::Lost, "{how}");
+        expect_eq!(raw.release(&claim).await?, Release::Absent, "{how}");
+        expect_eq!(raw.renew(&claim).await?, Renewal::Lost, "{how}, released");
         if how == "taken" {
-            bare.busy(&test.claim(&claim.name)).await?;
+            raw.busy(&test.claim(&claim.name)).await?;
             expect_match!(other.renew(&owner).await?, Renewal::Kept(_));
         } else {
             other.held(&test.claim(&claim.name)).await?;
@@ -120,7 +123,7 @@ async fn verbs_on_a_claim_that_is_gone_say_so(test: Test) -> Outcome {
 }
 
 async fn a_release_says_what_became_of_the_lock(test: Test) -> Outcome {
-    let client = test.client_with(patient(&test)).await?;
+    let client = test.client_with(medium_lease_options(&test)).await?;
     let name = test.name();
     expect_eq!(client.acquire(&name).await?.release().await?, Ended::Released);
 
@@ -144,13 +147,13 @@ async fn a_release_says_what_became_of_the_lock(test: Test) -> Outcome {
     expect_eq!(held.release().await?, Ended::Lost(Loss::Expired));
 
     let held = client.acquire(&name).await?;
-    let closing = client.locks.close(test.part(10.0));
-    let (left, told) = tokio::join!(closing, async {
+    let closing = client.locks.close(test.ttls(10.0));
+    let (left, result) = tokio::join!(closing, async {
         expect_eq!(held.ended().await, Ended::Lost(Loss::Closed));
         held.release().await
     });
     expect_eq!(left, []);
-    expect_eq!(told?, Ended::Lost(Loss::Closed));
+    expect_eq!(result?, Ended::Lost(Loss::Closed));
     test.raw_client().await?.held(&test.claim(&name)).await?;
     Ok(())
 }
@@ -160,8 +163,8 @@ async fn a_release_without_a_server_is_an_error_and_is_made_up_for(test: Test) -
     let name = test.name();
     let held = client.acquire(&name).await?;
     client.link.down();
-    let told = test.within(8.0, "an answer to the release", held.release()).await?;
-    let Err(error) = told else { return Err(Failure::new(format!("{told:?}, without a server"))) };
+    let result = test.within(8.0, "an answer to the release", held.release()).await?;
+    let Err(error) = result else { return Err(Failure::new(format!("{result:?}, without a server"))) };
     expect!(matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Timeout), "{error:?}");
     expect!(error.is_transient(), "{error:?}");
     rival.busy(&test.claim(&name)).await?;
@@ -204,7 +207,7 @@ async fn a_lock_is_released_once(test: Test) -> Outcome {
             expect_eq!(held.release().await?, Ended::Released);
         }
         freed(&test, &rival, &name).await?;
-        test.pass(0.3).await;
+        test.sleep_ttls(0.3).await;
         expect_eq!(client.link.requests().total - sent, 1, "dropped: {dropped}");
         expect_eq!(client.locks.statistics().release.requests - called, 1, "dropped: {dropped}");
     }
@@ -217,9 +220,9 @@ async fn an_aborted_release_frees_the_lock_all_the_same(test: Test) -> Outcome {
     for polls in 0.. {
         let name = test.name();
         let held = client.acquire(&name).await?;
-        let told = poll_times(held.release(), polls).await.transpose()?;
+        let result = poll_times(held.release(), polls).await.transpose()?;
         freed(&test, &rival, &name).await?;
-        if told.is_some() {
+        if result.is_some() {
             break;
         }
     }
@@ -227,8 +230,8 @@ async fn an_aborted_release_frees_the_lock_all_the_same(test: Test) -> Outcome {
         let name = test.name();
         let held = client.acquire(&name).await?;
         let patience = Duration::from_micros(u64::from(round * 73 % 3000));
-        if let Ok(told) = tokio::time::timeout(patience, held.release()).await {
-            expect_eq!(told?, Ended::Released);
+        if let Ok(result) = tokio::time::timeout(patience, held.release()).await {
+            expect_eq!(result?, Ended::Released);
         }
         freed(&test, &rival, &name).await?;
     }
@@ -237,8 +240,9 @@ async fn an_aborted_release_frees_the_lock_all_the_same(test: Test) -> Outcome {
 }
 
 async fn closing_releases_the_clients_own_locks_and_no_others(test: Test) -> Outcome {
-    let (client, other) = (test.client_with(long(&test)).await?, test.client_with(patient(&test)).await?);
-    let bare = test.raw_client().await?;
+    let (client, other) =
+        (test.client_with(long(&test)).await?, test.client_with(medium_lease_options(&test)).await?);
+    let raw = test.raw_client().await?;
     let (mine, also_mine, theirs) = (test.name(), test.name(), test.name());
     let held = [client.acquire(&mine).await?, client.acquire(&also_mine).await?];
     let beside = other.acquire(&theirs).await?;
@@ -249,24 +253,24 @@ async fn closing_releases_the_clients_own_locks_and_no_others(test: Test) -> Out
     let left = test.within(6.0, "the close", client.locks.close(Duration::ZERO)).await?;
     expect_eq!(left, []);
     for held in held {
-        expect!(!held.seen());
+        expect!(!held.check_held());
         expect_eq!(held.ended().await, Ended::Lost(Loss::Closed));
-        bare.held(&test.claim(held.name())).await?;
+        raw.held(&test.claim(held.name())).await?;
     }
-    let told = test.within(2.0, "the end of the wait", waiting).await??;
-    expect_eq!(told.map(drop).map_err(|error| error.kind()), Err(ErrorKind::Closed));
-    let told = client.try_acquire(&mine).await;
-    expect_eq!(told.map(drop).map_err(|error| error.kind()), Err(ErrorKind::Closed));
+    let result = test.within(2.0, "the end of the wait", waiting).await??;
+    expect_eq!(result.map(drop).map_err(|error| error.kind()), Err(ErrorKind::Closed));
+    let result = client.try_acquire(&mine).await;
+    expect_eq!(result.map(drop).map_err(|error| error.kind()), Err(ErrorKind::Closed));
 
-    expect!(beside.seen());
-    bare.busy(&test.claim(&theirs)).await?;
+    expect!(beside.check_held());
+    raw.busy(&test.claim(&theirs)).await?;
     expect_eq!(beside.release().await?, Ended::Released);
     Ok(())
 }
 
 /// One task's guard expires, another task acquires through the same `Lock`, and the stale guard is dropped.
 async fn one_lock_value_serves_many_tasks(test: Test) -> Outcome {
-    let (client, rival) = (test.client_with(patient(&test)).await?, test.raw_client().await?);
+    let (client, rival) = (test.client_with(medium_lease_options(&test)).await?, test.raw_client().await?);
     let name = test.name();
     let lock = client.lock(&name);
     let stale = lock.acquire().await?;
@@ -281,7 +285,7 @@ async fn one_lock_value_serves_many_tasks(test: Test) -> Outcome {
     let answered = client.locks.statistics().release.answers;
     drop(stale);
     until(&test, "the stale release", || client.locks.statistics().release.answers > answered).await?;
-    test.pass(0.5).await;
+    test.sleep_ttls(0.5).await;
     expect!(next.is_held());
     rival.busy(&test.claim(&name)).await?;
     expect_eq!(next.release().await?, Ended::Released);
@@ -306,8 +310,8 @@ async fn a_guard_can_end_on_any_thread(test: Test) -> Outcome {
         },
     ];
     // With a long grace period, only the release can free the lock.
-    let client = test.client_with(patient(&test).with_grace(test.long())).await?;
-    let (rival, name, hold) = (test.raw_client().await?, test.name(), test.part(2.5));
+    let client = test.client_with(medium_lease_options(&test).with_grace(test.long())).await?;
+    let (rival, name, hold) = (test.raw_client().await?, test.name(), test.ttls(2.5));
     for end in ends {
         let guard = client.acquire(&name).await?.into_guard();
         let thread = tokio::task::spawn_blocking(move || {
@@ -326,7 +330,7 @@ async fn a_guard_can_end_on_any_thread(test: Test) -> Outcome {
 }
 
 async fn a_zero_timeout_finds_a_dropped_guards_lock_free(test: Test) -> Outcome {
-    let (client, name) = (test.patient_client().await?, test.name());
+    let (client, name) = (test.long_lease_client().await?, test.name());
     for _ in 0..10 {
         expect!(client.acquire_within(&name, Duration::ZERO).await?.is_some());
     }

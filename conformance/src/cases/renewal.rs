@@ -8,7 +8,7 @@ use lock_core::{
 };
 use tokio::task::JoinSet;
 
-use super::support::{held_throughout, patient, renewals_reach, until};
+use super::support::{held_throughout, medium_lease_options, renewals_reach, until};
 use crate::{
     Need, Test,
     built_in::{MEMCACHED, REDIS},
@@ -31,7 +31,7 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 async fn a_held_lock_is_renewed_until_its_release(test: Test) -> Outcome {
-    let (client, rival) = (test.client_with(patient(&test)).await?, test.raw_client().await?);
+    let (client, rival) = (test.client_with(medium_lease_options(&test)).await?, test.raw_client().await?);
     let name = test.name();
     let held = client.acquire(&name).await?;
     for _ in 0..12 {
@@ -60,9 +60,9 @@ async fn a_renewal_does_not_outlive_the_release(test: Test) -> Outcome {
 }
 
 async fn race(test: Arc<Test>) -> Outcome {
-    let (client, other) = (test.client_with(patient(&test)).await?, test.raw_client().await?);
+    let (client, other) = (test.client_with(medium_lease_options(&test)).await?, test.raw_client().await?);
     let name = test.name();
-    client.link.delay(Direction::ToServer, test.part(0.02));
+    client.link.delay(Direction::ToServer, test.ttls(0.02));
     for round in 0..test.rounds(5, 200) {
         let renewals = || client.locks.statistics().renew.requests;
         let (held, before) = (client.acquire(&name).await?, renewals());
@@ -76,12 +76,12 @@ async fn race(test: Arc<Test>) -> Outcome {
         }
         let next = test.long_claim(&name);
         test.within(3.0, "the release", other.held_eventually(&next)).await??;
-        test.pass(0.04).await;
+        test.sleep_ttls(0.04).await;
         expect_match!(other.renew(&next).await?, Renewal::Kept(_));
         expect_eq!(other.release(&next).await?, Release::Removed);
     }
     let before = client.locks.statistics();
-    test.pass(0.5).await;
+    test.sleep_ttls(0.5).await;
     other.held(&test.claim(&name)).await?;
     let after = client.locks.statistics();
     expect_eq!(after.renew.requests, before.renew.requests, "it was renewed after its release");
@@ -90,7 +90,7 @@ async fn race(test: Arc<Test>) -> Outcome {
 }
 
 async fn a_lock_taken_again_after_a_loss_is_renewed(test: Test) -> Outcome {
-    let (client, rival) = (test.client_with(patient(&test)).await?, test.raw_client().await?);
+    let (client, rival) = (test.client_with(medium_lease_options(&test)).await?, test.raw_client().await?);
     let name = test.name();
     // Do not record this hold in the history, because deleting the key may reset the fencing token.
     let lost = client.lock(&name).acquire().await?;
@@ -108,16 +108,16 @@ async fn a_lock_taken_again_after_a_loss_is_renewed(test: Test) -> Outcome {
 
 /// A round trip takes most of the request timeout. Renewals must not overlap or report a loss.
 async fn one_renewal_is_under_way_at_a_time(test: Test) -> Outcome {
-    let client = test.client_with(patient(&test).with_ttl(test.part(6.0))).await?;
+    let client = test.client_with(medium_lease_options(&test).with_ttl(test.ttls(6.0))).await?;
     let held = client.acquire(&test.name()).await?;
     // Add the delay only after the first renewal, which may need several round trips to open its connection.
     renewals_reach(&test, &client, 1).await?;
     let round_trips = if Need::RecreatesKeys.met_by(test.fixture()) { 2.0 } else { 1.0 };
-    client.link.delay(Direction::Both, test.part(0.3 / round_trips));
+    client.link.delay(Direction::Both, test.ttls(0.3 / round_trips));
     let before = client.locks.statistics().renewals;
     let until = Moment::now() + test.limit(40.0);
     loop {
-        expect!(held.seen(), "lost, although each renewal is confirmed in time");
+        expect!(held.check_held(), "lost, although each renewal is confirmed in time");
         let statistics = client.locks.statistics();
         let given_up = statistics.renewal_failures.saturating_sub(statistics.renew.errors);
         let ended = statistics.renew.answers + given_up;
@@ -126,7 +126,7 @@ async fn one_renewal_is_under_way_at_a_time(test: Test) -> Outcome {
             break;
         }
         expect!(Moment::now() < until, "three renewals took too long: {statistics:?}");
-        test.pass(0.005).await;
+        test.sleep_ttls(0.005).await;
     }
     expect_eq!(client.locks.statistics().lost, 0);
     Ok(())
@@ -142,7 +142,7 @@ async fn a_link_cut_time_and_again_is_no_loss(test: Test) -> Outcome {
 }
 
 async fn cut(test: &Test, rounds: u64, times: u64) -> Outcome {
-    let client = test.client_with(patient(test)).await?;
+    let client = test.client_with(medium_lease_options(test)).await?;
     let held = client.acquire(&test.name()).await?;
     // Wait for the first renewal, which may have to open its connection.
     renewals_reach(test, &client, 1).await?;
@@ -164,7 +164,10 @@ async fn cut(test: &Test, rounds: u64, times: u64) -> Outcome {
 }
 
 async fn a_lock_had_after_a_long_wait_has_nearly_a_full_lease(test: Test) -> Outcome {
-    let (holder, waiter) = (test.client_with(patient(&test)).await?, test.client_with(patient(&test)).await?);
+    let (holder, waiter) = (
+        test.client_with(medium_lease_options(&test)).await?,
+        test.client_with(medium_lease_options(&test)).await?,
+    );
     let name = test.name();
     let first = holder.acquire(&name).await?;
     let (next, released) = tokio::join!(waiter.acquire(&name), async {
@@ -190,7 +193,7 @@ async fn a_lock_had_after_a_long_wait_has_nearly_a_full_lease(test: Test) -> Out
 }
 
 async fn the_loss_of_one_lock_leaves_the_others_renewed(test: Test) -> Outcome {
-    let client = test.client_with(patient(&test)).await?;
+    let client = test.client_with(medium_lease_options(&test)).await?;
     let (one, other) = (test.name(), test.name());
     let (lost, kept) = (client.acquire(&one).await?, client.acquire(&other).await?);
     test.delete_key(&one)?;
@@ -203,11 +206,11 @@ async fn the_loss_of_one_lock_leaves_the_others_renewed(test: Test) -> Outcome {
 
 /// Each renewal must give a full lease, no matter how many renewals there are or how quickly they follow each other.
 async fn every_renewal_gives_a_whole_lease(test: Test) -> Outcome {
-    let (bare, rival) = (test.raw_client().await?, test.raw_client().await?);
+    let (raw, rival) = (test.raw_client().await?, test.raw_client().await?);
     let claim = test.claim_for(&test.name(), 4.0);
-    let mut end = bare.held(&claim).await?.lease.end();
+    let mut end = raw.held(&claim).await?.lease.end();
     for _ in 0..100 {
-        let Renewal::Kept(lease) = bare.renew(&claim).await? else {
+        let Renewal::Kept(lease) = raw.renew(&claim).await? else {
             return Err("expected Kept from `renew`, but saw Lost".into());
         };
         expect!(lease.length >= claim.lease, "{:?} of {:?}", lease.length, claim.lease);
@@ -216,13 +219,13 @@ async fn every_renewal_gives_a_whole_lease(test: Test) -> Outcome {
         end = lease.end();
     }
     rival.busy(&test.claim(&claim.name)).await?;
-    expect_eq!(bare.release(&claim).await?, Release::Removed);
+    expect_eq!(raw.release(&claim).await?, Release::Removed);
     rival.held(&test.claim(&claim.name)).await?;
     Ok(())
 }
 
 async fn a_holder_connects_long_before_its_first_renewal(test: Test) -> Outcome {
-    let client = test.patient_client().await?;
+    let client = test.long_lease_client().await?;
     let before = client.link.requests().connections;
     let _held = client.acquire(&test.name()).await?;
     until(&test, "a connection for renewals", || client.link.requests().connections > before).await?;

@@ -15,7 +15,8 @@ use tokio::{
 };
 
 use super::support::{
-    current_thread, lasting_client, next_request, on_a_thread, patient, patient_ttl, renewals_reach, until,
+    current_thread, lasting_client, medium_lease_options, medium_ttl, next_request, on_a_thread,
+    renewals_reach, until,
 };
 use crate::{
     Need, Test,
@@ -41,7 +42,7 @@ pub(crate) const CASES: &[Case] = &[
 /// The guard is not added to the history, which would watch it on that runtime.
 fn acquire_on(runtime: &Runtime, test: &Test, name: &Name) -> Result<(Client, Guard), Failure> {
     // Use a lease that survives a stall of several seconds, because these cases do not test timing.
-    let options = patient(test).with_ttl(patient_ttl(test).max(Duration::from_secs(9)));
+    let options = medium_lease_options(test).with_ttl(medium_ttl(test).max(Duration::from_secs(9)));
     block_in_place(|| {
         runtime.block_on(async {
             let client = test.client_with(options).await?;
@@ -56,7 +57,7 @@ type Place = fn(Guard) -> thread::Result<()>;
 
 /// Drops guards on a thread without a runtime, on a blocking thread, and inside another runtime.
 async fn a_guard_may_be_dropped_anywhere(test: Test) -> Outcome {
-    let (client, other) = (test.patient_client().await?, test.patient_client().await?);
+    let (client, other) = (test.long_lease_client().await?, test.long_lease_client().await?);
     let places: [(&str, Place); 3] = [
         ("a plain thread", |guard| thread::spawn(|| drop(guard)).join()),
         ("a blocking thread", |guard| {
@@ -80,7 +81,7 @@ async fn a_guard_may_be_dropped_anywhere(test: Test) -> Outcome {
 
 /// Panics in a thread, in a task, and inside `catch_unwind` on the runtime itself.
 async fn a_panic_that_drops_the_guard_frees_the_lock(test: Test) -> Outcome {
-    let (client, other) = (test.patient_client().await?, test.patient_client().await?);
+    let (client, other) = (test.long_lease_client().await?, test.long_lease_client().await?);
     // This closure unwinds as a panic does, but prints no message to stderr.
     let unwind = |guard: Guard| {
         let _guard = guard;
@@ -110,7 +111,7 @@ fn shut_down(runtime: Runtime) {
 
 /// A guard is still renewed after its runtime has shut down. Dropping or releasing it still frees the lock.
 async fn a_guard_outlives_its_runtime(test: Test) -> Outcome {
-    let other = test.patient_client().await?;
+    let other = test.long_lease_client().await?;
     let mut orphans = Vec::new();
     for release in [true, false] {
         for runtime in RUNTIMES {
@@ -136,7 +137,7 @@ async fn a_guard_outlives_its_runtime(test: Test) -> Outcome {
 
 /// A computation that blocks the only thread of its runtime must not lose its lock.
 async fn a_blocked_runtime_keeps_its_locks(test: Test) -> Outcome {
-    let other = test.patient_client().await?;
+    let other = test.long_lease_client().await?;
     let name = test.name();
     let runtime = current_thread()?;
     let (client, guard) = acquire_on(&runtime, &test, &name)?;
@@ -152,11 +153,11 @@ async fn a_blocked_runtime_keeps_its_locks(test: Test) -> Outcome {
 /// The reply to the first acquire is lost. Dropping the guard must still free the lock, even though the runtime that
 /// sent the acquire is blocked.
 async fn a_blocked_runtime_frees_what_it_got_after_a_fault(test: Test) -> Outcome {
-    let other = test.patient_client().await?;
+    let other = test.long_lease_client().await?;
     let (runtime, name) = (current_thread()?, test.name());
     let (client, guard) = block_in_place(|| {
         runtime.block_on(async {
-            let client = test.patient_client().await?;
+            let client = test.long_lease_client().await?;
             // Warm up with the requests that are sent only once.
             drop(client.lock(&test.name()).acquire().await?);
             until(&test, "a release", || client.locks.statistics().release.answers > 0).await?;
@@ -177,9 +178,9 @@ async fn a_blocked_runtime_frees_what_it_got_after_a_fault(test: Test) -> Outcom
 async fn a_task_that_blocks_its_thread_costs_no_other_its_lock(test: Test) -> Outcome {
     const BLOCKED: u32 = 4;
     let runtime = Builder::new_multi_thread().worker_threads(8).enable_all().build()?;
-    let (ttl, options) = (patient_ttl(&test), patient(&test));
+    let (ttl, options) = (medium_ttl(&test), medium_lease_options(&test));
     let client = Arc::new(block_in_place(|| runtime.block_on(test.client_with(options)))?);
-    let other = test.patient_client().await?;
+    let other = test.long_lease_client().await?;
     let (blocking, mut blocked) = tokio::sync::mpsc::unbounded_channel();
     for number in 0..BLOCKED {
         let (client, name, blocking) = (client.clone(), test.name(), blocking.clone());
@@ -215,7 +216,7 @@ async fn a_task_that_blocks_its_thread_costs_no_other_its_lock(test: Test) -> Ou
             "lost while other tasks blocked their threads: {:?}",
             client.locks.statistics()
         );
-        test.pass(0.05).await;
+        test.sleep_ttls(0.05).await;
     }
     drop(held);
     drop(test.within(8.0, "a free lock", other.acquire(&name)).await??);
@@ -231,7 +232,7 @@ async fn a_current_thread_runtime_is_enough(test: Test) -> Outcome {
         let name = test.name();
         let held = client.acquire(&name).await?;
         renewals_reach(&test, &client, 2).await?;
-        expect!(held.seen());
+        expect!(held.check_held());
         let asked = next_request(&other);
         let release = async {
             asked.await;
@@ -240,7 +241,7 @@ async fn a_current_thread_runtime_is_enough(test: Test) -> Outcome {
         let (next, released) = tokio::join!(other.acquire_within(&name, test.limit(8.0)), release);
         expect_eq!(released?, Ended::Released);
         drop(next?.ok_or("it was not handed over")?);
-        expect!(client.locks.close(test.part(2.0)).await.is_empty());
+        expect!(client.locks.close(test.ttls(2.0)).await.is_empty());
         Ok(())
     })
     .await

@@ -105,7 +105,7 @@ async fn a_waiting_writer_is_not_overtaken(test: Test) -> Outcome {
 async fn a_reader_that_does_not_wait_finds_the_lock_busy_behind_a_writer_of_its_client(
     test: Test,
 ) -> Outcome {
-    let client = Arc::new(test.patient_client().await?);
+    let client = Arc::new(test.long_lease_client().await?);
     let name = test.name();
     let reader = client.lock(&name).shared();
     let _first = reader.acquire().await?;
@@ -116,8 +116,8 @@ async fn a_reader_that_does_not_wait_finds_the_lock_busy_behind_a_writer_of_its_
 }
 
 async fn readers_behind_a_writer_that_gives_up_get_the_lock(test: Test) -> Outcome {
-    let client = Arc::new(test.patient_client().await?);
-    let other = Arc::new(test.patient_client().await?);
+    let client = Arc::new(test.long_lease_client().await?);
+    let other = Arc::new(test.long_lease_client().await?);
     let name = test.name();
     let first = client.lock(&name).shared().acquire().await?;
     let writer = client.waiting(&name).await;
@@ -215,7 +215,7 @@ async fn a_semaphore_lets_as_many_work_as_it_has_permits(test: Test) -> Outcome 
     let mut workers = JoinSet::new();
     let rounds = test.rounds(5, 100);
     for _ in 0..4 {
-        let client = Arc::new(test.patient_client().await?);
+        let client = Arc::new(test.long_lease_client().await?);
         for _ in 0..3 {
             let (client, working) = (client.clone(), working.clone());
             let semaphore = client.locks.semaphore(name.as_str(), PERMITS)?;
@@ -236,7 +236,7 @@ async fn a_semaphore_lets_as_many_work_as_it_has_permits(test: Test) -> Outcome 
     while let Some(ended) = workers.join_next().await {
         ended??;
     }
-    let client = test.patient_client().await?;
+    let client = test.long_lease_client().await?;
     let semaphore = client.locks.semaphore(name.as_str(), PERMITS)?;
     let mut all = Vec::new();
     for _ in 0..PERMITS {
@@ -247,7 +247,7 @@ async fn a_semaphore_lets_as_many_work_as_it_has_permits(test: Test) -> Outcome 
 }
 
 async fn tasks_of_one_client_share_a_lock(test: Test) -> Outcome {
-    let client = test.patient_client().await?;
+    let client = test.long_lease_client().await?;
     let lock = client.lock(&test.name());
     let reader = lock.shared();
     // The readers ask at the same time, and none may find the lock busy.
@@ -272,7 +272,7 @@ async fn tasks_of_one_client_share_a_lock(test: Test) -> Outcome {
 }
 
 async fn a_backend_without_shared_locks_says_so(test: Test) -> Outcome {
-    let client = test.patient_client().await?;
+    let client = test.long_lease_client().await?;
     let name = test.name();
     let refused = |answer: lock_core::Result<_>| answer.map(drop).map_err(|error| error.kind());
     expect_eq!(refused(client.lock(&name).shared().acquire().await), Err(ErrorKind::Unsupported));
@@ -284,7 +284,8 @@ async fn a_backend_without_shared_locks_says_so(test: Test) -> Outcome {
 
 /// Each of a client's many readers must get its own token, and exclude a writer.
 async fn many_readers_of_one_client_enter_between_two_writers(test: Test) -> Outcome {
-    let (client, other, name) = (test.patient_client().await?, test.patient_client().await?, test.name());
+    let (client, other, name) =
+        (test.long_lease_client().await?, test.long_lease_client().await?, test.name());
     let (first, lock) = (other.acquire(&name).await?.into_guard(), client.lock(&name));
     let read = |lock: Lock| async move { lock.acquire().await };
     let readers: JoinSet<_> = (0..20).map(|_| read(lock.shared())).collect();

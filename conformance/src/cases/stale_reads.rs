@@ -17,7 +17,7 @@ use crate::{
 };
 
 pub(super) async fn a_stale_read_repeats_no_job(test: Test) -> Outcome {
-    let (client, name, slot) = (test.patient_client().await?, test.name(), Slot::key("monday")?);
+    let (client, name, slot) = (test.long_lease_client().await?, test.name(), Slot::key("monday")?);
     let lock = client.lock(&name);
     let Once::Due(job) = lock.once(&slot).await? else { return Err("the job is not due".into()) };
     job.complete().await?;

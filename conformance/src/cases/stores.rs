@@ -29,7 +29,7 @@ async fn acquire_repeatedly(client: &Client, name: &Name, inside: &AtomicUsize, 
             continue;
         };
         expect_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two hold {name} at once");
-        expect!(held.seen());
+        expect!(held.check_held());
         expect_eq!(inside.fetch_sub(1, Ordering::SeqCst), 1, "two hold {name} at once");
         taken += 1;
         if taken % 2 == 0 {
@@ -71,7 +71,7 @@ async fn locks_that_are_held_for_no_time_never_overlap(test: Test) -> Outcome {
 
 /// Locks are shared by everybody who names the same store, and by nobody else.
 async fn two_stores_share_no_lock(test: Test) -> Outcome {
-    let (here, there) = (test.patient_client().await?, test.patient_client().await?);
+    let (here, there) = (test.long_lease_client().await?, test.long_lease_client().await?);
     let name = test.name();
     let held = here.acquire(&name).await?;
     expect!(there.try_acquire(&name).await?.is_none(), "two clients of one store do not contend");
@@ -80,7 +80,7 @@ async fn two_stores_share_no_lock(test: Test) -> Outcome {
     let backend = test.connect(&elsewhere.url(None)).await?;
     let locks = Locks::with_options(backend, test.options().with_ttl(test.long()))?;
     let beside = locks.lock(name.as_str())?.try_acquire().await?.ok_or("two stores share a lock")?;
-    expect!(held.seen() && beside.is_held());
+    expect!(held.check_held() && beside.is_held());
     expect_eq!(beside.release().await?, Ended::Released);
     expect!(there.try_acquire(&name).await?.is_none(), "a release in one store freed the lock in another");
     held.release().await?;

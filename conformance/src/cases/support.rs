@@ -41,13 +41,13 @@ pub(super) async fn renewals_reach(test: &Test, client: &Client, count: u64) -> 
 }
 
 /// Returns a ttl that is long enough to keep a lock even if a loaded machine delays a renewal.
-pub(super) fn patient_ttl(test: &Test) -> Duration {
-    test.part(2.0).max(Duration::from_secs(3))
+pub(super) fn medium_ttl(test: &Test) -> Duration {
+    test.ttls(2.0).max(Duration::from_secs(3))
 }
 
-/// Returns options whose ttl and request timeout are long enough for a loaded machine.
-pub(super) fn patient(test: &Test) -> Options {
-    let ttl = patient_ttl(test);
+/// Returns options whose lease survives a delayed renewal, but can still expire during a case.
+pub(super) fn medium_lease_options(test: &Test) -> Options {
+    let ttl = medium_ttl(test);
     test.options().with_ttl(ttl).with_request_timeout(2 * ttl)
 }
 
@@ -55,17 +55,17 @@ pub(super) fn patient(test: &Test) -> Options {
 pub(super) async fn held_throughout(test: &Test, held: &Held, of_ttl: f64) -> Outcome {
     let until = Moment::now() + held.ttl().mul_f64(of_ttl);
     while Moment::now() < until {
-        if !held.seen() {
+        if !held.check_held() {
             return Err(Failure::new(format!("lost while it was held: {}", held.ended().await)));
         }
-        test.pass(0.02).await;
+        test.sleep_ttls(0.02).await;
     }
     Ok(())
 }
 
 /// Returns a client whose leases outlast a short fault.
 pub(super) async fn lasting_client(test: &Test) -> Result<Client, Failure> {
-    test.client_with(test.options().with_ttl(test.part(10.0))).await
+    test.client_with(test.options().with_ttl(test.ttls(10.0))).await
 }
 
 /// Waits for the first request that the client sends after this call.

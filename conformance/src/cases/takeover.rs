@@ -39,7 +39,7 @@ async fn a_killed_process_wakes_its_waiters_at_once(test: Test) -> Outcome {
         let hold = holder.acquire(&name).await?;
         let waiting = client.waiting(&name).await;
         // Give the waiter time to stop polling. The holder's lease is many times longer.
-        test.pass(1.0).await;
+        test.sleep_ttls(1.0).await;
         holder.kill()?;
         let next = test.within(4.0, "the lock of a process that is gone", waiting).await???;
         expect!(Moment::now() < hold.at + hold.remaining);
@@ -51,7 +51,7 @@ async fn a_killed_process_wakes_its_waiters_at_once(test: Test) -> Outcome {
 /// The lock passes from a killed process to a waiting process. When the second process is killed too, `try_acquire`
 /// succeeds.
 async fn a_killed_process_passes_its_lock_on_at_once(test: Test) -> Outcome {
-    let (client, name) = (test.patient_client().await?, test.name());
+    let (client, name) = (test.long_lease_client().await?, test.name());
     let (mut one, mut two) = (lasting_holder(&test).await?, lasting_holder(&test).await?);
     let hold = one.acquire(&name).await?;
     two.ask(&name)?;

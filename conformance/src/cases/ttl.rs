@@ -8,7 +8,7 @@ use lock_core::{
 };
 use tokio::task::JoinSet;
 
-use super::support::{held_throughout, patient};
+use super::support::{held_throughout, medium_lease_options};
 use crate::{
     Need, Test,
     case::{Case, Outcome, case},
@@ -32,8 +32,8 @@ const LONGEST: [Duration; 3] =
     [Duration::from_secs(20 * 365 * 24 * 3600), Duration::from_millis(u64::MAX), Duration::MAX];
 
 async fn options_that_cannot_work_are_refused(test: Test) -> Outcome {
-    let bare = test.raw_client().await?;
-    let sent = bare.link.requests().total;
+    let raw = test.raw_client().await?;
+    let sent = raw.link.requests().total;
     let options = || test.options();
     let mut bad: Vec<Options> = vec![
         options().with_grace(Duration::MAX),
@@ -52,38 +52,38 @@ async fn options_that_cannot_work_are_refused(test: Test) -> Outcome {
     let short = [Duration::ZERO, Duration::from_nanos(1), Duration::from_micros(999)];
     bad.extend(short.iter().chain(&LONGEST).map(|ttl| options().with_ttl(*ttl)));
     for options in bad {
-        let told = Locks::with_options(bare.backend.clone(), options.clone());
-        let Err(error) = told else { return Err(format!("{options:?} were taken").into()) };
+        let result = Locks::with_options(raw.backend.clone(), options.clone());
+        let Err(error) = result else { return Err(format!("{options:?} were taken").into()) };
         expect_eq!(error.kind(), ErrorKind::InvalidInput, "{options:?}");
     }
-    expect_eq!(bare.link.requests().total, sent);
+    expect_eq!(raw.link.requests().total, sent);
     Ok(())
 }
 
 /// The backend must either return an error, or grant a lease of at least the requested length that can be renewed and
 /// released.
 async fn a_lease_of_any_length_is_refused_or_kept(test: Test) -> Outcome {
-    let (bare, rival) = (test.raw_client().await?, test.raw_client().await?);
+    let (raw, rival) = (test.raw_client().await?, test.raw_client().await?);
     // Find the poll interval for an ordinary lease. A huge lease must not cause an overflow that makes waiters poll
     // faster.
     let ordinary = test.long_claim(&test.name());
-    bare.held(&ordinary).await?;
+    raw.held(&ordinary).await?;
     let soonest = test.lease().min(rival.busy(&test.claim(&ordinary.name)).await?.retry_within / 4);
     for lease in LONGEST {
         let mut claim = test.claim(&test.name());
         claim.lease = lease;
         let before = Moment::now();
-        let Ok(attempt) = bare.backend.acquire(&claim).await else { continue };
+        let Ok(attempt) = raw.backend.acquire(&claim).await else { continue };
         let Attempt::Held(grant) = attempt else { return Err(format!("{attempt:?}").into()) };
         expect!(grant.lease.since >= before);
         expect!(grant.lease.length >= lease.min(LONGEST[0]), "{:?} of {lease:?}", grant.lease.length);
-        let Renewal::Kept(renewed) = bare.renew(&claim).await? else {
+        let Renewal::Kept(renewed) = raw.renew(&claim).await? else {
             return Err(format!("expected Kept for a lease of {lease:?}, but saw Lost").into());
         };
         expect!(renewed.length >= lease.min(LONGEST[0]), "{:?} of {lease:?}", renewed.length);
         let busy = rival.busy(&test.claim(&claim.name)).await?;
         expect!(busy.retry_within >= soonest, "asked to come back after {:?}", busy.retry_within);
-        expect_eq!(bare.release(&claim).await?, Release::Removed);
+        expect_eq!(raw.release(&claim).await?, Release::Removed);
         rival.held(&test.claim(&claim.name)).await?;
     }
     Ok(())
@@ -91,21 +91,21 @@ async fn a_lease_of_any_length_is_refused_or_kept(test: Test) -> Outcome {
 
 /// A lock that is granted or renewed with a tiny lease expires soon, even if its previous lease was longer.
 async fn a_lease_too_short_to_use_ends_by_itself(test: Test) -> Outcome {
-    let (bare, rival) = (test.raw_client().await?, test.raw_client().await?);
+    let (raw, rival) = (test.raw_client().await?, test.raw_client().await?);
     let short = [0, 1, 999_000, 1_000_000, 1_000_001].map(Duration::from_nanos);
     for lease in short {
         let mut claim = test.claim(&test.name());
         claim.lease = lease;
-        if let Ok(Attempt::Held(grant)) = bare.backend.acquire(&claim).await {
+        if let Ok(Attempt::Held(grant)) = raw.backend.acquire(&claim).await {
             expect!(grant.lease.length >= lease, "{:?} of {lease:?}", grant.lease.length);
         }
         let next = test.claim(&claim.name);
         test.within(3.0, "the end of the lease", rival.held_eventually(&next)).await??;
 
         let mut claim = test.claim_for(&test.name(), 2.0);
-        bare.held(&claim).await?;
+        raw.held(&claim).await?;
         claim.lease = lease;
-        if let Ok(Renewal::Kept(renewed)) = bare.backend.renew(&claim).await {
+        if let Ok(Renewal::Kept(renewed)) = raw.backend.renew(&claim).await {
             expect!(renewed.length >= lease, "{:?} of {lease:?}", renewed.length);
         }
         let next = test.claim(&claim.name);
@@ -115,7 +115,7 @@ async fn a_lease_too_short_to_use_ends_by_itself(test: Test) -> Outcome {
 }
 
 async fn every_key_has_an_expiry(test: Test) -> Outcome {
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let left = |name: &Name| -> Result<i64, crate::case::Failure> {
         Ok(test.command(&["PTTL", &test.key(name)?])?.parse()?)
     };
@@ -123,11 +123,11 @@ async fn every_key_has_an_expiry(test: Test) -> Outcome {
     for lease in short.into_iter().chain(LONGEST) {
         let mut claim = test.claim(&test.name());
         claim.lease = lease;
-        bare.held(&claim).await?;
+        raw.held(&claim).await?;
         let granted = left(&claim.name)?;
         // The shortest leases may have expired already (-2), but the key must never lack an expiry (-1).
         assert_ne!(granted, -1, "granted for {lease:?}");
-        bare.renew(&claim).await?;
+        raw.renew(&claim).await?;
         let renewed = left(&claim.name)?;
         assert_ne!(renewed, -1, "renewed for {lease:?}");
         if lease > test.ttl() {
@@ -147,9 +147,9 @@ async fn a_lease_ends_no_sooner_than_it_says_and_soon_after(test: Test) -> Outco
         let test = test.clone();
         leases.spawn(async move {
             let stalls = Stalls::start();
-            let (bare, rival) = (test.raw_client().await?, test.raw_client().await?);
+            let (raw, rival) = (test.raw_client().await?, test.raw_client().await?);
             let claim = test.claim_for(&test.name(), of_ttl);
-            let lease = bare.held(&claim).await?.lease;
+            let lease = raw.held(&claim).await?.lease;
             let granted = Moment::now();
             let next = test.long_claim(&claim.name);
             rival.held_eventually(&next).await?;
@@ -157,9 +157,9 @@ async fn a_lease_ends_no_sooner_than_it_says_and_soon_after(test: Test) -> Outco
             expect!(taken >= lease.end(), "taken {:?} too soon", lease.end().saturating_since(taken));
             // The server may count the lease from the grant rather than from when the request was sent.
             let lag = test.fixture().guarantees().expiry_lag + stalls.worst();
-            let latest = granted + lease.length + lag + test.part(2.0);
+            let latest = granted + lease.length + lag + test.ttls(2.0);
             expect!(taken <= latest, "taken {:?} too late", taken.saturating_since(latest));
-            expect_eq!(bare.renew(&claim).await?, Renewal::Lost);
+            expect_eq!(raw.renew(&claim).await?, Renewal::Lost);
             Outcome::Ok(())
         });
     }
@@ -171,17 +171,17 @@ async fn a_lease_ends_no_sooner_than_it_says_and_soon_after(test: Test) -> Outco
 
 async fn fractions_of_a_millisecond_are_rounded_up(test: Test) -> Outcome {
     let fraction = Duration::from_micros(450);
-    let bare = test.raw_client().await?;
+    let raw = test.raw_client().await?;
     let mut claim = test.claim(&test.name());
     claim.lease += fraction;
-    expect!(bare.held(&claim).await?.lease.length >= claim.lease);
-    let Renewal::Kept(renewed) = bare.renew(&claim).await? else {
+    expect!(raw.held(&claim).await?.lease.length >= claim.lease);
+    let Renewal::Kept(renewed) = raw.renew(&claim).await? else {
         return Err("expected Kept from `renew`, but saw Lost".into());
     };
     expect!(renewed.length >= claim.lease);
 
-    let ttl = test.part(1.5) + fraction;
-    let client = test.client_with(patient(&test).with_ttl(ttl)).await?;
+    let ttl = test.ttls(1.5) + fraction;
+    let client = test.client_with(medium_lease_options(&test).with_ttl(ttl)).await?;
     let held = client.acquire(&test.name()).await?;
     // Subtract the default drift and margin, as the engine does.
     expect!(held.ttl() >= ttl.mul_f64(0.99) - Duration::from_millis(3), "{:?} of {ttl:?}", held.ttl());
@@ -193,7 +193,7 @@ async fn fractions_of_a_millisecond_are_rounded_up(test: Test) -> Outcome {
 /// The client renews after about a third of the lease that the server actually grants, and not much more
 /// often.
 async fn renewals_are_timed_by_the_effective_ttl(test: Test) -> Outcome {
-    let client = test.client_with(patient(&test)).await?;
+    let client = test.client_with(medium_lease_options(&test)).await?;
     let held = client.acquire(&test.name()).await?;
     let begun = Moment::now();
     held_throughout(&test, &held, 3.0).await?;
@@ -210,13 +210,16 @@ async fn renewals_are_timed_by_the_effective_ttl(test: Test) -> Outcome {
 }
 
 async fn a_wait_may_last_longer_than_the_ttl(test: Test) -> Outcome {
-    let (holder, waiter) = (test.client_with(patient(&test)).await?, test.client_with(patient(&test)).await?);
+    let (holder, waiter) = (
+        test.client_with(medium_lease_options(&test)).await?,
+        test.client_with(medium_lease_options(&test)).await?,
+    );
     let name = test.name();
     let held = holder.acquire(&name).await?;
     let begun = Moment::now();
-    let patience = test.part(2.5);
-    let told = waiter.acquire_within(&name, patience).await?;
-    expect!(told.is_none(), "it was held all the time");
+    let patience = test.ttls(2.5);
+    let result = waiter.acquire_within(&name, patience).await?;
+    expect!(result.is_none(), "it was held all the time");
     let waited = Moment::now().saturating_since(begun);
     expect!(waited >= patience, "gave up after {waited:?} of {patience:?}");
     expect!(waited <= patience + test.limit(1.0), "gave up after {waited:?} of {patience:?}");
@@ -229,20 +232,20 @@ async fn a_wait_may_last_longer_than_the_ttl(test: Test) -> Outcome {
     });
     released?;
     let next = next?.ok_or("gave up before the timeout")?;
-    expect!(next.seen());
+    expect!(next.check_held());
     next.release().await?;
     Ok(())
 }
 
 /// The code that expires leases must not sleep until the longest one ends.
 async fn a_short_lease_runs_out_while_a_long_one_lives(test: Test) -> Outcome {
-    let (bare, client) = (test.raw_client().await?, test.client_with(patient(&test)).await?);
+    let (raw, client) = (test.raw_client().await?, test.client_with(medium_lease_options(&test)).await?);
     let (long, short) = (test.long_claim(&test.name()), test.claim_for(&test.name(), 0.3));
-    bare.held(&long).await?;
-    bare.held(&short).await?;
+    raw.held(&long).await?;
+    raw.held(&short).await?;
     let bound = 0.3 + 6.0 + test.fixture().guarantees().expiry_lag.as_secs_f64() / test.ttl().as_secs_f64();
     test.within(bound, "the end of the short lease", client.acquire(&short.name)).await??.release().await?;
-    bare.busy(&test.claim(&long.name)).await?;
-    expect_eq!(bare.release(&long).await?, Release::Removed);
+    raw.busy(&test.claim(&long.name)).await?;
+    expect_eq!(raw.release(&long).await?, Release::Removed);
     Ok(())
 }

@@ -17,7 +17,7 @@ use lock_core::{
 };
 use tokio::{sync::oneshot, task::JoinSet};
 
-use super::support::{patient, until};
+use super::support::{medium_lease_options, until};
 use crate::{
     Need, Test,
     case::{Case, Failure, Outcome, case},
@@ -55,7 +55,7 @@ pub(crate) const CASES: &[Case] = &[
 
 /// Returns options with which only a notification, not expiry or polling, can end a wait within a case.
 fn long(test: &Test) -> Options {
-    patient(test).with_ttl(test.long())
+    medium_lease_options(test).with_ttl(test.long())
 }
 
 /// Starts a waiter. Returns once the server has answered that the lock is busy, so the waiter is subscribed.
@@ -111,13 +111,13 @@ async fn a_release_before_the_waiter_listens_wakes_it(test: Test) -> Outcome {
         for _ in 0..12 {
             claims.push(blocked(&test, &holder).await?);
         }
-        waiter.link.delay(way, test.part(0.08));
+        waiter.link.delay(way, test.ttls(0.08));
         let (begun, mut waiting) = (Moment::now(), JoinSet::new());
         for claim in &claims {
             start(&waiter, &claim.name, &mut waiting);
         }
         for (number, claim) in (0_u32..).zip(&claims) {
-            let at = begun + test.part(0.03) * number;
+            let at = begun + test.ttls(0.03) * number;
             tokio::time::sleep(at.saturating_since(Moment::now())).await;
             expect_eq!(holder.release(claim).await?, Release::Removed);
         }
@@ -130,7 +130,7 @@ async fn a_release_before_the_waiter_listens_wakes_it(test: Test) -> Outcome {
 
 /// The lock's key disappears without a notification. The waiter finds out at its next poll.
 async fn a_missed_wake_costs_one_poll_at_most(test: Test) -> Outcome {
-    let options = test.options().with_ttl(test.part(9.0));
+    let options = test.options().with_ttl(test.ttls(9.0));
     let (holder, waiter) = (test.raw_client().await?, Arc::new(test.client_with(options).await?));
     let (claim, mut waiting) = (blocked(&test, &holder).await?, JoinSet::new());
     wait(&test, &waiter, &claim.name, &mut waiting).await?;
@@ -149,7 +149,7 @@ async fn one_subscription_serves_all_names(test: Test) -> Outcome {
     for number in 0..50_u32 {
         let claim = blocked(&test, &holder).await?;
         let handle = start(&waiter, &claim.name, &mut waiting);
-        let patience = test.part(0.1 + 0.01 * f64::from(number % 7));
+        let patience = test.ttls(0.1 + 0.01 * f64::from(number % 7));
         let (client, name) = (waiter.clone(), claim.name.clone());
         let impatient = tokio::spawn(async move { client.acquire_within(&name, patience).await });
         claims.push((claim, handle, impatient));
@@ -190,7 +190,7 @@ async fn one_subscription_serves_all_names(test: Test) -> Outcome {
 async fn waiters_that_gave_up_do_not_wake_later_ones(test: Test) -> Outcome {
     let (holder, waiter) = (test.raw_client().await?, Arc::new(test.client_with(long(&test)).await?));
     let name = test.name();
-    let moment = test.part(0.01);
+    let moment = test.ttls(0.01);
     for round in 0..test.rounds(100, 300) {
         let claim = test.long_claim(&name);
         test.within(4.0, "a free lock", holder.held_eventually(&claim)).await??;
@@ -211,7 +211,7 @@ async fn waiters_that_gave_up_do_not_wake_later_ones(test: Test) -> Outcome {
     test.within(4.0, "a free lock", holder.held_eventually(&claim)).await??;
     let (sent, mut waiting) = (waiter.link.requests().total, JoinSet::new());
     wait(&test, &waiter, &name, &mut waiting).await?;
-    test.pass(2.0).await;
+    test.sleep_ttls(2.0).await;
     let sent = waiter.link.requests().total - sent;
     expect!(sent < 8, "{sent} requests for one wait");
     holder.release(&claim).await?;
@@ -232,7 +232,7 @@ async fn a_hundred_waiters_cost_what_one_costs(test: Test) -> Outcome {
     until(&test, "a hundred waiters", || waiter.locks.statistics().waiting == 100).await?;
 
     // Measure only the steady state, because a backend may open more connections soon after the first.
-    test.pass(1.0).await;
+    test.sleep_ttls(1.0).await;
     let sent = || holder.link.requests().total + waiter.link.requests().total;
     let (sent_before, ran_before) = (sent(), commands(&test)?);
     let seconds = test.rounds(2, 30);
@@ -254,7 +254,7 @@ async fn a_hundred_waiters_cost_what_one_costs(test: Test) -> Outcome {
 /// A waiter must poll to keep its place in the queue, but the holder's renewals must not cause further requests.
 async fn a_waiting_client_asks_three_times_in_a_ttl(test: Test) -> Outcome {
     let (ttl, name, mut waiting) = (Duration::from_secs(6), test.name(), JoinSet::new());
-    let options = || patient(&test).with_ttl(ttl);
+    let options = || medium_lease_options(&test).with_ttl(ttl);
     let (holder, waiter) = (test.client_with(options()).await?, Arc::new(test.client_with(options()).await?));
     let held = holder.acquire(&name).await?;
     wait(&test, &waiter, &name, &mut waiting).await?;
@@ -277,8 +277,8 @@ fn commands(test: &Test) -> Result<u64, Failure> {
     if !test.fixture().offers().contains(&Need::Commands) {
         return Ok(0);
     }
-    let told = test.command(&["INFO", "commandstats"])?;
-    let lines = told.lines().filter(|line| line.starts_with("cmdstat_") && !line.contains("_info:"));
+    let result = test.command(&["INFO", "commandstats"])?;
+    let lines = result.lines().filter(|line| line.starts_with("cmdstat_") && !line.contains("_info:"));
     let calls = lines.filter_map(|line| line.split_once("calls=")?.1.split(',').next()?.parse::<u64>().ok());
     Ok(calls.sum())
 }
@@ -289,7 +289,7 @@ async fn tasks_of_one_client_are_served_in_order(test: Test) -> Outcome {
     let (order, mut waiting) = (Arc::new(Mutex::new(Vec::new())), JoinSet::new());
     for number in 0..20 {
         let (client, name, order) = (client.clone(), claim.name.clone(), order.clone());
-        let (in_line, told) = oneshot::channel();
+        let (in_line, is_in_line) = oneshot::channel();
         waiting.spawn(async move {
             let mut acquired = pin!(client.acquire(&name));
             // The first poll joins the queue.
@@ -301,7 +301,7 @@ async fn tasks_of_one_client_are_served_in_order(test: Test) -> Outcome {
             held.release().await?;
             Outcome::Ok(())
         });
-        told.await?;
+        is_in_line.await?;
     }
     holder.release(&claim).await?;
     while !waiting.is_empty() {
@@ -425,9 +425,8 @@ async fn a_hand_over_keeps_the_lease_of_who_waited(test: Test) -> Outcome {
     let (holder, waiter) = (test.raw_client().await?, test.raw_client().await?);
     let claim = blocked(&test, &holder).await?;
     let waiting = test.claim_for(&claim.name, 4.0).queued(true);
-    let wake =
-        waiter.busy(&waiting).await?.notification.ok_or("push was promised, but there is no notification")?;
-    test.pass(1.0).await;
+    let wake = waiter.notification(&waiting).await?;
+    test.sleep_ttls(1.0).await;
     holder.release(&claim).await?;
     let lease = match test.within(2.0, "the notification", wake).await? {
         Some(grant) => grant.lease,

@@ -141,7 +141,7 @@ async fn the_lookup_of_an_announced_primary_does_not_hold_up_a_new_client(test: 
 async fn a_waiter_that_finds_a_dead_connection_replaces_its_listener(test: Test) -> Outcome {
     /// Less than the 30 seconds after which a listener is tested anyway.
     const BEFORE_KEEPALIVE: Duration = Duration::from_secs(25);
-    let (holder, name) = (test.patient_client().await?, test.name());
+    let (holder, name) = (test.long_lease_client().await?, test.name());
     let waiter = test.client_with(Options::default().with_ttl(test.long())).await?;
     let held = holder.acquire(&name).await?;
     let fault = async {
@@ -180,7 +180,7 @@ async fn a_holder_connects_and_reconnects_while_lookups_are_slow(test: Test) -> 
     holds_for(&test, &mut holder, Options::default().ttl).await?;
     // If the release needs a new connection, the call can time out before the lookup ends. The lock must still become
     // free well before the end of its lease.
-    let (other, released) = (test.patient_client().await?, holder.release().await);
+    let (other, released) = (test.long_lease_client().await?, holder.release().await);
     let next = other.lock(&name).acquire_within(Options::default().ttl / 3).await?;
     expect!(next.is_some() && !matches!(released, Ok(false)), "the release returned {released:?}");
     Ok(())
@@ -207,7 +207,7 @@ async fn a_forgotten_idle_connection_costs_no_request(test: Test) -> Outcome {
 
 async fn a_request_whose_replies_are_late_does_not_keep_the_lock(test: Test) -> Outcome {
     let (name, timeout) = (test.name(), Duration::from_secs(2));
-    let other = test.patient_client().await?;
+    let other = test.long_lease_client().await?;
     for is_release_late_too in [false, true] {
         let client =
             test.client_with(Options::default().with_ttl(test.long()).with_request_timeout(timeout)).await?;

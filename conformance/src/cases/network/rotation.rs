@@ -20,7 +20,7 @@ const LENGTH: &str = "POLYLOCK_ROTATE_FOR";
 
 pub(super) async fn a_refused_login_is_final_only_at_startup(test: Test) -> Outcome {
     let file = change_password(&test)?;
-    let (client, url) = (Arc::new(test.patient_client().await?), test.server().url(None));
+    let (client, url) = (Arc::new(test.long_lease_client().await?), test.server().url(None));
     let held = client.acquire(&test.name()).await?;
 
     change_password(&test)?;
