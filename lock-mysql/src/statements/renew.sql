@@ -1,4 +1,5 @@
--- Renews one lock, unless its holder is evicted.
+-- Renews one lock, unless its holder is evicted. An eviction sets `nonce` to `evicted` and `called` to the token of the
+-- holder, as create_tables.sql describes.
 --
 -- UTC_TIMESTAMP is the time at which the statement began. A later renewal may overtake a statement that waits for a
 -- table lock, so GREATEST keeps the older statement from moving the deadline back.
