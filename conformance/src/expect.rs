@@ -40,6 +40,17 @@ macro_rules! expect_match {
     };
 }
 
+/// Returns a failure unless the condition holds. Unlike `expect!`, this lets the caller add to the message or excuse it.
+///
+/// The arguments are the condition, the value that was seen, and a description of what was expected.
+macro_rules! ensure {
+    ($condition:expr, $seen:expr, $($expected:tt)+) => {
+        if !$condition {
+            return Err($crate::failure::Failure::new(format!("expected {}", format_args!($($expected)+))).but(&$seen));
+        }
+    };
+}
+
 macro_rules! compare {
     ($seen:expr, $relation:path, $words:literal, $expected:expr, $($message:tt)*) => {
         match (&$seen, &$expected) {

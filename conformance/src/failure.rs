@@ -26,6 +26,12 @@ impl Failure {
         self.is_untested.then_some(&self.text)
     }
 
+    /// Prefixes the message with where the case was.
+    pub(crate) fn during(mut self, place: &str) -> Self {
+        self.text = format!("{place}: {}", self.text);
+        self
+    }
+
     /// Appends the observed value to the message.
     pub(crate) fn but(mut self, found: &dyn fmt::Debug) -> Self {
         self.text = format!("{}, but saw {found:?}", self.text);

@@ -1,17 +1,21 @@
 use std::{
+    collections::HashSet,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use lock_core::{
-    Name,
-    backend::{Attempt, Backend, Busy, Claim, Grant, Release, Renewal},
+    ErrorKind, FencingToken, Name,
+    backend::{Attempt, Backend, Busy, Claim, Grant, Mutex, Notification, Owner, Release, Renewal},
 };
 
 use crate::{Fixture, failure::Failure, history::History, link::Link};
 
 /// How much longer than expected anything may take on a busy machine.
 pub(crate) const SLACK: Duration = Duration::from_secs(30);
+
+/// The owners for which any client of a case has sent an acquire.
+pub(crate) type SentClaims = Arc<Mutex<HashSet<Owner>>>;
 
 /// A client that calls a backend directly, bypassing the engine. It has its own link, and helpers that check for
 /// expected answers.
@@ -20,12 +24,39 @@ pub(crate) struct RawClient {
     pub(crate) backend: Arc<dyn Backend>,
     pub(crate) link: Link,
     pub(crate) history: Arc<History>,
+    pub(crate) sent: SentClaims,
 }
 
 impl RawClient {
     /// Returns a second handle to this client. The handle works until the original client is dropped.
     pub(crate) fn handle(&self) -> Self {
-        Self { backend: self.backend.clone(), link: self.link.handle(), history: self.history.clone() }
+        Self {
+            backend: self.backend.clone(),
+            link: self.link.handle(),
+            history: self.history.clone(),
+            sent: self.sent.clone(),
+        }
+    }
+
+    /// Sends one acquire. As in the engine, only the first request of a claim is [fresh](Claim::fresh).
+    pub(crate) async fn acquire(&self, claim: &Claim) -> lock_core::Result<Attempt> {
+        let is_first = self.sent.lock().insert(claim.owner);
+        self.backend.acquire(&claim.clone().fresh(is_first)).await
+    }
+
+    /// Returns the notification for a claim that must wait. A backend may subscribe only on the second request.
+    pub(crate) async fn notification(&self, claim: &Claim) -> Result<Notification, Failure> {
+        for _ in 0..2 {
+            if let Some(notification) = self.busy(claim).await?.notification {
+                return Ok(notification);
+            }
+        }
+        Err(Failure::new("push was promised, but there is no notification"))
+    }
+
+    /// Pretends that the claim's first request was lost on its way, so that the next one is a retry.
+    pub(crate) fn lose_first_request(&self, claim: &Claim) {
+        self.sent.lock().insert(claim.owner);
     }
 
     /// Reads the lock's status, if the backend supports that. On a store without timestamps, a client starts to count
@@ -58,7 +89,7 @@ impl RawClient {
     ) -> impl Future<Output = Result<Grant, Failure>> + use<'a> {
         let (claim, unexpected) = (claim.clone(), Failure::new("expected Held from `acquire`"));
         async move {
-            let answer = self.answer(|| self.backend.acquire(&claim)).await?;
+            let answer = self.answer(|| self.acquire(&claim)).await?;
             self.history.step();
             match answer {
                 Attempt::Held(grant) => Ok(grant),
@@ -72,7 +103,7 @@ impl RawClient {
     pub(crate) fn busy<'a>(&'a self, claim: &Claim) -> impl Future<Output = Result<Busy, Failure>> + use<'a> {
         let (claim, unexpected) = (claim.clone(), Failure::new("expected Busy from `acquire`"));
         async move {
-            let answer = self.answer(|| self.backend.acquire(&claim)).await?;
+            let answer = self.answer(|| self.acquire(&claim)).await?;
             self.history.step();
             match answer {
                 Attempt::Busy(busy) => Ok(busy),
@@ -91,7 +122,7 @@ impl RawClient {
         async move {
             loop {
                 let asked = Instant::now();
-                if let Attempt::Held(grant) = self.answer(|| self.backend.acquire(&claim)).await? {
+                if let Attempt::Held(grant) = self.answer(|| self.acquire(&claim)).await? {
                     return Ok(grant);
                 }
                 let pause = (4 * asked.elapsed()).clamp(Duration::from_millis(1), Duration::from_millis(20));
@@ -105,6 +136,17 @@ impl RawClient {
         let answer = self.answer(|| self.backend.renew(claim)).await?;
         self.history.step();
         Ok(answer)
+    }
+
+    /// Raises the lock's tokens above `floor`. Returns `false` if the backend does not support that.
+    pub(crate) async fn raise_token(&self, name: &Name, floor: u64) -> Result<bool, Failure> {
+        let request = || async move {
+            match self.backend.raise_token(name, FencingToken::new(floor)).await {
+                Err(error) if error.kind() == ErrorKind::Unsupported => Ok(false),
+                answer => answer.map(|()| true),
+            }
+        };
+        self.answer(request).await
     }
 
     /// Releases the claim without retrying, because a retry could turn `Removed` into `Absent`.

@@ -22,7 +22,7 @@ use crate::{
     holder::Holder,
     link::{Gate, Link},
     mutants,
-    raw_client::{RawClient, SLACK, connect},
+    raw_client::{RawClient, SLACK, SentClaims, connect},
     raw_store::RawStore,
 };
 
@@ -42,6 +42,7 @@ pub(crate) struct Test {
     long: Duration,
     pool: Option<Arc<ClientPool>>,
     history: Arc<History>,
+    sent: SentClaims,
 }
 
 impl Test {
@@ -65,6 +66,7 @@ impl Test {
             long: Self::LONG,
             pool: None,
             history,
+            sent: SentClaims::default(),
         }
     }
 
@@ -163,7 +165,12 @@ impl Test {
             None if link.address().is_some() => connecting.await?,
             None => Arc::new(Gate::new(connecting.await?, &link)),
         };
-        Ok(RawClient { backend: mutants::wrap(backend), link, history: self.history.clone() })
+        Ok(RawClient {
+            backend: mutants::wrap(backend),
+            link,
+            history: self.history.clone(),
+            sent: self.sent.clone(),
+        })
     }
 
     /// Connects a client and returns its store. If the backend has no store, the case ends as not tested.

@@ -57,6 +57,7 @@ impl Fixture for Stores {
         Some(&[
             "laws",
             "deadlines",
+            "scenarios",
             "races",
             "store_rules",
             "exclusion",

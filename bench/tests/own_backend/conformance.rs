@@ -15,6 +15,7 @@ fn main() -> ExitCode {
     // All groups take three minutes, so most are left to `cargo xtask test --full`.
     Suite::new(fixture("own-backend").with_groups(&["laws", "release", "store_rules"]))
         .in_full(fixture("own-backend-all-groups"))
+        .in_full(fixture("own-backend-without-times").with_url_suffix("?times=off"))
         .run()
 }
 

@@ -1,6 +1,7 @@
 //! A backend that uses only polylock's public items, as one in another crate would.
 //!
-//! With the URL `hash://HOST:PORT/KEY`, each lock's document is a field of the hash `KEY` on a Redis server.
+//! With the URL `hash://HOST:PORT/KEY`, each lock's document is a field of the hash `KEY` on a Redis server. The
+//! option `times=off` makes it a store that cannot tell the server's time.
 
 use std::{
     sync::Arc,
@@ -67,19 +68,21 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 struct Hash {
     client: Client,
     key: String,
+    has_times: bool,
     thread: Arc<BackgroundThread>,
     connection: Arc<Mutex<Option<MultiplexedConnection>>>,
 }
 
 impl Hash {
     fn new(url: &Url) -> Result<Self> {
-        url.deny_unknown_options(&[])?;
+        url.deny_unknown_options(&["times"])?;
         let authority = url.authority()?;
         let client =
             Client::open(format!("redis://{}", authority.servers)).map_err(|_| url.invalid("bad server"))?;
         Ok(Self {
             client,
             key: authority.path,
+            has_times: url.option("times") != Some("off"),
             thread: BackgroundThread::shared()?,
             connection: Arc::default(),
         })
@@ -135,7 +138,7 @@ impl Store for Hash {
 
     async fn read(&self, name: &Name) -> Result<Option<Snapshot>> {
         let found: Option<(String, u64, u64)> = self.run(READ, &[name.as_str()]).await?;
-        let time = |millis| Some(SystemTime::UNIX_EPOCH + Duration::from_millis(millis));
+        let time = |millis| self.has_times.then(|| SystemTime::UNIX_EPOCH + Duration::from_millis(millis));
         Ok(found.map(|(text, stamp, now)| {
             let mut snapshot = Snapshot::new(Version::new(&*text), Some(text.into_bytes()));
             (snapshot.stamp, snapshot.now) = (time(stamp), time(now));

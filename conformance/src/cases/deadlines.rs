@@ -13,14 +13,13 @@ use lock_core::{
 };
 use tokio::time::sleep;
 
-use super::support::write;
+use super::support::{allowance, counts_from_first_look, write};
 use crate::{
     Need, Test,
     case::{Case, Failure, Outcome, case},
     law::Law,
     poll_times::poll_times,
     raw_client::RawClient,
-    raw_store::RawStore,
     soak::stalls::Stalls,
 };
 
@@ -51,13 +50,6 @@ fn short_claim(test: &Test, name: &Name) -> Claim {
     let mut claim = test.claim(name);
     claim.lease = claim.lease.max(Duration::from_millis(1700));
     claim
-}
-
-/// Returns how long a lock may stay taken after its lease has ended. This includes a margin, because a server's expiry
-/// timer fires late under load.
-fn allowance(test: &Test) -> Duration {
-    let lag = test.fixture().guarantees().expiry_lag;
-    lag + (3 * lag).min(Duration::from_secs(3)) + Duration::from_millis(200)
 }
 
 /// Ends the case without a verdict if the lease has run out before the case was done with it.
@@ -115,21 +107,15 @@ impl Scene {
         sleep((self.lease.since + self.lease.length / 3).saturating_since(Moment::now())).await;
     }
 
-    /// Returns `true` for a store without timestamps, whose leases count from when a client first reads the document.
-    async fn counts_from_first_look(&self) -> Result<bool, Failure> {
-        let unused = self.test.claim(&self.claim.name);
-        let Some(store) = RawStore::behind(self.rival.handle(), &unused).await? else { return Ok(false) };
-        Ok(store.read(&unused.name).await?.is_some_and(|found| found.stamp.and(found.now).is_none()))
-    }
-
     /// Lets the rival take the lock over, and checks that this is possible neither too early nor too late.
     async fn ends_on_time(&mut self) -> Outcome {
         let (next, length) = (short_claim(&self.test, &self.claim.name), self.lease.length);
-        let mut counted_from = (!self.counts_from_first_look().await?).then_some(self.answered);
+        let mut counted_from = (!counts_from_first_look(&self.test, &self.rival, &self.claim.name).await?)
+            .then_some(self.answered);
         let (stalls, mut was_overdue) = (Stalls::start(), false);
         loop {
             let sent = Moment::now();
-            if let Attempt::Held(grant) = self.rival.answer(|| self.rival.backend.acquire(&next)).await? {
+            if let Attempt::Held(grant) = self.rival.answer(|| self.rival.acquire(&next)).await? {
                 let after = Moment::now().saturating_since(self.lease.since);
                 if after < length {
                     return Err(Failure::new(format!(
@@ -249,8 +235,8 @@ async fn a_waiter_that_asks_again_keeps_its_place(test: Test) -> Outcome {
         still_running(std::mem::replace(&mut place, renewed))?;
     }
     client.release(&holder).await?;
-    let single_try = client.answer(|| client.backend.acquire(&newcomer)).await?;
-    let first_waiter = client.answer(|| client.backend.acquire(&first)).await?;
+    let single_try = client.answer(|| client.acquire(&newcomer)).await?;
+    let first_waiter = client.answer(|| client.acquire(&first)).await?;
     still_running(place)?;
     expect_match!(single_try, Attempt::Busy(_), "two claims were waiting");
     expect_match!(first_waiter, Attempt::Held(_), "the lock was released");
@@ -266,7 +252,7 @@ async fn requests_of_other_claims_move_no_deadline(test: Test) -> Outcome {
         expect_eq!(holder.answer(|| holder.backend.release(&stranger)).await?, Release::Absent);
     }
     let waiter = test.long_claim(&claim.name).queued(true);
-    holder.answer(|| holder.backend.acquire(&waiter)).await?;
+    holder.answer(|| holder.acquire(&waiter)).await?;
     holder.answer(|| holder.backend.release(&waiter)).await?;
     let beside = test.long_claim(&test.name());
     holder.held(&beside).await?;
@@ -281,7 +267,7 @@ async fn a_busy_attempt_does_not_shorten_the_holders_lease(test: Test) -> Outcom
     let lease = holder.held(&claim).await?.lease;
     for queue in [false, true] {
         let attempt = test.claim(&claim.name).queued(queue);
-        rival.answer(|| rival.backend.acquire(&attempt)).await?;
+        rival.answer(|| rival.acquire(&attempt)).await?;
     }
     sleep(test.lease() + test.grace() + test.fixture().guarantees().expiry_lag).await;
     let renewal = holder.renew(&claim).await?;

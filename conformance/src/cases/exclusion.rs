@@ -115,7 +115,7 @@ async fn one_of_twenty_clients_that_start_together_wins(test: Test) -> Outcome {
             let (client, claim, start) = (client.clone(), test.long_claim(&name), start.clone());
             race.spawn(async move {
                 start.wait().await;
-                let attempt = client.answer(|| client.backend.acquire(&claim)).await?;
+                let attempt = client.answer(|| client.acquire(&claim)).await?;
                 Ok::<_, Failure>(matches!(attempt, Attempt::Held(_)).then_some((client, claim)))
             });
         }
@@ -263,7 +263,7 @@ async fn a_killed_process_gives_the_lock_up_at_once(test: Test) -> Outcome {
     let (mut holder, raw) = (test.holder().await?, test.raw_client().await?);
     let hold = holder.acquire(&name).await?;
     holder.kill()?;
-    let Attempt::Held(grant) = raw.backend.acquire(&test.claim(&name)).await? else {
+    let Attempt::Held(grant) = raw.acquire(&test.claim(&name)).await? else {
         return Err("the lock of a process that is gone is still busy".into());
     };
     expect_above!(grant.token, hold.token);

@@ -3,17 +3,19 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use lock_core::{
-    Ended, ErrorKind, Loss, Name, Options,
-    backend::{Owner, Renewal},
-    guarantees::Promise,
-    state::LockStatus,
+    Ended, ErrorKind, Loss, Name, Options, backend::Shares, guarantees::Promise, state::LockStatus,
 };
+use tokio::time::sleep;
 
-use super::support::listed;
+use super::{
+    lockstep::{Step::*, play, writer},
+    support::{allowance, listed, write},
+};
 use crate::{
     Need, Test,
     case::{Case, Failure, Outcome, case},
     law::Law,
+    soak::stalls::Stalls,
 };
 
 const INSPECTION: Need = Need::Promised(Promise::Inspection);
@@ -22,6 +24,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(the_status_names_the_holder, INSPECTION),
     case!(the_status_lists_the_queue_in_order, INSPECTION, Need::Promised(Promise::Fifo)),
     case!(the_names_of_taken_locks_are_listed, INSPECTION, Need::OwnServer),
+    case!(a_lock_is_listed_while_it_has_a_live_claim, INSPECTION),
     case!(an_evicted_holder_stops_before_the_next_one_starts, INSPECTION),
     case!(only_the_holder_can_be_evicted, INSPECTION),
     case!(a_backend_without_inspection_says_so, Need::Absent(Promise::Inspection)).checks(Law::Declared),
@@ -94,6 +97,43 @@ async fn the_names_of_taken_locks_are_listed(test: Test) -> Outcome {
     Ok(())
 }
 
+async fn a_lock_is_listed_while_it_has_a_live_claim(test: Test) -> Outcome {
+    let (client, prefix, guarantees) = (test.raw_client().await?, test.name(), test.fixture().guarantees());
+    let name = |state: &str| Name::new(format!("{prefix}/{state}"));
+    let (evicted, free) = (test.long_claim(&name("evicted")?), test.long_claim(&name("free")?));
+    client.held(&evicted).await?;
+    client.answer(|| client.backend.evict(&evicted.name, evicted.owner)).await?;
+    client.busy(&test.long_claim(&evicted.name).queued(true)).await?;
+    let record = write(client.held(&free).await?.token, 1, "");
+    if guarantees.records {
+        client.answer(|| client.backend.write_record(&free, &record)).await?;
+    }
+    client.answer(|| client.backend.release(&free)).await?;
+
+    let (mut expected, mut lease) = (vec![evicted.name], Duration::ZERO);
+    let kinds = [Shares::ALL].into_iter().chain(guarantees.shares.then_some(Shares::ONE));
+    for shares in kinds.filter(|_| guarantees.meets(Promise::Fifo)) {
+        let [dead, waiting, held] =
+            ["dead", "waiting", "held"].map(|state| name(&format!("{state}-{shares}")));
+        let (dead, waiting, held) = (dead?, waiting?, held?);
+        client.held(&test.long_claim(&held).sharing(shares)).await?;
+        // On these two locks, the holder expires. The waiter of the first expires too.
+        for waiter in [test.claim(&dead), test.long_claim(&waiting)] {
+            let waiter = waiter.sharing(shares).queued(true);
+            lease = client.held(&test.claim(&waiter.name)).await?.lease.length;
+            client.answer(|| client.acquire(&waiter)).await?;
+        }
+        expected.extend([waiting, held]);
+    }
+    // The server may hand a lock to a dead waiter for another lease.
+    let stalls = Stalls::start();
+    sleep(2 * lease + allowance(&test)).await;
+    sleep(stalls.worst()).await;
+    let names = listed(client.backend.names(prefix.as_str()).await)?;
+    expect_eq!(BTreeSet::from_iter(names), BTreeSet::from_iter(expected));
+    Ok(())
+}
+
 /// An eviction only tells the holder to stop. The lock passes on when the guard is dropped.
 async fn an_evicted_holder_stops_before_the_next_one_starts(test: Test) -> Outcome {
     let options = Options::default().with_ttl(test.ttls(40.0)).with_label("evicted");
@@ -117,24 +157,26 @@ async fn an_evicted_holder_stops_before_the_next_one_starts(test: Test) -> Outco
 }
 
 async fn only_the_holder_can_be_evicted(test: Test) -> Outcome {
-    let client = test.raw_client().await?;
-    let name = test.name();
-    let (holder, waiter) = (test.claim_for(&name, 60.0), test.claim_for(&name, 60.0).queued(true));
-    expect!(!client.backend.evict(&name, holder.owner).await?);
-    client.held(&holder).await?;
-    client.busy(&waiter).await?;
-    for owner in [waiter.owner, Owner::random()?] {
-        expect!(!client.backend.evict(&name, owner).await?);
-    }
-    expect_match!(client.renew(&holder).await?, Renewal::Kept(_));
-    expect!(client.backend.evict(&name, holder.owner).await?);
-    for _ in 0..2 {
-        expect_eq!(client.renew(&holder).await?, Renewal::Evicted);
-    }
-    client.release(&holder).await?;
-    client.held_eventually(&waiter).await?;
-    expect_match!(client.renew(&waiter).await?, Renewal::Kept(_), "the next holder is evicted, too");
-    Ok(())
+    let [holder, waiter, next, rival] = ["holder", "waiter", "next", "rival"].map(writer);
+    let steps = [
+        Acquires(holder),
+        Waits(waiter),
+        StillWaits(waiter),
+        IsEvicted(holder),
+        StillWaits(waiter),
+        Renews(holder),
+        IsEvicted(holder),
+        Releases(holder),
+        IsWoken(waiter),
+        Renews(waiter),
+        IsEvicted(waiter),
+        IsRefused(rival),
+        Renews(waiter),
+        Releases(waiter),
+        Acquires(next),
+        Renews(next),
+    ];
+    play(&test, &steps).await
 }
 
 async fn a_backend_without_inspection_says_so(test: Test) -> Outcome {

@@ -16,7 +16,7 @@ use lock_core::{
 };
 use tokio::task::JoinSet;
 
-use super::stale_reads::a_stale_read_repeats_no_job;
+use super::{stale_reads::a_stale_read_repeats_no_job, support::token_in};
 use crate::{
     Need, Test,
     built_in::REDIS,
@@ -56,11 +56,6 @@ fn raises_tokens(test: &Test) -> bool {
         .contains(&test.fixture().guarantees().backend)
 }
 
-/// Returns the clock-based token of a server whose clock is `ahead` of this machine's.
-fn token_in(ahead: Duration) -> Result<u64, Failure> {
-    Ok((SystemTime::UNIX_EPOCH.elapsed()? + ahead).as_micros().try_into()?)
-}
-
 /// Pads `name` to the maximum length, with `end` as its last character.
 fn longest(name: &Name, end: char) -> Result<Name, Failure> {
     Ok(Name::new(format!("{:x<254}{end}", name.as_str()))?)
@@ -82,17 +77,6 @@ async fn next_token(test: &Test, client: &RawClient, name: &Name, shares: Shares
     let token = client.held(&claim).await?.token;
     client.release(&claim).await?;
     Ok(token.value())
-}
-
-/// Raises the lock's tokens above `floor`. Returns `false` if the backend does not support that.
-async fn raise(client: &RawClient, name: &Name, floor: u64) -> Result<bool, Failure> {
-    let request = || async move {
-        match client.backend.raise_token(name, FencingToken::new(floor)).await {
-            Err(error) if error.kind() == ErrorKind::Unsupported => Ok(false),
-            answer => answer.map(|()| true),
-        }
-    };
-    client.answer(request).await
 }
 
 /// Each lock has different keys, so that the case notices a key that is listed under the wrong lock.
@@ -121,6 +105,15 @@ async fn the_keys_of_a_lock_are_listed(test: Test) -> Outcome {
         client.release(&claim).await?;
     }
     let other = test.raw_client().await?;
+    // Leave out the last lock, whose keys a scan must then ignore.
+    let scanned = &names[..names.len() - 1];
+    if let Some(found) = other.answer(|| other.backend.scan_record_keys(scanned)).await? {
+        let pairs = scanned
+            .iter()
+            .zip(&keys)
+            .flat_map(|(name, keys)| keys.iter().map(|key| (name.clone(), key.clone())));
+        expect_eq!(BTreeSet::from_iter(found), pairs.collect());
+    }
     for (name, mut keys) in names.iter().zip(keys) {
         let mut listed = other.answer(|| other.backend.record_keys(name)).await?;
         listed.sort();
@@ -136,24 +129,24 @@ async fn tokens_are_above_a_raised_floor(test: Test) -> Outcome {
     let (client, other, name) = (test.raw_client().await?, test.raw_client().await?, test.name());
     let before = next_token(&test, &client, &name, Shares::ALL).await?;
     let floor = before.max(token_in(DAY)?) + 1000;
-    if !raise(&client, &name, floor).await? {
+    if !client.raise_token(&name, floor).await? {
         expect!(!raises_tokens(&test), "it refuses the floor {floor}");
         expect_above!(next_token(&test, &other, &name, Shares::ALL).await?, before);
         return Ok(());
     }
-    expect!(raise(&client, &name, before).await?);
+    expect!(client.raise_token(&name, before).await?);
     let holder = test.long_claim(&name);
     let token = other.held(&holder).await?.token;
     expect!(token.value() > floor, "{token} is not above {floor}");
 
-    expect!(raise(&client, &name, token.value() + 1000).await?);
+    expect!(client.raise_token(&name, token.value() + 1000).await?);
     client.busy(&test.long_claim(&name)).await?;
     expect_match!(other.renew(&holder).await?, Renewal::Kept(_));
     expect_eq!(other.held(&holder).await?.token, token);
     other.release(&holder).await?;
 
     let unused = test.name();
-    expect!(raise(&client, &unused, floor).await?);
+    expect!(client.raise_token(&unused, floor).await?);
     expect_above!(next_token(&test, &other, &unused, Shares::ALL).await?, floor);
     Ok(())
 }
@@ -169,7 +162,7 @@ async fn a_high_floor_is_kept_or_refused(test: Test) -> Outcome {
         floors.extend([i64::MAX.cast_unsigned(), u64::MAX]);
     }
     for floor in floors {
-        let is_raised = raise(&client, &name, floor).await?;
+        let is_raised = client.raise_token(&name, floor).await?;
         if raises_tokens(&test) {
             // Redis refuses these floors, because its token counter would expire before its clock has passed them.
             expect_eq!(is_raised, floor < 1 << 62 && guarantees.backend != "Redis", "{floor}");

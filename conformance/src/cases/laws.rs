@@ -7,6 +7,7 @@ use lock_core::{
     guarantees::Promise,
 };
 
+use super::support::counts_from_first_look;
 use crate::{
     Need, Test,
     case::{Case, Failure, Outcome, case},
@@ -126,11 +127,8 @@ async fn a_release_after_a_busy_answer_is_notified(test: Test) -> Outcome {
         let claim = test.long_claim(&name);
         let waiting = test.long_claim(&name).queued(true);
         holder.held(&claim).await?;
-        let busy = waiter.busy(&waiting).await?;
+        let wake = waiter.notification(&waiting).await?;
         holder.release(&claim).await?;
-        let wake = busy
-            .notification
-            .ok_or_else(|| Failure::new("push was promised, but there is no notification"))?;
         test.within(4.0, "the notification after a release", wake).await?;
         waiter.held(&waiting).await?;
         waiter.release(&waiting).await?;
@@ -185,11 +183,11 @@ async fn droppable(test: Test) -> Outcome {
     for polls in 0.. {
         let released = test.claim_for(&test.name(), 20.0);
         let left = test.claim(&test.name());
-        poll_times(raw.backend.acquire(&released), polls).await.transpose()?;
+        poll_times(raw.acquire(&released), polls).await.transpose()?;
         raw.answer(|| raw.backend.release(&released)).await?;
         other.held(&test.claim_for(&released.name, 20.0)).await?;
 
-        let acquired = poll_times(raw.backend.acquire(&left), polls).await.transpose()?;
+        let acquired = poll_times(raw.acquire(&left), polls).await.transpose()?;
         abandoned.push((Moment::now(), left));
         renew_and_release_dropped(&test, &raw, &other, polls).await?;
         if acquired.is_some() {
@@ -200,6 +198,8 @@ async fn droppable(test: Test) -> Outcome {
     // Give the dropped requests time to reach the server.
     test.sleep_ttls(0.2).await;
     for (dropped, claim) in abandoned {
+        let must_watch = counts_from_first_look(&test, &other, &claim.name).await?;
+        let dropped = if must_watch { Moment::now() } else { dropped };
         let asked = Moment::now().saturating_since(dropped);
         let free = other.held_eventually(&test.claim_for(&claim.name, 20.0));
         test.within(4.0, "the end of an abandoned claim", free).await??;
@@ -228,10 +228,12 @@ async fn honest(test: Test) -> Outcome {
     let raw = test.raw_client().await?;
     let (claim, new) = (test.long_claim(&test.name()), test.long_claim(&test.name()));
     let token = raw.held(&claim).await?.token;
+    // A fresh claim that the backend could not send would rightly be Absent.
+    raw.lose_first_request(&new);
 
     raw.link.down();
     for claim in [&claim, &new] {
-        says_nothing(&test, raw.backend.acquire(claim)).await?;
+        says_nothing(&test, raw.acquire(claim)).await?;
         says_nothing(&test, raw.backend.renew(claim)).await?;
         says_nothing(&test, raw.backend.release(claim)).await?;
     }
@@ -245,7 +247,7 @@ async fn honest(test: Test) -> Outcome {
     expect_eq!(raw.held(&claim).await?.token, token, "nothing was asked of the server meanwhile");
 
     raw.link.lose_next_reply();
-    if let Ok(attempt) = raw.backend.acquire(&new).await {
+    if let Ok(attempt) = raw.acquire(&new).await {
         // The backend may have retried, in which case the answer comes from the server.
         expect!(matches!(attempt, Attempt::Held(_)), "{attempt:?}");
     }

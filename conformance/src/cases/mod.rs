@@ -15,6 +15,7 @@
 //! | --- | --- |
 //! | Disrupt a client's connection | `cut`, `blackhole`, `delay` or `lose_next_reply` on `client.link` |
 //! | Call the backend directly | `test.raw_client()` and `test.claim` |
+//! | Check a sequence of requests alone, in batches and as retries | `lockstep::play`, as in `scenarios/` |
 //! | Kill or pause a holder | `test.holder()`, which runs in its own process |
 //! | Keep leases from expiring on a slow machine | `test.long_lease_client()` |
 //! | Change the server | `test.act(ServerAction::…)`, `test.delete_key(&name)` or `test.command(&[…])` |
@@ -41,6 +42,7 @@ mod guarantees;
 mod inspection;
 mod jobs;
 mod laws;
+mod lockstep;
 mod loss;
 mod names;
 mod network;
@@ -54,6 +56,7 @@ mod redis;
 mod release;
 mod renewal;
 mod runtime;
+mod scenarios;
 mod shares;
 mod stale_reads;
 mod store_rules;
@@ -68,6 +71,7 @@ use crate::{case::Case, law::Law};
 pub(crate) const GROUPS: &[(&str, &[Case])] = &[
     ("laws", laws::CASES),
     ("deadlines", deadlines::CASES),
+    ("scenarios", scenarios::CASES),
     ("races", races::CASES),
     ("store_rules", store_rules::CASES),
     ("exclusion", exclusion::CASES),
@@ -115,7 +119,7 @@ pub(crate) fn law_of(group: &str, case: &Case) -> Law {
         "deadlines" | "ttl" => Law::Alive,
         "records" => Law::Beside,
         "store_rules" => Law::Conditional,
-        "waiting" | "choices" => Law::Waiting,
+        "waiting" | "choices" | "scenarios" => Law::Waiting,
         "shares" => Law::Shares,
         "inspection" => Law::Inspection,
         "jobs" => Law::Jobs,

@@ -1,6 +1,10 @@
 //! Requests that overlap. One request is paused at each of its `await`s in turn while another client acts, so a backend
 //! that checks in one step and writes in the next fails every time.
 
+mod operators;
+mod records;
+mod waiters;
+
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -8,12 +12,16 @@ use std::{
 
 use lock_core::{
     FencingToken,
-    backend::{Attempt, Claim, Release, Renewal, Written},
+    backend::{Attempt, Claim, Renewal},
     guarantees::Promise,
 };
 use tokio::task::JoinSet;
 
-use super::support::{MOST_POLLS, interleave, write};
+use self::{operators::*, records::*, waiters::*};
+use super::{
+    lockstep::{Step::*, play, writer},
+    support::{MOST_POLLS, interleave},
+};
 use crate::{
     Need, Test,
     case::{Case, Failure, Outcome, case},
@@ -22,6 +30,10 @@ use crate::{
     raw_client::RawClient,
 };
 
+const INSPECTION: Need = Need::Promised(Promise::Inspection);
+const RECORDS: Need = Need::Promised(Promise::Records);
+const SHARES: Need = Need::Promised(Promise::Shares);
+
 pub(crate) const CASES: &[Case] = &[
     case!(one_of_two_interleaved_acquires_wins).checks(Law::Exclusion),
     case!(racing_clients_never_take_each_others_lock).checks(Law::Exclusion),
@@ -29,9 +41,20 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_paused_renewal_leaves_the_next_holder_alone),
     case!(a_paused_release_leaves_the_next_holder_alone),
     case!(simultaneous_requests_for_many_locks_get_their_own_answers),
-    case!(a_paused_write_replaces_no_record_of_the_next_holder, Need::Promised(Promise::Records))
-        .checks(Law::OnlyHolder),
+    case!(a_paused_write_replaces_no_record_of_the_next_holder, RECORDS).checks(Law::OnlyHolder),
     case!(a_dropped_acquire_has_no_effect_after_its_release).checks(Law::InOrder),
+    case!(a_paused_write_has_no_effect_after_the_loss_of_the_lock, RECORDS).checks(Law::OnlyHolder),
+    case!(a_paused_write_replaces_no_later_write_of_its_holder, RECORDS).checks(Law::Versions),
+    case!(a_paused_renewal_undoes_no_write, RECORDS).checks(Law::Beside),
+    case!(one_of_two_tries_gets_the_last_permit, SHARES).checks(Law::Shares),
+    case!(a_reader_and_a_writer_that_ask_together_do_not_both_win, SHARES).checks(Law::Shares),
+    case!(claims_that_ask_together_hold_one_after_the_other).checks(Law::Exclusion),
+    case!(a_release_during_a_paused_acquire_is_not_missed, Need::Promised(Promise::Push))
+        .checks(Law::NeverWaits),
+    case!(a_dropped_wait_has_no_effect_after_its_release).checks(Law::Droppable),
+    case!(a_paused_eviction_leaves_the_next_holder_alone, INSPECTION).checks(Law::Inspection),
+    case!(a_paused_renewal_undoes_no_eviction, INSPECTION).checks(Law::Inspection),
+    case!(a_paused_raise_of_the_tokens_leaves_a_new_holder_alone).checks(Law::Fencing),
 ];
 
 /// Returns a claim for a lock that was held and released before.
@@ -50,13 +73,16 @@ async fn pass_on(client: &RawClient, from: &Claim, to: &Claim) -> Result<Fencing
 
 async fn one_of_two_interleaved_acquires_wins(test: Test) -> Outcome {
     let (first, second) = (test.raw_client().await?, test.raw_client().await?);
-    for is_used in [true, false] {
+    for (is_used, is_retry) in [(true, false), (false, false), (true, true), (false, true)] {
         for polls in 1..=MOST_POLLS {
             let one =
                 if is_used { on_used_lock(&test, &first).await? } else { test.long_claim(&test.name()) };
             let other = test.long_claim(&one.name);
-            let paused = first.answer(|| first.backend.acquire(&one));
-            let both = interleave(paused, polls, second.answer(|| second.backend.acquire(&other)));
+            if is_retry {
+                first.lose_first_request(&one);
+            }
+            let paused = first.answer(|| first.acquire(&one));
+            let both = interleave(paused, polls, second.answer(|| second.acquire(&other)));
             let Some((paused, between)) = both.await else { break };
             if let Attempt::Held(_) = between? {
                 expect_match!(paused?, Attempt::Busy(_), "another client acquired the lock meanwhile");
@@ -77,7 +103,7 @@ async fn racing_clients_never_take_each_others_lock(test: Test) -> Outcome {
             let start = Instant::now();
             while start.elapsed() < Duration::from_secs(1) {
                 let claim = test.long_claim(&name);
-                if let Attempt::Held(_) = client.answer(|| client.backend.acquire(&claim)).await? {
+                if let Attempt::Held(_) = client.answer(|| client.acquire(&claim)).await? {
                     expect_match!(
                         client.renew(&claim).await?,
                         Renewal::Kept(_),
@@ -98,10 +124,10 @@ async fn a_paused_acquire_gets_a_token_above_those_granted_meanwhile(test: Test)
         let one = on_used_lock(&test, &first).await?;
         let other = test.long_claim(&one.name);
         let short_hold = async {
-            let attempt = second.answer(|| second.backend.acquire(&other)).await?;
+            let attempt = second.answer(|| second.acquire(&other)).await?;
             second.answer(|| second.backend.release(&other)).await.map(|_| attempt)
         };
-        let both = interleave(first.answer(|| first.backend.acquire(&one)), polls, short_hold);
+        let both = interleave(first.answer(|| first.acquire(&one)), polls, short_hold);
         let Some((paused, between)) = both.await else { break };
         if let (Attempt::Held(later), Attempt::Held(earlier)) = (paused?, between?) {
             expect_above!(later.token, earlier.token, "another client held and released the lock meanwhile");
@@ -157,55 +183,27 @@ async fn a_paused_release_leaves_the_next_holder_alone(test: Test) -> Outcome {
 
 /// A backend may batch these requests, and batches use different statements than single requests.
 async fn simultaneous_requests_for_many_locks_get_their_own_answers(test: Test) -> Outcome {
-    let (client, mut locks) = (Arc::new(test.raw_client().await?), JoinSet::new());
-    for _ in 0..12 {
-        let (client, name) = (client.clone(), test.name());
-        let [claim, rival] = [(); 2].map(|()| test.long_claim(&name));
-        locks.spawn(async move {
-            // Send this request only once, because only a claim's first request may be marked as fresh. If this request
-            // fails, the next one acquires the lock.
-            let _ = client.backend.acquire(&claim.clone().fresh(true)).await;
-            let token = client.held(&claim).await?.token;
-            expect_match!(
-                client.backend.acquire(&rival.clone().fresh(true)).await,
-                Ok(Attempt::Busy(_)) | Err(_)
-            );
-            expect_eq!(client.renew(&rival).await?, Renewal::Lost);
-            expect_eq!(client.answer(|| client.backend.release(&rival)).await?, Release::Absent);
-            expect_match!(client.renew(&claim).await?, Renewal::Kept(_));
-            client.answer(|| client.backend.release(&claim)).await?;
-            expect_above!(client.held(&rival).await?.token, token);
-            Outcome::Ok(())
-        });
-    }
-    locks.join_all().await.into_iter().collect()
-}
-
-async fn a_paused_write_replaces_no_record_of_the_next_holder(test: Test) -> Outcome {
-    let (first, second) = (test.raw_client().await?, test.raw_client().await?);
-    for polls in 1..=MOST_POLLS {
-        let claim = test.long_claim(&test.name());
-        let next = test.long_claim(&claim.name);
-        let late = write(first.held(&claim).await?.token, 1, "the previous holder");
-        let takeover = async {
-            let newer = write(pass_on(&second, &claim, &next).await?, 1, "the next holder");
-            second.answer(|| second.backend.write_record(&next, &newer)).await
-        };
-        let both = interleave(first.answer(|| first.backend.write_record(&claim, &late)), polls, takeover);
-        let Some((paused, between)) = both.await else { break };
-        expect_eq!(paused.and(between)?, Written::Written);
-        let record = second.answer(|| second.backend.read_record(&claim.name, "")).await?;
-        let value = record.map(|record| String::from_utf8_lossy(&record.value).into_owned());
-        expect_eq!(value.as_deref(), Some("the next holder"));
-    }
-    Ok(())
+    let [first, second, third, rival] = ["first", "second", "third", "rival"].map(writer);
+    let steps = [
+        Acquires(first),
+        Renews(first),
+        Releases(first),
+        Acquires(second),
+        Releases(second),
+        Acquires(third),
+        IsRefused(rival),
+        Releases(first),
+        CannotRenew(second),
+        Renews(third),
+    ];
+    play(&test, &steps).await
 }
 
 async fn a_dropped_acquire_has_no_effect_after_its_release(test: Test) -> Outcome {
     let (client, mut names) = (test.raw_client().await?, Vec::new());
     for polls in 1..=MOST_POLLS {
         let claim = test.long_claim(&test.name());
-        let answer = poll_times(client.backend.acquire(&claim), polls).await;
+        let answer = poll_times(client.acquire(&claim), polls).await;
         client.answer(|| client.backend.release(&claim)).await?;
         names.push(claim.name);
         if answer.is_some() {

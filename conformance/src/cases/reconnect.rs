@@ -33,6 +33,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(connections_that_the_server_breaks_cost_no_lock, Need::KillClients, Need::Wire),
     case!(a_silent_connection_is_replaced, Need::Wire),
     case!(attempts_are_few_while_nothing_can_be_reached),
+    case!(a_closed_backend_connects_again_and_disturbs_no_other_client),
 ];
 
 /// A fault of either one client's link or the whole server.
@@ -322,4 +323,23 @@ async fn attempts_are_few_while_nothing_can_be_reached(test: Test) -> Outcome {
         Ok(())
     })
     .await
+}
+
+/// Clients can share a backend, so one of them may close it while another still needs it.
+async fn a_closed_backend_connects_again_and_disturbs_no_other_client(test: Test) -> Outcome {
+    let (holder, other, name) = (test.raw_client().await?, test.raw_client().await?, test.name());
+    let (claim, rival) = (test.long_claim(&name), test.long_claim(&name));
+    let token = holder.held(&claim).await?.token;
+    other.answer(|| other.backend.server_info()).await?;
+    other.busy(&rival).await?;
+    for _ in 0..2 {
+        // polylock does not wait longer either.
+        _ = tokio::time::timeout(Duration::from_millis(500), other.backend.close()).await;
+    }
+    other.answer(|| other.backend.ready(&name)).await?;
+    other.busy(&rival).await?;
+    expect_eq!(holder.held(&claim).await?.token, token);
+    holder.answer(|| holder.backend.release(&claim)).await?;
+    expect_above!(other.held(&rival).await?.token, token);
+    Ok(())
 }

@@ -204,6 +204,15 @@ async fn a_write_notifies_those_who_watch_the_record(test: Test) -> Outcome {
         leader.backend.write_record(&claim, &write(token, 2 * number + 1, "")).await?;
         test.within(0.0, "a notification", notification).await?;
     }
+    // A record with a key can be watched too. Until the record exists, the backend may let its caller poll instead.
+    for number in 1..=2 {
+        let notification = follower.backend.watch_record(&claim.name, "key").await?;
+        expect!(notification.is_some() || number == 1, "there is no notification");
+        written(&leader, &claim, &RecordWrite::new("key", [], RecordVersion::new(token, number))).await?;
+        if let Some(notification) = notification {
+            test.within(0.0, "a notification for a record with a key", notification).await?;
+        }
+    }
     Ok(())
 }
 

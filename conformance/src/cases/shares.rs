@@ -16,7 +16,10 @@ use lock_core::{
 };
 use tokio::task::JoinSet;
 
-use super::support::until;
+use super::{
+    lockstep::{Step::*, permit, play, reader, writer},
+    support::until,
+};
 use crate::{
     Need, Test,
     case::{Case, Outcome, case},
@@ -39,15 +42,15 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_backend_without_shared_locks_says_so, Need::Absent(Promise::Shares)).checks(Law::Declared),
 ];
 
-fn reader(test: &Test, name: &Name) -> Claim {
+fn reader_claim(test: &Test, name: &Name) -> Claim {
     test.long_claim(name).sharing(Shares::ONE).queued(true)
 }
 
-fn writer(test: &Test, name: &Name) -> Claim {
+fn writer_claim(test: &Test, name: &Name) -> Claim {
     test.long_claim(name).queued(true)
 }
 
-fn permit(test: &Test, name: &Name, of: u32) -> Claim {
+fn permit_claim(test: &Test, name: &Name, of: u32) -> Claim {
     let part = Shares::permit_of(of).unwrap_or_else(|| panic!("a semaphore with {of} permits"));
     test.long_claim(name).sharing(part).queued(true)
 }
@@ -55,7 +58,7 @@ fn permit(test: &Test, name: &Name, of: u32) -> Claim {
 async fn readers_hold_together_and_a_writer_alone(test: Test) -> Outcome {
     let (one, other) = (test.raw_client().await?, test.raw_client().await?);
     let name = test.name();
-    let readers = [(); 3].map(|()| reader(&test, &name));
+    let readers = [(); 3].map(|()| reader_claim(&test, &name));
     let mut last = 0;
     for (client, claim) in [&one, &other, &one].into_iter().zip(&readers) {
         let token = client.held(claim).await?.token.value();
@@ -76,30 +79,29 @@ async fn readers_hold_together_and_a_writer_alone(test: Test) -> Outcome {
 }
 
 async fn a_waiting_writer_is_not_overtaken(test: Test) -> Outcome {
-    let client = test.raw_client().await?;
-    let name = test.name();
-    let first = reader(&test, &name);
-    client.held(&first).await?;
-    let writer = writer(&test, &name);
-    let waits = client.busy(&writer).await?;
-    let late = [(); 3].map(|()| reader(&test, &name));
-    let mut waiting = Vec::new();
-    for claim in &late {
-        waiting.push(client.busy(claim).await?);
-    }
-    client.busy(&test.long_claim(&name).sharing(Shares::ONE)).await?;
-
-    client.release(&first).await?;
-    let token = client.held_eventually(&writer).await?.token;
-    drop(waits);
-    client.busy(&late[0]).await?;
-    client.release(&writer).await?;
-    // That single release must grant the lock to all waiting readers.
-    for claim in &late {
-        expect_above!(client.held_eventually(claim).await?.token, token);
-    }
-    client.busy(&test.long_claim(&name)).await?;
-    Ok(())
+    let [first, second, late, later] = ["first", "second", "late", "later"].map(reader);
+    let [holder, next] = ["holder", "next"].map(writer);
+    let steps = [
+        Acquires(holder),
+        Waits(first),
+        Waits(second),
+        Waits(next),
+        Waits(late),
+        Releases(holder),
+        IsWoken(first),
+        IsWoken(second),
+        Waits(later),
+        StillWaits(late),
+        Releases(second),
+        StillWaits(next),
+        Releases(first),
+        IsWoken(next),
+        StillWaits(late),
+        Releases(next),
+        IsWoken(late),
+        IsWoken(later),
+    ];
+    play(&test, &steps).await
 }
 
 async fn a_reader_that_does_not_wait_finds_the_lock_busy_behind_a_writer_of_its_client(
@@ -138,16 +140,16 @@ async fn readers_behind_a_writer_that_gives_up_get_the_lock(test: Test) -> Outco
 async fn there_are_never_too_many_permits_while_their_number_changes(test: Test) -> Outcome {
     let client = test.raw_client().await?;
     let name = test.name();
-    let thirds = [(); 3].map(|()| permit(&test, &name, 3));
+    let thirds = [(); 3].map(|()| permit_claim(&test, &name, 3));
     for claim in &thirds {
         client.held(claim).await?;
     }
     client.busy(&test.long_claim(&name).sharing(thirds[0].shares)).await?;
     client.release(&thirds[0]).await?;
     // One third of the lock is free, which is too little for one of two permits but enough for one of four.
-    let half = test.long_claim(&name).sharing(permit(&test, &name, 2).shares);
+    let half = test.long_claim(&name).sharing(permit_claim(&test, &name, 2).shares);
     client.busy(&half).await?;
-    let quarter = permit(&test, &name, 4);
+    let quarter = permit_claim(&test, &name, 4);
     client.held(&quarter).await?;
     client.release(&thirds[1]).await?;
     client.busy(&half).await?;
@@ -158,32 +160,29 @@ async fn there_are_never_too_many_permits_while_their_number_changes(test: Test)
 }
 
 async fn the_share_of_a_dead_holder_is_free_after_its_lease(test: Test) -> Outcome {
-    let client = test.raw_client().await?;
-    let name = test.name();
-    let (dead, alive) = (test.claim(&name).sharing(Shares::ONE), reader(&test, &name));
-    client.held(&dead).await?;
-    client.held(&alive).await?;
-    let writer = writer(&test, &name);
-    client.busy(&writer).await?;
-    // Sleep until the dead reader's lease has expired. The writer is not notified of the expiry, because the other
-    // reader keeps the lock.
-    tokio::time::sleep(test.takeover()).await;
-    expect_eq!(client.renew(&dead).await?, Renewal::Lost);
-    expect_match!(client.renew(&alive).await?, Renewal::Kept(_));
-    client.busy(&writer).await?;
-    client.release(&alive).await?;
-    client.held_eventually(&writer).await?;
-    Ok(())
+    let dead = permit("dead").short_lived();
+    let [holder, waiter, newcomer] = ["holder", "waiter", "newcomer"].map(permit);
+    let steps = [
+        Acquires(dead),
+        Acquires(holder),
+        Waits(waiter),
+        Expires(dead),
+        IsRefused(newcomer),
+        Follows(waiter),
+        CannotRenew(dead),
+        Renews(holder),
+    ];
+    play(&test, &steps).await
 }
 
 async fn each_holder_is_shown_and_evicted_alone(test: Test) -> Outcome {
     let client = test.raw_client().await?;
     let name = test.name();
-    let readers = ["reader:0", "reader:1"].map(|label| reader(&test, &name).labelled(label));
+    let readers = ["reader:0", "reader:1"].map(|label| reader_claim(&test, &name).labelled(label));
     for claim in &readers {
         client.held(claim).await?;
     }
-    let waiting = writer(&test, &name).labelled("writer:0");
+    let waiting = writer_claim(&test, &name).labelled("writer:0");
     client.busy(&waiting).await?;
 
     expect!(client.backend.evict(&name, readers[1].owner).await?);

@@ -1,6 +1,12 @@
 //! Helpers that several groups of cases share.
 
-use std::{io, panic::resume_unwind, pin::pin, thread, time::Duration};
+use std::{
+    io,
+    panic::resume_unwind,
+    pin::pin,
+    thread,
+    time::{Duration, SystemTime},
+};
 
 use lock_core::{
     ErrorKind, FencingToken, Name, Options,
@@ -19,6 +25,8 @@ use crate::{
     client::Client,
     held::Held,
     poll_times::poll_times,
+    raw_client::RawClient,
+    raw_store::RawStore,
     soak::stalls::Stalls,
 };
 
@@ -96,6 +104,28 @@ pub(super) fn write(token: FencingToken, write: u32, value: &str) -> RecordWrite
     RecordWrite::new("", value.as_bytes(), RecordVersion::new(token, write))
 }
 
+/// Returns the clock-based token of a server whose clock is `ahead` of this machine's.
+pub(super) fn token_in(ahead: Duration) -> Result<u64, Failure> {
+    Ok((SystemTime::UNIX_EPOCH.elapsed()? + ahead).as_micros().try_into()?)
+}
+
+/// Returns how long a lock may stay taken after its lease has ended. This includes a margin, because a server's expiry
+/// timer fires late under load.
+pub(super) fn allowance(test: &Test) -> Duration {
+    let lag = test.fixture().guarantees().expiry_lag;
+    lag + (3 * lag).min(Duration::from_secs(3)) + Duration::from_millis(200)
+}
+
+/// Returns `true` if the lock is in a store without timestamps, whose leases count from a client's first read.
+pub(super) async fn counts_from_first_look(
+    test: &Test,
+    client: &RawClient,
+    name: &Name,
+) -> Result<bool, Failure> {
+    let Some(store) = RawStore::behind(client.handle(), &test.claim(name)).await? else { return Ok(false) };
+    Ok(store.read(name).await?.is_some_and(|found| found.stamp.and(found.now).is_none()))
+}
+
 /// The maximum number of `await` points at which a case pauses or drops a request.
 pub(super) const MOST_POLLS: usize = 12;
 
@@ -110,6 +140,8 @@ pub(super) async fn interleave<A: Send, B: Send>(
     if poll_times(&mut paused, polls).await.is_some() {
         return None;
     }
+    // Let whatever the paused request has sent reach the server first, because only a stale answer can mislead it.
+    tokio::time::sleep(Duration::from_millis(10)).await;
     // Resume the paused request if `between` does not finish soon. It may be waiting for something that the paused
     // request holds, such as a row lock.
     Some(match tokio::time::timeout(Duration::from_millis(300), &mut between).await {

@@ -73,7 +73,7 @@ async fn a_lease_of_any_length_is_refused_or_kept(test: Test) -> Outcome {
         let mut claim = test.claim(&test.name());
         claim.lease = lease;
         let before = Moment::now();
-        let Ok(attempt) = raw.backend.acquire(&claim).await else { continue };
+        let Ok(attempt) = raw.acquire(&claim).await else { continue };
         let Attempt::Held(grant) = attempt else { return Err(format!("{attempt:?}").into()) };
         expect!(grant.lease.since >= before);
         expect!(grant.lease.length >= lease.min(LONGEST[0]), "{:?} of {lease:?}", grant.lease.length);
@@ -96,7 +96,7 @@ async fn a_lease_too_short_to_use_ends_by_itself(test: Test) -> Outcome {
     for lease in short {
         let mut claim = test.claim(&test.name());
         claim.lease = lease;
-        if let Ok(Attempt::Held(grant)) = raw.backend.acquire(&claim).await {
+        if let Ok(Attempt::Held(grant)) = raw.acquire(&claim).await {
             expect!(grant.lease.length >= lease, "{:?} of {lease:?}", grant.lease.length);
         }
         let next = test.claim(&claim.name);
