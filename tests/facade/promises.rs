@@ -39,12 +39,6 @@ pub(crate) struct ByDesign {
 pub(crate) const BY_DESIGN: &[ByDesign] = &[
     ByDesign {
         backend: "file",
-        fault: ServerRestart,
-        reason: "A reboot ends every holder, and a token is synced to the disk before it is granted. The tests only \
-                 imitate a reboot, by changing a lock's file.",
-    },
-    ByDesign {
-        backend: "file",
         fault: ServerClockStep,
         reason: "Leases are measured on the boot clock, which cannot be set, and tokens are a counter. A test would \
                  have to set the clock of the whole machine.",
@@ -101,16 +95,24 @@ const CASES: &[(Promise, &str)] = &[
     (Shares, "shares::readers_hold_together_and_a_writer_alone"),
 ];
 
-/// The tests in a backend's crate that show a promise: the file below `tests/server`, and the function.
+const ETCD_FAULTS: &str = "lock-etcd/tests/server/faults.rs";
+const ETCD_MEMBERS: &str = "lock-etcd/tests/server/full/members.rs";
+const POSTGRES_FAILOVER: &str = "lock-postgres/tests/server/failover.rs";
+const POWER_CUTS: &str = "lock-cli/tests/cli/power_cuts/mod.rs";
+const ZOOKEEPER_MEMBERS: &str = "lock-zookeeper/tests/server/full/members.rs";
+
+/// The tests outside the suite that show a promise: the file, and the function.
 const OWN_TESTS: &[(&str, Promise, &str, &str)] = &[
-    ("etcd", Exclusion(Failover), "full/members.rs", "holder_and_waiter_survive_a_killed_leader"),
-    ("etcd", Fencing(Failover), "full/members.rs", "tokens_grow_from_leader_to_leader"),
-    ("etcd", Exclusion(Eviction), "faults.rs", "a_full_server_grants_no_lock"),
-    ("etcd", Fencing(Eviction), "faults.rs", "a_full_server_grants_no_lock"),
-    ("zookeeper", Exclusion(Failover), "full/members.rs", "a_lock_survives_a_killed_leader"),
-    ("zookeeper", Fencing(Failover), "full/members.rs", "tokens_grow_from_leader_to_leader"),
-    ("postgres", Exclusion(Failover), "failover.rs", "a_synchronous_standby_has_every_lock"),
-    ("postgres", Fencing(Failover), "failover.rs", "a_synchronous_standby_has_every_lock"),
+    ("file", Exclusion(ServerRestart), POWER_CUTS, "a_power_cut_loses_nothing_that_was_confirmed"),
+    ("file", Fencing(ServerRestart), POWER_CUTS, "a_power_cut_loses_nothing_that_was_confirmed"),
+    ("etcd", Exclusion(Failover), ETCD_MEMBERS, "holder_and_waiter_survive_a_killed_leader"),
+    ("etcd", Fencing(Failover), ETCD_MEMBERS, "tokens_grow_from_leader_to_leader"),
+    ("etcd", Exclusion(Eviction), ETCD_FAULTS, "a_full_server_grants_no_lock"),
+    ("etcd", Fencing(Eviction), ETCD_FAULTS, "a_full_server_grants_no_lock"),
+    ("zookeeper", Exclusion(Failover), ZOOKEEPER_MEMBERS, "a_lock_survives_a_killed_leader"),
+    ("zookeeper", Fencing(Failover), ZOOKEEPER_MEMBERS, "tokens_grow_from_leader_to_leader"),
+    ("postgres", Exclusion(Failover), POSTGRES_FAILOVER, "a_synchronous_standby_has_every_lock"),
+    ("postgres", Fencing(Failover), POSTGRES_FAILOVER, "a_synchronous_standby_has_every_lock"),
 ];
 
 #[test]
@@ -193,7 +195,7 @@ fn is_tested(driver: &Driver, promise: Promise) -> bool {
     let has_case = CASES.iter().any(|(shown, case)| *shown == promise && runs_case(&fixture, case));
     has_case
         || OWN_TESTS.iter().any(|(backend, shown, file, test)| {
-            (*backend, *shown) == (driver.name, promise) && has_test(backend, file, test)
+            (*backend, *shown) == (driver.name, promise) && has_test(file, test)
         })
 }
 
@@ -213,10 +215,12 @@ fn offers(backend: &str) -> &'static [Need] {
 }
 
 /// Returns `true` if the function is a test that `cargo xtask test` runs, with or without `--full`.
-fn has_test(backend: &str, file: &str, test: &str) -> bool {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("lock-{backend}/tests/server/{file}"));
+fn has_test(file: &str, test: &str) -> bool {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
     fs::read_to_string(path).unwrap().split("\n\n").any(|item| {
-        let runs = !item.contains("#[ignore") || item.contains("#[ignore = \"slow: run `cargo xtask test");
-        item.contains(&format!("fn {test}(")) && item.contains("#[tokio::test") && runs
+        let runs = !item.contains("#[ignore") || item.contains(": run `cargo xtask test");
+        item.contains(&format!("fn {test}("))
+            && (item.contains("#[tokio::test") || item.contains("#[test]"))
+            && runs
     })
 }

@@ -30,6 +30,8 @@ mod nested;
 mod once;
 mod one_of;
 mod outage;
+#[cfg(all(target_os = "linux", feature = "all"))]
+mod power_cuts;
 mod race;
 mod releases;
 mod repeat;

@@ -30,6 +30,8 @@ pub(crate) enum Part {
     Upgrades,
     /// backups and restores
     Backups,
+    /// power cuts, which need root and loop devices
+    PowerCuts,
     /// other environments
     Environments,
     /// each feature alone
@@ -80,7 +82,10 @@ impl Part {
     }
 
     fn has_backends(self) -> bool {
-        matches!(self, Self::Servers | Self::Tier | Self::Soaks | Self::Upgrades | Self::Backups)
+        matches!(
+            self,
+            Self::Servers | Self::Tier | Self::Soaks | Self::Upgrades | Self::Backups | Self::PowerCuts
+        )
     }
 
     fn run(self, backends: &[String], count: &mut Count) -> Result {
@@ -103,6 +108,7 @@ impl Part {
                 runner::run(jobs(Tests::Upgrades)?, &variables, count)
             }
             Self::Backups => runner::run(jobs(Tests::Backups)?, &Vec::new(), count),
+            Self::PowerCuts => runner::run(jobs(Tests::PowerCuts)?, &Vec::new(), count),
             Self::Environments => environments::check(),
             Self::Features => features::check(),
             Self::Packages => package::package(),

@@ -48,6 +48,7 @@ const DEMANDING: &[(&str, usize)] = &[
     ("cron::alerts::full::", 2),
     ("cron::load::full::", PLACES),
     ("conformance::full::", PLACES / 2),
+    ("power_cuts::", PLACES / 2),
     ("storm::", ONE_AT_A_TIME),
     ("awkward_commands", PLACES / 2),
     ("commands_of_another_user", PLACES / 2),
@@ -84,6 +85,8 @@ pub(super) enum Tests {
     Upgrades,
     /// The tests in `backups::full` of the command.
     Backups,
+    /// The tests in `power_cuts::full` of the command.
+    PowerCuts,
     /// The tests in `cron::alerts::full` of the command. They need Prometheus.
     Alerts,
     /// The tests in `every_backend::full`. They get a Python that has the package.
@@ -117,7 +120,9 @@ pub(super) fn list(programs: &[Program], tests: Tests, backends: &[String]) -> R
                     Tests::Usual => !server.only_in_full,
                     Tests::Slow => server.only_in_full,
                     Tests::FullTier => number == 0 && program.is_suite_of_the_product(),
-                    Tests::Upgrades | Tests::Backups | Tests::Alerts | Tests::Forks => false,
+                    Tests::Upgrades | Tests::Backups | Tests::PowerCuts | Tests::Alerts | Tests::Forks => {
+                        false
+                    }
                 };
                 if is_in_tier && is_wanted("") || server.only_in_full && backends.contains(&server.name) {
                     jobs.extend(suite(program, &server.name, tests)?);
@@ -204,6 +209,7 @@ fn kind(program: &Program, test: &str) -> Tests {
         (false, _) => Tests::Usual,
         (true, "upgrade") => Tests::Upgrades,
         (true, "cli") if is_in_module(test, "backups") => Tests::Backups,
+        (true, "cli") if is_in_module(test, "power_cuts") => Tests::PowerCuts,
         (true, "cli") if is_in_module(test, "alerts") => Tests::Alerts,
         (true, "facade") if is_in_module(test, "every_backend") => Tests::Forks,
         (true, _) => Tests::Slow,
