@@ -24,7 +24,7 @@ fn programs(place: &Place) -> PathBuf {
     let folder = place.path("bin");
     fs::create_dir(&folder).unwrap();
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_polylock"), folder.join("polylock")).unwrap();
-    for program in ["send-report", "backup", "worker", "scheduler"] {
+    for program in ["send-report", "backup", "worker", "scheduler", "report.sh", "dump", "upload"] {
         let path = folder.join(program);
         fs::write(&path, "#!/bin/sh\nbasename \"$0\" >> ran\n").unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
@@ -32,24 +32,58 @@ fn programs(place: &Place) -> PathBuf {
     folder
 }
 
-/// Returns the commands in a file, which are the lines of a crontab or the `command:` entries in YAML.
+/// Returns the `command:` entries of a YAML file.
 fn commands(file: &str) -> Vec<String> {
     let text = deploy(file);
     let yaml =
         |line: &str| Some(line.trim().strip_prefix("command: ")?.replace(", ", " ").replace(['[', ']'], ""));
-    let cron = |line: &str| Some(line[line.find("polylock run")?..].to_owned());
     let lines = text.lines().filter(|line| !line.trim().starts_with('#'));
-    lines
-        .filter_map(|line| yaml(line).or_else(|| cron(line)))
-        .filter(|line| line.contains("polylock"))
-        .collect()
+    lines.filter_map(yaml).filter(|line| line.contains("polylock")).collect()
+}
+
+/// Returns the crontabs that the manual and `deploy/` tell users to give to the system's cron.
+fn crontabs() -> Vec<String> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let files = ["", "deploy", "docs", "docs/reference", "lock-cli"]
+        .into_iter()
+        .flat_map(|folder| fs::read_dir(root.join(folder)).unwrap());
+    let mut crontabs = vec![deploy("crontab")];
+    for page in files.map(|file| file.unwrap().path()).filter(|path| path.extension() == Some("md".as_ref()))
+    {
+        let page = fs::read_to_string(page).unwrap();
+        let blocks = page.split("```crontab\n").skip(1).filter_map(|rest| rest.split("```").next());
+        crontabs.extend(blocks.filter(|block| block.contains("polylock run")).map(str::to_owned));
+    }
+    crontabs
+}
+
+#[test]
+fn every_crontab_works_with_the_path_of_cron() {
+    let crontabs = crontabs();
+    assert!(crontabs.len() >= 3, "{crontabs:?}");
+    for crontab in crontabs {
+        let (place, mut path) = (Place::new(), "/usr/bin:/bin");
+        let programs = programs(&place);
+        let crontab = crontab.replace("/usr/local/bin", programs.to_str().unwrap());
+        for line in crontab.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+            if let Some(value) = line.strip_prefix("PATH=") {
+                path = value;
+                continue;
+            }
+            let mut shell = Command::new("/bin/sh");
+            shell.args(["-c", line.splitn(6, ' ').last().unwrap()]).current_dir(&programs);
+            let output =
+                shell.env_clear().env("PATH", path).env("POLYLOCK_URL", place.url()).output().unwrap();
+            assert!(output.status.success() && output.stderr.is_empty(), "{line}: {output:?}");
+            fs::remove_file(programs.join("ran")).expect("the job has run");
+        }
+    }
 }
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn every_command_runs_its_program() {
     for (file, programs_of_file) in [
-        ("crontab", "send-report\nbackup\n"),
         ("compose.yaml", "worker\n"),
         ("kubernetes.yaml", "send-report\nscheduler\n"),
         ("kubernetes-leases.yaml", "scheduler\n"),
