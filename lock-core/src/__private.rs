@@ -19,6 +19,7 @@ pub use crate::backend::{
         members::{Member, Members, Search},
     },
 };
+pub use crate::directory_advice::persistent_directory;
 pub use crate::recipes::jobs::stored::job_index::{JobList, job_list};
 pub use crate::shell::shell_quoted;
 use crate::{

@@ -41,6 +41,7 @@ pub mod state;
 pub mod statistics;
 
 mod concurrent;
+mod directory_advice;
 mod duration;
 mod engine;
 mod engine_selector;

@@ -3,12 +3,13 @@
 use std::path::Path;
 
 use lock_core::{
+    __private::persistent_directory,
     ErrorKind,
     backend::{Finding, ServerInfo},
 };
 use rustix::process::geteuid;
 
-use crate::{advice, cleanup, directory::Directory, erased, file_system::FileSystem, store::Store};
+use crate::{cleanup, directory::Directory, erased, file_system::FileSystem, store::Store};
 
 /// systemd-tmpfiles and similar programs remove old files from these directories. `/private` is used on macOS.
 const TEMPORARY: [&str; 5] = ["/tmp", "/var/tmp", "/private/tmp", "/private/var/tmp", "/private/var/folders"];
@@ -29,7 +30,7 @@ impl Store {
         let mut info = ServerInfo::new(Some(format!("a directory on {}", self.file_system.name())), None);
         let directories = [&*self.directory, &self.liveness.processes.directory];
         info.findings.extend(directories.into_iter().filter_map(Directory::missing_permissions));
-        let better = advice::persistent_directory(geteuid().as_raw(), self.directory.group());
+        let better = persistent_directory(geteuid().as_raw(), self.directory.group());
         info.findings.extend(risky_file_system(self.file_system, &better));
         // Resolve the path first, because one of the parent directories may be a symbolic link.
         let path = self.directory.path().canonicalize().unwrap_or_else(|_| self.directory.path().into());

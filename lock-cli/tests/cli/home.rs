@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File, Permissions},
     os::unix::fs::PermissionsExt,
-    process::Output,
+    process::{Command, Output},
 };
 
 use crate::support::{Place, code, polylock, text};
@@ -53,7 +53,7 @@ fn without_a_usable_home_one_line_says_what_to_write() {
         let output = output.unwrap();
         let said = text(&output.stderr);
         assert!(code(&output) == 64 && said.lines().count() == 1, "{output:?}");
-        assert!(said.contains("such as --url file:///var/"), "{said}");
+        assert!(said.contains("--url, such as file:///var/lib/locks"), "{said}");
     }
 }
 
@@ -72,5 +72,19 @@ fn the_file_of_a_time_zone_has_a_size_limit() {
         let mut run = place.run(&[&["n", "--schedule=@daily"], flags, &["true"]].concat());
         let output = run.env("TZ", zone).env("TZDIR", place.path("zones")).output().unwrap();
         assert!(code(&output) == 64 && text(&output.stderr).contains(problem), "{zone}: {output:?}");
+    }
+}
+
+/// A unit with systemd's `PrivateTmp` has a `/var/tmp` of its own, in which its locks would exclude nobody.
+#[test]
+#[ignore = "needs namespaces"]
+fn an_ordinary_user_is_advised_to_use_a_persistent_directory() {
+    let place = Place::new();
+    fs::set_permissions(place.path(""), Permissions::from_mode(0o500)).unwrap();
+    for server in ["--local".into(), format!("--url={}?trust_users=true", place.url())] {
+        let mut run = Command::new("unshare");
+        run.args(["--map-user=33", env!("CARGO_BIN_EXE_polylock"), "run", "n", &server, "true"]);
+        let output = run.env_remove("HOME").output().unwrap();
+        assert!(text(&output.stderr).contains("such as file:///var/lib/locks-33, after root"), "{output:?}");
     }
 }

@@ -13,7 +13,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use lock_core::__private::follow_url_file;
+use lock_core::__private::{follow_url_file, persistent_directory};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use polylock::{
     Error, Name, Options,
@@ -210,11 +210,8 @@ fn default_url(state: Option<OsString>, home: Option<OsString>) -> Result<String
     let absolute = |path: Option<OsString>| path.map(PathBuf::from).filter(|path| path.is_absolute());
     let state = absolute(state).or_else(|| absolute(home).map(|home| home.join(".local/state")));
     let unusable = |problem: String| {
-        let other = match rustix::process::geteuid().as_raw() {
-            0 => "/var/lib/locks".into(),
-            user => format!("/var/tmp/polylock-{user}"),
-        };
-        Failure::usage(format!("{problem}; name a directory for the locks, such as --url file://{other}"))
+        let other = persistent_directory(rustix::process::geteuid().as_raw(), None);
+        Failure::usage(format!("{problem}; name a directory for the locks with --url, {other}"))
     };
     let state = state.ok_or_else(|| unusable("HOME is not set to an absolute path".into()))?;
     // As root, create nothing in another user's home (as after `sudo -E`), because that user could not enter the new
