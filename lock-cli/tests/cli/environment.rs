@@ -116,3 +116,22 @@ fn in_a_namespace_without_root_a_directory_of_another_user_in_a_shared_one_is_re
     assert_eq!(output.status.code(), Some(64), "{output:?}");
     assert!(text(&output.stderr).contains("outside of this user namespace"), "{output:?}");
 }
+
+#[test]
+#[ignore = "needs namespaces"]
+fn a_hidden_boot_id_names_the_setting_of_systemd() {
+    let (place, mut run) = (Place::new(), Command::new("unshare"));
+    run.args([
+        "--map-root-user",
+        "--mount",
+        "sh",
+        "-c",
+        r#"mount -t tmpfs none /proc/sys && exec "$@""#,
+        "sh",
+    ]);
+    let output = run
+        .args([env!("CARGO_BIN_EXE_polylock"), "run", "n", "--url", &place.url(), "true"])
+        .output()
+        .unwrap();
+    assert!(text(&output.stderr).contains("ProcSubset=pid"), "{output:?}");
+}

@@ -24,7 +24,8 @@ pub(crate) use self::{
 /// Returns the ID of the current boot, from which `Moment` counts.
 pub(crate) fn boot_id() -> Result<String> {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").map_err(|e| {
-        let text = "could not read /proc/sys/kernel/random/boot_id, which is needed to notice a reboot";
+        let text = "could not read /proc/sys/kernel/random/boot_id, which is needed to notice a reboot; if this \
+                    is a systemd service, remove `ProcSubset=pid` from its unit";
         Error::new(ErrorKind::Unsupported, text).with_source(e)
     })?;
     check_clock()?;
