@@ -1,13 +1,6 @@
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use lock_core::{__private::Logins, Error, ErrorKind, Result};
-use tracing::warn;
 use zookeeper_client::Error as DriverError;
 
 use crate::{
@@ -23,18 +16,12 @@ pub(crate) struct SessionOpener {
     /// Tracks refused logins. ZooKeeper accepts any password, so a wrong password shows only when the server refuses to
     /// create the heartbeat node.
     logins: Logins,
-    warned: AtomicBool,
 }
 
 impl SessionOpener {
     pub(crate) fn new(connector: Connector) -> Self {
         let shared = Arc::new(Shared::new(&connector.options));
-        Self {
-            connector: Arc::new(connector),
-            shared,
-            logins: Logins::default(),
-            warned: AtomicBool::new(false),
-        }
+        Self { connector: Arc::new(connector), shared, logins: Logins::default() }
     }
 
     /// Opens a session on any of the servers. Must be called on the background thread.
@@ -60,14 +47,6 @@ impl SessionOpener {
         self.logins.admit(servers)?;
         let connection = self.connector.connect(session_timeout, None).await?;
         let connection = connection.ok_or_else(|| self.connector.explain(&DriverError::SessionExpired))?;
-        let granted = connection.session_timeout();
-        if granted < session_timeout && !self.warned.swap(true, Relaxed) {
-            warn!(
-                requested = ?session_timeout,
-                ?granted,
-                "ZooKeeper grants shorter leases than requested, because of its `maxSessionTimeout`"
-            );
-        }
         let started =
             Session::start(connection, self.shared.clone(), self.connector.options.login.connect_timeout)
                 .await;

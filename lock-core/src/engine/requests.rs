@@ -232,7 +232,11 @@ impl Requests {
     pub(crate) fn warn_of_short_lease(&self, claim: &Claim, lease: Lease) {
         if lease.length < claim.lease && !self.warned_of_short_lease.swap(true, Relaxed) {
             let (name, asked, granted) = (&claim.name, claim.lease, lease.length);
-            warn!(%name, ?asked, ?granted, "the server grants shorter leases than requested");
+            warn!(
+                %name, ?asked, ?granted,
+                "the server grants shorter leases than requested; lower the `ttl`, or raise the server's limit (for \
+                 ZooKeeper: `maxSessionTimeout`)"
+            );
         }
     }
 

@@ -179,8 +179,11 @@ async fn a_long_ttl_is_limited_by_the_server_and_waiters_stay_in_the_queue() {
     for waiting in [first, second] {
         timeout(TIMEOUT, waiting).await.unwrap().unwrap().unwrap();
     }
-    let warnings = log.text().matches("maxSessionTimeout").count();
-    assert_eq!(warnings, 3, "expected one for each client: {}", log.text());
+    // A lease that fits causes no warning, although the client's first session asks for the default timeout.
+    let modest = locks().await.lock("a").unwrap().with_ttl(Duration::from_secs(3)).unwrap();
+    drop(modest.acquire().await.unwrap());
+    let warnings = log.text().matches("shorter leases").count();
+    assert_eq!(warnings, 3, "expected one for each client with a long ttl: {}", log.text());
 }
 
 #[tokio::test]
