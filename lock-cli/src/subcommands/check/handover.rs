@@ -69,6 +69,14 @@ async fn poll(lock: &Lock) -> Result<Guard> {
     }
 }
 
+pub(super) fn timed_out() -> Finding {
+    Finding::risk(
+        "the hand-over timed out, so clients may fail to get their locks",
+        "repeat the check. If it times out again, connect to the server itself, because a proxy can hold back answers. \
+         ProxySQL needs fast_forward=1 for a user of MariaDB",
+    )
+}
+
 fn late(patience: Duration) -> Finding {
     Finding::risk(
         format!("a waiting client did not notice within {patience:.0?} that its lock was released"),

@@ -74,7 +74,12 @@ async fn test_handover(clients: &Clients, report: &mut Report) {
     };
     let start = Instant::now();
     match handover::run(clients, first, second).await {
-        Err(error) if is_obstacle(&error) => report.skip(HANDOVER, &exit::chain(&error)),
+        Err(error) if is_obstacle(&error) => {
+            if error.kind() == ErrorKind::Timeout {
+                report.server.findings.push(handover::timed_out());
+            }
+            report.skip(HANDOVER, &exit::chain(&error));
+        }
         result => {
             let finding = report.add(HANDOVER, start, result).flatten();
             report.server.findings.extend(finding);
@@ -159,6 +164,7 @@ mod tests {
                 (Attempt::Busy(_), Some("deaf")) => {
                     Attempt::Busy(Busy::new(Some(Box::pin(std::future::pending())), claim.lease))
                 }
+                (_, Some("timeout")) => return Err(Error::new(ErrorKind::Timeout, "no answer")),
                 (attempt, _) => attempt,
             })
         }
@@ -187,8 +193,10 @@ mod tests {
             ..DRIVER
         };
         let hour = Duration::from_hours(1);
-        let options = Options::default().with_ttl(hour).with_request_timeout(hour);
-        let location = Location { driver, url: Url::parse(url).unwrap(), options, found_in: None };
+        let mut url = Url::parse(url).unwrap();
+        let options =
+            url.take_core_options(Options::default().with_ttl(hour).with_request_timeout(hour)).unwrap();
+        let location = Location { driver, url, options, found_in: None };
         let mut report = Report::new(&location);
         run(&mut Clients::new(location), &mut report).await;
         report
@@ -220,6 +228,15 @@ mod tests {
     async fn a_lost_notification_is_a_risk() {
         let json = check("flawed:?waiter=deaf").await.json();
         assert!(json["ok"] == true && json["findings"].to_string().contains("did not notice"), "{json:#}");
+    }
+
+    #[tokio::test]
+    async fn a_hand_over_that_times_out_is_a_risk() {
+        let json = check("flawed:?waiter=timeout&request_timeout=8s").await.json();
+        assert!(
+            json["ok"] == true && json["findings"].to_string().contains("hand-over timed out"),
+            "{json:#}"
+        );
     }
 
     #[tokio::test]
