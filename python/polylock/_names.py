@@ -198,11 +198,13 @@ def _warn_once(text: str, field: str, problem: str) -> None:
     logger.warning("{%s} in %r %s", field, text, problem)
 
 
-def _is_exact(value: object) -> bool:
+def _is_exact(value: object, text_of: Callable[[object], str] = format) -> bool:
     if isinstance(value, datetime.datetime | datetime.time):
         return not value.utcoffset()  # equal times have different texts in different zones
     if isinstance(value, tuple | list):
-        return all(map(_is_exact, value))
+        return all(_is_exact(it, repr) for it in value)
+    if isinstance(value, enum.Enum) and value == value.value:
+        return text_of(value) == text_of(value.value)  # `Region.EU` can equal "eu", and yet print its name
     return isinstance(value, _EXACT)
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import copy
+import enum
 import functools
 import io
 import uuid
@@ -107,6 +108,18 @@ def test_a_doubtful_name_warns_once(value: object, caplog: pytest.LogCaptureFixt
     for same in [value, copy.copy(value), str(value)]:
         assert name_of(LOCKS.locked, "{a}-{b}", same, 7) == f"{value}-7"
     assert len(caplog.messages) == 1 and "{a!s}" in caplog.text
+
+
+@both
+@pytest.mark.parametrize("kind", [str, int])
+def test_an_enum_warns_if_an_equal_value_gives_another_name(decorator, kind, caplog):
+    for member in [enum.Enum("Plain", {"ONE": 1}).ONE, enum.IntEnum("Number", {"TWO": 2}).TWO]:
+        name_of(decorator, "{a}", member)
+    assert caplog.messages == []
+    member = enum.Enum("Mixed", {"ONE": kind(1)}, type=kind).ONE
+    assert name_of(decorator, "{a}", member) == format(member)
+    # Python 3.10 fills in the value, and later versions the name.
+    assert len(caplog.messages) == (format(member) != "1")
 
 
 @both
