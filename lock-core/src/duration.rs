@@ -1,17 +1,44 @@
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
 use crate::{Error, Result};
 
 /// Parses a duration in the syntax of URLs and flags, such as `500ms`, `1h 30m`, `1H`, a number of seconds, `hourly`,
 /// `daily` or `weekly`.
 ///
-/// Units may be in upper case. But `M` is a month unless another unit is in upper case too, as in `1H30M`.
+/// Units may be in upper case. But `M` is a month unless another unit is in upper case too, as in `1H30M`. A process
+/// logs a warning the first time that it reads `M` as months.
 ///
 /// # Errors
 ///
 /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) for anything else. The error does not repeat the
 /// text.
 pub fn parse_duration(text: &str) -> Result<Duration> {
+    warn_of_months(text);
+    parse_duration_quietly(text)
+}
+
+/// Warns if this duration has an `M` that means months. It warns only once, because a program may parse the same text
+/// for every lock.
+pub fn warn_of_months(text: &str) {
+    static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+    if text.contains('M') && humantime::parse_duration(text.trim()).is_ok() && !HAS_WARNED.swap(true, Relaxed)
+    {
+        tracing::warn!(
+            target: "polylock::duration",
+            "the M in the duration {text:?} means months; write m for minutes, or spell out `months`"
+        );
+    }
+}
+
+/// Like [`parse_duration`], for a caller that cannot log yet.
+///
+/// # Errors
+///
+/// Returns the same errors as [`parse_duration`].
+pub fn parse_duration_quietly(text: &str) -> Result<Duration> {
     let text = text.trim();
     let parsed = match &*text.to_lowercase() {
         "hourly" => Some(Duration::from_secs(3600)),

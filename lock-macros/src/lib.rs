@@ -38,8 +38,8 @@ pub fn locked(
 /// The attribute's arguments: `"NAME", ttl = "DURATION", wait = "DURATION", locks = EXPRESSION, guard = IDENTIFIER`.
 struct Arguments {
     name: LitStr,
-    ttl: Option<Duration>,
-    wait: Option<Duration>,
+    ttl: Option<TokenStream>,
+    wait: Option<TokenStream>,
     locks: Expr,
     guard: Option<Ident>,
 }
@@ -69,10 +69,17 @@ impl Parse for Arguments {
     }
 }
 
-fn duration(input: ParseStream<'_>) -> Result<Duration> {
+/// Parses a duration, and returns an expression for it.
+fn duration(input: ParseStream<'_>) -> Result<TokenStream> {
     let text: LitStr = input.parse()?;
-    humantime::parse_duration(&text.value())
-        .map_err(|_| Error::new(text.span(), "expected a duration, such as \"10s\""))
+    let duration = humantime::parse_duration(&text.value())
+        .map_err(|_| Error::new(text.span(), "expected a duration, such as \"10s\""))?;
+    // Let the library warn that `M` means months. A warning of the compiler would break builds that deny warnings.
+    Ok(if text.value().contains('M') {
+        quote!(::polylock::backend::parse_duration(#text)?)
+    } else {
+        constant(duration)
+    })
 }
 
 fn expand(attribute: TokenStream, function: TokenStream) -> Result<TokenStream> {
@@ -104,13 +111,9 @@ fn expand(attribute: TokenStream, function: TokenStream) -> Result<TokenStream> 
 fn under_lock(arguments: Arguments, output: &Type, block: &TokenStream) -> TokenStream {
     let Arguments { name, ttl, wait, locks, guard } = arguments;
     let hidden = Span::mixed_site();
-    let ttl = ttl.map(|ttl| {
-        let ttl = constant(ttl);
-        quote!(.with_ttl(#ttl)?)
-    });
+    let ttl = ttl.map(|ttl| quote!(.with_ttl(#ttl)?));
     let acquire = match wait {
         Some(wait) => {
-            let wait = constant(wait);
             quote_spanned!(hidden=> lock.acquire_within(#wait).await?.ok_or_else(::polylock::Error::busy)?)
         }
         None => quote_spanned!(hidden=> lock.acquire().await?),

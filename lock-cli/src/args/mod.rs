@@ -272,7 +272,8 @@ fn print(error: &clap::Error) {
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    polylock::backend::parse_duration(text).map_err(|error| error.to_string())
+    log::check_duration(text);
+    lock_core::__private::parse_duration_quietly(text).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

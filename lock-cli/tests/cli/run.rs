@@ -186,3 +186,24 @@ fn a_url_file_names_the_server_and_options_of_the_url_hold() {
     by_variable.args(["run", "n", "--", "sleep", "30"]).env("POLYLOCK_URL_FILE", place.path("url"));
     assert_eq!(by_variable.status().unwrap().code(), Some(79));
 }
+
+#[test]
+fn a_capital_m_that_means_months_causes_one_warning() {
+    let place = Place::new();
+    for (duration, warnings) in [("30M", 1), ("1h30M", 1), ("1H30M", 0), ("30m", 0), ("2Months", 0)] {
+        fs::write(place.path("tab"), format!("# polylock: --timeout {duration}\n@daily true\n")).unwrap();
+        for output in [
+            place.run(&["n", "--wait", duration, "true"]).output(),
+            place.run(&["n", &format!("--url={}?max_hold={duration}", place.url()), "true"]).output(),
+            polylock().args(["cron", "--check"]).arg(place.path("tab")).output(),
+        ] {
+            let output = output.unwrap();
+            assert!(output.status.success(), "{output:?}");
+            assert_eq!(
+                text(&output.stderr).matches("means months").count(),
+                warnings,
+                "{duration}: {output:?}"
+            );
+        }
+    }
+}
