@@ -68,3 +68,33 @@ fn manage(version: Version, url: &str, subcommand: &str, name: &str) {
     let output = version.command().args([subcommand, name, "--url", url]).output().unwrap();
     assert!(output.status.success(), "{version:?} {subcommand}: {output:?}");
 }
+
+mod full {
+    use std::{thread::sleep, time::Duration};
+
+    use super::*;
+
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn a_long_key_keeps_its_retry_delay_in_a_history_of_0_1_7() {
+        let (folder, old) = (tempfile::tempdir().unwrap(), Version::Release("v0_1_7"));
+        let url = format!("file://{}/locks", folder.path().display());
+        let run = |version: Version, part: u32, rest: &[&str]| {
+            let key = format!("--once=/srv/incoming/customers/2027-01/part-{part}.csv");
+            version
+                .command()
+                .args(["run", "job", "--url", &url, "--retry-after=1h", &key])
+                .args(rest)
+                .output()
+                .unwrap()
+        };
+        run(old, 1, &["false"]);
+        let before = run(Current, 1, &["--dry-run", "true"]);
+        assert!(format!("{before:?}").contains("its next attempt is at"), "{before:?}");
+        // That time is shown in whole seconds.
+        sleep(Duration::from_secs(1));
+        run(old, 2, &["false"]);
+        assert!(run(old, 3, &["true"]).status.success());
+        assert_eq!(run(Current, 1, &["--dry-run", "true"]), before);
+    }
+}

@@ -484,3 +484,31 @@ async fn timeouts_are_reported_as_an_outage_only_if_they_last() {
     }
     assert_eq!(starts.lock().len(), 2);
 }
+
+/// The history shortens all these keys to the same text.
+fn long_key(number: u32) -> Slot {
+    Slot::key(format!("/srv/incoming/customers/2027-01/part-{number}.csv"))
+        .unwrap()
+        .with_retry_after(secs(1000))
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_keys_that_begin_alike_keep_their_own_retry_delays() {
+    let (calendar, locks) = replicas(1);
+    let target = Locks::with_clock(World::new().store, World::options(), Arc::new(calendar.clone())).unwrap();
+    for (number, second) in [(1, 10), (2, 20)] {
+        calendar.sleep_to(second).await;
+        due(&locks[0], &long_key(number)).await.fail(Outcome::Failed(None)).await.unwrap();
+    }
+    calendar.sleep_to(30).await;
+    due(&locks[0], &long_key(3)).await.complete().await.unwrap();
+    let retry_at = |second| Verdict::Skipped(Skip::RetryAt(at(second)));
+    assert_eq!(locks[0].dry_run(&long_key(1)).await.unwrap(), retry_at(1010));
+    assert_eq!(locks[0].dry_run(&long_key(2)).await.unwrap(), retry_at(1020));
+
+    // A copy has no tokens in its history, so both keys count from the latest failure.
+    locks[0].copy_to(&target, secs(1)).await.unwrap().unwrap();
+    for number in [1, 2] {
+        assert_eq!(target.lock("report").unwrap().dry_run(&long_key(number)).await.unwrap(), retry_at(1020));
+    }
+}

@@ -192,7 +192,7 @@ impl Records {
 
     /// Returns the latest attempt for this slot, if the history has it.
     fn last_attempt(&self, slot: &Slot, now: WallTime) -> Option<&Run> {
-        let run = self.journal.as_ref()?.latest_run_of(slot)?;
+        let run = self.journal.as_ref()?.latest_attempt(slot, self.mark_version.token)?;
         // Ignore a run that ended far in the future. Its time comes from a wrong clock, and must not delay the retry.
         let is_known =
             run.attempt == self.progress.attempts(slot) && run.ended() <= now.system_time() + CLOCK_SKEW;

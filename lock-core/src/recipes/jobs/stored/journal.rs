@@ -194,9 +194,20 @@ impl Journal {
         }
     }
 
-    pub(crate) fn latest_run_of(&self, slot: &Slot) -> Option<&Run> {
+    /// Returns the latest attempt for a slot that is not done, whose mark was written under `token`.
+    ///
+    /// Shortened keys can be equal, so only the token identifies a run. The runs of a copied job have no tokens, but
+    /// a success certainly belongs to another key.
+    pub(crate) fn latest_attempt(&self, slot: &Slot, token: u64) -> Option<&Run> {
         let key = slot.own_key().map(short_key);
-        self.runs.iter().find(|run| run.slot == slot.start() && run.key.as_deref().map(short_key) == key)
+        let mut alike = self
+            .runs
+            .iter()
+            .filter(|run| run.slot == slot.start() && run.key.as_deref().map(short_key) == key);
+        alike
+            .clone()
+            .find(|run| run.token == token)
+            .or_else(|| alike.find(|run| run.outcome != Outcome::Done))
     }
 
     /// Clears the fencing tokens and the time at which the job was listed, because neither applies on another server.
