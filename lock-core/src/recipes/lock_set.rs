@@ -78,7 +78,7 @@ impl LockSet {
         }
     }
 
-    /// Waits up to `timeout` for all locks. Returns `None` if one of them is still busy then.
+    /// Waits up to `timeout` for all locks. Returns `None` if one of them is still busy then, or has been lost again.
     ///
     /// Check for `None`, and keep the set while you work. The compiler warns of neither mistake.
     ///
@@ -134,6 +134,9 @@ impl LockSet {
             // Start over if an earlier lock was lost during the wait for a later lock.
             if guards.iter().all(Guard::is_held) {
                 return Ok(Some(GuardSet { guards }));
+            }
+            if deadline.is_some_and(|deadline| self.locks[0].now() >= deadline) {
+                return Ok(None);
             }
         }
     }

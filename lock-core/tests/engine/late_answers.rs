@@ -149,3 +149,10 @@ async fn a_failed_connection_for_renewals_costs_no_lock_and_is_not_tried_for_eac
     }
     assert_eq!(script.calls(RequestKind::Ready), 10 + 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_set_that_takes_longer_than_max_hold_to_acquire_gives_up_after_its_timeout() {
+    let locks = client(&World::new(), millis(20), secs(0), secs(0)).with_max_hold(millis(200)).unwrap();
+    let set = locks.lock_all((0..20).map(|number| number.to_string())).unwrap();
+    assert!(timeout(secs(3), set.acquire_within(secs(1))).await.unwrap().unwrap().is_none());
+}
