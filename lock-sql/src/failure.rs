@@ -99,7 +99,12 @@ impl<D: Dialect> Failure<D> {
             let by_default = login.tls.mode.is_none() && password.is_some() && !is_local(server);
             let rule = ", and a password is sent only to a verified server unless the URL says otherwise";
             let (name, rule) = (server_name::<D>(server), if by_default { rule } else { "" });
-            let text = format!("TLS with {name} failed{rule}: {}", problem.explain(login));
+            let mut text = format!("TLS with {name} failed{rule}: {}", problem.explain(login));
+            if problem == Problem::Incompatible && login.tls.mode.is_none() && target.mode.is_some() {
+                text += ". With tls=off, anyone on the network can read and change the login and the requests. If you \
+                         accept that, ";
+                text += &login.advice(TlsMode::Off);
+            }
             return Error::new(ErrorKind::Denied, text);
         }
         let driver_says =

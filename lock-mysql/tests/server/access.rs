@@ -416,3 +416,22 @@ async fn no_password_is_shown_by_debug_errors_or_logs(kind: Kind) {
     assert!(!log.contains("s3cr3t"), "{log}");
     assert!(shown.contains("Access denied") && !shown.contains("s3cr3t"), "{shown}");
 }
+
+#[tokio::test]
+async fn a_server_with_only_an_old_cipher_is_refused_with_a_way_out() {
+    let files = Certificates::self_signed_p256().unwrap();
+    let (key, certificate) = (
+        format!("--ssl-key={}", files.file("server.key")),
+        format!("--ssl-cert={}", files.file("server.pem")),
+    );
+    let server = Server::start(
+        Kind::MariaDb,
+        &[&key, &certificate, "--tls-version=TLSv1.2", "--ssl-cipher=ECDHE-ECDSA-AES128-SHA"],
+    );
+    let url = server.url().split('?').next().unwrap().to_owned() + "?connect_timeout=30s";
+    let error = connect(&url).await.unwrap_err().to_string();
+    assert!(error.contains("tls=off") && error.contains("anyone on the network"), "{error}");
+    let error = connect(&format!("{url}&tls=encrypt")).await.unwrap_err().to_string();
+    assert!(!error.contains("tls=off"), "{error}");
+    connect(&format!("{url}&tls=off")).await.unwrap();
+}
