@@ -9,8 +9,8 @@ use lock_core::{
 
 use crate::{EtcdBackend, EtcdOptions, error::Failure, keys::SCRATCH, requests::Requests};
 
-/// How many keys to read at once.
-const PAGE: i64 = 1000;
+/// How many keys to read at once. A page of the largest records must stay below gRPC's limit of 4 MiB.
+const PAGE: i64 = 500;
 
 /// Chooses a [`Scratch`] namespace: a longer key prefix, which the permissions for the URL's prefix also cover.
 ///
@@ -56,7 +56,8 @@ impl KeyRange {
         let (mut from, end) = self.options.prefix.range("");
         let mut leases = BTreeSet::new();
         loop {
-            let options = GetOptions::new().with_range(&*end).with_limit(PAGE).with_keys_only();
+            // With `keys_only`, etcd 3.7 would leave out the leases.
+            let options = GetOptions::new().with_range(&*end).with_limit(PAGE);
             let page = requests.get(&from, options).await?;
             locks_examined(page.kvs().len());
             leases.extend(page.kvs().iter().map(KeyValue::lease));

@@ -54,17 +54,19 @@ async fn waiters_behind_the_grpc_proxy_are_notified() {
 
 /// With `keys_only`, etcd 3.7 omits the leases, and the backend reports a key without a lease as an error.
 #[tokio::test]
-async fn no_queue_is_read_with_keys_only() {
+async fn no_lease_is_read_with_keys_only() {
     let server = Server::start(&[]);
     let reads = Arc::new(AtomicUsize::new(0));
     let counted = reads.clone();
     let relay =
         Relay::through(server.address(), move |from, to| count_keys_only(from, to, counted.clone())).await;
-    let backend = connect(&format!("etcd://{}?connect_timeout=30s", relay.address)).await.unwrap();
+    let url = format!("etcd://{}?connect_timeout=30s", relay.address);
+    let backend = connect(&url).await.unwrap();
     let reader = claim("a").sharing(Shares::ONE);
     held(&backend, &reader).await;
     held(&backend, &claim("a").sharing(Shares::ONE).queued(false)).await;
     busy(&backend, &claim("a")).await;
+    lock_etcd::scratch(&url).unwrap().remove().await.unwrap();
     assert_eq!(reads.load(Relaxed), 0);
     // Listing the locks needs no leases and does use `keys_only`, which proves that the relay detects the field.
     backend.names("").await.unwrap();
