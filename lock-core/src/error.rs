@@ -8,8 +8,8 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// The error type for lock operations. It has a [kind](ErrorKind) that you can match on, a message, and an optional
 /// source.
 ///
-/// A busy lock is normally reported as `None` rather than as an error. The exception is `#[polylock::locked]`, which
-/// returns an error for which [`is_busy`](Self::is_busy) is `true`.
+/// A busy lock is normally reported as `None` rather than as an error. The exceptions are `#[polylock::locked]` and
+/// [`run_within`](crate::Lock::run_within), which return an error for which [`is_busy`](Self::is_busy) is `true`.
 ///
 /// A request that failed may still have taken effect on the server, so polylock cleans up after it. Error messages
 /// never contain a password.

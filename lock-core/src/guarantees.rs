@@ -28,6 +28,8 @@ pub struct Guarantees {
     /// When others can acquire the lock of a process that was killed.
     pub takeover: Takeover,
     /// The longest time for which a lock can remain unavailable after its lease has ended.
+    ///
+    /// On ZooKeeper, this assumes the default `maxSessionTimeout`. With a higher limit, the delay is about half the lease.
     pub expiry_lag: Duration,
     /// Which process gets the lock next. Within a process, tasks always get it in order.
     pub fairness: Fairness,

@@ -149,7 +149,7 @@ impl Session {
         }
     }
 
-    /// Creates the ephemeral sequential node and lists the queue, in one round trip.
+    /// Creates the ephemeral sequential node and lists the queue.
     async fn create_node(&self, entry: &Arc<QueueEntry>, claim: &Claim) -> Result<Found, Error> {
         let data = StoredClaim::new(&claim.label).to_string();
         // The servers delete the parent node of an empty queue, so a process's first claim usually has to create the
