@@ -36,6 +36,9 @@ const BATCHING: [Need; 2] = [Need::Backend(&[REDIS, ETCD, ZOOKEEPER, MYSQL, POST
 /// How long to wait for a batch. On a loaded machine no batch may form, in which case the round is repeated.
 const FORMING: Duration = Duration::from_millis(250);
 
+/// How long requests must queue until a SQL client has begun to open a connection for each of them.
+const GROWING: Duration = Duration::from_millis(300);
+
 /// The number of rounds without a batch after which a case fails.
 const ROUNDS: usize = 20;
 
@@ -83,11 +86,13 @@ impl Scene {
     ) -> Result<Sent<T>, Failure> {
         let link = &self.client.link;
         // Open enough connections for single requests and a batch in advance, because a SQL client cannot log in while
-        // data is held back.
-        link.delay(Direction::Both, Duration::from_millis(10));
+        // data is held back. Its pool grows only while requests queue, so make them wait.
+        self.client.acquire(&test.name()).await?.release().await?;
+        link.blackhole(Direction::ToClient);
         let others = names(test, "other")?.iter().map(|name| self.client.start_waiting(name)).collect();
-        release(granted(test, others).await?).await?;
+        sleep(GROWING).await;
         link.heal();
+        release(granted(test, others).await?).await?;
 
         let (before, mut tap) = (link.requests(), link.tap());
         link.blackhole(way);
