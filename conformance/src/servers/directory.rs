@@ -1,4 +1,8 @@
-use std::{fs, io, net::SocketAddr, path::Path};
+use std::{
+    fs, io,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
 
 use super::{Scratch, scratch};
 use crate::{Server, ServerAction};
@@ -7,7 +11,8 @@ use crate::{Server, ServerAction};
 #[derive(Debug)]
 pub struct Directory {
     scheme: &'static str,
-    root: Scratch,
+    path: PathBuf,
+    _parent: Scratch,
 }
 
 impl Directory {
@@ -17,13 +22,17 @@ impl Directory {
     ///
     /// Returns an error if the directory cannot be created.
     pub fn new(scheme: &'static str) -> io::Result<Self> {
-        Ok(Self { scheme, root: scratch()? })
+        // Use a subdirectory, because a scratch folder is locked with `flock`, and a backend may need that lock itself.
+        let parent = scratch()?;
+        let path = parent.path().join("locks");
+        fs::create_dir(&path)?;
+        Ok(Self { scheme, path, _parent: parent })
     }
 
     /// Returns the path of the directory.
     #[must_use]
     pub fn path(&self) -> &Path {
-        self.root.path()
+        &self.path
     }
 }
 
