@@ -8,7 +8,7 @@ use std::{
 
 use lock_core::backend::{BackgroundThread, Moment, Mutex, Owner};
 use tokio::{
-    sync::{Notify, mpsc},
+    sync::{Notify, mpsc, oneshot},
     task::JoinSet,
     time::{sleep, timeout},
 };
@@ -32,6 +32,8 @@ const UNUSED_LENGTHS: u32 = 8;
 const MAX_LENGTH: Duration = Duration::from_secs(10 * 60);
 /// The timeout of the pool's own requests. Also the time that an abandoned grant is given to reach the server.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a dropped pool goes on revoking its leases. If the server stays unreachable, they expire by themselves.
+const LAST_REVOCATIONS: Duration = Duration::from_secs(5);
 /// Queued revocations wait while this many of the pool's tasks are running. The limit is low because
 /// revocations are not urgent and share a connection with lock renewals.
 const AT_ONCE: usize = 8;
@@ -43,6 +45,7 @@ const AT_ONCE: usize = 8;
 pub(crate) struct LeasePool {
     idle: Arc<IdleLeases>,
     revocations: mpsc::UnboundedSender<Revocation>,
+    _dropped: oneshot::Sender<()>,
 }
 
 /// A lease to revoke.
@@ -72,12 +75,20 @@ impl LeasePool {
         let (revocations, received) = mpsc::unbounded_channel();
         let idle = Arc::new(IdleLeases::default());
         let task = maintain(requests, idle.clone(), received);
+        let (_dropped, is_dropped) = oneshot::channel();
         thread.runtime().clone().spawn(async move {
-            task.await;
-            // Keep the background thread alive until all leases are revoked.
+            let given_up = async {
+                let _ = is_dropped.await;
+                sleep(LAST_REVOCATIONS).await;
+            };
+            tokio::select! {
+                () = task => {}
+                () = given_up => {}
+            }
+            // Keep the background thread alive for the last revocations.
             drop(thread);
         });
-        Self { idle, revocations }
+        Self { idle, revocations, _dropped }
     }
 
     /// Takes an idle lease of at least this length, or asks the server for a new lease.

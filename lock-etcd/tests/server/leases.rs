@@ -7,8 +7,9 @@ use std::{
 };
 
 use etcd_client::{Client, LeaseTimeToLiveOptions};
+use lock_conformance::support::{passed_alone, until};
 use lock_core::{
-    backend::{Attempt, Backend, RecordWrite, Release, Renewal, Written},
+    backend::{Attempt, Backend, BackgroundThread, RecordWrite, Release, Renewal, Written},
     state::{Record, RecordVersion},
 };
 use lock_etcd::{EtcdBackend, EtcdOptions};
@@ -277,4 +278,19 @@ async fn a_record_has_one_lease_that_every_write_renews() {
     until_leases(&mut admin, 1).await;
     let left = seconds_left(&mut admin).await;
     assert!(left + since.elapsed().as_secs() + 2 >= first, "{left} s, {first} s after the first writes");
+}
+
+#[tokio::test]
+async fn a_dropped_backend_stops_dialling_a_server_that_is_gone() {
+    if passed_alone() {
+        return;
+    }
+    let (server, claim) = (Server::start(&[]), claim_for("a", Duration::from_secs(500)));
+    let backend = server.backend().await;
+    held(&backend, &claim).await;
+    backend.release(&claim).await.unwrap();
+    let thread = Arc::downgrade(&BackgroundThread::shared().unwrap());
+    server.kill();
+    drop(backend);
+    until("the end of the background thread", || thread.strong_count() == 0).await;
 }
