@@ -33,6 +33,7 @@ mod expect;
 
 mod built_in;
 mod case;
+mod case_backends;
 mod cases;
 mod client;
 mod client_pool;

@@ -38,12 +38,13 @@ pub(crate) fn play(case: &Case, test: Test, stop: &CancellationToken) -> Verdict
         Ok(runtime) => runtime,
         Err(error) => return Verdict::Failed(format!("cannot start a runtime: {error}")),
     };
-    let (history, pool) = (test.history().clone(), test.pool());
+    let (history, pool, backends) = (test.history().clone(), test.pool(), test.backends.clone());
     let running = stop.run_until_cancelled(fail_if_stuck((case.run)(test), &history, STUCK));
     let ended = catch_unwind(AssertUnwindSafe(|| runtime.block_on(running)));
     if let Some(pool) = pool {
         runtime.block_on(pool.close());
     }
+    runtime.block_on(async { backends.end() });
     runtime.shutdown_timeout(Duration::from_secs(1));
     match ended {
         Ok(Some(Ok(()))) => history.check().map_or_else(Verdict::Failed, |()| Verdict::Passed),

@@ -15,6 +15,7 @@ use lock_core::{
 
 use crate::{
     Fixture, Server, ServerAction,
+    case_backends::CaseBackends,
     client::Client,
     client_pool::ClientPool,
     failure::Failure,
@@ -43,6 +44,7 @@ pub(crate) struct Test {
     pool: Option<Arc<ClientPool>>,
     history: Arc<History>,
     sent: SentClaims,
+    pub(crate) backends: CaseBackends,
 }
 
 impl Test {
@@ -67,6 +69,7 @@ impl Test {
             pool: None,
             history,
             sent: SentClaims::default(),
+            backends: CaseBackends::default(),
         }
     }
 
@@ -144,7 +147,7 @@ impl Test {
     /// Connects a client with custom options, which are usually derived from [`options`](Self::options).
     pub(crate) async fn client_with(&self, options: Options) -> Result<Client, Failure> {
         let RawClient { backend, link, .. } = self.raw_client().await?;
-        let locks = Locks::with_options(backend, options)?;
+        let locks = Locks::with_options(self.backends.add(backend), options)?;
         Ok(Client { locks, link, history: self.history.clone() })
     }
 
