@@ -23,20 +23,4 @@ mod pages {
     mod transactions {}
     #[doc = include_str!("../../lock-etcd/README.md")]
     mod etcd {}
-    #[doc = include_str!("../../lock-file/README.md")]
-    mod file {}
-    #[doc = include_str!("../../lock-kubernetes/README.md")]
-    mod kubernetes {}
-    #[doc = include_str!("../../lock-memcached/README.md")]
-    mod memcached {}
-    #[doc = include_str!("../../lock-mysql/README.md")]
-    mod mysql {}
-    #[doc = include_str!("../../lock-postgres/README.md")]
-    mod postgres {}
-    #[doc = include_str!("../../lock-redis/README.md")]
-    mod redis {}
-    #[doc = include_str!("../../lock-s3/README.md")]
-    mod s3 {}
-    #[doc = include_str!("../../lock-zookeeper/README.md")]
-    mod zookeeper {}
 }

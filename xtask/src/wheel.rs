@@ -31,7 +31,7 @@ pub(crate) fn try_installed(environment: &Environment) -> Result {
     let example = ["-c", example.ok_or("the README has no Python example")?];
     let url = format!("file://{}", environment.0.join("locks").display());
     for (program, arguments, last_line) in [
-        ("python", &example[..], "sending the report\n"),
+        ("python", &example[..], "charging the order\n"),
         ("polylock", &["run", "hello", "--", "echo", "hi"], "hi\n"),
     ] {
         let mut command = environment.command(program)?;
