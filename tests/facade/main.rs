@@ -15,6 +15,7 @@ mod exit;
 mod generated_docs;
 mod lazy;
 mod leader_loop;
+mod limits;
 mod links;
 mod locked;
 #[cfg(feature = "metrics")]
