@@ -10,7 +10,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: cargo xtask simulate --for 10m
   # The usual tests again, with those that need root or namespaces. None of them may be skipped.
   root:
@@ -22,8 +22,8 @@ jobs:
     env:
       POLYLOCK_SKIP_NOTHING: 1
     steps:
-      - uses: actions/checkout@v4
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/checkout@v7
+      - uses: mamba-org/setup-micromamba@v3
       # Ubuntu's kernel leaves user namespaces to root.
       - run: echo 0 > /proc/sys/kernel/apparmor_restrict_unprivileged_userns
       - run: git config --global --add safe.directory "$PWD"
@@ -38,8 +38,8 @@ jobs:
       options: --init --shm-size=4g
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/checkout@v7
+      - uses: mamba-org/setup-micromamba@v3
       - run: git config --global --add safe.directory "$PWD"
       - run: cargo xtask mutants --day $(($(date +%s) / 86400))
   full:
@@ -54,11 +54,11 @@ jobs:
       matrix:
         part: [servers, tier, soaks, upgrades, backups, features, packages, install, oldest, newest, platforms, pythons, forks, alerts, deny, semver]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The earlier releases are built from the history.
           fetch-depth: 0
       # kube-apiserver, MinIO and the newest versions of other servers come from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - run: git config --global --add safe.directory "$PWD" && rustup component add clippy
       - run: cargo xtask test --full=${{ matrix.part }}

@@ -12,7 +12,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: The tag is that of the version
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       # `dist` tries the program in an empty root, in a user namespace.
@@ -31,7 +31,7 @@ jobs:
           pip install target/dist/*.whl
           python -c 'import polylock; polylock.connect("memory:").lock("x").acquire().release()'
           polylock run --local x -- true
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.runner }}
           path: |
@@ -45,7 +45,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           merge-multiple: true
       - run: sha256sum -- *.tar.gz *.deb *.whl > SHA256SUMS
