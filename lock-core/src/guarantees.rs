@@ -41,7 +41,8 @@ pub struct Guarantees {
     pub record_wakeup: Wakeup,
     /// Whether you can look up the holder of a lock and [evict](crate::Lock::evict) it.
     pub inspection: bool,
-    /// Whether several guards can [share](crate::Lock::shared) a lock.
+    /// Whether several guards can [share](crate::Lock::shared) a lock. The claims of a shared lock are served in order,
+    /// as [`Shares`](crate::backend::Shares) describes.
     pub shares: bool,
     /// Has no effect.
     #[doc(hidden)]

@@ -5,6 +5,7 @@
 
 use std::{pin::pin, time::Duration};
 
+use futures_util::future::try_join_all;
 use lock_core::{
     ErrorKind, FencingToken, Name,
     backend::{Attempt, Claim, Grant, Lease, Moment, Release, Renewal, Written},
@@ -13,7 +14,7 @@ use lock_core::{
 };
 use tokio::time::sleep;
 
-use super::support::{allowance, counts_from_first_look, write};
+use super::support::{allowance, counts_from_first_look, sleep_past, write};
 use crate::{
     Need, Test,
     case::{Case, Failure, Outcome, case},
@@ -33,6 +34,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_reply_that_is_read_late_adds_nothing_to_the_lease),
     case!(a_waiter_that_asks_again_keeps_its_place, Need::Promised(Promise::Fifo)),
     case!(requests_of_other_claims_move_no_deadline).checks(Law::Exact),
+    case!(simultaneous_requests_keep_their_own_leases_and_labels).checks(Law::Exact),
     case!(a_busy_attempt_does_not_shorten_the_holders_lease).checks(Law::Exact),
     case!(an_owner_whose_lease_has_ended_gets_a_larger_token).checks(Law::Idempotent),
     case!(an_owner_whose_lease_has_ended_writes_no_record, RECORDS).checks(Law::OnlyHolder),
@@ -142,9 +144,7 @@ impl Scene {
     /// Waits until the lease has ended, without another claim taking its place.
     async fn expire(&self) {
         self.holder.look_at(&self.claim.name).await;
-        let stalls = Stalls::start();
-        sleep(self.lease.length + allowance(&self.test)).await;
-        sleep(stalls.worst()).await;
+        sleep_past(&self.test, self.lease.length).await;
     }
 
     async fn write(&self, number: u32, value: &str) -> Result<Written, Failure> {
@@ -326,5 +326,41 @@ async fn an_owner_whose_lease_has_ended_is_not_shown(test: Test) -> Outcome {
     }
     expect_eq!(holder.answer(|| holder.backend.status(name)).await?, LockStatus::default());
     expect_eq!(holder.answer(|| holder.backend.evict(name, *owner)).await?, false);
+    Ok(())
+}
+
+/// Catches a batch that gives all of its claims the lease or the label of one of them.
+async fn simultaneous_requests_keep_their_own_leases_and_labels(test: Test) -> Outcome {
+    let client = test.raw_client().await?;
+    let mut claims = Vec::new();
+    for number in 0..24 {
+        // Use each lock once, because a backend may leave new locks out of its batches.
+        let earlier = test.long_claim(&test.name());
+        client.held(&earlier).await?;
+        client.answer(|| client.backend.release(&earlier)).await?;
+        let claim = if number / 2 % 2 == 0 {
+            short_claim(&test, &earlier.name)
+        } else {
+            test.long_claim(&earlier.name)
+        };
+        claims.push(claim.labelled(format!("label:{}", number / 3)));
+    }
+    let grants = try_join_all(claims.iter().map(|claim| client.held(claim))).await?;
+    try_join_all(claims[16..].iter().map(|claim| client.renew(claim))).await?;
+    for claim in claims.iter().filter(|_| test.fixture().guarantees().inspection) {
+        for holder in client.answer(|| client.backend.status(&claim.name)).await?.holders {
+            expect_eq!(*holder.label, *claim.label);
+        }
+    }
+    sleep_past(&test, grants[0].lease.length).await;
+    for (claim, grant) in claims.iter().zip(grants) {
+        let renewal = client.renew(claim).await?;
+        if claim.lease == test.long() {
+            still_running(grant.lease)?;
+            expect_match!(renewal, Renewal::Kept(_), "the claim had asked for a long lease");
+        } else {
+            expect_eq!(renewal, Renewal::Lost, "the claim had asked for a short lease");
+        }
+    }
     Ok(())
 }

@@ -3,19 +3,20 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use lock_core::{
-    Ended, ErrorKind, Loss, Name, Options, backend::Shares, guarantees::Promise, state::LockStatus,
+    Ended, ErrorKind, Loss, Name, Options,
+    backend::{Renewal, Shares},
+    guarantees::Promise,
+    state::LockStatus,
 };
-use tokio::time::sleep;
 
 use super::{
     lockstep::{Step::*, play, writer},
-    support::{allowance, listed, write},
+    support::{listed, sleep_past, write, writer_and_reader},
 };
 use crate::{
     Need, Test,
     case::{Case, Failure, Outcome, case},
     law::Law,
-    soak::stalls::Stalls,
 };
 
 const INSPECTION: Need = Need::Promised(Promise::Inspection);
@@ -27,6 +28,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_lock_is_listed_while_it_has_a_live_claim, INSPECTION),
     case!(an_evicted_holder_stops_before_the_next_one_starts, INSPECTION),
     case!(only_the_holder_can_be_evicted, INSPECTION),
+    case!(an_eviction_during_a_hand_over_is_kept, INSPECTION),
     case!(a_backend_without_inspection_says_so, Need::Absent(Promise::Inspection)).checks(Law::Declared),
 ];
 
@@ -111,8 +113,8 @@ async fn a_lock_is_listed_while_it_has_a_live_claim(test: Test) -> Outcome {
     client.answer(|| client.backend.release(&free)).await?;
 
     let (mut expected, mut lease) = (vec![evicted.name], Duration::ZERO);
-    let kinds = [Shares::ALL].into_iter().chain(guarantees.shares.then_some(Shares::ONE));
-    for shares in kinds.filter(|_| guarantees.meets(Promise::Fifo)) {
+    let can_queue = |shares: &Shares| *shares != Shares::ALL || guarantees.meets(Promise::Fifo);
+    for shares in writer_and_reader(&test).into_iter().filter(can_queue) {
         let [dead, waiting, held] =
             ["dead", "waiting", "held"].map(|state| name(&format!("{state}-{shares}")));
         let (dead, waiting, held) = (dead?, waiting?, held?);
@@ -126,9 +128,7 @@ async fn a_lock_is_listed_while_it_has_a_live_claim(test: Test) -> Outcome {
         expected.extend([waiting, held]);
     }
     // The server may hand a lock to a dead waiter for another lease.
-    let stalls = Stalls::start();
-    sleep(2 * lease + allowance(&test)).await;
-    sleep(stalls.worst()).await;
+    sleep_past(&test, 2 * lease).await;
     let names = listed(client.backend.names(prefix.as_str()).await)?;
     expect_eq!(BTreeSet::from_iter(names), BTreeSet::from_iter(expected));
     Ok(())
@@ -177,6 +177,25 @@ async fn only_the_holder_can_be_evicted(test: Test) -> Outcome {
         Renews(next),
     ];
     play(&test, &steps).await
+}
+
+/// The server may or may not hand the lock to a waiter before it asks again. The answer to the eviction says which.
+async fn an_eviction_during_a_hand_over_is_kept(test: Test) -> Outcome {
+    let (operator, client) = (test.raw_client().await?, test.raw_client().await?);
+    for shares in writer_and_reader(&test) {
+        let holder = test.long_claim(&test.name());
+        let waiter = test.long_claim(&holder.name).sharing(shares).queued(true);
+        operator.held(&holder).await?;
+        let _notification = client.busy(&waiter).await?;
+        operator.release(&holder).await?;
+        let is_evicted = operator.answer(|| operator.backend.evict(&waiter.name, waiter.owner)).await?;
+        client.held_eventually(&waiter).await?;
+        expect_match!(
+            (is_evicted, client.renew(&waiter).await?),
+            (true, Renewal::Evicted) | (false, Renewal::Kept(_))
+        );
+    }
+    Ok(())
 }
 
 async fn a_backend_without_inspection_says_so(test: Test) -> Outcome {

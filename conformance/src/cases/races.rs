@@ -46,7 +46,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_paused_write_has_no_effect_after_the_loss_of_the_lock, RECORDS).checks(Law::OnlyHolder),
     case!(a_paused_write_replaces_no_later_write_of_its_holder, RECORDS).checks(Law::Versions),
     case!(a_paused_renewal_undoes_no_write, RECORDS).checks(Law::Beside),
-    case!(one_of_two_tries_gets_the_last_permit, SHARES).checks(Law::Shares),
+    case!(two_tries_do_not_both_get_the_last_permit, SHARES).checks(Law::Shares),
     case!(a_reader_and_a_writer_that_ask_together_do_not_both_win, SHARES).checks(Law::Shares),
     case!(claims_that_ask_together_hold_one_after_the_other).checks(Law::Exclusion),
     case!(a_release_during_a_paused_acquire_is_not_missed, Need::Promised(Promise::Push))

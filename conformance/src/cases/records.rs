@@ -130,6 +130,20 @@ async fn a_write_can_require_a_version(test: Test) -> Outcome {
         expect_eq!(client.backend.write_record(&claim, &write).await?, answer, "write {number}");
     }
     expect_eq!(read(&client, &claim.name).await?, Some(("5".into(), true)));
+
+    // For the next holder too, both parts of the expected version must match.
+    client.release(&claim).await?;
+    let next = test.long_claim(&claim.name);
+    let next_token = client.held(&next).await?.token;
+    for (expected, answer) in [
+        (third, Written::Changed),
+        (RecordVersion::NONE, Written::Changed),
+        (RecordVersion::new(next_token, 5), Written::Changed),
+        (RecordVersion::new(token, 5), Written::Written),
+    ] {
+        let write = write(next_token, 6, "next").expecting(expected);
+        expect_eq!(client.backend.write_record(&next, &write).await?, answer, "expecting {expected}");
+    }
     Ok(())
 }
 

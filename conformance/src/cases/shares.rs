@@ -79,17 +79,20 @@ async fn readers_hold_together_and_a_writer_alone(test: Test) -> Outcome {
 }
 
 async fn a_waiting_writer_is_not_overtaken(test: Test) -> Outcome {
-    let [first, second, late, later] = ["first", "second", "late", "later"].map(reader);
+    let [first, second, third, late, later] = ["first", "second", "third", "late", "later"].map(reader);
     let [holder, next] = ["holder", "next"].map(writer);
     let steps = [
         Acquires(holder),
         Waits(first),
         Waits(second),
+        Waits(third),
         Waits(next),
         Waits(late),
         Releases(holder),
         IsWoken(first),
         IsWoken(second),
+        IsWoken(third),
+        Releases(third),
         Waits(later),
         StillWaits(late),
         Releases(second),

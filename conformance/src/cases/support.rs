@@ -10,7 +10,7 @@ use std::{
 
 use lock_core::{
     ErrorKind, FencingToken, Name, Options,
-    backend::{Moment, RecordWrite},
+    backend::{Moment, RecordWrite, Shares},
     state::RecordVersion,
 };
 use rustix::time::{ClockId, clock_gettime};
@@ -116,6 +116,13 @@ pub(super) fn allowance(test: &Test) -> Duration {
     lag + (3 * lag).min(Duration::from_secs(3)) + Duration::from_millis(200)
 }
 
+/// Sleeps until a lease that begins now has certainly ended on the server.
+pub(super) async fn sleep_past(test: &Test, lease: Duration) {
+    let stalls = Stalls::start();
+    tokio::time::sleep(lease + allowance(test)).await;
+    tokio::time::sleep(stalls.worst()).await;
+}
+
 /// Returns `true` if the lock is in a store without timestamps, whose leases count from a client's first read.
 pub(super) async fn counts_from_first_look(
     test: &Test,
@@ -158,4 +165,9 @@ pub(super) fn listed(names: lock_core::Result<Vec<Name>>) -> Result<Vec<Name>, F
         }
         names => Ok(names?),
     }
+}
+
+/// Returns the shares of a writer, and those of a reader if the backend has shared locks.
+pub(super) fn writer_and_reader(test: &Test) -> Vec<Shares> {
+    [Shares::ALL].into_iter().chain(test.fixture().guarantees().shares.then_some(Shares::ONE)).collect()
 }

@@ -16,9 +16,10 @@ use futures_util::future::try_join_all;
 
 pub(super) use self::step::{Step, permit, reader, writer};
 use self::{
-    stage::{ShortLease, Stage},
+    stage::{Leases, Stage},
     variant::{VARIANTS, Variant},
 };
+use super::support::allowance;
 use crate::{
     Test,
     case::{Failure, Outcome},
@@ -44,8 +45,15 @@ pub(super) async fn play(test: &Test, steps: &[Step]) -> Outcome {
 }
 
 async fn play_with(test: &Test, clients: &[RawClient; 2], short_lease: Duration, steps: &[Step]) -> Outcome {
-    let short_lease = try_lease(test, clients, short_lease.min(test.long())).await?;
-    let stage = |variant: &Variant| Stage::new(test, clients, *variant, short_lease);
+    // These requests also let both clients connect before any short lease runs.
+    let rounded = granted_length(test, &clients[0], short_lease.min(test.long())).await?;
+    let long = granted_length(test, &clients[1], test.long()).await?;
+    let leases = Leases { short: short_lease.min(test.long()), rounded, long };
+    let expiries = steps.iter().filter(|step| matches!(step, Step::Expires(_)));
+    if expiries.map(|_| rounded + allowance(test)).sum::<Duration>() >= long {
+        return Err(Failure::untested("the server's longest lease would not outlast the scenario"));
+    }
+    let stage = |variant: &Variant| Stage::new(test, clients, *variant, leases);
     let mut stages = try_join_all(VARIANTS.iter().map(stage)).await?;
     for (number, step) in (1..).zip(steps) {
         let during = format!("step {number}, {step:?}");
@@ -62,14 +70,10 @@ async fn play_with(test: &Test, clients: &[RawClient; 2], short_lease: Duration,
     try_join_all(stages.iter_mut().map(Stage::clear)).await.map(drop)
 }
 
-/// Finds out how the server rounds a lease. This also lets both clients connect before any short lease runs.
-async fn try_lease(test: &Test, clients: &[RawClient; 2], asked: Duration) -> Result<ShortLease, Failure> {
-    let mut longest = asked;
-    for client in clients {
-        let mut claim = test.claim(&test.name());
-        claim.lease = asked;
-        longest = longest.max(client.held(&claim).await?.lease.length);
-        client.answer(|| client.backend.release(&claim)).await?;
-    }
-    Ok(ShortLease { asked, longest })
+async fn granted_length(test: &Test, client: &RawClient, asked: Duration) -> Result<Duration, Failure> {
+    let mut claim = test.claim(&test.name());
+    claim.lease = asked;
+    let length = client.held(&claim).await?.lease.length;
+    client.answer(|| client.backend.release(&claim)).await?;
+    Ok(length)
 }

@@ -2,7 +2,7 @@
 
 use lock_core::{
     FencingToken,
-    backend::{Shares, Written},
+    backend::{Renewal, Shares, Written},
     state::{ClaimStatus, Record, RecordVersion},
 };
 
@@ -18,7 +18,7 @@ use crate::{case::Outcome, cases::support::write};
 pub(super) async fn run(stage: &mut Stage<'_>) -> Outcome {
     let Manner::Probed(probe) = stage.variant.manner else { return Ok(()) };
     let (guarantees, parties) = (stage.test.fixture().guarantees(), stage.ledger.entries.len());
-    // These claims have never asked for the lock. Their short leases must not rub off on a holder.
+    // These claims have never asked for the lock. Their short leases must not replace a holder's.
     stage.add(writer("stranger").short_lived());
     if guarantees.shares {
         stage.add(reader("reading-stranger").short_lived());
@@ -37,6 +37,9 @@ pub(super) async fn run(stage: &mut Stage<'_>) -> Outcome {
             for index in stage.ledger.those(State::holds) {
                 stage.acquire(index).await?;
             }
+        }
+        Probe::AcquiresByAnotherClient | Probe::RenewalsByAnotherClient => {
+            another_client_finds_the_holders(stage, probe).await?
         }
         Probe::BusyTries => {
             for index in parties..stage.ledger.entries.len() {
@@ -57,6 +60,26 @@ pub(super) async fn run(stage: &mut Stage<'_>) -> Outcome {
         }
     }
     stage.ledger.entries.truncate(parties);
+    Ok(())
+}
+
+/// Leaves out short leases, which may be tied to the session of the client that has created the claim.
+async fn another_client_finds_the_holders(stage: &mut Stage<'_>, probe: Probe) -> Outcome {
+    for index in stage.ledger.those(|state| state == State::Holding) {
+        let (other, Entry { party, claim, token, .. }) =
+            (stage.other_client(index), &mut stage.ledger.entries[index]);
+        if party.is_short_lived {
+            continue;
+        }
+        let claim = claim.clone().queued(false).fresh(false);
+        if probe == Probe::AcquiresByAnotherClient {
+            let grant = other.held(&claim).await?;
+            ensure!(Some(grant.token) == *token, grant, "{party:?} to keep its token {token:?}");
+        } else {
+            let renewal = other.renew(&claim).await?;
+            ensure!(matches!(renewal, Renewal::Kept(_)), renewal, "Kept from `renew` for {party:?}");
+        }
+    }
     Ok(())
 }
 
@@ -106,6 +129,12 @@ async fn only_holders_are_evicted(stage: &mut Stage<'_>) -> Outcome {
         let Entry { party, client, claim, .. } = &mut stage.ledger.entries[index];
         let is_evicted = client.answer(|| client.backend.evict(&claim.name, claim.owner)).await?;
         ensure!(!is_evicted, is_evicted, "false from `evict` for {party:?}, which does not hold the lock");
+    }
+    for index in stage.ledger.those(State::holds) {
+        let (elsewhere, Entry { party, client, claim, .. }) =
+            (stage.test.name(), &mut stage.ledger.entries[index]);
+        let is_evicted = client.answer(|| client.backend.evict(&elsewhere, claim.owner)).await?;
+        ensure!(!is_evicted, is_evicted, "false from `evict` for {party:?} on another lock");
     }
     Ok(())
 }

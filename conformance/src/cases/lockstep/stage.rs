@@ -29,12 +29,15 @@ const LISTENING: Duration = Duration::from_millis(150);
 /// The pause between the requests of a waiter without a notification.
 const POLLING: Duration = Duration::from_millis(20);
 
-/// The lease of a short-lived party.
+/// The lengths of the parties' leases. The server may change them, and does not tell a waiter.
 #[derive(Clone, Copy)]
-pub(super) struct ShortLease {
-    pub(super) asked: Duration,
-    /// The length to which the server may round it up.
-    pub(super) longest: Duration,
+pub(super) struct Leases {
+    /// The lease for which a short-lived party asks.
+    pub(super) short: Duration,
+    /// The length to which the server rounds that lease up.
+    pub(super) rounded: Duration,
+    /// The length to which the server limits the leases of the other parties.
+    pub(super) long: Duration,
 }
 
 pub(super) struct Stage<'a> {
@@ -46,7 +49,7 @@ pub(super) struct Stage<'a> {
     /// The version of the lock's record, if a probe has written one.
     pub(super) record: Option<RecordVersion>,
     steps: usize,
-    short_lease: ShortLease,
+    leases: Leases,
     /// Whether a claim may ever have expired against the plan of the scenario.
     has_stalled: bool,
 }
@@ -56,7 +59,7 @@ impl<'a> Stage<'a> {
         test: &'a Test,
         clients: &'a [RawClient; 2],
         variant: Variant,
-        short_lease: ShortLease,
+        leases: Leases,
     ) -> Result<Self, Failure> {
         let (name, client, guarantees) = (test.name(), &clients[0], test.fixture().guarantees());
         let mut ledger = Ledger { has_queue: guarantees.meets(Promise::Fifo), ..Ledger::default() };
@@ -67,17 +70,7 @@ impl<'a> Stage<'a> {
             let raised = client.raise_token(&name, floor).await?.then_some(FencingToken::new(floor));
             ledger.floor = raised.max(Some(token));
         }
-        Ok(Self {
-            test,
-            clients,
-            variant,
-            name,
-            ledger,
-            record: None,
-            steps: 0,
-            short_lease,
-            has_stalled: false,
-        })
+        Ok(Self { test, clients, variant, name, ledger, record: None, steps: 0, leases, has_stalled: false })
     }
 
     pub(super) async fn take(&mut self, step: Step) -> Outcome {
@@ -91,7 +84,7 @@ impl<'a> Stage<'a> {
             Step::StillWaits(_) => self.keep_waiting(index, Duration::ZERO).await,
             Step::WaitsBeyondItsLease(_) => {
                 let lag = self.test.fixture().guarantees().expiry_lag;
-                self.keep_waiting(index, self.short_lease.longest + lag).await
+                self.keep_waiting(index, self.leases.rounded + lag).await
             }
             Step::IsWoken(_) | Step::Follows(_) => {
                 let (test, listens) = (self.test, matches!(step, Step::IsWoken(_)));
@@ -116,8 +109,7 @@ impl<'a> Stage<'a> {
         if !self.has_stalled {
             return failure;
         }
-        tracing::info!(?failure, "a lease ended before the scenario was done with it");
-        Failure::untested("the machine or the server stalled until a lease had ended")
+        Failure::untested(&format!("a stall may have used up a lease, so this proves nothing: {failure:?}"))
     }
 
     /// Releases the remaining claims, so that the server need not keep them during other cases.
@@ -142,7 +134,7 @@ impl<'a> Stage<'a> {
         let client = &self.clients[if manner == Manner::OneClient { 0 } else { index % 2 }];
         let mut claim = self.test.long_claim(&self.name).sharing(party.shares).labelled(party.name);
         if party.is_short_lived {
-            claim.lease = self.short_lease.asked;
+            claim.lease = self.leases.short;
         }
         claim.queue = manner != Manner::Tries;
         if manner == Manner::Retries {
@@ -161,10 +153,14 @@ impl<'a> Stage<'a> {
         index
     }
 
+    pub(super) fn other_client(&self, index: usize) -> &'a RawClient {
+        &self.clients[(index + 1) % 2]
+    }
+
     pub(super) async fn acquire(&mut self, index: usize) -> Outcome {
-        let attempt = self.ask(index).await?;
+        let (sent, attempt) = (Moment::now(), self.ask(index).await?);
         ensure!(matches!(attempt, Attempt::Held(_)), attempt, "Held from `acquire`");
-        self.accept(index, attempt, Moment::now())
+        self.accept(index, attempt, sent)
     }
 
     pub(super) async fn find_busy(&mut self, index: usize, queue: bool) -> Outcome {
@@ -188,13 +184,17 @@ impl<'a> Stage<'a> {
     fn accept(&mut self, index: usize, attempt: Attempt, sent: Moment) -> Outcome {
         let entry = &mut self.ledger.entries[index];
         match attempt {
-            Attempt::Held(grant) => return self.ledger.grant(index, grant),
+            Attempt::Held(grant) => {
+                // Such a lease would otherwise pass for a stall, and excuse every later failure.
+                ensure!(grant.lease.end() > sent, grant, "a lease that had not ended before its request");
+                return self.ledger.grant(index, grant);
+            }
             Attempt::Busy(busy) if entry.claim.queue => {
                 if entry.state.is_gone() {
                     entry.state = State::Waiting(self.steps);
                 }
                 // A waiter is not told its lease, of which a part may be over, as on etcd.
-                entry.lease = Lease::new(sent, entry.claim.lease / 2);
+                entry.lease = Lease::new(sent, self.leases.long.min(entry.claim.lease / 2));
                 entry.wakeup = busy.notification.map(|it| (it, Moment::now() + busy.retry_within));
             }
             _ => {}
@@ -214,7 +214,7 @@ impl<'a> Stage<'a> {
             if is_last {
                 return Ok(());
             }
-            sleep(self.short_lease.asked / 10).await;
+            sleep(self.leases.short / 10).await;
         }
     }
 
@@ -284,7 +284,7 @@ impl<'a> Stage<'a> {
 
     async fn evict(&mut self, index: usize) -> Outcome {
         let (other, name, owner) =
-            (&self.clients[(index + 1) % 2], &self.name, self.ledger.entries[index].claim.owner);
+            (self.other_client(index), &self.name, self.ledger.entries[index].claim.owner);
         let is_evicted = other.answer(|| other.backend.evict(name, owner)).await?;
         ensure!(is_evicted, is_evicted, "true from `evict`");
         self.ledger.entries[index].state = State::Evicted;
@@ -295,14 +295,13 @@ impl<'a> Stage<'a> {
         for client in self.clients {
             client.look_at(&self.name).await;
         }
-        let (end, stalls) =
-            (Moment::now() + self.short_lease.longest + allowance(self.test), Stalls::start());
+        let (end, stalls) = (Moment::now() + self.leases.rounded + allowance(self.test), Stalls::start());
         let Entry { state, lease, wakeup, .. } = &mut self.ledger.entries[index];
         let (held, lease) = (state.holds(), *lease);
         (*state, *wakeup) = (State::Lapsed, None);
         if held {
             sleep_into(lease, 0.85).await;
-            let (client, rival) = (&self.clients[(index + 1) % 2], self.test.long_claim(&self.name));
+            let (client, rival) = (self.other_client(index), self.test.long_claim(&self.name));
             if let Attempt::Held(grant) = client.answer(|| client.acquire(&rival)).await? {
                 let left = lease.end().saturating_since(Moment::now());
                 ensure!(left.is_zero(), grant, "a rival to find the lock busy for another {left:?}");

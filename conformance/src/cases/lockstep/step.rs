@@ -32,6 +32,7 @@ pub(crate) enum Step {
     /// Lets two fifths of its lease pass.
     Idles(Party),
     /// Sends nothing until its lease has certainly ended. Shortly before that, a holder must still exclude a rival.
+    /// For a party that has left, this shows that its lease has not passed to another claim.
     Expires(Party),
 }
 

@@ -38,6 +38,8 @@ pub(super) enum Probe {
     Status,
     Records,
     RepeatedAcquires,
+    AcquiresByAnotherClient,
+    RenewalsByAnotherClient,
     BusyTries,
     StrayRenewals,
     StrayReleases,
@@ -45,8 +47,8 @@ pub(super) enum Probe {
     RaisedTokens,
 }
 
-/// polylock's backends send up to four requests alone, so the first variants appear again for the batch.
-pub(super) const VARIANTS: [Variant; 16] = {
+/// polylock's backends send up to four requests alone, so the later variants are those that form a batch.
+pub(super) const VARIANTS: [Variant; 19] = {
     use self::{Manner::*, Past::*, Probe::*};
     const fn on(past: Past, manner: Manner) -> Variant {
         Variant { past, manner }
@@ -59,10 +61,13 @@ pub(super) const VARIANTS: [Variant; 16] = {
         on(Used, Plain),
         on(New, Tries),
         on(Used, Retries),
+        on(New, Retries),
         on(Used, OneClient),
         on(New, Probed(Status)),
         on(New, Probed(Records)),
         on(Used, Probed(RepeatedAcquires)),
+        on(New, Probed(AcquiresByAnotherClient)),
+        on(Used, Probed(RenewalsByAnotherClient)),
         on(Used, Probed(BusyTries)),
         on(New, Probed(StrayRenewals)),
         on(Used, Probed(StrayReleases)),

@@ -9,12 +9,12 @@ use tokio::time::{sleep, timeout};
 use crate::{
     Test,
     case::Outcome,
-    cases::support::{MOST_POLLS, interleave},
+    cases::support::{MOST_POLLS, interleave, writer_and_reader},
     poll_times::poll_times,
     raw_client::RawClient,
 };
 
-pub(super) async fn one_of_two_tries_gets_the_last_permit(test: Test) -> Outcome {
+pub(super) async fn two_tries_do_not_both_get_the_last_permit(test: Test) -> Outcome {
     let permit = Shares::permit_of(2).ok_or("a semaphore can have two permits")?;
     at_most_one_wins(&test, Some(permit), [permit; 2]).await
 }
@@ -106,7 +106,7 @@ pub(super) async fn a_release_during_a_paused_acquire_is_not_missed(test: Test) 
 
 pub(super) async fn a_dropped_wait_has_no_effect_after_its_release(test: Test) -> Outcome {
     let (holder, waiter, mut held) = (test.raw_client().await?, test.raw_client().await?, Vec::new());
-    for shares in [Shares::ALL].into_iter().chain(test.fixture().guarantees().shares.then_some(Shares::ONE)) {
+    for shares in writer_and_reader(&test) {
         for polls in 1..=MOST_POLLS {
             let claim = test.long_claim(&test.name());
             let waiting = test.long_claim(&claim.name).sharing(shares).queued(true);

@@ -30,6 +30,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_lock_whose_waiters_have_left_is_free).checks(Law::Exact),
     case!(a_waiter_that_expires_passes_nothing_on).checks(Law::Exclusion),
     case!(a_waiter_that_leaves_after_its_turn_came_passes_the_lock_on, FIFO),
+    case!(a_short_waiter_at_the_end_of_the_queue_expires_alone, FIFO).checks(Law::Exact),
     case!(a_shorter_lease_overtakes_nobody, FIFO),
     case!(a_newcomer_stays_behind_the_waiter_of_a_dead_holder, FIFO),
     case!(an_expired_holder_queues_behind_its_waiters, FIFO),

@@ -155,3 +155,20 @@ pub(super) async fn a_lock_that_was_handed_to_a_dead_waiter_passes_on(test: Test
     ];
     play(&test, &steps).await
 }
+
+pub(super) async fn a_short_waiter_at_the_end_of_the_queue_expires_alone(test: Test) -> Outcome {
+    let dead = writer("dead").short_lived();
+    let [holder, waiter, newcomer] = ["holder", "waiter", "newcomer"].map(writer);
+    let steps = [
+        Acquires(holder),
+        Waits(waiter),
+        Waits(dead),
+        Expires(dead),
+        Releases(holder),
+        IsRefused(newcomer),
+        IsWoken(waiter),
+        Releases(waiter),
+        Acquires(newcomer),
+    ];
+    play(&test, &steps).await
+}
