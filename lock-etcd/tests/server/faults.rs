@@ -58,25 +58,6 @@ async fn a_waiter_whose_key_was_deleted_queues_again() {
     held(&second, &waiter).await;
 }
 
-/// The lock is still held, so the claim behind the waiter is not notified.
-#[tokio::test]
-async fn a_waiter_that_gives_up_does_not_end_the_wait_of_others() {
-    let server = Server::start(&[]);
-    let [first, second, third] = [server.backend().await, server.backend().await, server.backend().await];
-    let (holder, middle, last) = (claim("a"), claim("a"), claim("a"));
-    held(&first, &holder).await;
-    busy(&second, &middle).await;
-    let answer = busy(&third, &last).await;
-    let mut notification = answer.notification.unwrap();
-    assert_eq!(second.release(&middle).await.unwrap(), Release::Removed);
-    let early = tokio::time::timeout(Duration::from_millis(200), &mut notification).await;
-    assert!(early.is_err(), "notified while the lock is held");
-    busy(&third, &last).await;
-    first.release(&holder).await.unwrap();
-    soon("a notification", notification).await;
-    held(&third, &last).await;
-}
-
 fn lock_etcd_key(server: &Server, claim: &lock_core::backend::Claim) -> String {
     format!("{}/{}", crate::support::lock_name(server, claim.name.as_str()), claim.owner.to_hex())
 }

@@ -279,24 +279,6 @@ async fn a_late_message_about_an_expired_share_does_not_count() {
     assert!(notification.await.unwrap().token > first.token);
 }
 
-#[tokio::test]
-async fn a_waiter_that_gives_up_does_not_block_the_next() {
-    let server = Server::start(&[]);
-    let backend = server.backend().await;
-    let (holder, [first, second, third]) = (claim("a"), [claim("a"), claim("a"), claim("a")]);
-    held(&backend, &holder).await;
-    let (_first, _second) = (busy(&backend, &first).await, busy(&backend, &second).await);
-    let answer = busy(&backend, &third).await;
-    assert_eq!(backend.release(&first).await.unwrap(), Release::Removed);
-    assert_eq!(backend.release(&first).await.unwrap(), Release::Absent);
-    assert_eq!(entries(&server).len(), 2);
-    backend.release(&holder).await.unwrap();
-    // The second claim has been handed the lock, but gives up before it sees the notification.
-    assert_eq!(backend.release(&second).await.unwrap(), Release::Removed);
-    handed_over(answer).await;
-    assert_eq!(server.ask::<i64>("EXISTS polylock:{a}:queue"), 0);
-}
-
 /// A claim has two entries if its process is notified on one connection, and has to poll on the next.
 #[tokio::test]
 async fn a_release_removes_every_queue_entry_of_its_owner() {

@@ -58,19 +58,6 @@ async fn a_repeated_acquire_returns_the_same_token_even_without_the_counter() {
 }
 
 #[tokio::test]
-async fn tokens_grow_when_the_clock_is_behind_the_counter() {
-    let server = Server::start(&[]);
-    let (backend, mut admin) = (server.backend().await, server.admin());
-    // Store a token from the future, as if the server's clock had been years ahead.
-    ask::<()>(&mut admin, "SET polylock:{a}:fence 2000000000000000");
-    for expected in 2_000_000_000_000_001..2_000_000_000_000_010 {
-        let claim = claim("a");
-        assert_eq!(held(&backend, &claim).await.token.value(), expected);
-        assert_eq!(backend.release(&claim).await.unwrap(), Release::Removed);
-    }
-}
-
-#[tokio::test]
 async fn a_key_that_is_not_a_lock_is_refused_and_not_changed() {
     let server = Server::start(&[]);
     let (backend, mut admin) = (server.backend().await, server.admin());

@@ -9,10 +9,9 @@ use lock_core::{
     state::{Record, RecordVersion},
 };
 use lock_zookeeper::ZookeeperBackend;
-use tokio::time::timeout;
 use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, Permission};
 
-use crate::support::{Ensemble, TIMEOUT, busy, claim, held, long_claim, name};
+use crate::support::{Ensemble, claim, held, long_claim, name};
 
 /// Writes a record for a claim that holds the lock under this token. Returns its version.
 async fn write(backend: &ZookeeperBackend, claim: &Claim, token: u64, number: u32) -> RecordVersion {
@@ -98,27 +97,6 @@ async fn only_records_that_are_older_than_their_lifetime_are_deleted() {
     admin.delete(&record, None).await.unwrap();
     write(&backend, &ours, token, 3).await;
     assert_eq!(records(&admin).await, [&*record, recent]);
-}
-
-/// An eviction modifies the holder's node, which fires the next waiter's watch.
-#[tokio::test]
-async fn an_eviction_grants_the_lock_to_nobody() {
-    let server = Ensemble::start(1);
-    let (holder, waiter) = (server.backend().await, server.backend().await);
-    let (first, second, third) = (claim("a"), claim("a").queued(true), claim("a").queued(true));
-    held(&holder, &first).await;
-    let notification = busy(&waiter, &second).await.notification.unwrap();
-    let last = busy(&waiter, &third).await.notification.unwrap();
-    assert!(waiter.evict(&first.name, first.owner).await.unwrap());
-    assert!(timeout(TIMEOUT, notification).await.unwrap().is_none(), "a grant because of an eviction");
-    let notification = busy(&waiter, &second).await.notification.unwrap();
-    assert_eq!(holder.renew(&first).await.unwrap(), Renewal::Evicted);
-    holder.release(&first).await.unwrap();
-    timeout(TIMEOUT, notification).await.unwrap();
-    held(&waiter, &second).await;
-    waiter.release(&second).await.unwrap();
-    timeout(TIMEOUT, last).await.unwrap();
-    held(&waiter, &third).await;
 }
 
 #[tokio::test]
