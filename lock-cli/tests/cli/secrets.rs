@@ -153,8 +153,20 @@ fn a_misplaced_password_causes_one_warning_and_is_hidden_while_connecting() {
         let shown = [text(&output.stderr), text(&output.stdout)].concat();
         assert_eq!(shown.matches("is used as written").count(), 1, "{url}: {shown}");
         assert!(shown.contains("hidden") && !shown.contains(SECRET), "{url}: {shown}");
-        assert!(!url.contains("db:1") || !shown.contains(&server), "{url}: {shown}");
+        // ZooKeeper's driver is given only IP addresses, and logs them.
+        let mut lines = shown.lines().filter(|line| !line.contains("zookeeper_client::"));
+        assert!(!url.contains("db:1") || !lines.any(|line| line.contains(&server)), "{url}: {shown}");
     }
+}
+
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn advice_about_a_prefix_hides_a_misplaced_password() {
+    let redis = Redis::start();
+    redis.ask("ACL SETUSER default resetkeys ~app:*");
+    let url = format!("{}?prefix=app;password={SECRET}", redis.url().split('?').next().unwrap());
+    let shown = format!("{:?}", polylock().args(["check", &url]).output().unwrap());
+    assert!(shown.contains("ACL SETUSER") && !shown.contains(SECRET), "{shown}");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 use std::{error::Error as _, io, iter};
 
-use super::stray_password::PASSWORD_ADVICE;
+use super::stray_password::{PASSWORD_ADVICE, has_login, password_start};
 use crate::{Error, ErrorKind, Result};
 
 /// Whether errors about a URL must hide their details, because its servers, path or options may contain a password.
@@ -23,6 +23,16 @@ impl Redaction {
     /// Returns an error of the same kind if `result` is an error.
     pub fn apply<T>(self, result: Result<T>) -> Result<T> {
         result.map_err(|error| self.redact(error))
+    }
+
+    /// Cuts off a message where it begins to quote a stray password, as part of a key or a prefix.
+    pub fn truncate(self, message: &mut String) {
+        let login = message.find("//").filter(|_| has_login(message));
+        if self == Self::StrayPassword
+            && let Some(start) = password_start(message).into_iter().chain(login).min()
+        {
+            message.replace_range(start.., "***");
+        }
     }
 
     /// Keeps only the kinds of the error and of its I/O error, and explains how to correct the URL.
