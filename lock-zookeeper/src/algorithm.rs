@@ -101,7 +101,7 @@ impl Session {
                         // Check for free shares first, because even a node that is deleted immediately would briefly
                         // block other claims.
                         let children = self.latest_children(entry.directory()).await?;
-                        if !queue::has_room(&children, entry, claim.shares) {
+                        if !queue::may_hold(&children, entry, claim.shares) {
                             self.require_ephemeral_holder(entry, &children).await?;
                             return Ok(self.busy(None, claim));
                         }

@@ -110,10 +110,10 @@ pub(crate) fn writer_ahead<'a>(children: &'a [String], own: &str) -> Option<&'a 
     ordered.filter(|(order, _)| *order < own).max().map(|(_, child)| child)
 }
 
-/// Returns `true` if this claim can share the lock with all other claims in the queue.
-pub(crate) fn has_room(children: &[String], entry: &QueueEntry, wanted: Shares) -> bool {
-    let others = claims(children).filter(|child| !child.starts_with(entry.prefix()));
-    Shares::fit(others.map(shares).chain([wanted]))
+/// Returns `true` if this claim can share the lock with all claims in the queue, or already has a node there.
+pub(crate) fn may_hold(children: &[String], entry: &QueueEntry, wanted: Shares) -> bool {
+    claims(children).any(|child| child.starts_with(entry.prefix()))
+        || Shares::fit(claims(children).map(shares).chain([wanted]))
 }
 
 /// Returns `true` if this number shows that the sequence is exhausted. The counter stops at `i32::MAX`, but concurrent
