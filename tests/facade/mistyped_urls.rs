@@ -13,8 +13,9 @@ const SECRET: &str = "s3cr3t";
 /// Returns all that polylock shows of a URL without connecting.
 fn shown(text: &str) -> String {
     let url = Url::parse(text).map(|url| format!("{url:?} {} {:?}", url.masked(), url.authority()));
-    format!("{url:?} {:?} {:?} {:?}", validate(text), connection_error(text), backend::scratch(text))
-        .to_lowercase()
+    // The directory of `file:` is the prefix of its keys, which a scratch namespace shows as written.
+    let scratch = backend::scratch(text).map(|scratch| (!text.starts_with("file:")).then_some(scratch));
+    format!("{url:?} {:?} {:?} {scratch:?}", validate(text), connection_error(text)).to_lowercase()
 }
 
 /// Reads all settings of a URL, which `key` does without connecting.
