@@ -52,6 +52,9 @@ fn of_sentinels(text: &str) -> Option<MaskedUrl> {
     let parts = text.strip_prefix("sentinel://")?.trim_end_matches(';').split(";sentinel://");
     let urls: Vec<_> =
         parts.map(|part| Url::parse(&format!("sentinel://{part}")).ok()).collect::<Option<_>>()?;
+    if urls.iter().any(|url| Redaction::of_url(url) == Redaction::StrayPassword) {
+        return None;
+    }
     let sentinels: Vec<_> =
         urls.iter().map(|url| url.authority_after_last_at().ok()).collect::<Option<_>>()?;
     let servers: Vec<_> = sentinels.iter().map(|sentinel| &*sentinel.servers).collect();

@@ -99,6 +99,14 @@ fn a_host_that_may_be_the_end_of_a_stray_password_is_hidden() {
 }
 
 #[test]
+fn the_advice_for_a_list_of_sentinels_hides_a_stray_password() {
+    for list in ["sentinel://a:1/0;sentinel://b:1/0$", "sentinel://a:1/0$;sentinel://b:1/0"] {
+        let shown = shown(&list.replace('$', &format!(";password=a@{SECRET}")));
+        assert!(!shown.contains(SECRET), "{list}: {shown}");
+    }
+}
+
+#[test]
 fn a_correct_url_may_mention_a_password() {
     for url in [
         "redis://me:password=1@db",
