@@ -151,7 +151,7 @@ fn a_misplaced_password_causes_one_warning_and_is_hidden_while_connecting() {
     for url in with_login.iter().chain(&others).filter(is_built) {
         let output = polylock().args(["check", "-vvv", url]).output().unwrap();
         let shown = [text(&output.stderr), text(&output.stdout)].concat();
-        assert_eq!(shown.matches("is used as written").count(), 1, "{url}: {shown}");
+        assert_eq!(shown.matches(": the URL may have a password").count(), 1, "{url}: {shown}");
         assert!(shown.contains("hidden") && !shown.contains(SECRET), "{url}: {shown}");
         // ZooKeeper's driver is given only IP addresses, and logs them.
         let mut lines = shown.lines().filter(|line| !line.contains("zookeeper_client::"));

@@ -29,7 +29,7 @@ pub(super) fn warn_once() {
     if !HAS_WARNED.swap(true, Relaxed) {
         tracing::warn!(
             target: "polylock::url",
-            "the URL may have a password in the wrong place, and is used as written. {PASSWORD_ADVICE}"
+            "the URL may have a password in the wrong place. {PASSWORD_ADVICE}"
         );
     }
 }
