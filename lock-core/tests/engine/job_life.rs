@@ -512,3 +512,16 @@ async fn long_keys_that_begin_alike_keep_their_own_retry_delays() {
         assert_eq!(target.lock("report").unwrap().dry_run(&long_key(number)).await.unwrap(), retry_at(1020));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_copied_long_key_keeps_its_retry_delay_beside_a_key_with_more_attempts() {
+    let (calendar, locks) = replicas(1);
+    let target = Locks::with_clock(World::new().store, World::options(), Arc::new(calendar.clone())).unwrap();
+    for (number, second) in [(2, 10), (1, 1000), (2, 1020)] {
+        calendar.sleep_to(second).await;
+        due(&locks[0], &long_key(number)).await.fail(Outcome::Failed(None)).await.unwrap();
+    }
+    locks[0].copy_to(&target, secs(1)).await.unwrap().unwrap();
+    let verdict = target.lock("report").unwrap().dry_run(&long_key(1)).await.unwrap();
+    assert_eq!(verdict, Verdict::Skipped(Skip::RetryAt(at(2000))));
+}

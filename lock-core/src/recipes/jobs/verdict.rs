@@ -192,11 +192,10 @@ impl Records {
 
     /// Returns the latest attempt for this slot, if the history has it.
     fn last_attempt(&self, slot: &Slot, now: WallTime) -> Option<&Run> {
-        let run = self.journal.as_ref()?.latest_attempt(slot, self.mark_version.token)?;
+        let attempt = self.progress.attempts(slot);
+        let run = self.journal.as_ref()?.find_attempt(slot, attempt, self.mark_version.token)?;
         // Ignore a run that ended far in the future. Its time comes from a wrong clock, and must not delay the retry.
-        let is_known =
-            run.attempt == self.progress.attempts(slot) && run.ended() <= now.system_time() + CLOCK_SKEW;
-        is_known.then_some(run)
+        (run.ended() <= now.system_time() + CLOCK_SKEW).then_some(run)
     }
 
     fn before_the_schedule(&self, slot: &Slot, now: WallTime) -> Option<Skip> {

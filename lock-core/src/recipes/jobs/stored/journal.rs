@@ -194,16 +194,15 @@ impl Journal {
         }
     }
 
-    /// Returns the latest attempt for a slot that is not done, whose mark was written under `token`.
+    /// Returns the run with this attempt number for a slot that is not done, whose mark was written under `token`.
     ///
     /// Shortened keys can be equal, so only the token identifies a run. The runs of a copied job have no tokens, but
     /// a success certainly belongs to another key.
-    pub(crate) fn latest_attempt(&self, slot: &Slot, token: u64) -> Option<&Run> {
+    pub(crate) fn find_attempt(&self, slot: &Slot, attempt: u32, token: u64) -> Option<&Run> {
         let key = slot.own_key().map(short_key);
-        let mut alike = self
-            .runs
-            .iter()
-            .filter(|run| run.slot == slot.start() && run.key.as_deref().map(short_key) == key);
+        let mut alike = self.runs.iter().filter(|run| {
+            run.slot == slot.start() && run.attempt == attempt && run.key.as_deref().map(short_key) == key
+        });
         alike
             .clone()
             .find(|run| run.token == token)
