@@ -219,8 +219,8 @@ pub(crate) fn batch_failed(error: Error) -> Failure {
 
 /// Reports a keep-alive that was answered with less than the whole lease.
 pub(crate) fn unconfirmed_renewal() -> Failure {
-    let text = "etcd did not confirm the renewal of a lease; if the URL names `etcd grpc-proxy`, which cannot renew \
-                leases that need a login, name the members of the cluster instead";
+    let text = "etcd did not confirm the renewal of a lease, which happens behind `etcd grpc-proxy` with a login or \
+                after a stall; name the members of the cluster in the URL instead of the proxy";
     failure(ErrorKind::Unavailable, text, Outcome::Unknown)
 }
 
