@@ -126,6 +126,20 @@ async fn a_release_gives_up_when_the_lease_is_over() {
     assert_eq!(script.calls(RequestKind::Release), asked, "asked after the lease was over");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_denied_release_counts_as_abandoned_only_if_the_lock_was_held() {
+    let (locks, script) = World::new().client();
+    let guard = locks.lock("held").unwrap().acquire().await.unwrap();
+    script.always(RequestKind::Acquire, Injection::Deny);
+    script.always(RequestKind::Release, Injection::Deny);
+    assert_eq!(locks.lock("denied").unwrap().acquire().await.unwrap_err().kind(), ErrorKind::Denied);
+    tokio::time::sleep(TTL * 2).await;
+    assert_eq!(locks.statistics().abandoned, 0);
+    drop(guard);
+    tokio::time::sleep(TTL * 2).await;
+    assert_eq!(locks.statistics().abandoned, 1);
+}
+
 #[test]
 fn a_guard_may_be_dropped_without_a_runtime_and_after_its_shutdown() {
     let store = Memory::new();
