@@ -90,7 +90,7 @@ mod full {
         };
         run(old, 1, &["false"]);
         let before = run(Current, 1, &["--dry-run", "true"]);
-        assert!(format!("{before:?}").contains("its next attempt is at"), "{before:?}");
+        assert!(format!("{before:?}").contains("it has failed, and waits until"), "{before:?}");
         // That time is shown in whole seconds.
         sleep(Duration::from_secs(1));
         run(old, 2, &["false"]);
