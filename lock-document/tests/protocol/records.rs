@@ -64,6 +64,7 @@ async fn every_key_of_a_full_document_can_grow_to_the_mark_of_a_completed_job() 
     let mut keys = 0;
     while client.write_record(&own, &write(&keys.to_string(), b"started", token, 1)).await.is_ok() {
         keys += 1;
+        assert!(keys < 500, "the document never becomes full");
     }
     assert!(keys > 10, "{keys}");
     for key in 0..keys {
