@@ -19,7 +19,7 @@ pub use crate::backend::{
         members::{Member, Members, Search},
     },
 };
-pub use crate::directory_advice::persistent_directory;
+pub use crate::directory_advice::{persistent_directory, persistent_path};
 pub use crate::duration::{parse_duration_quietly, warn_of_months};
 pub use crate::recipes::jobs::stored::job_index::{JobList, job_list};
 pub use crate::shell::shell_quoted;

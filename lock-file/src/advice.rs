@@ -2,7 +2,7 @@
 
 use std::{os::unix::ffi::OsStrExt, path::Path};
 
-use lock_core::__private::{persistent_directory, shell_quoted};
+use lock_core::__private::{persistent_directory, persistent_path, shell_quoted};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'-').remove(b'_');
@@ -23,11 +23,8 @@ pub(crate) fn url(path: &Path) -> String {
 
 /// Extends the advice for an unwritable directory with another directory to use.
 pub(crate) fn instead_of(path: &Path, first_way: &str) -> String {
-    let other = persistent_directory(rustix::process::geteuid().as_raw(), None);
-    let is_same = other
-        .split([' ', ','])
-        .filter_map(|word| word.strip_prefix("file://"))
-        .any(|other| path.starts_with(other));
-    let example = if is_same { String::new() } else { format!(", {other}") };
+    let user = rustix::process::geteuid().as_raw();
+    let is_same = path.starts_with(persistent_path(user, None));
+    let example = if is_same { String::new() } else { format!(", {}", persistent_directory(user, None)) };
     format!("{first_way}, or use another URL{example}")
 }
