@@ -27,10 +27,11 @@ impl Redaction {
 
     /// Cuts off a message where it begins to quote a stray password, as part of a key or a prefix.
     pub fn truncate(self, message: &mut String) {
+        if self != Self::StrayPassword {
+            return;
+        }
         let login = message.find("//").filter(|_| has_login(message));
-        if self == Self::StrayPassword
-            && let Some(start) = password_start(message).into_iter().chain(login).min()
-        {
+        if let Some(start) = password_start(message).into_iter().chain(login).min() {
             message.replace_range(start.., "***");
         }
     }
