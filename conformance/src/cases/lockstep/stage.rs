@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lock_core::{
     FencingToken, Name,
-    backend::{Attempt, Lease, Moment, Release, Renewal},
+    backend::{Attempt, Claim, Lease, Moment, Release, Renewal},
     guarantees::Promise,
     state::RecordVersion,
 };
@@ -18,9 +18,8 @@ use super::{
 use crate::{
     Test,
     case::{Failure, Outcome},
-    cases::support::{allowance, token_in},
+    cases::support::{sleep_past, token_in},
     raw_client::RawClient,
-    soak::stalls::Stalls,
 };
 
 /// How long a waiter listens for a grant that must not come.
@@ -295,28 +294,31 @@ impl<'a> Stage<'a> {
         for client in self.clients {
             client.look_at(&self.name).await;
         }
-        let (end, stalls) = (Moment::now() + self.leases.rounded + allowance(self.test), Stalls::start());
         let Entry { state, lease, wakeup, .. } = &mut self.ledger.entries[index];
         let (held, lease) = (state.holds(), *lease);
         (*state, *wakeup) = (State::Lapsed, None);
-        if held {
-            sleep_into(lease, 0.85).await;
-            let (client, rival) = (self.other_client(index), self.test.long_claim(&self.name));
-            if let Attempt::Held(grant) = client.answer(|| client.acquire(&rival)).await? {
-                let left = lease.end().saturating_since(Moment::now());
-                ensure!(left.is_zero(), grant, "a rival to find the lock busy for another {left:?}");
-                client.answer(|| client.backend.release(&rival)).await?;
-            }
-        }
-        sleep(end.saturating_since(Moment::now())).await;
-        sleep(stalls.worst()).await;
-        Ok(())
+        let (test, client, name) = (self.test, self.other_client(index), &self.name);
+        let rival = async {
+            if held { try_near_the_end(lease, client, &test.long_claim(name)).await } else { Ok(()) }
+        };
+        tokio::join!(sleep_past(test, self.leases.rounded), rival).1
     }
 
     fn note_stalls(&mut self) {
         self.test.history().step();
         self.has_stalled |= self.ledger.is_overdue();
     }
+}
+
+/// Checks that a rival cannot take the lock shortly before the holder's lease ends.
+async fn try_near_the_end(lease: Lease, client: &RawClient, rival: &Claim) -> Outcome {
+    sleep_into(lease, 0.85).await;
+    if let Attempt::Held(grant) = client.answer(|| client.acquire(rival)).await? {
+        let left = lease.end().saturating_since(Moment::now());
+        ensure!(left.is_zero(), grant, "a rival to find the lock busy for another {left:?}");
+        client.answer(|| client.backend.release(rival)).await?;
+    }
+    Ok(())
 }
 
 /// Sleeps until this part of a lease is over.
