@@ -6,7 +6,10 @@ use std::{
 
 use lock_core::{
     ErrorKind, FencingToken, Name,
-    backend::{Attempt, Backend, Busy, Claim, Grant, Mutex, Notification, Owner, Release, Renewal},
+    backend::{
+        Attempt, Backend, Busy, Claim, Grant, Mutex, Notification, Owner, RecordWrite, Release, Renewal,
+        Written,
+    },
 };
 
 use crate::{Fixture, failure::Failure, history::History, link::Link};
@@ -81,6 +84,11 @@ impl RawClient {
         }
     }
 
+    /// Sends an acquire that may get either answer, and retries after transient errors.
+    pub(crate) async fn attempt(&self, claim: &Claim) -> Result<Attempt, Failure> {
+        self.answer(|| self.acquire(claim)).await
+    }
+
     /// Acquires a claim that must be granted.
     #[track_caller]
     pub(crate) fn held<'a>(
@@ -89,7 +97,7 @@ impl RawClient {
     ) -> impl Future<Output = Result<Grant, Failure>> + use<'a> {
         let (claim, unexpected) = (claim.clone(), Failure::new("expected Held from `acquire`"));
         async move {
-            let answer = self.answer(|| self.acquire(&claim)).await?;
+            let answer = self.attempt(&claim).await?;
             self.history.step();
             match answer {
                 Attempt::Held(grant) => Ok(grant),
@@ -103,7 +111,7 @@ impl RawClient {
     pub(crate) fn busy<'a>(&'a self, claim: &Claim) -> impl Future<Output = Result<Busy, Failure>> + use<'a> {
         let (claim, unexpected) = (claim.clone(), Failure::new("expected Busy from `acquire`"));
         async move {
-            let answer = self.answer(|| self.acquire(&claim)).await?;
+            let answer = self.attempt(&claim).await?;
             self.history.step();
             match answer {
                 Attempt::Busy(busy) => Ok(busy),
@@ -122,7 +130,7 @@ impl RawClient {
         async move {
             loop {
                 let asked = Instant::now();
-                if let Attempt::Held(grant) = self.answer(|| self.acquire(&claim)).await? {
+                if let Attempt::Held(grant) = self.attempt(&claim).await? {
                     return Ok(grant);
                 }
                 let pause = (4 * asked.elapsed()).clamp(Duration::from_millis(1), Duration::from_millis(20));
@@ -147,6 +155,16 @@ impl RawClient {
             }
         };
         self.answer(request).await
+    }
+
+    /// Writes a record, and retries after transient errors.
+    pub(crate) async fn write_record(&self, claim: &Claim, write: &RecordWrite) -> Result<Written, Failure> {
+        self.answer(|| self.backend.write_record(claim, write)).await
+    }
+
+    /// Releases the claim, and retries after transient errors.
+    pub(crate) async fn release_with_retries(&self, claim: &Claim) -> Result<Release, Failure> {
+        self.answer(|| self.backend.release(claim)).await
     }
 
     /// Releases the claim without retrying, because a retry could turn `Removed` into `Absent`.

@@ -94,7 +94,7 @@ impl Scene {
         for client in [&rival, &holder] {
             client.held(&earlier).await?;
         }
-        holder.answer(|| holder.backend.release(&earlier)).await?;
+        holder.release_with_retries(&earlier).await?;
         let claim = short_claim(&test, &earlier.name);
         let Grant { token, lease, .. } = holder.held(&claim).await?;
         Ok(Self { test, holder, rival, claim, token, lease, answered: Moment::now() })
@@ -117,7 +117,7 @@ impl Scene {
         let (stalls, mut was_overdue) = (Stalls::start(), false);
         loop {
             let sent = Moment::now();
-            if let Attempt::Held(grant) = self.rival.answer(|| self.rival.acquire(&next)).await? {
+            if let Attempt::Held(grant) = self.rival.attempt(&next).await? {
                 let after = Moment::now().saturating_since(self.lease.since);
                 if after < length {
                     return Err(Failure::new(format!(
@@ -149,7 +149,7 @@ impl Scene {
 
     async fn write(&self, number: u32, value: &str) -> Result<Written, Failure> {
         let write = write(self.token, number, value);
-        self.holder.answer(|| self.holder.backend.write_record(&self.claim, &write)).await
+        self.holder.write_record(&self.claim, &write).await
     }
 
     async fn write_in_time(&self, value: &str) -> Outcome {
@@ -235,8 +235,8 @@ async fn a_waiter_that_asks_again_keeps_its_place(test: Test) -> Outcome {
         still_running(std::mem::replace(&mut place, renewed))?;
     }
     client.release(&holder).await?;
-    let single_try = client.answer(|| client.acquire(&newcomer)).await?;
-    let first_waiter = client.answer(|| client.acquire(&first)).await?;
+    let single_try = client.attempt(&newcomer).await?;
+    let first_waiter = client.attempt(&first).await?;
     still_running(place)?;
     expect_match!(single_try, Attempt::Busy(_), "two claims were waiting");
     expect_match!(first_waiter, Attempt::Held(_), "the lock was released");
@@ -249,11 +249,11 @@ async fn requests_of_other_claims_move_no_deadline(test: Test) -> Outcome {
     let Scene { test, holder, claim, .. } = &scene;
     for stranger in [test.claim_for(&claim.name, 0.2), test.long_claim(&claim.name)] {
         expect_eq!(holder.renew(&stranger).await?, Renewal::Lost);
-        expect_eq!(holder.answer(|| holder.backend.release(&stranger)).await?, Release::Absent);
+        expect_eq!(holder.release_with_retries(&stranger).await?, Release::Absent);
     }
     let waiter = test.long_claim(&claim.name).queued(true);
-    holder.answer(|| holder.acquire(&waiter)).await?;
-    holder.answer(|| holder.backend.release(&waiter)).await?;
+    holder.attempt(&waiter).await?;
+    holder.release_with_retries(&waiter).await?;
     let beside = test.long_claim(&test.name());
     holder.held(&beside).await?;
     holder.renew(&beside).await?;
@@ -267,7 +267,7 @@ async fn a_busy_attempt_does_not_shorten_the_holders_lease(test: Test) -> Outcom
     let lease = holder.held(&claim).await?.lease;
     for queue in [false, true] {
         let attempt = test.claim(&claim.name).queued(queue);
-        rival.answer(|| rival.acquire(&attempt)).await?;
+        rival.attempt(&attempt).await?;
     }
     sleep(test.lease() + test.grace() + test.fixture().guarantees().expiry_lag).await;
     let renewal = holder.renew(&claim).await?;
@@ -337,7 +337,7 @@ async fn simultaneous_requests_keep_their_own_leases_and_labels(test: Test) -> O
         // Use each lock once, because a backend may leave new locks out of its batches.
         let earlier = test.long_claim(&test.name());
         client.held(&earlier).await?;
-        client.answer(|| client.backend.release(&earlier)).await?;
+        client.release_with_retries(&earlier).await?;
         let claim = if number / 2 % 2 == 0 {
             short_claim(&test, &earlier.name)
         } else {

@@ -115,7 +115,7 @@ async fn one_of_twenty_clients_that_start_together_wins(test: Test) -> Outcome {
             let (client, claim, start) = (client.clone(), test.long_claim(&name), start.clone());
             race.spawn(async move {
                 start.wait().await;
-                let attempt = client.answer(|| client.acquire(&claim)).await?;
+                let attempt = client.attempt(&claim).await?;
                 Ok::<_, Failure>(matches!(attempt, Attempt::Held(_)).then_some((client, claim)))
             });
         }
@@ -123,7 +123,7 @@ async fn one_of_twenty_clients_that_start_together_wins(test: Test) -> Outcome {
         let winners = winners.collect::<Result<Vec<_>, _>>()?;
         expect_eq!(winners.len(), winners.len().clamp(fewest, 1), "the holders after race {round}");
         for (client, claim) in winners {
-            client.answer(|| client.backend.release(&claim)).await?;
+            client.release_with_retries(&claim).await?;
         }
         test.history().step();
         if round % 2 == 1 {

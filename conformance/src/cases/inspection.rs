@@ -108,9 +108,9 @@ async fn a_lock_is_listed_while_it_has_a_live_claim(test: Test) -> Outcome {
     client.busy(&test.long_claim(&evicted.name).queued(true)).await?;
     let record = write(client.held(&free).await?.token, 1, "");
     if guarantees.records {
-        client.answer(|| client.backend.write_record(&free, &record)).await?;
+        client.write_record(&free, &record).await?;
     }
-    client.answer(|| client.backend.release(&free)).await?;
+    client.release_with_retries(&free).await?;
 
     let (mut expected, mut lease) = (vec![evicted.name], Duration::ZERO);
     let can_queue = |shares: &Shares| *shares != Shares::ALL || guarantees.meets(Promise::Fifo);
@@ -123,7 +123,7 @@ async fn a_lock_is_listed_while_it_has_a_live_claim(test: Test) -> Outcome {
         for waiter in [test.claim(&dead), test.long_claim(&waiting)] {
             let waiter = waiter.sharing(shares).queued(true);
             lease = client.held(&test.claim(&waiter.name)).await?.lease.length;
-            client.answer(|| client.acquire(&waiter)).await?;
+            client.attempt(&waiter).await?;
         }
         expected.extend([waiting, held]);
     }

@@ -97,10 +97,7 @@ async fn the_keys_of_a_lock_are_listed(test: Test) -> Outcome {
         let version = RecordVersion::new(client.held(&claim).await?.token, 1);
         for key in keys {
             let write = RecordWrite::new(&**key, &b"value"[..], version);
-            expect_eq!(
-                client.answer(|| client.backend.write_record(&claim, &write)).await?,
-                Written::Written
-            );
+            expect_eq!(client.write_record(&claim, &write).await?, Written::Written);
         }
         client.release(&claim).await?;
     }

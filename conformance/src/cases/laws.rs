@@ -184,7 +184,7 @@ async fn droppable(test: Test) -> Outcome {
         let released = test.claim_for(&test.name(), 20.0);
         let left = test.claim(&test.name());
         poll_times(raw.acquire(&released), polls).await.transpose()?;
-        raw.answer(|| raw.backend.release(&released)).await?;
+        raw.release_with_retries(&released).await?;
         other.held(&test.claim_for(&released.name, 20.0)).await?;
 
         let acquired = poll_times(raw.acquire(&left), polls).await.transpose()?;
@@ -218,7 +218,7 @@ async fn renew_and_release_dropped(test: &Test, raw: &RawClient, other: &RawClie
     poll_times(raw.backend.renew(&claim), polls).await.transpose()?;
     raw.held(&claim).await?;
     poll_times(raw.backend.release(&claim), polls).await.transpose()?;
-    raw.answer(|| raw.backend.release(&claim)).await?;
+    raw.release_with_retries(&claim).await?;
     other.held(&test.claim_for(&claim.name, 20.0)).await?;
     Ok(())
 }

@@ -61,13 +61,13 @@ pub(crate) const CASES: &[Case] = &[
 async fn on_used_lock(test: &Test, client: &RawClient) -> Result<Claim, Failure> {
     let earlier = test.long_claim(&test.name());
     client.held(&earlier).await?;
-    client.answer(|| client.backend.release(&earlier)).await?;
+    client.release_with_retries(&earlier).await?;
     Ok(test.long_claim(&earlier.name))
 }
 
 /// Passes the lock on. The release by another client stands in for the end of the lease.
 async fn pass_on(client: &RawClient, from: &Claim, to: &Claim) -> Result<FencingToken, Failure> {
-    client.answer(|| client.backend.release(from)).await?;
+    client.release_with_retries(from).await?;
     Ok(client.held_eventually(to).await?.token)
 }
 
@@ -81,8 +81,8 @@ async fn one_of_two_interleaved_acquires_wins(test: Test) -> Outcome {
             if is_retry {
                 first.lose_first_request(&one);
             }
-            let paused = first.answer(|| first.acquire(&one));
-            let both = interleave(paused, polls, second.answer(|| second.acquire(&other)));
+            let paused = first.attempt(&one);
+            let both = interleave(paused, polls, second.attempt(&other));
             let Some((paused, between)) = both.await else { break };
             if let Attempt::Held(_) = between? {
                 expect_match!(paused?, Attempt::Busy(_), "another client acquired the lock meanwhile");
@@ -103,13 +103,13 @@ async fn racing_clients_never_take_each_others_lock(test: Test) -> Outcome {
             let start = Instant::now();
             while start.elapsed() < Duration::from_secs(1) {
                 let claim = test.long_claim(&name);
-                if let Attempt::Held(_) = client.answer(|| client.acquire(&claim)).await? {
+                if let Attempt::Held(_) = client.attempt(&claim).await? {
                     expect_match!(
                         client.renew(&claim).await?,
                         Renewal::Kept(_),
                         "right after a grant in a race"
                     );
-                    client.answer(|| client.backend.release(&claim)).await?;
+                    client.release_with_retries(&claim).await?;
                 }
             }
             Outcome::Ok(())
@@ -124,10 +124,10 @@ async fn a_paused_acquire_gets_a_token_above_those_granted_meanwhile(test: Test)
         let one = on_used_lock(&test, &first).await?;
         let other = test.long_claim(&one.name);
         let short_hold = async {
-            let attempt = second.answer(|| second.acquire(&other)).await?;
-            second.answer(|| second.backend.release(&other)).await.map(|_| attempt)
+            let attempt = second.attempt(&other).await?;
+            second.release_with_retries(&other).await.map(|_| attempt)
         };
-        let both = interleave(first.answer(|| first.acquire(&one)), polls, short_hold);
+        let both = interleave(first.attempt(&one), polls, short_hold);
         let Some((paused, between)) = both.await else { break };
         if let (Attempt::Held(later), Attempt::Held(earlier)) = (paused?, between?) {
             expect_above!(later.token, earlier.token, "another client held and released the lock meanwhile");
@@ -166,7 +166,7 @@ async fn a_paused_release_leaves_the_next_holder_alone(test: Test) -> Outcome {
         let claim = test.long_claim(&test.name());
         let next = test.long_claim(&claim.name);
         first.held(&claim).await?;
-        let paused = first.answer(|| first.backend.release(&claim));
+        let paused = first.release_with_retries(&claim);
         let Some((release, passed)) = interleave(paused, polls, pass_on(&second, &claim, &next)).await else {
             break;
         };
@@ -204,7 +204,7 @@ async fn a_dropped_acquire_has_no_effect_after_its_release(test: Test) -> Outcom
     for polls in 1..=MOST_POLLS {
         let claim = test.long_claim(&test.name());
         let answer = poll_times(client.acquire(&claim), polls).await;
-        client.answer(|| client.backend.release(&claim)).await?;
+        client.release_with_retries(&claim).await?;
         names.push(claim.name);
         if answer.is_some() {
             break;

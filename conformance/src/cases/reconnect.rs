@@ -339,7 +339,7 @@ async fn a_closed_backend_connects_again_and_disturbs_no_other_client(test: Test
     other.answer(|| other.backend.ready(&name)).await?;
     other.busy(&rival).await?;
     expect_eq!(holder.held(&claim).await?.token, token);
-    holder.answer(|| holder.backend.release(&claim)).await?;
+    holder.release_with_retries(&claim).await?;
     expect_above!(other.held(&rival).await?.token, token);
     Ok(())
 }

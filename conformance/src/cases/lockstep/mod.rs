@@ -74,6 +74,6 @@ async fn granted_length(test: &Test, client: &RawClient, asked: Duration) -> Res
     let mut claim = test.claim(&test.name());
     claim.lease = asked;
     let length = client.held(&claim).await?.lease.length;
-    client.answer(|| client.backend.release(&claim)).await?;
+    client.release_with_retries(&claim).await?;
     Ok(length)
 }

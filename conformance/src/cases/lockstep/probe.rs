@@ -160,7 +160,7 @@ async fn only_the_holder_writes(stage: &mut Stage<'_>) -> Outcome {
         let version =
             RecordVersion::new(token, if present.token == token.value() { present.write + 1 } else { 1 });
         let write = write(token, version.write, &version.to_string()).expecting(present);
-        let written = client.answer(|| client.backend.write_record(claim, &write)).await?;
+        let written = client.write_record(claim, &write).await?;
         let expected = if state.holds() { Written::Written } else { Written::NotHeld };
         ensure!(written == expected, written, "{expected:?} from `write_record` for {party:?}");
         if state.holds() {

@@ -65,7 +65,7 @@ impl<'a> Stage<'a> {
         if variant.past == Past::Used {
             let (earlier, floor) = (test.long_claim(&name), token_in(Duration::from_secs(3600))?);
             let token = client.held(&earlier).await?.token;
-            client.answer(|| client.backend.release(&earlier)).await?;
+            client.release_with_retries(&earlier).await?;
             let raised = client.raise_token(&name, floor).await?.then_some(FencingToken::new(floor));
             ledger.floor = raised.max(Some(token));
         }
@@ -115,7 +115,7 @@ impl<'a> Stage<'a> {
     pub(super) async fn clear(&mut self) -> Outcome {
         for Entry { client, claim, state, .. } in self.ledger.entries.drain(..).rev() {
             if state != State::Absent {
-                client.answer(|| client.backend.release(&claim)).await?;
+                client.release_with_retries(&claim).await?;
             }
         }
         Ok(())
@@ -172,7 +172,7 @@ impl<'a> Stage<'a> {
     async fn ask(&mut self, index: usize) -> Result<Attempt, Failure> {
         let Entry { client, claim, .. } = &mut self.ledger.entries[index];
         let is_first = !client.sent.lock().contains(&claim.owner);
-        let attempt = client.answer(|| client.acquire(claim)).await?;
+        let attempt = client.attempt(claim).await?;
         // In the engine, a claim that gets the lock with its first request is still fresh when it renews and releases.
         claim.fresh = is_first && matches!(attempt, Attempt::Held(_));
         self.note_stalls();
@@ -272,9 +272,7 @@ impl<'a> Stage<'a> {
                 ensure!(release == expected, release, "{expected:?} from `release` for {party:?}")
             }
             // The failed request may have removed the claim, so the retry may get either answer.
-            (Err(error), _) if error.is_transient() => {
-                _ = client.answer(|| client.backend.release(claim)).await?
-            }
+            (Err(error), _) if error.is_transient() => _ = client.release_with_retries(claim).await?,
             (release, _) => _ = release?,
         }
         *state = State::Absent;
@@ -313,10 +311,10 @@ impl<'a> Stage<'a> {
 /// Checks that a rival cannot take the lock shortly before the holder's lease ends.
 async fn try_near_the_end(lease: Lease, client: &RawClient, rival: &Claim) -> Outcome {
     sleep_into(lease, 0.85).await;
-    if let Attempt::Held(grant) = client.answer(|| client.acquire(rival)).await? {
+    if let Attempt::Held(grant) = client.attempt(rival).await? {
         let left = lease.end().saturating_since(Moment::now());
         ensure!(left.is_zero(), grant, "a rival to find the lock busy for another {left:?}");
-        client.answer(|| client.backend.release(rival)).await?;
+        client.release_with_retries(rival).await?;
     }
     Ok(())
 }

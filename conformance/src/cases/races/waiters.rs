@@ -35,7 +35,7 @@ async fn at_most_one_wins(test: &Test, taken: Option<Shares>, wanted: [Shares; 2
             first.held(&test.long_claim(&name).sharing(taken)).await?;
         }
         let [one, other] = wanted.map(|shares| test.long_claim(&name).sharing(shares));
-        let (one, other) = (first.answer(|| first.acquire(&one)), second.answer(|| second.acquire(&other)));
+        let (one, other) = (first.attempt(&one), second.attempt(&other));
         match if can_pause { interleave(one, polls, other).await } else { Some(tokio::join!(one, other)) } {
             Some((one, other)) => {
                 expect_match!((one?, other?), (Attempt::Busy(_), _) | (_, Attempt::Busy(_)))
@@ -60,8 +60,7 @@ pub(super) async fn claims_that_ask_together_hold_one_after_the_other(test: Test
 async fn take_turns(client: &RawClient, mut claims: Vec<Claim>) -> Outcome {
     let mut last = None;
     while !claims.is_empty() {
-        let attempts =
-            try_join_all(claims.iter().map(|claim| client.answer(|| client.acquire(claim)))).await?;
+        let attempts = try_join_all(claims.iter().map(|claim| client.attempt(claim))).await?;
         let mut grants = attempts.into_iter().enumerate().filter_map(|(index, attempt)| match attempt {
             Attempt::Held(grant) => Some((index, grant.token)),
             _ => None,
@@ -74,7 +73,7 @@ async fn take_turns(client: &RawClient, mut claims: Vec<Claim>) -> Outcome {
         expect_above!(Some(token), last);
         last = Some(token);
         let winner = claims.remove(winner);
-        client.answer(|| client.backend.release(&winner)).await?;
+        client.release_with_retries(&winner).await?;
     }
     Ok(())
 }
@@ -86,10 +85,8 @@ pub(super) async fn a_release_during_a_paused_acquire_is_not_missed(test: Test) 
         let claim = test.long_claim(&test.name());
         let waiting = test.long_claim(&claim.name).queued(true);
         holder.held(&claim).await?;
-        let release = holder.answer(|| holder.backend.release(&claim));
-        let Some((attempt, released)) =
-            interleave(waiter.answer(|| waiter.acquire(&waiting)), polls, release).await
-        else {
+        let release = holder.release_with_retries(&claim);
+        let Some((attempt, released)) = interleave(waiter.attempt(&waiting), polls, release).await else {
             break;
         };
         if let Attempt::Busy(busy) = released.and(attempt)?
@@ -113,7 +110,7 @@ pub(super) async fn a_dropped_wait_has_no_effect_after_its_release(test: Test) -
             holder.held(&claim).await?;
             held.push(claim);
             let is_answered = poll_times(waiter.acquire(&waiting), polls).await.is_some();
-            waiter.answer(|| waiter.backend.release(&waiting)).await?;
+            waiter.release_with_retries(&waiting).await?;
             if is_answered {
                 break;
             }
@@ -122,7 +119,7 @@ pub(super) async fn a_dropped_wait_has_no_effect_after_its_release(test: Test) -
     // Give any dropped requests that are still in flight time to reach the server.
     test.sleep_ttls(0.5).await;
     for claim in held {
-        holder.answer(|| holder.backend.release(&claim)).await?;
+        holder.release_with_retries(&claim).await?;
         holder.held(&test.claim(&claim.name)).await?;
     }
     Ok(())
