@@ -157,6 +157,11 @@ impl RawClient {
         self.answer(request).await
     }
 
+    /// Evicts a holder, and retries after transient errors.
+    pub(crate) async fn evict(&self, name: &Name, owner: Owner) -> Result<bool, Failure> {
+        self.answer(|| self.backend.evict(name, owner)).await
+    }
+
     /// Writes a record, and retries after transient errors.
     pub(crate) async fn write_record(&self, claim: &Claim, write: &RecordWrite) -> Result<Written, Failure> {
         self.answer(|| self.backend.write_record(claim, write)).await

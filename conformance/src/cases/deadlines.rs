@@ -306,7 +306,7 @@ async fn an_eviction_moves_no_deadline(test: Test) -> Outcome {
     let mut scene = Scene::new(test).await?;
     scene.pass_a_third().await;
     let Scene { rival, claim, .. } = &scene;
-    let evicted = rival.answer(|| rival.backend.evict(&claim.name, claim.owner)).await?;
+    let evicted = rival.evict(&claim.name, claim.owner).await?;
     still_running(scene.lease)?;
     expect_eq!(evicted, true);
     scene.ends_on_time().await?;
@@ -325,7 +325,7 @@ async fn an_owner_whose_lease_has_ended_is_not_shown(test: Test) -> Outcome {
         names => expect_eq!(names?, Vec::<Name>::new()),
     }
     expect_eq!(holder.answer(|| holder.backend.status(name)).await?, LockStatus::default());
-    expect_eq!(holder.answer(|| holder.backend.evict(name, *owner)).await?, false);
+    expect_eq!(holder.evict(name, *owner).await?, false);
     Ok(())
 }
 

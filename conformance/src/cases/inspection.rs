@@ -104,7 +104,7 @@ async fn a_lock_is_listed_while_it_has_a_live_claim(test: Test) -> Outcome {
     let name = |state: &str| Name::new(format!("{prefix}/{state}"));
     let (evicted, free) = (test.long_claim(&name("evicted")?), test.long_claim(&name("free")?));
     client.held(&evicted).await?;
-    client.answer(|| client.backend.evict(&evicted.name, evicted.owner)).await?;
+    client.evict(&evicted.name, evicted.owner).await?;
     client.busy(&test.long_claim(&evicted.name).queued(true)).await?;
     let record = write(client.held(&free).await?.token, 1, "");
     if guarantees.records {
@@ -188,7 +188,7 @@ async fn an_eviction_during_a_hand_over_is_kept(test: Test) -> Outcome {
         operator.held(&holder).await?;
         let _notification = client.busy(&waiter).await?;
         operator.release(&holder).await?;
-        let is_evicted = operator.answer(|| operator.backend.evict(&waiter.name, waiter.owner)).await?;
+        let is_evicted = operator.evict(&waiter.name, waiter.owner).await?;
         client.held_eventually(&waiter).await?;
         expect_match!(
             (is_evicted, client.renew(&waiter).await?),

@@ -127,13 +127,13 @@ async fn status_shows_the_live_claims(stage: &mut Stage<'_>) -> Outcome {
 async fn only_holders_are_evicted(stage: &mut Stage<'_>) -> Outcome {
     for index in [stage.ledger.those(State::is_gone), stage.ledger.blocked()].concat() {
         let Entry { party, client, claim, .. } = &mut stage.ledger.entries[index];
-        let is_evicted = client.answer(|| client.backend.evict(&claim.name, claim.owner)).await?;
+        let is_evicted = client.evict(&claim.name, claim.owner).await?;
         ensure!(!is_evicted, is_evicted, "false from `evict` for {party:?}, which does not hold the lock");
     }
     for index in stage.ledger.those(State::holds) {
         let (elsewhere, Entry { party, client, claim, .. }) =
             (stage.test.name(), &mut stage.ledger.entries[index]);
-        let is_evicted = client.answer(|| client.backend.evict(&elsewhere, claim.owner)).await?;
+        let is_evicted = client.evict(&elsewhere, claim.owner).await?;
         ensure!(!is_evicted, is_evicted, "false from `evict` for {party:?} on another lock");
     }
     Ok(())

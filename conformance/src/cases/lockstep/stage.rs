@@ -282,7 +282,7 @@ impl<'a> Stage<'a> {
     async fn evict(&mut self, index: usize) -> Outcome {
         let (other, name, owner) =
             (self.other_client(index), &self.name, self.ledger.entries[index].claim.owner);
-        let is_evicted = other.answer(|| other.backend.evict(name, owner)).await?;
+        let is_evicted = other.evict(name, owner).await?;
         ensure!(is_evicted, is_evicted, "true from `evict`");
         self.ledger.entries[index].state = State::Evicted;
         Ok(())

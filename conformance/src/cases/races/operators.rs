@@ -15,7 +15,7 @@ pub(super) async fn a_paused_eviction_leaves_the_next_holder_alone(test: Test) -
         let claim = test.long_claim(&test.name());
         let next = test.long_claim(&claim.name);
         client.held(&claim).await?;
-        let paused = operator.answer(|| operator.backend.evict(&claim.name, claim.owner));
+        let paused = operator.evict(&claim.name, claim.owner);
         let Some((evicted, passed)) = interleave(paused, polls, pass_on(&client, &claim, &next)).await else {
             break;
         };
@@ -35,7 +35,7 @@ pub(super) async fn a_paused_renewal_undoes_no_eviction(test: Test) -> Outcome {
     for polls in 1..=MOST_POLLS {
         let claim = test.long_claim(&test.name());
         client.held(&claim).await?;
-        let eviction = operator.answer(|| operator.backend.evict(&claim.name, claim.owner));
+        let eviction = operator.evict(&claim.name, claim.owner);
         let Some((renewal, evicted)) = interleave(client.renew(&claim), polls, eviction).await else { break };
         expect_match!((renewal?, evicted?), (Renewal::Kept(_) | Renewal::Evicted, true));
         expect_eq!(client.renew(&claim).await?, Renewal::Evicted);
