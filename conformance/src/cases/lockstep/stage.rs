@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use lock_core::{
     FencingToken, Name,
     backend::{Attempt, Claim, Lease, Moment, Release, Renewal},
@@ -299,7 +300,7 @@ impl<'a> Stage<'a> {
         let rival = async {
             if held { try_near_the_end(lease, client, &test.long_claim(name)).await } else { Ok(()) }
         };
-        tokio::join!(sleep_past(test, self.leases.rounded), rival).1
+        tokio::try_join!(sleep_past(test, self.leases.rounded).map(Ok), rival).map(drop)
     }
 
     fn note_stalls(&mut self) {
