@@ -259,7 +259,7 @@ impl Statements {
 
     /// Returns the statements of `wait.sql`.
     ///
-    /// The second statement selects the owner, the token and the remaining lease of each lock that was handed to this
+    /// The third statement selects the owner, the token and the remaining lease of each lock that was handed to this
     /// client within the last `lately`. With `shares`, it includes shared claims. The last statement blocks on
     /// `taken`, which another session holds. Its last column is 1 if that session has ended.
     ///
@@ -282,7 +282,7 @@ impl Statements {
             read = format!("{read}; {}", with_literals(&self.wait_timeout, &[&timeout, &read, &owners]).0);
             timeout = "@timeout".into();
         }
-        with_literals(&self.wait, &[&lock, &read, &lock, &taken.quoted(), &timeout])
+        with_literals(&self.wait, &[&lock, &read, &lock, &taken.quoted(), &timeout, &timeout])
     }
 
     pub(crate) fn find_unused(&self, limit: u32) -> AssertSqlSafe<String> {

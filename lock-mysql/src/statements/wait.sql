@@ -5,6 +5,10 @@
 -- rows are read, so a KILL QUERY is either followed by a read, or finds no session and is repeated.
 DO RELEASE_LOCK(?);
 
+-- The repeats last at least 63 ms (see `RETRY_PAUSES`). A listener that takes longer to get its user-level lock back
+-- may have missed them all, so it waits only for a second. Not waiting at all would burden an overloaded server.
+SET @repeats_end = SYSDATE(6) + INTERVAL 60000 MICROSECOND;
+
 -- The client inserts `hand_overs.sql` here. Behind a proxy that holds back results, it adds `wait_timeout.sql`.
 ?;
 
@@ -13,4 +17,4 @@ DO RELEASE_LOCK(?);
 -- other SLEEPs, KILLs and logins.
 --
 -- The timeout limits how long this statement keeps a session alive after its client has silently disappeared.
-SELECT GET_LOCK(?, 0), GET_LOCK(?, ?)
+SELECT GET_LOCK(?, 0), GET_LOCK(?, IF(SYSDATE(6) < @repeats_end, ?, LEAST(?, 1)))

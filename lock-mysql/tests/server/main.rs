@@ -26,6 +26,7 @@ mod lock_batches;
 #[path = "../../../lock-sql/tests/support/locked_rows.rs"]
 mod locked_rows;
 mod new_names;
+mod notifications;
 mod pool;
 mod proxies;
 mod records;

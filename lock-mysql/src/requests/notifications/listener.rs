@@ -31,6 +31,9 @@ const READ_PATIENCE: Duration = Duration::from_millis(250);
 /// hand-over can become visible with an earlier timestamp.
 const OVERLAP: Duration = Duration::from_millis(500);
 
+/// The number of the statement in `wait.sql` that returns the hand-overs.
+const READ: usize = 3;
+
 /// The connection that waits for notifications.
 pub(super) struct Listener {
     /// The lock by which other clients find this connection while it waits.
@@ -150,7 +153,7 @@ impl Shared {
             let answer = tokio::select! {
                 biased;
                 answer = answers.try_next() => answer?,
-                () = &mut held_back, if statements < 2 && known.is_none() => {
+                () = &mut held_back, if statements < READ && known.is_none() => {
                     debug!("the listener's results are held back; ending its request");
                     *known = Some(Vec::new());
                     self.notify_through(&self.pool, vec![lock.clone()]).await;
@@ -159,7 +162,7 @@ impl Shared {
             };
             let Some(answer) = answer else { return Ok(()) };
             match answer {
-                Either::Right(row) if statements < 2 => rows.push(row),
+                Either::Right(row) if statements < READ => rows.push(row),
                 Either::Right(waited) => {
                     if waited.try_get_unchecked::<Option<i64>, _>(1)? == Some(1) {
                         let text = "the other connection of the listener has ended";
@@ -168,9 +171,8 @@ impl Shared {
                 }
                 Either::Left(_) => {
                     statements += 1;
-                    // The second statement returns the hand-overs. Deliver them now, because the last statement
-                    // blocks.
-                    if statements == 2 {
+                    // Deliver the hand-overs now, because the last statement blocks.
+                    if statements == READ {
                         self.notify_subscribers(&rows, now)?;
                         *last_read = now;
                         if let Some(known) = known {

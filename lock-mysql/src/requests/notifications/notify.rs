@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The pauses before each retry of a notification that found the listener between two waits. The listener reads the
-/// rows before it blocks again, but that read may have come before the commit.
+/// rows before it blocks again, but that read may have come before the commit. `wait.sql` relies on their sum.
 const RETRY_PAUSES: [Duration; 7] = {
     let ms = Duration::from_millis;
     [ms(0), ms(1), ms(2), ms(4), ms(8), ms(16), ms(32)]

@@ -1,0 +1,57 @@
+//! Tests hand-overs that happen while the listener cannot be interrupted.
+
+use std::time::Duration;
+
+use lock_conformance::relay::Relay;
+use lock_core::backend::{Backend, Shares};
+use lock_mysql::MysqlBackend;
+use sqlx::{Connection, Executor};
+use tokio::{
+    io::AsyncWriteExt,
+    time::{sleep, timeout},
+};
+
+use crate::support::{Kind, Server, TIMEOUT, held, lasting, read_packet, subscribed, until};
+
+const STALL: &str = "DO GET_LOCK('stall', 300)";
+
+/// Returns a client whose listener runs [`STALL`] between reading its hand-overs and waiting.
+async fn stalling_client(server: &Server) -> MysqlBackend {
+    let relay = Relay::through(format!("127.0.0.1:{}", server.port), |mut client, mut server| async move {
+        loop {
+            let (mut packet, wait) = (read_packet(&mut client).await?, b"; SELECT GET_LOCK");
+            if String::from_utf8_lossy(&packet).contains("DO RELEASE_LOCK")
+                && let Some(at) = packet.windows(wait.len()).position(|bytes| bytes == wait)
+            {
+                packet.splice(at..at, format!("; {STALL}").into_bytes());
+                let length = (packet.len() - 4).to_le_bytes();
+                packet[..3].copy_from_slice(&length[..3]);
+            }
+            server.write_all(&packet).await?;
+        }
+    });
+    let port = relay.await.address.rsplit(':').next().unwrap().parse().unwrap();
+    MysqlBackend::connect(server.options().port(port)).await.unwrap()
+}
+
+on_both!(a_listener_that_stalls_after_its_read_misses_no_hand_over);
+async fn a_listener_that_stalls_after_its_read_misses_no_hand_over(kind: Kind) {
+    let server = Server::start(kind, &[]);
+    let direct = server.backend().await;
+    for waiter in [lasting("a"), lasting("b").sharing(Shares::ONE)] {
+        let (stalling, mut obstacle) = (stalling_client(&server).await, server.application().await);
+        obstacle.execute(STALL).await.unwrap();
+        let holder = lasting(waiter.name.as_str());
+        held(&direct, &holder).await;
+        let notification = subscribed(&stalling, &waiter).await;
+        let stalled = || server.sessions(|session| session.statement.starts_with(STALL));
+        until("the listener stalls", || !stalled().is_empty()).await;
+        direct.release(&holder).await.unwrap();
+        // Let the releasing client use up its retries.
+        sleep(Duration::from_millis(500)).await;
+        obstacle.close().await.unwrap();
+        // An ordinary wait of the listener ends by itself only after a minute.
+        timeout(TIMEOUT / 2, notification).await.expect("no notification");
+        held(&stalling, &waiter).await;
+    }
+}
