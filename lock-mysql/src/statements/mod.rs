@@ -30,7 +30,7 @@ use crate::{
     },
 };
 
-/// How long the last statement of `wait.sql` waits.
+/// How long the last statement of `wait.sql` waits at most.
 pub(crate) const WAIT: Duration = Duration::from_mins(1);
 
 /// The step of `acquire_contended.sql` that creates the row of a lock.

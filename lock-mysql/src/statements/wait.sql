@@ -17,4 +17,5 @@ SET @repeats_end = SYSDATE(6) + INTERVAL 60000 MICROSECOND;
 -- other SLEEPs, KILLs and logins.
 --
 -- The timeout limits how long this statement keeps a session alive after its client has silently disappeared.
+-- Unlike NOW, SYSDATE reads the clock after the first GET_LOCK.
 SELECT GET_LOCK(?, 0), GET_LOCK(?, IF(SYSDATE(6) < @repeats_end, ?, LEAST(?, 1)))
