@@ -2,35 +2,30 @@
 
 use std::time::Duration;
 
-use lock_conformance::relay::Relay;
 use lock_core::backend::{Backend, Shares};
 use lock_mysql::MysqlBackend;
 use sqlx::{Connection, Executor};
-use tokio::{
-    io::AsyncWriteExt,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 
-use crate::support::{Kind, Server, TIMEOUT, held, lasting, read_packet, subscribed, until};
+use crate::{
+    proxies::proxy,
+    support::{Kind, Server, TIMEOUT, held, lasting, subscribed, until},
+};
 
 const STALL: &str = "DO GET_LOCK('stall', 300)";
 
 /// Returns a client whose listener runs [`STALL`] between reading its hand-overs and waiting.
 async fn stalling_client(server: &Server) -> MysqlBackend {
-    let relay = Relay::through(format!("127.0.0.1:{}", server.port), |mut client, mut server| async move {
-        loop {
-            let (mut packet, wait) = (read_packet(&mut client).await?, b"; SELECT GET_LOCK");
-            if String::from_utf8_lossy(&packet).contains("DO RELEASE_LOCK")
-                && let Some(at) = packet.windows(wait.len()).position(|bytes| bytes == wait)
-            {
-                packet.splice(at..at, format!("; {STALL}").into_bytes());
-                let length = (packet.len() - 4).to_le_bytes();
-                packet[..3].copy_from_slice(&length[..3]);
-            }
-            server.write_all(&packet).await?;
+    let port = proxy(server, |request| {
+        let wait = b"; SELECT GET_LOCK";
+        if String::from_utf8_lossy(request).contains("DO RELEASE_LOCK")
+            && let Some(at) = request.windows(wait.len()).position(|bytes| bytes == wait)
+        {
+            request.splice(at..at, format!("; {STALL}").into_bytes());
         }
-    });
-    let port = relay.await.address.rsplit(':').next().unwrap().parse().unwrap();
+        true
+    })
+    .await;
     MysqlBackend::connect(server.options().port(port)).await.unwrap()
 }
 

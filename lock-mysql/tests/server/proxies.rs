@@ -24,16 +24,23 @@ use crate::{
 };
 
 /// Starts a proxy, and returns its port. It closes the connection if `forwards` returns `false` for a client's packet.
-async fn proxy(server: &Server, forwards: impl Fn(&[u8]) -> bool + Clone + Send + 'static) -> u16 {
+/// `forwards` gets the packet without its header, and may change it.
+pub(crate) async fn proxy(
+    server: &Server,
+    forwards: impl Fn(&mut Vec<u8>) -> bool + Clone + Send + 'static,
+) -> u16 {
     let relay = Relay::through(format!("127.0.0.1:{}", server.port), move |mut client, mut server| {
         let forwards = forwards.clone();
         async move {
             loop {
-                let packet = read_packet(&mut client).await?;
-                if !forwards(&packet[4..]) {
+                let mut packet = read_packet(&mut client).await?;
+                let mut payload = packet.split_off(4);
+                if !forwards(&mut payload) {
                     // Makes the server close the connection without sending an error first.
                     return server.write_all(&[1, 0, 0, 0, 1]).await;
                 }
+                packet[..3].copy_from_slice(&payload.len().to_le_bytes()[..3]);
+                packet.extend(payload);
                 server.write_all(&packet).await?;
             }
         }
@@ -105,7 +112,7 @@ async fn no_request_matches_the_rule_of_proxysql_for_reads(kind: Kind) {
     let (server, texts) = (Server::start(kind, &[]), Arc::new(Mutex::new(Vec::new())));
     let seen = texts.clone();
     let port = proxy(&server, move |packet| {
-        if let [QUERY | PREPARE, text @ ..] = packet {
+        if let [QUERY | PREPARE, text @ ..] = packet.as_slice() {
             seen.lock().push(String::from_utf8_lossy(text).trim().to_uppercase());
         }
         true
