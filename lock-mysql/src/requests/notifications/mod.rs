@@ -11,7 +11,7 @@
 //! At other times, the `KILL QUERY` finds no session, and its sender repeats it. An unrelated statement is never
 //! interrupted, because nonces are unique and the server frees the lock when the connection closes.
 //!
-//! A listener that stalls for longer than the sender repeats reads the rows again, as `wait.sql` explains.
+//! If the listener stalls for so long that the sender may have given up, it reads the rows again. See `wait.sql`.
 //!
 //! For shared claims, the nonce is stored in each claim's own row, because one transaction can admit many claims.
 //!
