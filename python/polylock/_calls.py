@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import atexit
+import contextlib
 import threading
 from collections.abc import Callable
 from typing import TypeVar
@@ -46,6 +47,12 @@ async def run_async(call: _native.Call[T], when_slow: Callable[[], None] | None 
         cancel()
         if timer:
             timer.cancel()
+
+
+def run_release(call: _native.Call[None]) -> None:
+    """Runs a release. If a greenlet wakes up here in a forked child, the parent completes the release."""
+    with contextlib.suppress(Stale):
+        run(call)
 
 
 def ask(make: Callable[[], _native.Call[T]], when_slow: Callable[[], None] | None = None) -> T:

@@ -4,7 +4,7 @@ from datetime import timedelta
 from types import FrameType
 from typing import TypeVar
 
-from ._calls import run, run_async
+from ._calls import run, run_async, run_release
 from ._errors import Error
 from ._hold import Hold
 from ._owner import current_task
@@ -71,7 +71,7 @@ class Guard(Exits):
         answer, in which case polylock keeps trying in the background.
         """
         if call := self._native.release():
-            run(call)
+            run_release(call)
 
     async def release_async(self) -> None:
         """The asyncio version of `release`. Once it has started, cancellation does not stop the release."""

@@ -11,7 +11,7 @@ from contextvars import ContextVar
 from typing import Any, TypeVar
 
 from . import _native
-from ._calls import run, run_async
+from ._calls import run_async, run_release
 from ._errors import Error, LockLost
 from ._frames import MovableBlock
 from ._logs import logger
@@ -144,7 +144,7 @@ class Hold:
         """Releases the lock at the end of a block. `error` is the block's exception, if any."""
         if call := self._end(error):
             try:
-                run(call)
+                run_release(call)
             except Error as problem:
                 if self._must_raise(problem, error):
                     raise

@@ -64,6 +64,40 @@ def test_a_repeating_greenlet_goes_on_in_the_child_of_a_parent_that_blocks(redis
     assert "done" in redis.outcomes(name)
 
 
+@pytest.mark.parametrize("library", PATCHES)
+@pytest.mark.parametrize(
+    "work",
+    [
+        "with locks.lock(name): ending.set()",
+        "with locks.once(name, key='a'): ending.set()",
+        "guard = locks.lock(name).acquire(); ending.set(); guard.release()",
+        "once = locks.once(name, per=1); once.repeat(lambda: once.stop() or ending.set())",
+    ],
+    ids=["block", "job", "guard", "repeat"],
+)
+def test_a_release_that_is_under_way_during_a_fork_does_not_fail_in_the_child(redis, name, library, work):
+    source = f"""
+        {PATCHES[library]}
+        import threading
+        ending, ended = threading.Event(), threading.Event()
+
+        def work():
+            try:
+                {work}
+            finally:
+                ended.set()
+
+        spawn(work)
+        ending.wait()
+        child = os.fork()
+        assert not ended.is_set()
+        ended.wait()
+        if child:
+            print(os.waitpid(child, 0)[1], locks.lock(name).locked())
+    """
+    assert redis.run_python(source, name) == "0 False\n"
+
+
 def test_fork_waits_for_the_thread_that_logs(redis: Server, name: str) -> None:
     source = """
         import logging, threading
