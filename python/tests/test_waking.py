@@ -51,6 +51,9 @@ def test_a_repeating_greenlet_goes_on_in_the_child_of_a_parent_that_blocks(redis
     source = f"""
         wait_for_child = os.waitpid
         {PATCHES["gevent"]}
+        # If the parent is claiming the job at the fork, the child has to wait for a ttl, and warns of that.
+        import logging
+        logging.getLogger("polylock").addFilter(lambda it: "the job has missed" not in it.getMessage())
         once = locks.once(name, per=1, ttl=3)
         parent = os.getpid()
         timer = spawn(once.repeat, lambda: os.getpid() == parent or once.stop())

@@ -67,7 +67,9 @@ fn run_suite(
     let mut pytest = isolated(&environment.command("pytest")?);
     pytest.current_dir(&output).arg(folder.join("tests")).arg("--junit-xml").arg(&results);
     pytest.arg("-o").arg(format!("pythonpath={:?}", workspace::root().join("xtask/src/test")));
-    pytest.args(["-p", "paused_gc", "-p", "repeated_tests", "-p", "small_shm"]);
+    // pytest does not explain a failed assertion in `support.py`, so a child's output is only in the local variables.
+    pytest.arg("--showlocals");
+    pytest.args(["-p", "blocked_parent", "-p", "paused_gc", "-p", "repeated_tests", "-p", "small_shm"]);
     pytest.args(newer.iter().map(|(_, folder)| format!("--newer-suite={}/tests", folder.display())));
     for (_, test, reason) in EXCLUDED.iter().chain(also_excluded).filter(|(release, ..)| release == name) {
         eprintln!("{test} of {name} is excluded: {reason}");
