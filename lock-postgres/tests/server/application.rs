@@ -82,8 +82,7 @@ async fn no_lock_is_acquired_inside_a_transaction_that_the_application_left_open
 #[tokio::test(flavor = "multi_thread")]
 async fn all_connections_have_the_role_of_the_pool() {
     let server = &Postgres::start(&[]).unwrap();
-    let role =
-        "SET password_encryption = md5; CREATE ROLE web LOGIN NOINHERIT PASSWORD 'secret' IN ROLE locks";
+    let role = "CREATE ROLE web LOGIN NOINHERIT PASSWORD 'secret' IN ROLE locks";
     server.sql(role).unwrap();
     let pool = PgPoolOptions::new().max_connections(1).after_connect(|connection, _| {
         Box::pin(async move { sqlx::raw_sql("SET ROLE locks").execute(connection).await.map(drop) })
