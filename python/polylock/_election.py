@@ -23,7 +23,7 @@ class Leadership(Guard):
 
     def proclaim(self, address: str) -> None:
         """Publishes a new address without giving up the leadership."""
-        run(self._native.proclaim(address))
+        ask(lambda: self._native.proclaim(address))
 
     async def proclaim_async(self, address: str) -> None:
         """The asyncio version of `proclaim`."""

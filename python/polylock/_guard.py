@@ -4,7 +4,7 @@ from datetime import timedelta
 from types import FrameType
 from typing import TypeVar
 
-from ._calls import run, run_async, run_release
+from ._calls import ask, run_async, run_release
 from ._errors import Error
 from ._hold import Hold
 from ._owner import current_task
@@ -58,7 +58,7 @@ class Guard(Exits):
 
     def sleep(self, time: Duration) -> None:
         """Sleeps for `time`, but raises `LockLost` as soon as the lock is lost or released."""
-        run(self._native.sleep(time))
+        ask(lambda: self._native.sleep(time))
 
     async def sleep_async(self, time: Duration) -> None:
         """The asyncio version of `sleep`."""

@@ -9,6 +9,7 @@ from typing import Any, Protocol, TypeVar, cast
 from . import _logs, _names, _native, _reports, _work
 from ._calls import run, run_async
 from ._election import Election
+from ._errors import Stale
 from ._guard import Duration
 from ._hold import all_holds, within_jobs
 from ._lock import Lock
@@ -279,7 +280,10 @@ class Locks:
         leases expire.
         """
         call = self._close(wait, lambda owner: owner.is_on_this_thread)
-        return run(call) if call else []
+        try:
+            return run(call) if call else []
+        except Stale:  # This greenlet has woken up in a forked child, which has a session of its own.
+            return self.close(wait)
 
     async def close_async(self, wait: Duration = 0) -> list[str]:
         """The asyncio version of `close`."""

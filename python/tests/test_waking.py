@@ -67,38 +67,52 @@ def test_a_repeating_greenlet_goes_on_in_the_child_of_a_parent_that_blocks(redis
     assert "done" in redis.outcomes(name)
 
 
-@pytest.mark.parametrize("library", PATCHES)
-@pytest.mark.parametrize(
-    "work",
-    [
-        "with locks.lock(name): ending.set()",
-        "with locks.once(name, key='a'): ending.set()",
-        "guard = locks.lock(name).acquire(); ending.set(); guard.release()",
-        "once = locks.once(name, per=1); once.repeat(lambda: once.stop() or ending.set())",
-    ],
-    ids=["block", "job", "guard", "repeat"],
-)
-def test_a_release_that_is_under_way_during_a_fork_does_not_fail_in_the_child(redis, name, library, work):
+def fork_during(redis, name, library, work):
+    """Forks while a greenlet is in the call that follows `ready.set()`. Returns that call's outcomes."""
     source = f"""
+        os.environ["EVENTLET_HUB"] = "poll"  # The default hub would share its epoll instance with the child.
         {PATCHES[library]}
-        import threading
-        ending, ended = threading.Event(), threading.Event()
+        import queue, threading
+        ready, outcomes = threading.Event(), queue.Queue()
 
         def work():
             try:
                 {work}
-            finally:
-                ended.set()
+                outcomes.put("ok")
+            except Exception as error:
+                outcomes.put(type(error).__name__)
 
         spawn(work)
-        ending.wait()
+        ready.wait()
         child = os.fork()
-        assert not ended.is_set()
-        ended.wait()
-        if child:
-            print(os.waitpid(child, 0)[1], locks.lock(name).locked())
+        assert outcomes.empty()
+        outcome = outcomes.get()
+        assert child == 0 or os.waitpid(child, 0)[1] == 0
+        print(outcome)
     """
-    assert redis.run_python(source, name) == "0 False\n"
+    return dict(zip(["child", "parent"], redis.run_python(source, name).split(), strict=True))
+
+
+@pytest.mark.parametrize("library", PATCHES)
+@pytest.mark.parametrize(
+    "work",
+    [
+        "with locks.lock(name): ready.set()",
+        "with locks.once(name, key='a'): ready.set()",
+        "guard = locks.lock(name).acquire(); ready.set(); guard.release()",
+        "once = locks.once(name, per=1); once.repeat(lambda: once.stop() or ready.set())",
+        "locks.status(name); ready.set(); assert locks.close() == []",
+    ],
+    ids=["block", "job", "guard", "repeat", "close"],
+)
+def test_a_release_that_is_under_way_during_a_fork_does_not_fail_in_the_child(redis, name, library, work):
+    assert fork_during(redis, name, library, work) == {"child": "ok", "parent": "ok"}
+
+
+@pytest.mark.parametrize("call", ["sleep(0.1)", "proclaim('new')"])
+def test_a_guard_that_is_in_use_during_a_fork_reports_a_loss_in_the_child(redis, name, call):
+    work = f"with locks.election(name).campaign('old') as guard: ready.set(); guard.{call}"
+    assert fork_during(redis, name, "gevent", work) == {"child": "LockLost", "parent": "ok"}
 
 
 def test_fork_waits_for_the_thread_that_logs(redis: Server, name: str) -> None:
