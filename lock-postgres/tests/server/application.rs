@@ -82,7 +82,8 @@ async fn no_lock_is_acquired_inside_a_transaction_that_the_application_left_open
 #[tokio::test(flavor = "multi_thread")]
 async fn all_connections_have_the_role_of_the_pool() {
     let server = &Postgres::start(&[]).unwrap();
-    let role = "CREATE ROLE web LOGIN NOINHERIT PASSWORD 'secret' IN ROLE locks";
+    let role =
+        "SET password_encryption = md5; CREATE ROLE web LOGIN NOINHERIT PASSWORD 'secret' IN ROLE locks";
     server.sql(role).unwrap();
     let pool = PgPoolOptions::new().max_connections(1).after_connect(|connection, _| {
         Box::pin(async move { sqlx::raw_sql("SET ROLE locks").execute(connection).await.map(drop) })
@@ -106,7 +107,8 @@ async fn tls_that_is_asked_for_is_used_although_the_pool_has_none() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn renewals_use_the_password_that_the_pool_has_now() {
-    let server = &Postgres::start(&[]).unwrap();
+    // On a busy machine, the unoptimised SCRAM logins of repeated renewals would starve each other.
+    let server = &Postgres::start(&["password_encryption=md5"]).unwrap();
     server.sql("CREATE ROLE rotated LOGIN PASSWORD 'old' IN ROLE locks").unwrap();
     let login = PgConnectOptions::new().host("127.0.0.1").port(server.address().port());
     let login = login.database("locks").username("rotated").ssl_mode(PgSslMode::Disable);
@@ -172,7 +174,10 @@ async fn behind_a_pooler_waiting_claims_poll() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pooler_that_looks_up_users_is_not_taken_for_the_server() {
     let pooler = PgBouncer::start().unwrap();
-    pooler.server.sql("CREATE ROLE guest LOGIN PASSWORD 'secret' IN ROLE locks").unwrap();
+    pooler
+        .server
+        .sql("SET password_encryption = md5; CREATE ROLE guest LOGIN PASSWORD 'secret' IN ROLE locks")
+        .unwrap();
     let options = PostgresOptions::new("127.0.0.1", "looked_up", "guest").port(pooler.address().port());
     let options = options.password("secret").without_tls().connect_timeout(TIMEOUT);
     assert_eq!(PostgresBackend::connect(options).await.unwrap().guarantees().wakeup, Wakeup::Poll);

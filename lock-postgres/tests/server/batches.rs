@@ -43,7 +43,7 @@ async fn a_lock_with_trouble_harms_no_other_in_its_batch() {
     lock_batches::a_lock_with_trouble_harms_no_other(backends, expire, lock_row).await;
 
     // Locks must also work for a user who may call the procedures, but lacks the table privileges that a batch needs.
-    let grants = "CREATE ROLE guest LOGIN PASSWORD 'secret';
+    let grants = "SET password_encryption = md5; CREATE ROLE guest LOGIN PASSWORD 'secret';
         GRANT USAGE ON SCHEMA polylock TO guest;
         ALTER PROCEDURE polylock.acquire SECURITY DEFINER;
         ALTER PROCEDURE polylock.release SECURITY DEFINER";
@@ -86,7 +86,7 @@ async fn a_refused_name_costs_no_connection_and_no_later_batch() {
     let server = &Postgres::start(&[]).unwrap();
     let number = |query| server.sql(query).unwrap().trim().parse::<u32>().unwrap();
     drop(backend(server, "locks").await);
-    let policy = "CREATE ROLE guest LOGIN PASSWORD 'secret';
+    let policy = "SET password_encryption = md5; CREATE ROLE guest LOGIN PASSWORD 'secret';
         GRANT USAGE ON SCHEMA polylock TO guest; GRANT ALL ON ALL TABLES IN SCHEMA polylock TO guest;
         ALTER TABLE polylock.locks ENABLE ROW LEVEL SECURITY;
         CREATE POLICY allowed ON polylock.locks USING (name <> 'some50')";

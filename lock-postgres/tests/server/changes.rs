@@ -100,7 +100,9 @@ async fn a_client_that_loses_its_password_keeps_tls() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_url_file_can_change_the_user_but_not_the_database() {
     let server = &Postgres::start(&[]).unwrap();
-    server.sql("CREATE ROLE next LOGIN PASSWORD 'second' IN ROLE locks").unwrap();
+    server
+        .sql("SET password_encryption = md5; CREATE ROLE next LOGIN PASSWORD 'second' IN ROLE locks")
+        .unwrap();
     let file = file_beside(server);
     // Without a path, the database has the name of the user.
     for (path, sessions) in [("", "locks\tlocks\n"), ("/locks", "next\tlocks\n")] {

@@ -51,7 +51,9 @@ async fn a_candidate_has_two_connections_and_can_lead_on_a_full_server() {
         || sessions(server, "query LIKE '%LISTEN%'").len() == 1 && sessions(server, "true").len() == 2;
     let change = "ALTER ROLE locks CONNECTION LIMIT 0; UPDATE polylock.locks SET deadline = 'epoch'";
     let change = || drop(server.sql(change).unwrap());
-    server.sql("CREATE ROLE backup LOGIN PASSWORD 'secret' IN ROLE locks").unwrap();
+    server
+        .sql("SET password_encryption = md5; CREATE ROLE backup LOGIN PASSWORD 'secret' IN ROLE locks")
+        .unwrap();
     let lock_records = async || {
         let mut backup =
             PgConnection::connect(&crate::url(server).replace("//locks", "//backup")).await.unwrap();

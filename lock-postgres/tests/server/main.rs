@@ -130,7 +130,7 @@ async fn a_dropped_schema_is_created_again() {
 async fn the_documented_permissions_are_enough() {
     let server = &Postgres::start(&[UTC]).unwrap();
     let options = options(server, "guest", "restricted");
-    server.sql("CREATE ROLE guest LOGIN PASSWORD 'secret'").unwrap();
+    server.sql("SET password_encryption = md5; CREATE ROLE guest LOGIN PASSWORD 'secret'").unwrap();
     let error = PostgresBackend::connect(options.clone()).await.unwrap_err();
     let text = error.to_string();
     assert_eq!(error.kind(), ErrorKind::Denied, "{text}");
@@ -170,9 +170,8 @@ async fn the_documented_permissions_are_enough() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_settings_of_a_role_do_not_matter() {
     let server = &Postgres::start(&[]).unwrap();
-    server
-        .sql("CREATE ROLE strange LOGIN PASSWORD 'secret'; GRANT CREATE ON DATABASE locks TO strange")
-        .unwrap();
+    server.sql("SET password_encryption = md5; CREATE ROLE strange LOGIN PASSWORD 'secret'").unwrap();
+    server.sql("GRANT CREATE ON DATABASE locks TO strange").unwrap();
     for setting in [
         "default_transaction_isolation = 'serializable'",
         "synchronous_commit = off",

@@ -72,7 +72,7 @@ async fn prepared_statements_time_out_on_a_locked_table_and_survive_a_new_schema
 async fn a_user_without_table_permissions_falls_back_to_the_procedures() {
     let server = &Postgres::start(&[]).unwrap();
     drop(backend(server, "polylock").await);
-    let grants = "CREATE ROLE guest LOGIN PASSWORD 'secret';
+    let grants = "SET password_encryption = md5; CREATE ROLE guest LOGIN PASSWORD 'secret';
         GRANT USAGE ON SCHEMA polylock TO guest;
         ALTER PROCEDURE polylock.acquire SECURITY DEFINER;
         ALTER PROCEDURE polylock.release SECURITY DEFINER";

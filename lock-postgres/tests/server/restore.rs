@@ -33,7 +33,8 @@ async fn connect(server: &Postgres, user: &str) -> Result<PostgresBackend> {
 fn with_old_procedures() -> Postgres {
     let server = Postgres::start(&[]).unwrap();
     let old = options(&server, "locks", "polylock").migration().replace("(name) DO NOTHING", "DO NOTHING");
-    let guest = "CREATE ROLE guest LOGIN PASSWORD 'secret'; GRANT USAGE ON SCHEMA polylock TO guest;
+    let guest = "SET password_encryption = md5; CREATE ROLE guest LOGIN PASSWORD 'secret';
+        GRANT USAGE ON SCHEMA polylock TO guest;
         GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA polylock TO guest";
     server.sql(&(old + guest)).unwrap();
     server

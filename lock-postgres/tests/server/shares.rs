@@ -60,7 +60,8 @@ async fn a_user_who_may_not_migrate_keeps_exclusive_locks() {
     let migration = options(server, "guest", "polylock").migration();
     let grants = include_str!("../../README.md").lines().filter(|line| line.starts_with("GRANT "));
     let grants: Vec<_> = grants.map(|line| line.replace("locks;", "guest;")).collect();
-    server.sql(&format!("CREATE ROLE guest LOGIN PASSWORD 'secret'; {migration} {WITHOUT_SHARES}")).unwrap();
+    server.sql("SET password_encryption = md5; CREATE ROLE guest LOGIN PASSWORD 'secret'").unwrap();
+    server.sql(&format!("{migration} {WITHOUT_SHARES}")).unwrap();
     server.sql(&grants[..2].concat()).unwrap();
     let backend = connect(server, "guest").await;
     shared_locks::only_exclusive_locks_work(&backend).await;

@@ -196,8 +196,6 @@ impl Postgres {
         command.arg("--dynamic_shared_memory_type=mmap");
         // Syncing is unnecessary, because the tests kill only the server and never crash the machine.
         command.args(["--fsync=off", "--full_page_writes=off", "--min_wal_size=2MB", "--max_wal_size=16MB"]);
-        // Give new roles MD5 passwords too. On a busy machine, unoptimised SCRAM logins exceed the connect timeout.
-        command.arg("--password_encryption=md5");
         command.args(&self.options);
         self.process.start(command, || self.is_ready())
     }
@@ -243,7 +241,9 @@ impl Server for Postgres {
     }
 
     fn change_password(&self) -> io::Result<()> {
-        self.process.password_file().change(|new| self.sql(&format!("ALTER ROLE locks PASSWORD '{new}'")))
+        self.process.password_file().change(|new| {
+            self.sql(&format!("SET password_encryption = md5; ALTER ROLE locks PASSWORD '{new}'"))
+        })
     }
 
     fn command(&self, words: &[&str]) -> io::Result<String> {
