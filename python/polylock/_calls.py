@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import atexit
-import contextlib
 import threading
 from collections.abc import Callable
-from typing import TypeVar
+from typing import TypeVar, overload
 
 from . import _logs, _native, _waiting
 from ._errors import Closed, LockLost, Stale
@@ -49,17 +48,18 @@ async def run_async(call: _native.Call[T], when_slow: Callable[[], None] | None 
             timer.cancel()
 
 
-def run_release(call: _native.Call[None]) -> None:
-    """Runs a release. If a greenlet wakes up here in a forked child, the parent completes the release."""
-    with contextlib.suppress(Stale):
-        run(call)
+@overload
+def ask(make: Callable[[], _native.Call[T]], when_slow: Callable[[], None] | None = None) -> T: ...
+@overload
+def ask(make: Callable[[], _native.Call[T] | None]) -> T | None: ...
+def ask(make: Callable[[], _native.Call[T] | None], when_slow: Callable[[], None] | None = None) -> T | None:
+    """Creates and runs a call, and starts over whenever the call raises `Stale`.
 
-
-def ask(make: Callable[[], _native.Call[T]], when_slow: Callable[[], None] | None = None) -> T:
-    """Creates and runs a call, and starts over whenever the call raises `Stale`."""
+    `make` returns `None` if there is nothing to wait for, as for a release in a forked child.
+    """
     while True:
         try:
-            return run(make(), when_slow)
+            return run(call, when_slow) if (call := make()) else None
         except Stale:
             continue
 

@@ -4,7 +4,7 @@ from datetime import timedelta
 from types import FrameType
 from typing import TypeVar
 
-from ._calls import ask, run_async, run_release
+from ._calls import ask, run_async
 from ._errors import Error
 from ._hold import Hold
 from ._owner import current_task
@@ -70,8 +70,7 @@ class Guard(Exits):
         Raises `LockLost` if the lock had already been lost. Raises `Unavailable` if the server does not
         answer, in which case polylock keeps trying in the background.
         """
-        if call := self._native.release():
-            run_release(call)
+        ask(self._native.release)
 
     async def release_async(self) -> None:
         """The asyncio version of `release`. Once it has started, cancellation does not stop the release."""

@@ -11,7 +11,7 @@ from contextvars import ContextVar
 from typing import Any, TypeVar
 
 from . import _native
-from ._calls import run_async, run_release
+from ._calls import ask, run_async
 from ._errors import Error, LockLost
 from ._frames import MovableBlock
 from ._logs import logger
@@ -142,12 +142,11 @@ class Hold:
 
     def leave(self, error: BaseException | None) -> None:
         """Releases the lock at the end of a block. `error` is the block's exception, if any."""
-        if call := self._end(error):
-            try:
-                run_release(call)
-            except Error as problem:
-                if self._must_raise(problem, error):
-                    raise
+        try:
+            ask(lambda: self._end(error))
+        except Error as problem:
+            if self._must_raise(problem, error):
+                raise
 
     async def leave_async(self, error: BaseException | None) -> None:
         watch, self._watch = self._watch, None

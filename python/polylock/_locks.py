@@ -7,9 +7,8 @@ from collections.abc import Callable, Iterable
 from typing import Any, Protocol, TypeVar, cast
 
 from . import _logs, _names, _native, _reports, _work
-from ._calls import run, run_async
+from ._calls import ask, run, run_async
 from ._election import Election
-from ._errors import Stale
 from ._guard import Duration
 from ._hold import all_holds, within_jobs
 from ._lock import Lock
@@ -279,11 +278,7 @@ class Locks:
         Returns the names of the locks whose release the server did not confirm. They stay taken until their
         leases expire.
         """
-        call = self._close(wait, lambda owner: owner.is_on_this_thread)
-        try:
-            return run(call) if call else []
-        except Stale:  # This greenlet has woken up in a forked child, which has a session of its own.
-            return self.close(wait)
+        return ask(lambda: self._close(wait, lambda owner: owner.is_on_this_thread)) or []
 
     async def close_async(self, wait: Duration = 0) -> list[str]:
         """The asyncio version of `close`."""
