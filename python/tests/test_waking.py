@@ -87,7 +87,9 @@ def fork_during(redis, name, library, work):
         child = os.fork()
         assert outcomes.empty()
         outcome = outcomes.get()
-        assert child == 0 or os.waitpid(child, 0)[1] == 0
+        if child:
+            assert os.waitpid(child, 0)[1] == 0
+            assert not polylock.connect(os.environ["POLYLOCK_URL"]).lock(name).locked()
         print(outcome)
     """
     return dict(zip(["child", "parent"], redis.run_python(source, name).split(), strict=True))
