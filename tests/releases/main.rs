@@ -48,3 +48,5 @@ mod v0_1_5;
 #[cfg(feature = "memory")]
 mod v0_1_6;
 mod v0_1_7;
+#[cfg(feature = "memory")]
+mod v0_1_8;
