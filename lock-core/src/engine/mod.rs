@@ -6,7 +6,7 @@
 //! 2. `local_queue` lines up the tasks of this process that want the same lock.
 //! 3. `flow` decides when a request may be sent, and `requests` sends it with a timeout.
 //! 4. `waiting` handles the answer, and retries while the lock is busy.
-//! 5. `held_lock` keeps the state of a granted lock, and `renewal` extends its lease.
+//! 5. `held_lock` owns a granted lock, `lock_state` decides whether it is still held, and `renewal` extends its lease.
 //! 6. `cleanup` releases the claims of dropped guards and cancelled acquires.
 //! 7. `shutdown` makes an exiting program wait for those releases.
 
@@ -18,6 +18,7 @@ mod flow;
 mod held_lock;
 mod lazy;
 mod local_queue;
+mod lock_state;
 mod names;
 mod observer;
 mod records;
@@ -35,8 +36,9 @@ use tokio_util::task::TaskTracker;
 
 use self::{cleanup::Cleanup, flow::Flow, local_queue::LocalQueues, renewal::Renewals};
 pub(crate) use self::{
-    held_lock::{HeldLock, LockState},
+    held_lock::HeldLock,
     lazy::LazyBackend,
+    lock_state::LockState,
     observer::{Observer, Stopwatch},
     requests::Requests,
     settings::Settings,

@@ -2,7 +2,7 @@ use std::{future::Future, time::Duration};
 
 use tracing::debug;
 
-use super::{held_lock::LockState, timeout::should_double};
+use super::{lock_state::LockState, timeout::should_double};
 use crate::{
     Ended, Error, Loss, Name, Result,
     backend::{Backoff, RecordWrite, Shares, Written},

@@ -33,7 +33,7 @@ use tokio::{runtime::Handle, sync::watch};
 use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
-use super::{Closing, HeldLock, close_called, held_lock::LockState};
+use super::{Closing, HeldLock, close_called, lock_state::LockState};
 use crate::{
     Ended, Loss, Result,
     backend::{Backoff, Clock, Moment, Mutex, RenewSignal, Renewal, random_part},

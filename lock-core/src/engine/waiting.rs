@@ -32,7 +32,7 @@ use tokio::sync::oneshot;
 use tracing::debug;
 
 use super::{
-    Engine, HeldLock, Settings, cleanup::ReleaseOnDrop, close_called, closed, local_queue::Head,
+    Engine, HeldLock, LockState, Settings, cleanup::ReleaseOnDrop, close_called, closed, local_queue::Head,
     timeout::should_double,
 };
 use crate::{
@@ -225,13 +225,13 @@ impl Waiter {
         self.check_lease(&grant, now)?;
         let claim = self.claim.take().ok_or_else(held_already)?;
         let found_free = claim.claim.fresh;
-        let lock = HeldLock::new(
+        let lock = HeldLock::new(LockState::new(
             claim,
             grant.token,
             grant.lease,
             self.settings.clone(),
             self.engine.requests.clone(),
-        );
+        ));
         self.engine.renewals.add(&lock, &self.engine.closing, grant.renew_signal, now);
         if self.settings.shares == Shares::ALL {
             self.head.acquired(lock.end_token(), found_free);

@@ -1,0 +1,348 @@
+//! The state of a lock that this process has acquired.
+//!
+//! A guard owns a [`HeldLock`](super::HeldLock), and shares its [`LockState`] with the renewal task. The lock's *deadline*,
+//! `valid_until`, is the end of the last confirmed lease minus the grace period, the clock drift and the margin.
+//!
+//! # States
+//!
+//! - **Offered.** A waiting task has acquired the lock, but the caller has not polled its future since. If the caller
+//!   does not accept the lock within a lease, the renewal task releases it. A lock that is acquired in the caller's own
+//!   task skips this state.
+//! - **Held.** The holder may work. Each confirmed renewal sets a new deadline.
+//! - **Closing.** `Locks::close` was called. The holder sees [`Loss::Closed`], but the lock is still renewed and can
+//!   still write records until `close` times out, so that the holder can finish safely.
+//! - **Ended.** The lock was released or lost. This can happen in any other state, and is final.
+//!
+//! # Invariants
+//!
+//! - Every check of whether the lock is held goes through `LockState::change`, which first compares the clock with the
+//!   deadline. An expired lock is therefore reported as lost even if no timer has fired, as after a suspend.
+//! - Checking the deadline and extending the lease use the same mutex, so a late renewal cannot revive a lock that any
+//!   thread has seen as lost.
+//! - The end of a lock is counted and logged exactly once, by the thread that ends it.
+//! - Ending a lock is separate from releasing its claim. Either the guard or a background task takes the claim out of
+//!   the state, so only one of them releases it.
+
+use std::{
+    sync::{Arc, MutexGuard, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, warn};
+
+use super::{Settings, Stopwatch, cleanup::ReleaseOnDrop, requests::Requests};
+use crate::{
+    Ended, Error, ErrorKind, FencingToken, Loss,
+    backend::{Claim, Lease, Moment, Mutex},
+    events::EventKind,
+};
+
+/// The state that a guard shares with its renewal task.
+#[derive(Debug)]
+pub(crate) struct LockState {
+    pub(crate) claim: Claim,
+    pub(crate) token: FencingToken,
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) requests: Arc<Requests>,
+    changing: Mutex<Changing>,
+    /// A token that is cancelled when the holder must stop, for any reason.
+    end: CancellationToken,
+    /// A signal that fires when renewals stop. After [`close`](Self::close), it fires later than `end` is cancelled.
+    lease_end: Notify,
+    guard_dropped: Notify,
+    /// The number of record writes started so far. Each write holds this mutex, so that writes arrive in order.
+    pub(crate) writes: tokio::sync::Mutex<u32>,
+    /// A mutex that each renewal holds while it is in flight.
+    pub(crate) renewing: Arc<tokio::sync::Mutex<()>>,
+}
+
+#[derive(Debug)]
+struct Changing {
+    lease: Lease,
+    valid_until: Moment,
+    ended: Option<Ended>,
+    /// Whether `Locks::close` has told the holder to stop. The lock is still renewed until `ended` is set.
+    is_closed: bool,
+    /// The reason why renewals are failing. A successful renewal clears it.
+    renewal_error: Option<Error>,
+    /// When the lock was offered to the caller of `acquire`, or `None` once the caller has accepted it.
+    offered: Option<Moment>,
+    /// The claim, until the guard or the renewal task takes it in order to release it.
+    claim: Option<ReleaseOnDrop>,
+    /// A stopwatch that measures how long the lock is held, if the application has set an observer.
+    stopwatch: Option<Box<Stopwatch>>,
+}
+
+impl Changing {
+    fn ended_for_holder(&self) -> Option<Ended> {
+        if self.is_closed { Some(Ended::Lost(Loss::Closed)) } else { self.ended }
+    }
+}
+
+impl LockState {
+    pub(super) fn new(
+        mut to_release: ReleaseOnDrop,
+        token: FencingToken,
+        lease: Lease,
+        settings: Arc<Settings>,
+        requests: Arc<Requests>,
+    ) -> Arc<Self> {
+        let claim = to_release.claim.clone();
+        let renewing = Arc::<tokio::sync::Mutex<()>>::default();
+        to_release.set_renewal_mutex(renewing.clone());
+        debug!(name = %claim.name, owner = ?claim.owner, %token, "acquired the lock");
+        requests.counters.held.fetch_add(1, Relaxed);
+        requests.counters.acquired.fetch_add(1, Relaxed);
+        requests.warn_of_short_lease(&claim, lease);
+        let valid_until = settings.valid_until(lease);
+        let claim_to_release = Some(to_release);
+        let changing = Changing {
+            lease,
+            valid_until,
+            ended: None,
+            is_closed: false,
+            renewal_error: None,
+            offered: None,
+            claim: claim_to_release,
+            stopwatch: None,
+        };
+        Arc::new(Self {
+            claim,
+            token,
+            settings,
+            requests,
+            changing: Mutex::new(changing),
+            end: CancellationToken::new(),
+            lease_end: Notify::new(),
+            guard_dropped: Notify::new(),
+            writes: tokio::sync::Mutex::default(),
+            renewing,
+        })
+    }
+
+    /// Ends the lock, and returns how it ended together with the claim to release. The claim is `None` if another task
+    /// is already releasing it.
+    pub(super) fn leave(&self) -> (Ended, Option<ReleaseOnDrop>) {
+        let (ended, claim) = self.change(|changing| {
+            let ended = changing.ended_for_holder().unwrap_or(Ended::Released);
+            changing.ended = Some(ended);
+            (ended, changing.claim.take())
+        });
+        // The renewal task waits for this notification only after a loss.
+        if ended != Ended::Released {
+            self.guard_dropped.notify_one();
+        }
+        (ended, claim)
+    }
+
+    /// Takes the stopwatch, so that the end of the lock does not stop it.
+    pub(super) fn take_stopwatch(&self) -> Option<Box<Stopwatch>> {
+        self.settings.observer.as_ref().and_then(|_| self.changing().stopwatch.take())
+    }
+
+    /// Replaces the lease with a newly confirmed lease, even a shorter one. Returns `false` if the lock has ended.
+    ///
+    /// A confirmation that arrives after the deadline is ignored. For example, etcd can confirm a lease whose keys it
+    /// has already deleted (etcd issue 14758).
+    pub(crate) fn extend(&self, lease: Lease) -> bool {
+        self.requests.warn_of_short_lease(&self.claim, lease);
+        self.change(|changing| {
+            if changing.ended.is_some() {
+                return false;
+            }
+            changing.renewal_error = None;
+            changing.lease = lease;
+            changing.valid_until = self.settings.valid_until(lease);
+            self.check_deadline(changing);
+            changing.ended.is_none()
+        })
+    }
+
+    /// Ends the lock with the given reason, unless it has already ended or its deadline has passed.
+    pub(crate) fn end(&self, ended: Ended) {
+        self.change(|changing| _ = changing.ended.get_or_insert(ended));
+    }
+
+    /// Tells the holder to stop, with [`Loss::Closed`]. Renewals continue, to protect the holder while it finishes.
+    pub(crate) fn close(&self) {
+        self.change(|changing| changing.is_closed |= changing.ended.is_none());
+        self.end.cancel();
+    }
+
+    /// Checks the deadline and returns how the lock has ended, or `None` if it is still held.
+    pub(crate) fn ended(&self) -> Option<Ended> {
+        self.change(|changing| changing.ended_for_holder())
+    }
+
+    /// Like [`ended`](Self::ended), but returns `None` while a closed lock is still being renewed.
+    pub(crate) fn lease_ended(&self) -> Option<Ended> {
+        self.change(|changing| changing.ended)
+    }
+
+    /// Like [`wait_for_end`](Self::wait_for_end), but keeps waiting while a closed lock is still being renewed.
+    pub(crate) async fn wait_for_lease_end(&self) -> Ended {
+        loop {
+            let lease_end = self.lease_end.notified();
+            if let Some(ended) = self.lease_ended() {
+                return ended;
+            }
+            tokio::select! {
+                () = lease_end => {}
+                () = self.requests.clock.sleep_until(self.valid_until()) => {}
+            }
+        }
+    }
+
+    /// Returns a token that is cancelled when the lock has ended.
+    pub(crate) fn end_token(&self) -> &CancellationToken {
+        &self.end
+    }
+
+    /// Resolves when the lock has ended, at its deadline at the latest.
+    pub(crate) async fn wait_for_end(&self) -> Ended {
+        loop {
+            if let Some(ended) = self.ended() {
+                return ended;
+            }
+            tokio::select! {
+                () = self.end.cancelled() => {}
+                () = self.requests.clock.sleep_until(self.valid_until()) => {}
+            }
+        }
+    }
+
+    pub(crate) fn remaining(&self) -> Duration {
+        self.change(|changing| match changing.ended_for_holder() {
+            Some(_) => Duration::ZERO,
+            None => changing.valid_until.saturating_since(self.requests.clock.now()),
+        })
+    }
+
+    /// Remembers why a renewal has failed. A timeout says little, so it does not replace an earlier error.
+    pub(crate) fn renewal_failed(&self, error: Error) {
+        let known = &mut self.changing().renewal_error;
+        if known.is_none() || error.kind() != ErrorKind::Timeout {
+            *known = Some(error);
+        }
+    }
+
+    pub(crate) fn renewal_error(&self) -> Option<Error> {
+        self.changing().renewal_error.clone()
+    }
+
+    pub(crate) fn valid_until(&self) -> Moment {
+        self.changing().valid_until
+    }
+
+    /// Returns the last confirmed lease.
+    pub(crate) fn lease(&self) -> Lease {
+        self.changing().lease
+    }
+
+    /// Returns how long the last confirmed lease may be used.
+    pub(crate) fn usable(&self) -> Duration {
+        self.settings.usable(self.lease().length)
+    }
+
+    /// Returns how long the server keeps the lock after the holder's deadline.
+    pub(crate) fn grace(&self) -> Duration {
+        self.settings.grace(self.lease().length)
+    }
+
+    /// Reports the time spent waiting to the observer, and starts measuring how long the lock is held.
+    pub(crate) fn observe(&self, mut stopwatch: Box<Stopwatch>) {
+        stopwatch.name = self.claim.name.clone();
+        stopwatch.lap(EventKind::Acquired);
+        let mut changing = self.changing();
+        stopwatch.last = Some(changing.ended.unwrap_or(Ended::Released).into());
+        changing.stopwatch = changing.ended.is_none().then_some(stopwatch);
+    }
+
+    /// Records that the lock is ready for the caller of `acquire`, who may have stopped polling its future.
+    pub(crate) fn offer(&self) {
+        self.changing().offered = Some(self.requests.clock.now());
+    }
+
+    /// Records that the caller of `acquire` has received the lock.
+    pub(crate) fn accept(&self) {
+        self.changing().offered = None;
+    }
+
+    /// Releases the lock if the caller of `acquire` has not taken the guard for a whole lease. Returns
+    /// whether it did.
+    pub(crate) fn release_if_not_accepted(&self) -> bool {
+        let usable = self.usable();
+        let claim = self.change(|changing| {
+            if changing.offered.is_none_or(|since| self.requests.clock.now() < since + usable) {
+                return None;
+            }
+            changing.ended.get_or_insert(Ended::Lost(Loss::Expired));
+            changing.claim.take()
+        });
+        claim.is_some()
+    }
+
+    /// Resolves when the guard of a lost lock was released or dropped. Only one task may wait.
+    pub(crate) async fn guard_dropped(&self) {
+        self.guard_dropped.notified().await;
+    }
+
+    /// Takes ownership of the claim. Dropping the result releases the claim in the background.
+    pub(crate) fn take_claim(&self) -> Option<ReleaseOnDrop> {
+        self.changing().claim.take()
+    }
+
+    fn changing(&self) -> MutexGuard<'_, Changing> {
+        self.changing.lock()
+    }
+
+    /// Checks the deadline and then applies `change`. If either step ends the lock, this announces the end.
+    fn change<T>(&self, change: impl FnOnce(&mut Changing) -> T) -> T {
+        let mut changing = self.changing();
+        let before = changing.ended;
+        self.check_deadline(&mut changing);
+        let answer = change(&mut changing);
+        let ended = changing.ended.filter(|_| before.is_none());
+        if let Some(ended) = ended {
+            self.count(ended);
+            Stopwatch::stop(changing.stopwatch.take(), ended.into());
+        }
+        drop(changing);
+        if let Some(ended) = ended {
+            self.announce(ended);
+        } else if matches!(before, Some(Ended::Lost(_))) {
+            // Cancel the token here too, because the thread that detected the loss may not have cancelled it yet.
+            self.end.cancel();
+        }
+        answer
+    }
+
+    fn check_deadline(&self, changing: &mut Changing) {
+        if changing.ended.is_none() && self.requests.clock.now() >= changing.valid_until {
+            changing.ended = Some(Ended::Lost(Loss::Expired));
+        }
+    }
+
+    fn count(&self, ended: Ended) {
+        let counters = &self.requests.counters;
+        counters.held.fetch_sub(1, Relaxed);
+        match ended {
+            Ended::Released => counters.released.fetch_add(1, Relaxed),
+            Ended::Lost(_) => counters.lost.fetch_add(1, Relaxed),
+        };
+    }
+
+    /// Wakes the tasks that are waiting for the lock to end, and then logs the end. Logging may block, so it comes
+    /// last, and the caller must not hold the mutex.
+    fn announce(&self, ended: Ended) {
+        self.end.cancel();
+        self.lease_end.notify_waiters();
+        let (name, owner, token) = (&self.claim.name, &self.claim.owner, self.token);
+        match ended {
+            Ended::Released => debug!(%name, ?owner, %token, "released the lock"),
+            Ended::Lost(reason) => warn!(%name, ?owner, %token, %reason, "lost the lock"),
+        }
+    }
+}
