@@ -428,13 +428,13 @@ impl Guard {
         self.lock.release().await
     }
 
-    /// Releases the lock, and logs any failure instead of returning it. This method waits for the server's answer, so
-    /// that the next machine does not find the lock busy. A failed release is retried in the background.
+    /// Releases the lock, and logs a loss or a failure instead of returning it. This method waits for the server's
+    /// answer, so that the next machine does not find the lock busy. A failed release is retried in the background.
     pub(crate) async fn release_quietly(self) {
-        let name = self.name().clone();
+        let lock = self.lock.state().clone();
         match self.release().await {
-            Ok(Ended::Released | Ended::Lost(Loss::Expired)) => {}
-            other => tracing::debug!(%name, ?other, "the lock was not released as expected"),
+            Ok(ended) => lock.warn_if_lost(ended),
+            Err(error) => tracing::debug!(name = %lock.claim.name, %error, "the release has failed"),
         }
     }
 }

@@ -13,6 +13,7 @@ mod exit;
 // The generated tables list every backend, so this module needs all of them.
 #[cfg(all(feature = "etcd", feature = "kubernetes"))]
 mod generated_docs;
+mod holders;
 mod lazy;
 mod leader_loop;
 mod limits;

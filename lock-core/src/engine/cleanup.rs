@@ -42,6 +42,7 @@ use super::{
     flow::{BackgroundRelease, BackgroundReleases, Flow, GivenUp, ReleaseIn},
     requests::Requests,
     shutdown::{LiveClaim, Shutdown},
+    tenure::{GuardEnd, Tenure},
 };
 use crate::{
     Error, ErrorKind, Result,
@@ -63,9 +64,10 @@ pub(crate) struct Cleanup {
 pub(crate) struct ReleaseOnDrop {
     pub(crate) claim: Claim,
     pub(crate) delivery: Delivery,
-    /// A mutex that each renewal holds, so that the release cannot overlap a renewal. This is `None` until the lock is
-    /// granted.
-    renewing: Option<Arc<tokio::sync::Mutex<()>>>,
+    /// This is `None` until the lock is granted.
+    tenure: Option<Arc<Tenure>>,
+    /// How the lock ended, if its guard was dropped. The release then logs a loss, because nobody else may learn of it.
+    guard_end: Option<GuardEnd>,
     cleanup: Arc<Cleanup>,
     /// A token that makes `Locks::close` wait for this claim.
     token: TaskTrackerToken,
@@ -77,7 +79,8 @@ pub(crate) struct ReleaseOnDrop {
 struct ToRelease {
     claim: Claim,
     in_doubt: bool,
-    renewing: Option<Arc<tokio::sync::Mutex<()>>>,
+    tenure: Option<Arc<Tenure>>,
+    guard_end: Option<GuardEnd>,
     pending: BackgroundRelease,
     /// A guard that counts the claim towards the limit on cancelled claims, or `None` if the claim has held the lock.
     given_up: Option<GivenUp>,
@@ -109,12 +112,17 @@ impl Cleanup {
 impl ReleaseOnDrop {
     pub(crate) fn new(claim: Claim, cleanup: Arc<Cleanup>) -> Self {
         let (token, _live) = (cleanup.tasks.token(), LiveClaim::new(&cleanup.shutdown));
-        Self { claim, delivery: Delivery::default(), renewing: None, cleanup, token, _live }
+        Self { claim, delivery: Delivery::default(), tenure: None, guard_end: None, cleanup, token, _live }
     }
 
-    /// Records that the claim holds the lock, so its release must wait for any renewal that has locked `renewing`.
-    pub(crate) fn set_renewal_mutex(&mut self, renewing: Arc<tokio::sync::Mutex<()>>) {
-        self.renewing = Some(renewing);
+    /// Records that the claim holds the lock.
+    pub(crate) fn granted(&mut self, tenure: Arc<Tenure>) {
+        self.tenure = Some(tenure);
+    }
+
+    /// Releases the claim of a dropped guard in the background.
+    pub(crate) fn guard_dropped(mut self, end: GuardEnd) {
+        self.guard_end = Some(end);
     }
 
     /// Discards a claim that the server has reported as absent. The claim is still released if one of its acquires went
@@ -133,7 +141,7 @@ impl ReleaseOnDrop {
         let until = requests.clock.now() + requests.timeout;
         let answer = tokio::select! {
             biased;
-            answer = release_between_renewals(requests, &self.claim, self.renewing.as_deref(), until, ReleaseIn::Caller) => answer,
+            answer = release_between_renewals(requests, &self.claim, self.tenure.as_deref(), until, ReleaseIn::Caller) => answer,
             // Stop waiting if the background runtime shuts down, because the request's timeout may then never fire.
             () = self.cleanup.queue.closed() => Err(no_runtime()),
         };
@@ -154,8 +162,9 @@ impl Drop for ReleaseOnDrop {
         let _ = self.cleanup.queue.send(ToRelease {
             claim: self.claim.clone(),
             in_doubt: self.delivery.is_in_doubt,
-            given_up: self.renewing.is_none().then(|| self.cleanup.flow.give_up(&self.claim.name)),
-            renewing: self.renewing.take(),
+            given_up: self.tenure.is_none().then(|| self.cleanup.flow.give_up(&self.claim.name)),
+            tenure: self.tenure.take(),
+            guard_end: self.guard_end,
             pending: BackgroundRelease::new(&self.cleanup.pending, &self.claim.name),
             _token: self.token.clone(),
         });
@@ -187,11 +196,15 @@ async fn release_all(
 
 impl Releaser {
     async fn release(self, to_release: ToRelease) {
-        let ToRelease { claim, in_doubt, renewing, mut pending, given_up, .. } = to_release;
+        let ToRelease { claim, in_doubt, tenure, guard_end, mut pending, given_up, .. } = to_release;
         let clock = &self.requests.clock;
+        let dropped_guard = tenure.as_deref().zip(guard_end);
+        if let Some((tenure, end)) = dropped_guard {
+            tenure.warn_if_lost(&claim, end.ended);
+        }
         // Nothing extends the claim from now on, so it expires within one lease.
         let lease_over = clock.now() + claim.lease;
-        let was_held = renewing.is_some();
+        let was_held = tenure.is_some();
         let is_over = async {
             // After two request timeouts, stop counting this claim towards the limit on cancelled claims. A release
             // that hangs, as on a locked row, must not hold back the claims of other locks for a whole lease.
@@ -206,14 +219,18 @@ impl Releaser {
             released = async {
                 let _turn = self.requests.flow.name_turn(&claim, &pending, lease_over).await;
                 debug!(name = %claim.name, owner = ?claim.owner, "releasing a claim in the background");
-                self.request(claim.clone(), renewing, in_doubt, lease_over).await
+                self.request(claim.clone(), tenure.clone(), in_doubt, lease_over).await
             } => released,
             () = is_over => {
                 Err(Error::new(ErrorKind::Timeout, "the server did not answer before the lease ended"))
             }
         };
         match released {
-            Ok(_) => {}
+            Ok(answer) => {
+                if let Some((tenure, end)) = dropped_guard {
+                    tenure.warn_if_lost(&claim, end.with_answer(answer, clock.now()));
+                }
+            }
             Err(error) if !was_held && !error.is_worth_retrying() => {
                 debug!(name = %claim.name, %error, "the server refused the claim and its release");
             }
@@ -229,13 +246,13 @@ impl Releaser {
     async fn request(
         &self,
         claim: Claim,
-        renewing: Option<Arc<tokio::sync::Mutex<()>>>,
+        tenure: Option<Arc<Tenure>>,
         in_doubt: bool,
         until: Moment,
     ) -> Result<Release> {
         let request = |place: ReleaseIn| {
-            let (requests, claim, renewing) = (self.requests.clone(), claim.clone(), renewing.clone());
-            async move { release_between_renewals(&requests, &claim, renewing.as_deref(), until, place).await }
+            let (requests, claim, tenure) = (self.requests.clone(), claim.clone(), tenure.clone());
+            async move { release_between_renewals(&requests, &claim, tenure.as_deref(), until, place).await }
         };
         if in_doubt {
             // Send the release from the application's runtime, whose connection carried the unanswered acquire. Only a
@@ -260,17 +277,17 @@ impl Releaser {
 async fn release_between_renewals(
     requests: &Requests,
     claim: &Claim,
-    renewing: Option<&tokio::sync::Mutex<()>>,
+    tenure: Option<&Tenure>,
     until: Moment,
     place: ReleaseIn,
 ) -> Result<Release> {
-    let _no_renewal = match renewing {
-        Some(renewing) => Some(renewing.lock().await),
+    let _no_renewal = match tenure {
+        Some(tenure) => Some(tenure.renewing.lock().await),
         None => None,
     };
     // A background release of a held lock is retried even after a refusal, because an operator may restore the missing
     // permission.
-    let despite_refusals = renewing.is_some() && place != ReleaseIn::Caller;
+    let despite_refusals = tenure.is_some() && place != ReleaseIn::Caller;
     requests.release_until_answered(claim, until, despite_refusals, place).await
 }
 

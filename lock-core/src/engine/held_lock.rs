@@ -1,7 +1,7 @@
 use std::{ops::Deref, sync::Arc};
 
 use super::{LockState, Stopwatch};
-use crate::{Ended, Loss, Result, backend::Release};
+use crate::{Ended, Loss, Result};
 
 /// A lock that this process holds. Dropping it releases the lock in the background.
 #[derive(Debug)]
@@ -16,19 +16,23 @@ impl HeldLock {
         &self.0
     }
 
-    /// Releases the lock and waits for the server's answer.
+    /// Releases the lock and waits for the server's answer. A loss that only this answer reveals is not logged.
     pub(crate) async fn release(self) -> Result<Ended> {
         // Delay the observer's event until the server has answered, because the answer may reveal a loss.
         let stopwatch = self.take_stopwatch();
-        let ended = match self.leave() {
-            (Ended::Released, Some(claim)) => match claim.release(&self.requests).await? {
-                Release::Removed => Ended::Released,
-                // The lease expired during a slow release. Report no loss, because the lock was still held when the
-                // release began.
-                Release::Absent if self.requests.clock.now() >= self.lease().end() => Ended::Released,
-                Release::Absent => Ended::Lost(Loss::Revoked),
-            },
+        let (end, claim) = self.leave();
+        self.warn_if_lost(end.ended);
+        let ended = match (end.ended, claim) {
+            (Ended::Released, Some(claim)) => {
+                end.with_answer(claim.release(&self.requests).await?, self.requests.clock.now())
+            }
             (Ended::Released, None) => Ended::Lost(Loss::Revoked),
+            // The server still has this claim and is probably reachable, so wait for it in case the program exits next.
+            // A failed release is retried in the background.
+            (Ended::Lost(Loss::MaxHold | Loss::Evicted), Some(claim)) => {
+                let _ = claim.release(&self.requests).await;
+                end.ended
+            }
             // If the server still has the lost claim, it is released in the background.
             (lost, _) => lost,
         };
@@ -47,6 +51,8 @@ impl Deref for HeldLock {
 
 impl Drop for HeldLock {
     fn drop(&mut self) {
-        drop(self.leave());
+        if let (end, Some(claim)) = self.leave() {
+            claim.guard_dropped(end);
+        }
     }
 }

@@ -1,7 +1,8 @@
 //! The state of a lock that this process has acquired.
 //!
 //! A guard owns a [`HeldLock`](super::HeldLock), and shares its [`LockState`] with the renewal task. The lock's *deadline*,
-//! `valid_until`, is the end of the last confirmed lease minus the grace period, the clock drift and the margin.
+//! `valid_until`, is the end of the last confirmed lease minus the grace period, the clock drift and the margin. With
+//! `max_hold`, the lock can end sooner.
 //!
 //! # States
 //!
@@ -19,23 +20,33 @@
 //!   deadline. An expired lock is therefore reported as lost even if no timer has fired, as after a suspend.
 //! - Checking the deadline and extending the lease use the same mutex, so a late renewal cannot revive a lock that any
 //!   thread has seen as lost.
-//! - The end of a lock is counted and logged exactly once, by the thread that ends it.
+//! - A lock ends on time even if nobody checks it and the background thread is stuck, because the backstop thread then
+//!   checks it.
+//! - The end of a lock is counted exactly once, by the thread that ends it.
+//! - Checking or ending a lock never logs, because a blocked log would keep the holder from stopping. The renewal task
+//!   or the release logs a loss instead.
 //! - Ending a lock is separate from releasing its claim. Either the guard or a background task takes the claim out of
 //!   the state, so only one of them releases it.
 
 use std::{
     sync::{Arc, MutexGuard, atomic::Ordering::Relaxed},
+    task::Wake,
     time::Duration,
 };
 
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, warn};
+use tracing::debug;
 
-use super::{Settings, Stopwatch, cleanup::ReleaseOnDrop, requests::Requests};
+use super::{
+    Settings, Stopwatch,
+    cleanup::ReleaseOnDrop,
+    requests::Requests,
+    tenure::{GuardEnd, Tenure},
+};
 use crate::{
     Ended, Error, ErrorKind, FencingToken, Loss,
-    backend::{Claim, Lease, Moment, Mutex},
+    backend::{Claim, Lease, Moment, Mutex, TimerKey},
     events::EventKind,
 };
 
@@ -46,6 +57,8 @@ pub(crate) struct LockState {
     pub(crate) token: FencingToken,
     pub(crate) settings: Arc<Settings>,
     pub(crate) requests: Arc<Requests>,
+    /// When the lock reaches `max_hold`.
+    pub(crate) hold_until: Option<Moment>,
     changing: Mutex<Changing>,
     /// A token that is cancelled when the holder must stop, for any reason.
     end: CancellationToken,
@@ -54,8 +67,7 @@ pub(crate) struct LockState {
     guard_dropped: Notify,
     /// The number of record writes started so far. Each write holds this mutex, so that writes arrive in order.
     pub(crate) writes: tokio::sync::Mutex<u32>,
-    /// A mutex that each renewal holds while it is in flight.
-    pub(crate) renewing: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) tenure: Arc<Tenure>,
 }
 
 #[derive(Debug)]
@@ -63,6 +75,8 @@ struct Changing {
     lease: Lease,
     valid_until: Moment,
     ended: Option<Ended>,
+    /// The lock's timer on the backstop thread, until the lock ends.
+    backstop: Option<TimerKey>,
     /// Whether `Locks::close` has told the holder to stop. The lock is still renewed until `ended` is set.
     is_closed: bool,
     /// The reason why renewals are failing. A successful renewal clears it.
@@ -88,29 +102,31 @@ impl LockState {
         lease: Lease,
         settings: Arc<Settings>,
         requests: Arc<Requests>,
+        now: Moment,
     ) -> Arc<Self> {
         let claim = to_release.claim.clone();
-        let renewing = Arc::<tokio::sync::Mutex<()>>::default();
-        to_release.set_renewal_mutex(renewing.clone());
+        let tenure = Arc::new(Tenure::new(token));
+        to_release.granted(tenure.clone());
         debug!(name = %claim.name, owner = ?claim.owner, %token, "acquired the lock");
         requests.counters.held.fetch_add(1, Relaxed);
         requests.counters.acquired.fetch_add(1, Relaxed);
         requests.warn_of_short_lease(&claim, lease);
         let valid_until = settings.valid_until(lease);
-        let claim_to_release = Some(to_release);
         let changing = Changing {
             lease,
             valid_until,
             ended: None,
+            backstop: None,
             is_closed: false,
             renewal_error: None,
             offered: None,
-            claim: claim_to_release,
+            claim: Some(to_release),
             stopwatch: None,
         };
-        Arc::new(Self {
+        let lock = Arc::new(Self {
             claim,
             token,
+            hold_until: settings.options.max_hold.map(|max_hold| now + max_hold),
             settings,
             requests,
             changing: Mutex::new(changing),
@@ -118,23 +134,27 @@ impl LockState {
             lease_end: Notify::new(),
             guard_dropped: Notify::new(),
             writes: tokio::sync::Mutex::default(),
-            renewing,
-        })
+            tenure,
+        });
+        lock.set_backstop(&mut lock.changing());
+        lock
     }
 
-    /// Ends the lock, and returns how it ended together with the claim to release. The claim is `None` if another task
-    /// is already releasing it.
-    pub(super) fn leave(&self) -> (Ended, Option<ReleaseOnDrop>) {
-        let (ended, claim) = self.change(|changing| {
+    /// Ends the lock for its guard, and returns how it ended together with the claim to release. The claim is `None`
+    /// if another task is already releasing it.
+    pub(super) fn leave(&self) -> (GuardEnd, Option<ReleaseOnDrop>) {
+        let (end, claim) = self.change(|changing| {
             let ended = changing.ended_for_holder().unwrap_or(Ended::Released);
             changing.ended = Some(ended);
-            (ended, changing.claim.take())
+            (GuardEnd { ended, lease_end: changing.lease.end() }, changing.claim.take())
         });
         // The renewal task waits for this notification only after a loss.
-        if ended != Ended::Released {
+        if end.ended != Ended::Released {
             self.guard_dropped.notify_one();
+        } else if claim.is_some() {
+            debug!(name = %self.claim.name, owner = ?self.claim.owner, token = %self.token, "released the lock");
         }
-        (ended, claim)
+        (end, claim)
     }
 
     /// Takes the stopwatch, so that the end of the lock does not stop it.
@@ -146,7 +166,7 @@ impl LockState {
     ///
     /// A confirmation that arrives after the deadline is ignored. For example, etcd can confirm a lease whose keys it
     /// has already deleted (etcd issue 14758).
-    pub(crate) fn extend(&self, lease: Lease) -> bool {
+    pub(crate) fn extend(self: &Arc<Self>, lease: Lease) -> bool {
         self.requests.warn_of_short_lease(&self.claim, lease);
         self.change(|changing| {
             if changing.ended.is_some() {
@@ -155,14 +175,21 @@ impl LockState {
             changing.renewal_error = None;
             changing.lease = lease;
             changing.valid_until = self.settings.valid_until(lease);
+            self.set_backstop(changing);
             self.check_deadline(changing);
             changing.ended.is_none()
         })
     }
 
-    /// Ends the lock with the given reason, unless it has already ended or its deadline has passed.
-    pub(crate) fn end(&self, ended: Ended) {
-        self.change(|changing| _ = changing.ended.get_or_insert(ended));
+    /// Ends the lock with the given reason, unless it has already ended or its deadline has passed. Returns how
+    /// it has ended.
+    pub(crate) fn end(&self, ended: Ended) -> Ended {
+        self.change(|changing| *changing.ended.get_or_insert(ended))
+    }
+
+    /// Logs the loss of the lock, unless that has been done. This blocks while the log is blocked.
+    pub(crate) fn warn_if_lost(&self, ended: Ended) {
+        self.tenure.warn_if_lost(&self.claim, ended);
     }
 
     /// Tells the holder to stop, with [`Loss::Closed`]. Renewals continue, to protect the holder while it finishes.
@@ -216,7 +243,7 @@ impl LockState {
     pub(crate) fn remaining(&self) -> Duration {
         self.change(|changing| match changing.ended_for_holder() {
             Some(_) => Duration::ZERO,
-            None => changing.valid_until.saturating_since(self.requests.clock.now()),
+            None => self.deadline_of(changing).saturating_since(self.requests.clock.now()),
         })
     }
 
@@ -234,6 +261,11 @@ impl LockState {
 
     pub(crate) fn valid_until(&self) -> Moment {
         self.changing().valid_until
+    }
+
+    /// Returns when the lock ends unless it is renewed, which is `valid_until` or the end of `max_hold`.
+    pub(crate) fn deadline(&self) -> Moment {
+        self.deadline_of(&self.changing())
     }
 
     /// Returns the last confirmed lease.
@@ -298,7 +330,8 @@ impl LockState {
         self.changing.lock()
     }
 
-    /// Checks the deadline and then applies `change`. If either step ends the lock, this announces the end.
+    /// Checks the deadline and then applies `change`. If either step ends the lock, this wakes the tasks that
+    /// wait for its end.
     fn change<T>(&self, change: impl FnOnce(&mut Changing) -> T) -> T {
         let mut changing = self.changing();
         let before = changing.ended;
@@ -307,11 +340,13 @@ impl LockState {
         let ended = changing.ended.filter(|_| before.is_none());
         if let Some(ended) = ended {
             self.count(ended);
+            self.cancel_backstop(&mut changing);
             Stopwatch::stop(changing.stopwatch.take(), ended.into());
         }
         drop(changing);
-        if let Some(ended) = ended {
-            self.announce(ended);
+        if ended.is_some() {
+            self.end.cancel();
+            self.lease_end.notify_waiters();
         } else if matches!(before, Some(Ended::Lost(_))) {
             // Cancel the token here too, because the thread that detected the loss may not have cancelled it yet.
             self.end.cancel();
@@ -320,8 +355,28 @@ impl LockState {
     }
 
     fn check_deadline(&self, changing: &mut Changing) {
-        if changing.ended.is_none() && self.requests.clock.now() >= changing.valid_until {
-            changing.ended = Some(Ended::Lost(Loss::Expired));
+        let deadline = self.deadline_of(changing);
+        if changing.ended.is_none() && self.requests.clock.now() >= deadline {
+            let loss = if deadline < changing.valid_until { Loss::MaxHold } else { Loss::Expired };
+            changing.ended = Some(Ended::Lost(loss));
+        }
+    }
+
+    fn deadline_of(&self, changing: &Changing) -> Moment {
+        self.hold_until.map_or(changing.valid_until, |hold_until| hold_until.min(changing.valid_until))
+    }
+
+    /// Makes the backstop thread check the lock at its current deadline.
+    fn set_backstop(self: &Arc<Self>, changing: &mut Changing) {
+        self.cancel_backstop(changing);
+        if let Some(thread) = &self.requests.thread {
+            changing.backstop = Some(thread.backstop.set(self.deadline_of(changing), self.clone().into()));
+        }
+    }
+
+    fn cancel_backstop(&self, changing: &mut Changing) {
+        if let Some((thread, key)) = self.requests.thread.as_ref().zip(changing.backstop.take()) {
+            thread.backstop.cancel(key);
         }
     }
 
@@ -333,16 +388,11 @@ impl LockState {
             Ended::Lost(_) => counters.lost.fetch_add(1, Relaxed),
         };
     }
+}
 
-    /// Wakes the tasks that are waiting for the lock to end, and then logs the end. Logging may block, so it comes
-    /// last, and the caller must not hold the mutex.
-    fn announce(&self, ended: Ended) {
-        self.end.cancel();
-        self.lease_end.notify_waiters();
-        let (name, owner, token) = (&self.claim.name, &self.claim.owner, self.token);
-        match ended {
-            Ended::Released => debug!(%name, ?owner, %token, "released the lock"),
-            Ended::Lost(reason) => warn!(%name, ?owner, %token, %reason, "lost the lock"),
-        }
+/// Waking a lock checks its deadline.
+impl Wake for LockState {
+    fn wake(self: Arc<Self>) {
+        self.ended();
     }
 }

@@ -26,6 +26,7 @@ mod renewal;
 mod requests;
 mod settings;
 mod shutdown;
+mod tenure;
 mod timeout;
 mod waiting;
 

@@ -8,13 +8,13 @@
 //!    need a task. A lock skips this state if its first renewal or its `max_hold` is due sooner.
 //! 2. **Renewing.** A task sends a renewal after at most a third of the usable lease, and whenever the backend
 //!    sends a [`RenewSignal`]. After an error, the task retries with backoff until the lock's deadline.
-//! 3. **Ended.** The lock was released or lost, and renewals stop. If the server may still have the claim of a lost
-//!    lock, the task lives on until the guard is dropped, so that it can release the claim if `Locks::close` times out
-//!    first.
+//! 3. **Ended.** The lock was released or lost, and renewals stop. The task logs a loss. If the server may still have
+//!    the claim of a lost lock, the task lives on until the guard is dropped, so that it can release the claim if
+//!    `Locks::close` times out first.
 //!
 //! # Invariants
 //!
-//! - A lock has at most one renewal in flight. The renewal holds the mutex `LockState::renewing`, so the lock's release
+//! - A lock has at most one renewal in flight. The renewal holds the mutex `Tenure::renewing`, so the lock's release
 //!   cannot overlap it.
 //! - An error alone never ends a lock, because the last confirmed lease is still valid.
 //! - A renewal that hangs cannot delay the report of a loss, because each request races against the deadline.
@@ -83,13 +83,12 @@ struct Renewer {
     lock: Arc<LockState>,
     closing: watch::Receiver<Option<Moment>>,
     renew_signal: Option<RenewSignal>,
-    max_hold: Option<Moment>,
 }
 
 /// Marks the lock as lost if the runtime drops the renewal task, even before the task's first poll.
 impl Drop for Renewer {
     fn drop(&mut self) {
-        self.lock.end(Ended::Lost(Loss::RuntimeGone));
+        self.lock.warn_if_lost(self.lock.end(Ended::Lost(Loss::RuntimeGone)));
     }
 }
 
@@ -107,19 +106,18 @@ impl Renewals {
         now: Moment,
     ) {
         let lock = lock.state().clone();
-        let max_hold = lock.settings.options.max_hold.map(|most| now + most);
         let start = now + START_AFTER;
-        let is_urgent = next_renewal(&lock) < start || max_hold.is_some_and(|end| end < start);
-        let renewer = Renewer { lock, closing: closing.subscribe(), renew_signal, max_hold };
+        let is_urgent = next_renewal(&lock) < start || lock.hold_until.is_some_and(|end| end < start);
+        let renewer = Renewer { lock, closing: closing.subscribe(), renew_signal };
         if is_urgent {
             self.tasks.spawn_on(renewer.run(), &self.background);
             return;
         }
         let mut new = self.new_locks.lock();
         if let Some(renewers) = &mut *new {
-            // If the previous lock has ended, drop its renewer here, because freeing the memory on the background
+            // If the previous lock was released, drop its renewer here, because freeing the memory on the background
             // thread is slower.
-            renewers.pop_if(|last| last.has_ended());
+            renewers.pop_if(|last| last.is_released());
             renewers.push(renewer);
             return;
         }
@@ -132,7 +130,7 @@ impl Renewals {
 }
 
 impl DelayedStart {
-    /// Starts a task for each lock that is still held at `start`, or when the locks are closed.
+    /// Starts a task for each lock that has not been released at `start`, or when the locks are closed.
     async fn start_at(
         mut self,
         start: Moment,
@@ -144,7 +142,7 @@ impl DelayedStart {
             _ = close_called(&mut closing) => {}
             () = clock.sleep_until(start) => {}
         }
-        for renewer in self.take().into_iter().filter(|renewer| !renewer.has_ended()) {
+        for renewer in self.take().into_iter().filter(|renewer| !renewer.is_released()) {
             tasks.spawn(renewer.run());
         }
     }
@@ -163,33 +161,34 @@ impl Drop for DelayedStart {
 }
 
 impl Renewer {
-    fn has_ended(&self) -> bool {
-        self.lock.end_token().is_cancelled()
+    fn is_released(&self) -> bool {
+        self.lock.lease_ended() == Some(Ended::Released)
     }
 
     async fn run(mut self) {
-        let Self { lock, closing, renew_signal, max_hold } = &mut self;
-        let lock = &**lock;
+        let Self { lock, closing, renew_signal } = &mut self;
+        let lock = &*lock;
 
         // When any branch finishes, a renewal in flight is dropped. That renewal may still reach the server, which is
         // harmless because a renewal never creates a claim.
-        tokio::select! {
+        let ended = tokio::select! {
             biased;
-            _ = async {
+            ended = async {
                 lock.end_token().cancelled().await;
                 // Box this future to keep the task small while the lock is held.
                 Box::pin(lock.wait_for_lease_end()).await
-            } => {}
+            } => ended,
             () = async {
                 let deadline = close_called(closing).await;
                 lock.close();
                 lock.requests.clock.sleep_until(deadline).await;
             } => lock.end(Ended::Lost(Loss::Closed)),
-            () = lock.requests.sleep_until(*max_hold) => lock.end(Ended::Lost(Loss::MaxHold)),
+            () = lock.requests.sleep_until(lock.hold_until) => lock.end(Ended::Lost(Loss::MaxHold)),
             // If the deadline has passed, the lock has already ended, and this call to `end` has no effect.
             loss = renew_until_lost(lock, renew_signal) => lock.end(Ended::Lost(loss)),
             never = connect_early(lock) => match never {},
-        }
+        };
+        lock.warn_if_lost(ended);
 
         match lock.ended() {
             Some(Ended::Released) => {}
@@ -228,7 +227,7 @@ async fn connect_early(lock: &LockState) -> Infallible {
 
 /// Renews the lock each time a third of the lease has passed, and whenever the backend sends a renew signal. Returns
 /// when the server reports the lock as lost or evicted, or when the deadline passes, even during a renewal.
-async fn renew_until_lost(lock: &LockState, renew_signal: &mut Option<RenewSignal>) -> Loss {
+async fn renew_until_lost(lock: &Arc<LockState>, renew_signal: &mut Option<RenewSignal>) -> Loss {
     let requests = &lock.requests;
     let (name, usable) = (&lock.claim.name, lock.usable());
     let mut backoff = Backoff::new(usable / 50, (usable / 6).min(Duration::from_secs(1)));
@@ -285,7 +284,7 @@ async fn renew_until_lost(lock: &LockState, renew_signal: &mut Option<RenewSigna
 async fn renew(lock: &LockState) -> Result<Renewal> {
     let (latest, timeout) = (lock.lease().since + lock.usable() / 2, lock.settings.renewal_timeout());
     let renewal = async {
-        let _renewing = lock.renewing.lock().await;
+        let _renewing = lock.tenure.renewing.lock().await;
         lock.requests.renew(&lock.claim, timeout).await
     };
     lock.requests.flow.renewal(latest, timeout, pin!(renewal)).await

@@ -231,6 +231,7 @@ impl Waiter {
             grant.lease,
             self.settings.clone(),
             self.engine.requests.clone(),
+            now,
         ));
         self.engine.renewals.add(&lock, &self.engine.closing, grant.renew_signal, now);
         if self.settings.shares == Shares::ALL {

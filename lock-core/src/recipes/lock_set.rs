@@ -219,7 +219,7 @@ impl GuardSet {
         self.guards.iter().try_fold(Moment::from_start(Duration::MAX), |until, guard| {
             match guard.lock.ended() {
                 Some(Ended::Lost(loss)) => Err(loss),
-                Some(Ended::Released) | None => Ok(until.min(guard.lock.valid_until())),
+                Some(Ended::Released) | None => Ok(until.min(guard.lock.deadline())),
             }
         })
     }

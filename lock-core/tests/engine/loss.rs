@@ -286,3 +286,33 @@ async fn a_guard_tells_why_its_renewals_have_failed() {
     assert_eq!(guard.ended().await, Ended::Lost(Loss::Expired));
     assert_eq!(guard.renewal_error().unwrap().kind(), ErrorKind::Denied);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_remaining_time_ends_with_max_hold() {
+    let (locks, script) = World::new().client_with(World::options().with_max_hold(secs(5)));
+    let guard = locks.lock("x").unwrap().acquire().await.unwrap();
+    assert_eq!(guard.remaining(), secs(5));
+    assert_eq!(guard.ensure(secs(6)).unwrap_err().kind(), ErrorKind::NotGuaranteed);
+    tokio::time::sleep(secs(4)).await;
+    assert_eq!((guard.remaining(), script.calls(RequestKind::Renew)), (secs(1), 1));
+    assert_eq!(guard.ended().await, Ended::Lost(Loss::MaxHold));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_release_after_max_hold_or_an_eviction_waits_for_the_server() {
+    for loss in [Loss::MaxHold, Loss::Evicted] {
+        for (injection, left) in [(Injection::Pass, 0), (Injection::Deny, 1), (Injection::HangBefore, 1)] {
+            let world = World::new();
+            let (locks, script) = world.client_with(World::options().with_max_hold(TTL));
+            let lock = locks.lock("x").unwrap();
+            let guard = lock.acquire().await.unwrap();
+            if loss == Loss::Evicted {
+                lock.evict().await.unwrap();
+            }
+            guard.ended().await;
+            script.always(RequestKind::Release, injection);
+            assert_eq!(guard.release().await.unwrap(), Ended::Lost(loss));
+            assert_eq!((script.calls(RequestKind::Release), world.store.lock_count()), (1, left));
+        }
+    }
+}

@@ -17,6 +17,7 @@ mod logging;
 #[cfg(feature = "schedule")]
 mod loops;
 mod loss;
+mod loss_warnings;
 mod names;
 mod notifications;
 mod observer;

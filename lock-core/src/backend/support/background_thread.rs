@@ -9,6 +9,7 @@ use tokio::{
     sync::oneshot,
 };
 
+use super::backstop::Backstop;
 use crate::{
     Error, ErrorKind, Result,
     backend::{Clock, Moment, Mutex, Sleep, platform::per_process::PerProcess},
@@ -19,9 +20,13 @@ use crate::{
 /// The thread has its own Tokio runtime, so renewals continue even if the application blocks all of its threads. Each
 /// process has one background thread, which starts at the first call of [`shared`](Self::shared) and exits when the
 /// last reference is dropped. A forked child inherits no threads, so it starts its own.
+///
+/// A second thread starts and exits with it. That thread only ends locks at their deadlines, so that their holders stop
+/// even if the background thread is blocked.
 pub struct BackgroundThread {
     runtime: Handle,
     id: ThreadId,
+    pub(crate) backstop: Backstop,
     /// Dropping this sender stops the thread.
     _stop: oneshot::Sender<()>,
 }
@@ -69,7 +74,9 @@ impl BackgroundThread {
         });
         let id = thread.map_err(failed)?.thread().id();
         let runtime = runtime.recv().unwrap_or_else(|_| Err(std::io::Error::other("the thread ended")));
-        Ok(Self { runtime: runtime.map_err(failed)?, id, _stop: stop })
+        let runtime = runtime.map_err(failed)?;
+        let backstop = Backstop::start(runtime.clone()).map_err(failed)?;
+        Ok(Self { runtime, id, backstop, _stop: stop })
     }
 
     /// Returns a handle to the background thread's runtime.

@@ -1,6 +1,7 @@
 mod moment;
 mod paused;
 mod system;
+mod timer_queue;
 
 use std::{fmt, future::Future, pin::Pin, time::SystemTime};
 
@@ -8,6 +9,7 @@ pub use moment::Moment;
 pub use paused::PausedClock;
 pub(crate) use paused::{is_time_paused, time_of_day};
 pub use system::SystemClock;
+pub(crate) use timer_queue::{TimerKey, TimerQueue};
 
 /// A clock with timers. polylock uses the [`SystemClock`], except in tests with paused time.
 pub trait Clock: fmt::Debug + Send + Sync + 'static {

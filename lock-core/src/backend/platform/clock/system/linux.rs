@@ -1,7 +1,6 @@
 //! Sleeps on a `timerfd` of CLOCK_BOOTTIME.
 
 use std::{
-    collections::BTreeMap,
     future::Future,
     os::fd::OwnedFd,
     pin::Pin,
@@ -16,7 +15,7 @@ use tokio::{io::unix::AsyncFd, runtime::Handle, task::AbortHandle};
 
 use crate::{
     Error, ErrorKind, Result,
-    backend::{Moment, Mutex, Sleep, current_runtime},
+    backend::{Moment, Mutex, Sleep, TimerKey, TimerQueue, current_runtime},
 };
 
 /// The timers of one clock, and the task that serves them.
@@ -33,7 +32,7 @@ impl Sleeper {
     }
 
     pub(super) fn sleep_until(&self, deadline: Moment) -> Sleep {
-        Box::pin(Timer { timers: self.timers.clone(), deadline, id: None })
+        Box::pin(Timer { timers: self.timers.clone(), deadline, key: None })
     }
 }
 
@@ -47,15 +46,7 @@ impl Drop for Sleeper {
 #[derive(Debug)]
 struct Timers {
     timer: AsyncFd<OwnedFd>,
-    waiting: Mutex<Waiting>,
-}
-
-#[derive(Debug, Default)]
-struct Waiting {
-    by_deadline: BTreeMap<(Moment, u64), Waker>,
-    next_id: u64,
-    /// When the timer will fire. Firing early is harmless, so a cancelled wait does not reset the timer.
-    armed: Option<Moment>,
+    waiting: Mutex<TimerQueue>,
 }
 
 impl Timers {
@@ -88,33 +79,23 @@ impl Timers {
     /// Removes and returns the wakers whose deadline has passed, and sets the timer for the next deadline.
     fn expire(&self) -> Vec<Waker> {
         let mut waiting = self.waiting.lock();
-        let later = waiting.by_deadline.split_off(&(Moment::now(), u64::MAX));
-        let due = std::mem::replace(&mut waiting.by_deadline, later);
-        waiting.armed = waiting.by_deadline.first_key_value().map(|((next, _), _)| *next);
-        if let Some(next) = waiting.armed {
+        let due = waiting.expire();
+        if let Some(next) = waiting.armed() {
             self.arm(next);
         }
-        due.into_values().collect()
+        due
     }
 
-    /// Stores the waker of a future, and returns the future's ID. `id` is `None` on the first poll.
+    /// Stores the waker of a future, and returns its key. `key` is `None` on the first poll.
     ///
     /// A later poll may have to set the timer too, because the timer can fire just after the future has read the clock.
-    fn register(&self, deadline: Moment, id: Option<u64>, waker: &Waker) -> u64 {
+    fn register(&self, deadline: Moment, key: Option<TimerKey>, waker: &Waker) -> TimerKey {
         let mut waiting = self.waiting.lock();
-        let id = id.unwrap_or(waiting.next_id);
-        waiting.next_id += 1;
-        waiting.by_deadline.insert((deadline, id), waker.clone());
-        if waiting.armed.is_none_or(|armed| deadline < armed) {
-            waiting.armed = Some(deadline);
+        let key = key.unwrap_or_else(|| waiting.new_key(deadline));
+        if waiting.insert(key, waker.clone()) {
             self.arm(deadline);
         }
-        id
-    }
-
-    fn forget(&self, key: (Moment, u64)) {
-        let mut waiting = self.waiting.lock();
-        waiting.by_deadline.remove(&key);
+        key
     }
 
     fn arm(&self, deadline: Moment) {
@@ -134,7 +115,7 @@ impl Timers {
 struct Timer {
     timers: Arc<Timers>,
     deadline: Moment,
-    id: Option<u64>,
+    key: Option<TimerKey>,
 }
 
 impl Future for Timer {
@@ -144,15 +125,15 @@ impl Future for Timer {
         if Moment::now() >= self.deadline {
             return Poll::Ready(());
         }
-        self.id = Some(self.timers.register(self.deadline, self.id, context.waker()));
+        self.key = Some(self.timers.register(self.deadline, self.key, context.waker()));
         Poll::Pending
     }
 }
 
 impl Drop for Timer {
     fn drop(&mut self) {
-        if let Some(id) = self.id {
-            self.timers.forget((self.deadline, id));
+        if let Some(key) = self.key {
+            self.timers.waiting.lock().remove(key);
         }
     }
 }
@@ -164,9 +145,9 @@ mod tests {
     #[tokio::test]
     async fn a_waker_that_arrives_just_after_the_timer_fired_sets_it_again() {
         let (sleeper, deadline) = (Sleeper::new().unwrap(), Moment::now());
-        let id = sleeper.timers.register(deadline, None, Waker::noop());
+        let key = sleeper.timers.register(deadline, None, Waker::noop());
         assert_eq!(sleeper.timers.expire().len(), 1);
-        sleeper.timers.register(deadline, Some(id), Waker::noop());
-        assert_eq!(sleeper.timers.waiting.lock().armed, Some(deadline));
+        sleeper.timers.register(deadline, Some(key), Waker::noop());
+        assert_eq!(sleeper.timers.waiting.lock().armed(), Some(deadline));
     }
 }

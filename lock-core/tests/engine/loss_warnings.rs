@@ -1,0 +1,89 @@
+//! Tests that each loss is logged once, unless `Guard::release` is the first to find it and returns it.
+
+use lock_core::{Ended, Error, Loss, Name};
+use tokio::time::sleep;
+use tracing::Level;
+
+use crate::{
+    logging::Log,
+    support::{
+        TTL, World,
+        faulty::{Injection, RequestKind},
+        secs,
+    },
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum End {
+    RunWithin,
+    Release,
+    Drop,
+}
+
+const ENDS: [End; 3] = [End::RunWithin, End::Release, End::Drop];
+
+fn warnings(log: &Log) -> usize {
+    log.text().matches("lost the lock").count()
+}
+
+/// Holds a lock while `work` runs, and returns the number of warnings.
+async fn warnings_of(end: End, releases: &[Injection], work: impl FnOnce(&World, &Name)) -> usize {
+    let (log, _default) = Log::start(Level::WARN);
+    let world = World::new();
+    let (locks, script) = world.client();
+    releases.iter().for_each(|injection| script.next(RequestKind::Release, *injection));
+    let lock = locks.lock("x").unwrap();
+    if end == End::RunWithin {
+        let work = async |_: &_| {
+            work(&world, lock.name());
+            Ok::<_, Error>(7)
+        };
+        assert_eq!(lock.run_within(secs(1), work).await.unwrap(), 7);
+    } else {
+        let guard = lock.acquire().await.unwrap();
+        work(&world, lock.name());
+        if end == End::Release {
+            let _ = guard.release().await;
+        }
+    }
+    sleep(2 * TTL).await;
+    warnings(&log)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loss_that_the_release_finds_is_logged_unless_it_is_returned() {
+    for end in ENDS {
+        let warnings = warnings_of(end, &[], |world, name| assert!(world.store.revoke(name))).await;
+        assert_eq!(warnings, usize::from(end != End::Release), "{end:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loss_just_after_the_grant_is_logged_once() {
+    for end in ENDS {
+        assert_eq!(warnings_of(end, &[], |world, _| world.clock.suspend(2 * TTL)).await, 1, "{end:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_release_is_no_loss() {
+    for end in ENDS {
+        for injection in [Injection::Pass, Injection::LoseReply, Injection::HangAfter] {
+            assert_eq!(warnings_of(end, &[injection], |_, _| ()).await, 0, "{end:?}, {injection:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn checking_a_guard_leaves_the_warning_to_the_renewal_task() {
+    let (log, _default) = Log::start(Level::WARN);
+    let world = World::new();
+    let guard = world.client().0.lock("x").unwrap().acquire().await.unwrap();
+    world.clock.suspend(2 * TTL);
+    assert_eq!((guard.ended().await, warnings(&log)), (Ended::Lost(Loss::Expired), 0));
+    sleep(secs(1)).await;
+    assert_eq!(warnings(&log), 1);
+    drop(guard);
+    sleep(secs(1)).await;
+    assert_eq!(warnings(&log), 1);
+}

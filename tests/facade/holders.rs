@@ -1,0 +1,201 @@
+//! Each way to hold a lock keeps its promises in an application that blocks its log, blocks a worker or closes.
+
+use std::{
+    future::pending,
+    io::{self, Write},
+    pin::Pin,
+    sync::{Mutex, mpsc},
+    thread,
+    time::Duration,
+};
+
+use polylock::{
+    Locks, Name, Options, Result,
+    backend::{BackgroundThread, memory::Memory},
+    blocking::GuardExt,
+    recipes::{Election, Once, Slot},
+};
+use tokio::runtime::{Builder, Handle};
+
+use crate::child;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// How long a test waits for something that takes a few seconds at most.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A function that acquires the lock with the given name, and does the work until it is told to stop.
+type Hold = fn(Locks, &'static str, Work) -> Pin<Box<dyn Future<Output = Result<()>>>>;
+
+macro_rules! ways {
+    (|$locks:ident, $name:ident, $work:ident| $($way:literal => $body:expr,)*) => {
+        [$(($way, |$locks, $name, $work| Box::pin(async move { drop($body); Ok(()) })),)*]
+    };
+}
+
+const WAYS: [(&str, Hold); 11] = ways! { |locks, name, work|
+    "run" => locks.lock(name)?.acquire().await?.run(work.forever()).await.map_err(polylock::Error::from),
+    "run_within" => locks.lock(name)?.run_within(HOUR, async |_| work.forever().await).await,
+    "locked" => locked(&locks, name, work).await,
+    "set" => locks.lock_all([name])?.acquire().await?.run(work.forever()).await.map_err(polylock::Error::from),
+    "any" => locks.lock_any([name])?.acquire().await?.run(work.forever()).await.map_err(polylock::Error::from),
+    "leader" => {
+        let leadership = Election::new(locks.lock(name)?).campaign("here").await?;
+        leadership.run(work.forever()).await.map_err(polylock::Error::from)
+    },
+    "job" => match locks.lock(name)?.once(&Slot::key("v1")?.unlisted()).await? {
+        Once::Due(job) => job.run(work.forever()).await.map_err(polylock::Error::from),
+        other => panic!("{other:?}"),
+    },
+    "ended" => {
+        let guard = locks.lock(name)?.acquire().await?;
+        work.until(guard.ended()).await
+    },
+    "cancellation" => {
+        let guard = locks.lock(name)?.acquire().await?;
+        work.until(guard.cancellation().cancelled()).await
+    },
+    "blocking_ended" => {
+        let guard = locks.lock(name)?.acquire().await?;
+        work.until(tokio::task::spawn_blocking(move || guard.blocking_ended())).await
+    },
+    "ensure" => {
+        let guard = locks.lock(name)?.acquire().await?;
+        let steps = async {
+            while guard.ensure(Duration::ZERO).is_ok() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        work.until(steps).await
+    },
+};
+
+#[polylock::locked("{name}")]
+async fn locked(locks: &Locks, name: &str, work: Work) -> Result<()> {
+    work.forever().await
+}
+
+/// Work that sends its runtime when it begins, and closes the channel when it stops.
+struct Work(mpsc::Sender<Handle>);
+
+impl Work {
+    async fn until(self, stop: impl Future) -> Result<()> {
+        self.0.send(Handle::current()).unwrap();
+        stop.await;
+        Ok(())
+    }
+
+    async fn forever(self) -> Result<()> {
+        self.until(pending::<()>()).await
+    }
+}
+
+/// A thread that holds a lock of its own store.
+struct Holder {
+    way: &'static str,
+    store: Memory,
+    locks: Locks,
+    runtime: Handle,
+    work: mpsc::Receiver<Handle>,
+}
+
+impl Holder {
+    /// Starts a holder for each way, and returns when all of them work.
+    fn start_all(options: &Options) -> [Self; WAYS.len()] {
+        WAYS.map(|(way, hold)| {
+            let (store, runtime) = (Memory::new(), Builder::new_current_thread().enable_all().build().unwrap());
+            let locks = runtime.block_on(async { Locks::with_options(store.clone(), options.clone()) }).unwrap();
+            let ((sender, work), own) = (mpsc::channel(), locks.clone());
+            thread::spawn(move || runtime.block_on(hold(own, way, Work(sender))).unwrap());
+            let runtime = work.recv_timeout(TIMEOUT).expect(way);
+            Self { way, store, locks, runtime, work }
+        })
+    }
+
+    fn assert_stops(&self) {
+        let stopped = self.work.recv_timeout(TIMEOUT).unwrap_err();
+        assert_eq!(stopped, mpsc::RecvTimeoutError::Disconnected, "the holder with `{}` goes on", self.way);
+    }
+}
+
+fn wait_until(what: &str, condition: impl Fn() -> bool) {
+    let began = std::time::Instant::now();
+    while !condition() {
+        assert!(began.elapsed() < TIMEOUT, "{what}");
+        thread::sleep(Duration::from_millis(5));
+    }
+}
+
+/// The output of the global subscriber. Every event blocks while a test holds this mutex.
+static LOG: Mutex<String> = Mutex::new(String::new());
+
+struct Writer;
+
+impl Write for Writer {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        LOG.lock().unwrap().push_str(&String::from_utf8_lossy(bytes));
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[test]
+fn work_stops_although_the_log_blocks_the_background_thread() {
+    // Other tests need the background thread, so this test runs in a process of its own.
+    if child::task().is_none() {
+        let test = "holders::work_stops_although_the_log_blocks_the_background_thread";
+        return assert!(child::start(test, "", "".as_ref()).wait().unwrap().success());
+    }
+    tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_writer(|| Writer).init();
+    let (short, long) = (Duration::from_secs(4), Options::default().with_ttl(HOUR));
+    let limits = [Options::default().with_ttl(short), long.with_max_hold(short)];
+    let before = limits.each_ref().map(Holder::start_all);
+
+    let blocked = LOG.lock().unwrap();
+    let (thread, (logging, logs)) = (BackgroundThread::shared().unwrap(), mpsc::channel());
+    thread.runtime().spawn(async move {
+        logging.send(()).unwrap();
+        tracing::warn!("a message from a driver");
+    });
+    // A loaded machine may lose a lock first, whose warning blocks the thread just as well.
+    let _ = logs.recv_timeout(short);
+    let after = limits.each_ref().map(Holder::start_all);
+    let holders = || before.iter().chain(&after).flatten();
+    holders().for_each(Holder::assert_stops);
+
+    drop(blocked);
+    wait_until("a lost lock stays taken", || holders().all(|holder| holder.store.lock_count() == 0));
+    let warnings = |way: &str| LOG.lock().unwrap().matches(&format!("lost the lock name={way} ")).count();
+    wait_until("a warning is missing", || WAYS.iter().all(|(way, _)| warnings(way) >= 4));
+    assert_eq!(WAYS.map(|(way, _)| warnings(way)), [4; WAYS.len()]);
+}
+
+#[test]
+fn a_lock_is_renewed_and_its_loss_is_noticed_although_the_worker_is_blocked() {
+    let holders = Holder::start_all(&Options::default().with_ttl(Duration::from_secs(9)));
+    let blocks = holders.each_ref().map(|holder| {
+        let (unblock, unblocked) = mpsc::channel::<()>();
+        holder.runtime.spawn(async move { unblocked.recv() });
+        unblock
+    });
+    for Holder { way, store, locks, .. } in &holders {
+        wait_until(way, || locks.statistics().renewals > 0);
+        assert!(store.revoke(&Name::new(way).unwrap()), "{way}");
+        wait_until(way, || locks.statistics().lost == 1);
+    }
+    drop(blocks);
+    holders.iter().for_each(Holder::assert_stops);
+}
+
+#[test]
+fn close_stops_the_work_and_frees_the_lock() {
+    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    for holder in Holder::start_all(&Options::default().with_ttl(HOUR)) {
+        let closed = runtime.block_on(async { tokio::time::timeout(TIMEOUT, holder.locks.close(HOUR)).await });
+        assert_eq!((closed.expect(holder.way), holder.store.lock_count()), (vec![], 0));
+        holder.assert_stops();
+    }
+}
