@@ -49,8 +49,7 @@ impl Locks {
     ///
     /// # Errors
     ///
-    /// Returns [`ErrorKind::NoRuntime`] if called outside a Tokio runtime. polylock spawns tasks on that runtime to
-    /// wait for busy locks.
+    /// Returns [`ErrorKind::NoRuntime`] if called outside a Tokio runtime.
     pub fn new(backend: impl Backend) -> Result<Self> {
         Self::with_options(backend, Options::default())
     }

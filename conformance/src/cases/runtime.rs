@@ -1,9 +1,13 @@
 //! Guards must work across threads, panics and runtime shutdowns, and clients must not leak resources.
 
 use std::{
-    fs, io,
+    fs,
+    future::poll_fn,
+    io,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+    pin::pin,
     sync::Arc,
+    task::Poll,
     thread,
     time::Duration,
 };
@@ -32,6 +36,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_blocked_runtime_keeps_its_locks),
     case!(a_blocked_runtime_frees_what_it_got_after_a_fault),
     case!(a_task_that_blocks_its_thread_costs_no_other_its_lock),
+    case!(a_dropped_wait_leaves_the_queue_though_its_thread_blocks),
     case!(a_current_thread_runtime_is_enough),
     case!(locks_lost_in_the_background_do_no_harm, Need::OwnProcess),
     case!(connecting_and_closing_leaves_nothing_behind, Need::OwnProcess),
@@ -221,6 +226,38 @@ async fn a_task_that_blocks_its_thread_costs_no_other_its_lock(test: Test) -> Ou
     drop(held);
     drop(test.within(8.0, "a free lock", other.acquire(&name)).await??);
     shut_down(runtime);
+    Ok(())
+}
+
+/// A task drops its wait between two requests, and then blocks the only thread of its runtime.
+async fn a_dropped_wait_leaves_the_queue_though_its_thread_blocks(test: Test) -> Outcome {
+    let other = test.long_lease_client().await?;
+    let (runtime, name) = (current_thread()?, test.name());
+    let held = other.acquire(&name).await?;
+    let client = block_in_place(|| {
+        runtime.block_on(async {
+            let client = test.long_lease_client().await?;
+            let is_between_requests = || client.locks.statistics().acquire.answers > 0;
+            let lock = client.lock(&name);
+            let mut wait = pin!(lock.acquire());
+            // Check after each poll, because a backend that polls soon sends its next request.
+            let answered = poll_fn(|context| match wait.as_mut().poll(context) {
+                Poll::Pending if is_between_requests() => Poll::Ready(Ok(())),
+                poll => poll.map(|ended| Err(format!("the wait has ended: {ended:?}"))),
+            });
+            test.within(8.0, "an answer", answered).await?.map_err(Failure::new)?;
+            Ok::<_, Failure>(client)
+        })
+    })?;
+    // No thread drives `runtime` from here on, so it behaves as if it were blocked.
+    let free = async {
+        held.release().await?;
+        drop(test.within(8.0, "a free lock", other.acquire(&name)).await??);
+        Ok(client.locks.statistics().waiting)
+    };
+    let waiting: Result<usize, Failure> = free.await;
+    block_in_place(|| drop((client, runtime)));
+    expect_eq!(waiting?, 0);
     Ok(())
 }
 

@@ -1,6 +1,5 @@
 use std::{future::poll_fn, mem, pin::pin, sync::Arc, task::Poll, time::Duration};
 
-use tokio::sync::oneshot;
 use tracing::debug;
 
 use super::{
@@ -8,6 +7,7 @@ use super::{
     cleanup::ReleaseOnDrop,
     close_called, closed,
     local_queue::{Head, Ticket},
+    owned_task::OwnedTask,
     waiting::{Next, Pause, Waiter},
 };
 use crate::{
@@ -131,13 +131,9 @@ impl Engine {
     }
 
     /// Continues the wait in a separate task, because a queued claim must be kept alive even if the caller stops
-    /// polling its future.
+    /// polling its future. Dropping that future drops the waiter, and so releases the claim.
     async fn wait_in_a_task(&self, waiter: Waiter, pause: Pause) -> Result<Option<HeldLock>> {
-        let (caller, answer) = oneshot::channel();
-        self.tasks.spawn_on(waiter.run(pause, caller), &self.application);
-        let lock = answer.await.unwrap_or_else(|_| {
-            Err(Error::new(ErrorKind::NoRuntime, "the runtime in which the locks were opened has shut down"))
-        })?;
+        let lock = OwnedTask::spawn(waiter.run(pause), self.callers_runtime()).await??;
         if let Some(lock) = &lock {
             lock.accept();
         }

@@ -21,6 +21,7 @@ mod local_queue;
 mod lock_state;
 mod names;
 mod observer;
+mod owned_task;
 mod records;
 mod renewal;
 mod requests;
@@ -60,11 +61,11 @@ pub(crate) struct Engine {
     queues: Arc<LocalQueues>,
     cleanup: Arc<Cleanup>,
     renewals: Renewals,
-    /// The application's runtime, on which tasks wait for locks.
+    /// The runtime on which the application opened the locks.
     pub(crate) application: Handle,
     /// The runtime for renewals and background releases.
     pub(crate) background: Handle,
-    /// Tracks the renewals, waits and releases, so that [`close`](Self::close) can wait for them.
+    /// Tracks the claims, renewals and releases, so that [`close`](Self::close) can wait for them.
     tasks: TaskTracker,
     closing: Closing,
 }
@@ -102,6 +103,15 @@ impl Engine {
 
     pub(crate) fn now(&self) -> Moment {
         self.requests.clock.now()
+    }
+
+    /// Returns the runtime for a task that works for the caller. This is the caller's own runtime if possible, because
+    /// the runtime that opened the locks may be idle.
+    ///
+    /// The background runtime is the exception, because requests on its thread use the connection for renewals.
+    pub(crate) fn callers_runtime(&self) -> Handle {
+        let current = Handle::try_current().ok().filter(|current| current.id() != self.background.id());
+        current.unwrap_or_else(|| self.application.clone())
     }
 
     pub(crate) async fn server_info(&self) -> Result<ServerInfo> {

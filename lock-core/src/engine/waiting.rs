@@ -28,7 +28,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::sync::oneshot;
 use tracing::debug;
 
 use super::{
@@ -109,29 +108,19 @@ impl Waiter {
         self.head.name()
     }
 
-    /// Retries until there is a result to send to the caller, or until the caller drops its future.
-    pub(crate) async fn run(
-        mut self,
-        mut pause: Pause,
-        mut caller: oneshot::Sender<Result<Option<HeldLock>>>,
-    ) {
+    /// Retries until there is a result for the caller.
+    pub(crate) async fn run(mut self, mut pause: Pause) -> Result<Option<HeldLock>> {
         let answer = loop {
-            tokio::select! {
-                biased;
-                // Dropping `self` releases the claim.
-                () = caller.closed() => return,
-                next = self.retry_after(pause) => match next {
-                    Next::Return(answer) => break answer,
-                    Next::Retry(next) => pause = next,
-                }
+            match self.retry_after(pause).await {
+                Next::Return(answer) => break answer,
+                Next::Retry(next) => pause = next,
             }
         };
         let answer = self.finish(answer).await;
         if let Ok(Some(lock)) = &answer {
             lock.offer();
         }
-        // If the caller has gone, dropping the answer releases the lock.
-        let _ = caller.send(answer);
+        answer
     }
 
     /// Ends the wait and returns `answer`. If the lock stayed busy, this first removes the claim from the server's

@@ -6,10 +6,10 @@ use std::{
     task::{Context, Poll},
 };
 
-use lock_core::{Guard, Lock, Result};
+use lock_core::{Guard, Lock, Locks, Result, memory::Memory};
 
 use crate::support::faulty::{Injection, RequestKind};
-use crate::support::{World, secs};
+use crate::support::{World, millis, secs};
 
 /// Polls a future a limited number of times and then drops it. Returns its output if it has finished.
 struct Polls<F> {
@@ -141,4 +141,32 @@ async fn a_waiter_that_is_dropped_lets_the_next_in_line_pass() {
     drop(held);
     let guard = tokio::time::timeout(secs(1), last).await.unwrap().unwrap().unwrap();
     assert!(guard.is_held());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dropped_wait_leaves_before_its_task_runs_again() {
+    for injection in [Injection::Pass, Injection::HangAfter] {
+        let world = World::new();
+        let ((locks, script), (rival, _)) = (world.client(), world.client());
+        let _held = rival.lock("x").unwrap().acquire().await.unwrap();
+        script.next(RequestKind::Acquire, Injection::Pass);
+        script.next(RequestKind::Acquire, injection);
+        assert!(tokio::time::timeout(secs(4), locks.lock("x").unwrap().acquire()).await.is_err());
+        let statistics = locks.statistics();
+        assert_eq!((statistics.waiting, statistics.releasing), (0, 1), "{injection:?}");
+        tokio::time::sleep(secs(60)).await;
+        assert_eq!(script.calls(RequestKind::Acquire), 2);
+    }
+}
+
+#[test]
+fn a_wait_does_not_need_the_runtime_that_opened_the_locks() {
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let idle = runtime();
+    let lock = idle.block_on(async { Locks::new(Memory::new()) }).unwrap().lock("x").unwrap();
+    runtime().block_on(async {
+        let _held = lock.acquire().await.unwrap();
+        let waited = tokio::time::timeout(secs(30), lock.acquire_within(millis(20))).await;
+        assert!(waited.expect("the wait has outlasted its timeout").unwrap().is_none());
+    });
 }

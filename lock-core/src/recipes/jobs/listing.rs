@@ -48,7 +48,7 @@ impl Listing {
         }
         let kind = if slot.end.is_some() { Kind::Scheduled } else { Kind::Keyed };
         let (name, requests, lock) = (job.name().clone(), job.engine.requests.clone(), job.clone());
-        let task = job.engine.application.spawn(async move {
+        let task = job.engine.callers_runtime().spawn(async move {
             let added = tokio::select! {
                 biased;
                 added = add_despite_outages(&lock, kind, now) => added,
