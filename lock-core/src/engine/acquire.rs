@@ -34,7 +34,7 @@ impl Engine {
                 self.wait_for_own_releases(name).await;
             }
             let ticket = self.queues.enter(name)?;
-            let Some(head) = self.become_head(ticket, settings.shares, deadline).await? else {
+            let Some(head) = self.become_head(ticket, settings, deadline).await? else {
                 return Ok(None);
             };
             let lock = self.request(head, settings, true, deadline).await?;
@@ -65,7 +65,7 @@ impl Engine {
             ticket.try_become_head().then(|| ticket.into_head())
         } else {
             // Wait for the preceding task, which may get its shares immediately and leave enough for this task.
-            self.become_head(ticket, settings.shares, Some(now)).await?
+            self.become_head(ticket, settings, Some(now)).await?
         };
         let Some(head) = head else { return Ok(None) };
         let lock = self.request(head, settings, false, Some(now)).await?;
@@ -141,28 +141,30 @@ impl Engine {
     }
 
     /// Waits until this task is the head of the local queue. Returns `None` if the deadline has passed and the server's
-    /// latest answer was that the lock is busy.
+    /// latest answer was that the lock is busy. Without a deadline, the task gives up on an outage as the head would.
     async fn become_head(
         &self,
         ticket: Ticket,
-        wanted: Shares,
+        settings: &Settings,
         deadline: Option<Moment>,
     ) -> Result<Option<Head>> {
         if ticket.try_become_head() {
             return Ok(Some(ticket.into_head()));
         }
-        let requests = &self.requests;
+        let (requests, began) = (&self.requests, self.now());
+        let is_too_long = |first_failure| self.now() >= requests.gives_up_at(settings, began, first_failure);
         let mut closing = self.closing.subscribe();
         {
             let mut first_place = pin!(ticket.become_head());
             tokio::select! {
                 biased;
+                error = ticket.outage(is_too_long), if deadline.is_none() => return Err(error),
                 () = &mut first_place => {}
                 _ = close_called(&mut closing) => return Err(closed()),
                 () = requests.sleep_until(deadline) => loop {
                     tokio::select! {
                         biased;
-                        answer = ticket.busy(wanted) => return answer.map(|()| None),
+                        answer = ticket.busy(settings.shares) => return answer.map(|()| None),
                         // This task is now first in the queue and must ask the server itself. The preceding task wanted
                         // only part of the lock, or was cancelled before it got an answer.
                         () = &mut first_place => break,
@@ -178,6 +180,7 @@ impl Engine {
             }
         }
         let mut head = ticket.into_head();
+        head.began = Some(began);
         if let Some(guard) = head.take_previous_guard() {
             tokio::select! {
                 biased;

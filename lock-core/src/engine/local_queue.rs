@@ -36,6 +36,9 @@ struct LocalQueue {
     head: Semaphore,
     last_head: Mutex<LastHead>,
     answered: Notify,
+    /// A signal that fires when a request of the head has failed. It is separate from `answered`, so that a hand-over
+    /// does not wake every task in the queue.
+    failed: Notify,
 }
 
 /// The information that the head of a queue shares with the tasks behind it.
@@ -49,6 +52,8 @@ struct LastHead {
     guard: Option<PreviousGuard>,
     /// Whether the current head has found the lock busy and keeps waiting. No task overtakes it, however small its claim.
     is_waiting: bool,
+    /// When the first request failed, if the server has not answered since.
+    failing_since: Option<Moment>,
 }
 
 /// Information about the guard of the task that was previously first in the queue.
@@ -74,6 +79,8 @@ pub(crate) struct Head {
     ticket: Ticket,
     /// The time at which the previous task's guard ended, if this task was waiting for that guard.
     pub(crate) notified_at: Option<Moment>,
+    /// When this task began to wait. A task that found the queue empty reads the clock only once a request has failed.
+    pub(crate) began: Option<Moment>,
 }
 
 impl LocalQueues {
@@ -109,7 +116,12 @@ impl LocalQueues {
 
 impl LocalQueue {
     fn new() -> Self {
-        Self { head: Semaphore::new(1), last_head: Mutex::default(), answered: Notify::new() }
+        Self {
+            head: Semaphore::new(1),
+            last_head: Mutex::default(),
+            answered: Notify::new(),
+            failed: Notify::new(),
+        }
     }
 }
 
@@ -131,7 +143,7 @@ impl Ticket {
     }
 
     pub(crate) fn into_head(self) -> Head {
-        Head { ticket: self, notified_at: None }
+        Head { ticket: self, notified_at: None, began: None }
     }
 
     /// Waits until the head of the queue knows that the lock is busy for a claim of `wanted` shares. If the head's last
@@ -154,6 +166,20 @@ impl Ticket {
     pub(crate) async fn next_answer(&self) {
         self.queue.answered.notified().await;
     }
+
+    /// Waits until a request of the head fails in an outage that `is_too_long`, and returns that request's error.
+    /// `is_too_long` receives the time of the first failure.
+    pub(crate) async fn outage(&self, is_too_long: impl Fn(Moment) -> bool + Send) -> Error {
+        loop {
+            self.queue.failed.notified().await;
+            if let LastHead { answer: Some(Err(error)), failing_since: Some(since), .. } =
+                &*self.queue.last_head.lock()
+                && is_too_long(*since)
+            {
+                return error.clone();
+            }
+        }
+    }
 }
 
 impl Head {
@@ -164,8 +190,22 @@ impl Head {
     /// Shares the server's answer with the other tasks in the queue. `Ok(shares)` means that a claim for `shares` or
     /// more would find the lock busy.
     pub(crate) fn answered(&self, answer: Result<Shares>) {
-        self.ticket.queue.last_head.lock().answer = Some(answer);
+        let mut last_head = self.ticket.queue.last_head.lock();
+        (last_head.answer, last_head.failing_since) = (Some(answer), None);
+        drop(last_head);
         self.ticket.queue.answered.notify_waiters();
+    }
+
+    /// Shares an error that is worth retrying with the other tasks in the queue. Returns when the first request failed
+    /// since the server's last answer, even if an earlier head sent that request.
+    pub(crate) fn failed(&self, error: Error, now: Moment) -> Moment {
+        let mut last_head = self.ticket.queue.last_head.lock();
+        last_head.answer = Some(Err(error));
+        let since = *last_head.failing_since.get_or_insert(now);
+        drop(last_head);
+        self.ticket.queue.answered.notify_waiters();
+        self.ticket.queue.failed.notify_waiters();
+        since
     }
 
     /// Tells the other tasks in the queue that this task is waiting for the lock, so the lock is busy for all of them.
@@ -181,7 +221,7 @@ impl Head {
         let others_wait = Arc::strong_count(&self.ticket.queue) > 2;
         let guard = others_wait.then(|| PreviousGuard { ended: guard_ended.clone(), found_free });
         *self.ticket.queue.last_head.lock() =
-            LastHead { answer: Some(Ok(Shares::ONE)), guard, is_waiting: false };
+            LastHead { answer: Some(Ok(Shares::ONE)), guard, ..LastHead::default() };
         self.ticket.queue.answered.notify_waiters();
     }
 

@@ -12,6 +12,7 @@ use std::{
 use tracing::{Instrument, debug_span, warn};
 
 use super::{
+    Settings,
     counters::Counters,
     delivery::Delivery,
     flow::{Flow, Permit, ReleaseIn},
@@ -215,6 +216,12 @@ impl Requests {
             }
             self.clock.sleep_until(again).await;
         }
+    }
+
+    /// Returns when a wait without a deadline gives up on the server. That is one lease after the wait `began`, after
+    /// the `first_failure` of its queue, or after the last answer to any acquire of this client, whichever is latest.
+    pub(crate) fn gives_up_at(&self, settings: &Settings, began: Moment, first_failure: Moment) -> Moment {
+        began.max(first_failure).max(self.flow.last_answer()) + settings.lease()
     }
 
     /// Waits until the server has answered no acquire for `length`. Silence before `since` does not count.

@@ -50,7 +50,6 @@ pub(crate) struct Waiter {
     deadline: Option<Moment>,
     polls: Backoff,
     retries: Backoff,
-    failing_since: Option<Moment>,
     /// The end of the wait, if the next request gets a doubled timeout.
     doubled_until: Option<Moment>,
     /// When this waiter was notified that the lock may be free.
@@ -99,7 +98,6 @@ impl Waiter {
             deadline,
             polls: Backoff::new(Duration::from_millis(10), Duration::from_millis(500)),
             retries: Backoff::new(Duration::from_millis(20), Duration::from_secs(1)),
-            failing_since: None,
             doubled_until: None,
         }
     }
@@ -254,7 +252,6 @@ impl Waiter {
     fn busy(&mut self, busy: Busy) -> Next {
         self.head.answered(Ok(self.settings.shares));
         self.mark_not_fresh();
-        self.failing_since = None;
         self.doubled_until = None;
         self.retries.reset();
         if self.is_past_deadline() {
@@ -274,18 +271,21 @@ impl Waiter {
     }
 
     fn failed(&mut self, error: Error) -> Next {
-        self.head.answered(Err(error.clone()));
-        let requests = &self.engine.requests;
-        let now = requests.clock.now();
-        // Without a deadline, give up once the server has answered no acquire of this client for a whole lease.
-        let since = (*self.failing_since.get_or_insert(now)).max(requests.flow.last_answer());
-        let hopeless = self.deadline.is_none() && now.saturating_since(since) >= self.settings.lease();
-        if !error.is_worth_retrying() || hopeless || self.is_past_deadline() {
+        if !error.is_worth_retrying() {
+            self.head.answered(Err(error.clone()));
+            return Next::Return(Err(error));
+        }
+        let (requests, now) = (&self.engine.requests, self.engine.now());
+        let first_failure = self.head.failed(error.clone(), now);
+        let gives_up_at =
+            requests.gives_up_at(&self.settings, *self.head.began.get_or_insert(now), first_failure);
+        let deadline = self.deadline.unwrap_or(gives_up_at);
+        if now >= deadline {
             return Next::Return(Err(error));
         }
         debug!(name = %self.name(), %error, "retrying to acquire the lock");
         let doubles = should_double(&error, self.doubled_until.is_some(), &self.settings.options);
-        self.doubled_until = doubles.then(|| self.deadline.unwrap_or_else(|| since + self.settings.lease()));
+        self.doubled_until = doubles.then_some(deadline);
         self.mark_not_fresh();
         Next::Retry(Pause { notification: None, at_most: self.retries.pause(), last_answer: Err(error) })
     }

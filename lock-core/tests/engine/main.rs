@@ -21,6 +21,7 @@ mod loss_warnings;
 mod names;
 mod notifications;
 mod observer;
+mod outages;
 mod overload;
 mod paused_time;
 mod readers;

@@ -1,0 +1,81 @@
+//! Tests when the tasks that wait for one lock without a timeout give up on a server that is down.
+
+use std::time::Duration;
+
+use lock_core::{Lock, Result};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, sleep},
+};
+
+use crate::support::{
+    TTL, World,
+    faulty::{Injection, RequestKind},
+    secs,
+};
+
+const LEASE: Duration = Duration::from_secs(11);
+
+/// A task gives up only when a request fails, which can take a pause and a doubled request timeout.
+const RETRY: Duration = Duration::from_secs(5);
+
+/// Spawns a wait, which returns its result and how long it took.
+fn wait(lock: &Lock) -> JoinHandle<(Result<()>, Duration)> {
+    let (lock, began) = (lock.clone(), Instant::now());
+    tokio::spawn(async move { (lock.acquire().await.map(drop), began.elapsed()) })
+}
+
+async fn assert_fails_after(wait: JoinHandle<(Result<()>, Duration)>, least: Duration) {
+    let (result, took) = wait.await.unwrap();
+    assert!(result.unwrap_err().is_transient());
+    assert!((least..least + RETRY).contains(&took), "it failed after {took:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_task_fails_one_lease_after_its_own_start() {
+    for injection in [Injection::Refuse, Injection::HangBefore] {
+        let (locks, script) = World::new().client();
+        script.always(RequestKind::Ready, injection);
+        let lock = locks.lock("x").unwrap();
+        let mut waits: Vec<_> = (0..10).map(|_| wait(&lock)).collect();
+        for _ in 0..10 {
+            sleep(secs(3)).await;
+            waits.push(wait(&lock));
+        }
+        for wait in waits {
+            assert_fails_after(wait, LEASE).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_next_head_inherits_the_start_of_the_outage() {
+    let (locks, script) = World::new().client();
+    script.always(RequestKind::Ready, Injection::Refuse);
+    let lock = locks.lock("x").unwrap();
+    let (head, next) = (wait(&lock), wait(&lock));
+    sleep(secs(9)).await;
+    head.abort();
+    assert_fails_after(next, LEASE).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_time_before_the_last_answer_does_not_count() {
+    let world = World::new();
+    let ((locks, script), (rival, _)) = (world.client(), world.client());
+    let _held = rival.lock("x").unwrap().acquire().await.unwrap();
+    let lock = locks.lock("x").unwrap();
+    let waits = [wait(&lock), wait(&lock)];
+    sleep(5 * TTL).await;
+    for _ in 0..3 {
+        script.always(RequestKind::Acquire, Injection::Refuse);
+        sleep(TTL).await;
+        script.heal();
+        sleep(secs(2)).await;
+    }
+    assert!(!waits.iter().any(JoinHandle::is_finished));
+    script.always(RequestKind::Acquire, Injection::Refuse);
+    for wait in waits {
+        assert_fails_after(wait, 8 * TTL + secs(6) + LEASE).await;
+    }
+}
