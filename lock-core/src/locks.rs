@@ -382,10 +382,13 @@ impl Locks {
 
     /// Shuts down gracefully by signalling all holders to stop, releasing their locks and closing the connections.
     ///
-    /// New and waiting acquires fail with [`ErrorKind::Closed`]. Guards end with
-    /// [`Loss::Closed`](crate::Loss::Closed), which tells their holders to stop. Each lock is still renewed until its
-    /// guard is dropped or `timeout` is over, and is released then. Until then its holder can write records, so a
-    /// [job](crate::recipes::Job::complete) that finishes is marked as done. Finally, the connections are closed.
+    /// New and waiting acquires fail with [`ErrorKind::Closed`], and so do repeating jobs and the observers of
+    /// elections. Guards end with [`Loss::Closed`](crate::Loss::Closed), which tells their holders to stop. Each lock
+    /// is still renewed until its guard is dropped or `timeout` is over, and is released then. Until then its holder
+    /// can write records, so a [job](crate::recipes::Job::complete) that finishes is marked as done. Finally, the
+    /// connections are closed.
+    ///
+    /// If you call this method again, as on a second Ctrl-C, the timeout that ends sooner applies.
     ///
     /// Returns the names whose release the server did not confirm in time. Those locks stay taken until their
     /// leases end.

@@ -143,7 +143,7 @@ impl Engine {
         let clock = &self.requests.clock;
         let deadline = clock.now() + timeout;
         self.cleanup.pending.record_unconfirmed();
-        self.closing.send_replace(Some(deadline));
+        self.closing.send_modify(|first| *first = Some(first.map_or(deadline, |first| first.min(deadline))));
         self.requests.flow.close();
         self.tasks.close();
         tokio::select! {
@@ -157,6 +157,16 @@ impl Engine {
 
     pub(crate) fn check_open(&self) -> Result<()> {
         if self.closing.borrow().is_some() { Err(closed()) } else { Ok(()) }
+    }
+
+    /// Runs a future, but fails as soon as [`close`](Self::close) is called.
+    pub(crate) async fn unless_closed<T>(&self, future: impl Future<Output = Result<T>> + Send) -> Result<T> {
+        let mut closing = self.closing.subscribe();
+        tokio::select! {
+            biased;
+            _ = close_called(&mut closing) => Err(closed()),
+            result = future => result,
+        }
     }
 }
 
@@ -177,5 +187,17 @@ async fn close_called(closing: &mut watch::Receiver<Option<Moment>>) -> Moment {
         Ok(Some(deadline)) => deadline,
         // The engine was dropped, so `close` can no longer be called.
         _ => std::future::pending().await,
+    }
+}
+
+/// Resolves when the timeout of [`Engine::close`] has passed. A second call to `close` can shorten that timeout.
+async fn close_timed_out(closing: &mut watch::Receiver<Option<Moment>>, clock: &dyn Clock) {
+    loop {
+        let deadline = close_called(closing).await;
+        tokio::select! {
+            biased;
+            () = clock.sleep_until(deadline) => return,
+            Ok(()) = closing.changed() => {}
+        }
     }
 }

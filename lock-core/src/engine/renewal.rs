@@ -33,7 +33,7 @@ use tokio::{runtime::Handle, sync::watch};
 use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
-use super::{Closing, HeldLock, close_called, lock_state::LockState};
+use super::{Closing, HeldLock, close_called, close_timed_out, lock_state::LockState};
 use crate::{
     Ended, Loss, Result,
     backend::{Backoff, Clock, Moment, Mutex, RenewSignal, Renewal, random_part},
@@ -179,9 +179,9 @@ impl Renewer {
                 Box::pin(lock.wait_for_lease_end()).await
             } => ended,
             () = async {
-                let deadline = close_called(closing).await;
+                close_called(closing).await;
                 lock.close();
-                lock.requests.clock.sleep_until(deadline).await;
+                Box::pin(close_timed_out(closing, &*lock.requests.clock)).await;
             } => lock.end(Ended::Lost(Loss::Closed)),
             () = lock.requests.sleep_until(lock.hold_until) => lock.end(Ended::Lost(Loss::MaxHold)),
             // If the deadline has passed, the lock has already ended, and this call to `end` has no effect.
@@ -202,9 +202,7 @@ impl Renewer {
             // the guard is dropped or the timeout of `close` passes first.
             _ => tokio::select! {
                 () = lock.guard_dropped() => {}
-                () = async { lock.requests.clock.sleep_until(close_called(closing).await).await } => {
-                    drop(lock.take_claim());
-                }
+                () = close_timed_out(closing, &*lock.requests.clock) => drop(lock.take_claim()),
             },
         }
     }

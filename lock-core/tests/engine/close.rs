@@ -1,20 +1,20 @@
 //! Tests which operations `close` stops immediately, and what holders can still do before its timeout.
 
-use std::time::Duration;
+use std::{fmt::Debug, pin::pin, time::Duration};
 
 use lock_core::{
-    Ended, ErrorKind, Locks, Loss, Name,
-    recipes::{Once, Outcome, Slot},
+    Ended, ErrorKind, Locks, Loss, Name, Result,
+    recipes::{Election, Once, Outcome, Slot},
 };
 use tokio::{
     task::JoinHandle,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::support::{
     TTL, World,
     faulty::{Injection, RequestKind},
-    secs,
+    millis, secs,
 };
 
 fn close(locks: &Locks, timeout: Duration) -> JoinHandle<Vec<Name>> {
@@ -100,4 +100,88 @@ async fn the_max_hold_of_a_clone_ends_only_its_own_locks_and_close_does_not_exte
     let _closing = close(&locks, 9 * TTL);
     assert!(rival.lock("limited").unwrap().acquire_within(3 * TTL).await.unwrap().is_some());
     assert!(rival.lock("other").unwrap().acquire_within(3 * TTL).await.unwrap().is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_sooner_of_two_deadlines_applies() {
+    for (first, second) in [(secs(30), secs(2)), (secs(2), secs(30))] {
+        // A lock that has reached `max_hold` is no longer renewed, but stays taken while its guard exists.
+        for max_hold in [secs(1), secs(3600)] {
+            let world = World::new();
+            let (locks, _) = world.client_with(World::options().with_max_hold(max_hold));
+            let _guard = locks.lock("x").unwrap().acquire().await.unwrap();
+            let began = Instant::now();
+            assert!(timeout(millis(1500), locks.close(first)).await.is_err());
+            assert_eq!(locks.close(second).await, []);
+            assert_eq!(world.store.lock_count(), 0);
+            assert_eq!(began.elapsed(), first.min(millis(1500) + second));
+        }
+    }
+}
+
+/// Closes the locks while `wait` is pending, and checks that it fails immediately.
+async fn assert_ends_with_close<T: Debug>(locks: &Locks, wait: impl Future<Output = Result<T>>) {
+    let mut wait = pin!(wait);
+    assert!(timeout(secs(1), &mut wait).await.is_err());
+    let (ended, _) = tokio::join!(timeout(millis(1), wait), locks.close(TTL));
+    assert_eq!(ended.expect("it still waits").unwrap_err().kind(), ErrorKind::Closed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_observer_of_an_election_stops_waiting() {
+    for injection in [Injection::Pass, Injection::Refuse, Injection::HangBefore] {
+        let (locks, script) = World::new().client();
+        let mut observer = Election::new(locks.lock("leader").unwrap()).observe();
+        observer.next().await.unwrap();
+        script.always(RequestKind::Read, injection);
+        assert_ends_with_close(&locks, observer.next()).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_stops_waiting_for_its_retry() {
+    let (locks, _) = World::new().client();
+    let (lock, slot) = (locks.lock("job").unwrap(), Slot::key("v1").unwrap().with_retry_after(secs(60)));
+    let Once::Due(job) = lock.once(&slot).await.unwrap() else { panic!("not due") };
+    job.fail(Outcome::Failed(None)).await.unwrap();
+    assert_ends_with_close(&locks, lock.once(&slot)).await;
+}
+
+#[cfg(feature = "schedule")]
+mod repeat {
+    use lock_core::{Error, recipes::Schedule};
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
+
+    fn yearly() -> Schedule {
+        Schedule::cron("0 3 1 1 *").unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn it_stops_waiting_for_its_time_or_its_server() {
+        for injection in [Injection::Pass, Injection::Refuse, Injection::HangBefore] {
+            let (locks, script) = World::new().client();
+            script.always(RequestKind::Read, injection);
+            let (lock, schedule, never) =
+                (locks.lock("job").unwrap(), yearly(), std::future::pending::<()>());
+            assert_ends_with_close(&locks, lock.repeat(&schedule, never, async |_| Ok::<_, Error>(()))).await;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn it_succeeds_if_it_was_also_told_to_stop() {
+        let (locks, _) = World::new().client();
+        let (lock, schedule, stop) = (locks.lock("job").unwrap(), yearly(), CancellationToken::new());
+        let mut ticker = lock.ticker(&schedule);
+        let shut_down = async {
+            sleep(secs(1)).await;
+            stop.cancel();
+            locks.close(TTL).await
+        };
+        let repeat = lock.repeat(&schedule, stop.cancelled(), async |_| Ok::<_, Error>(()));
+        let (_, repeated, next) = tokio::join!(biased; shut_down, repeat, ticker.next_job(&stop));
+        repeated.unwrap();
+        assert!(next.unwrap().is_none());
+    }
 }

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tracing::{info, warn};
 
 use super::{
@@ -20,8 +21,7 @@ use super::{
 };
 use crate::{Error, Guard, Lock, Result};
 
-/// How often a process checks the job again while it waits for a retry, in case the job was reset or the client was
-/// closed.
+/// How often a process checks the job again while it waits for a retry, in case the job was reset.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);
 
 /// The answer to [`Lock::once`].
@@ -171,7 +171,7 @@ impl Lock {
                 return Ok(Some(once));
             }
             info!(name = %self.name(), "waiting: {skip}");
-            requests.sleep(delay.min(LOOK_AGAIN)).await;
+            self.engine.unless_closed(requests.sleep(delay.min(LOOK_AGAIN)).map(Ok)).await?;
         }
     }
 

@@ -3,7 +3,7 @@
 mod introduction;
 mod reports;
 
-use std::{convert::Infallible, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error};
@@ -87,7 +87,7 @@ impl Ticker {
     }
 
     /// Waits until it is this process's turn to run the job, by calling [`next`](Self::next) and [`start`](Self::start)
-    /// in a loop. Returns `None` when `stop` is cancelled.
+    /// in a loop. Returns `None` when `stop` is cancelled, even if the locks are closed too.
     ///
     /// # Errors
     ///
@@ -97,12 +97,16 @@ impl Ticker {
     ///
     /// Cancellation has the same effect as for [`start`](Self::start).
     pub async fn next_job(&mut self, stop: &CancellationToken) -> Result<Option<Job>> {
-        while let Some(slot) = stop.run_until_cancelled(self.next()).await {
-            if let Some(job) = self.start(&slot?, stop).await? {
+        loop {
+            let slot = tokio::select! {
+                biased;
+                () = stop.cancelled() => return Ok(None),
+                slot = self.next() => slot?,
+            };
+            if let Some(job) = self.start(&slot, stop).await? {
                 return Ok(Some(job));
             }
         }
-        Ok(None)
     }
 
     /// Like [`Lock::once`], but for a slot that [`next`](Self::next) has returned. Returns `None` if this process does
@@ -120,15 +124,15 @@ impl Ticker {
     /// If the future is dropped, this process skips the slot, and an attempt may have been counted. Cancelling `stop`
     /// instead lets a job begin if it has already acquired its lock.
     pub async fn start(&mut self, slot: &Slot, stop: &CancellationToken) -> Result<Option<Job>> {
+        let engine = Arc::clone(&self.lock.engine);
         let acquired = tokio::select! {
             biased;
             () = stop.cancelled() => Ok(None),
-            acquired = self.acquire_unless_done(slot) => acquired,
+            acquired = engine.unless_closed(self.acquire_unless_done(slot)) => acquired,
         };
-        let requests = self.lock.engine.requests.clone();
         let stopped = async {
             stop.cancelled().await;
-            requests.sleep(BEGIN_AFTER_STOP).await;
+            engine.requests.sleep(BEGIN_AFTER_STOP).await;
         };
         let once = match acquired {
             Ok(Some(guard)) => tokio::select! {
@@ -167,13 +171,43 @@ impl Ticker {
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`Schedule::slot`]. The first call also returns the permanent errors of
-    /// [`Lock::once`], and waits for a server that does not answer.
+    /// Returns the same errors as [`Schedule::slot`], and [`ErrorKind::Closed`] as soon as the locks are closed. The
+    /// first call also returns the permanent errors of [`Lock::once`], and waits for a server that does not answer.
     ///
     /// # Cancel safety
     ///
     /// No slot is lost if the future is dropped.
     pub async fn next(&mut self) -> Result<Slot> {
+        let engine = Arc::clone(&self.lock.engine);
+        engine.unless_closed(self.wait_for_slot()).await
+    }
+
+    /// Makes [`next`](Self::next) return the latest slot after a short pause, even if it was returned before.
+    ///
+    /// Call this method if the job could not be started because the server did not answer.
+    pub fn retry(&mut self) {
+        self.retry_after(RETRY);
+    }
+
+    /// Like [`Lock::dry_run`], but reports what a newly started replica would do. Also returns the slot of the most
+    /// recent scheduled time.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Lock::dry_run`] and [`Schedule::slot`].
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has no effect.
+    pub async fn dry_run(&self) -> Result<(Slot, Verdict)> {
+        let (slot, progress) = (self.slot()?, Progress::of(self.lock.read_record_of(TIMED).await?)?);
+        let journal = Journal::of(self.lock.read_record_of(Journal::KEY).await?).unwrap_or_default();
+        let since = journal.rule_since(&slot, &progress).unwrap_or_else(|| journal.begins(&slot, self.since));
+        let slot = Slot { origin: self.origin(since), ..slot };
+        self.lock.dry_run(&slot).await.map(|verdict| (slot, verdict))
+    }
+
+    async fn wait_for_slot(&mut self) -> Result<Slot> {
         let requests = self.lock.engine.requests.clone();
         if let State::Retrying(pause) = self.state {
             requests.sleep(pause).await;
@@ -221,31 +255,6 @@ impl Ticker {
             requests.sleep(pause).await;
             (has_slept, self.offered) = (true, None);
         }
-    }
-
-    /// Makes [`next`](Self::next) return the latest slot after a short pause, even if it was returned before.
-    ///
-    /// Call this method if the job could not be started because the server did not answer.
-    pub fn retry(&mut self) {
-        self.retry_after(RETRY);
-    }
-
-    /// Like [`Lock::dry_run`], but reports what a newly started replica would do. Also returns the slot of the most
-    /// recent scheduled time.
-    ///
-    /// # Errors
-    ///
-    /// Returns the same errors as [`Lock::dry_run`] and [`Schedule::slot`].
-    ///
-    /// # Cancel safety
-    ///
-    /// Dropping the future has no effect.
-    pub async fn dry_run(&self) -> Result<(Slot, Verdict)> {
-        let (slot, progress) = (self.slot()?, Progress::of(self.lock.read_record_of(TIMED).await?)?);
-        let journal = Journal::of(self.lock.read_record_of(Journal::KEY).await?).unwrap_or_default();
-        let since = journal.rule_since(&slot, &progress).unwrap_or_else(|| journal.begins(&slot, self.since));
-        let slot = Slot { origin: self.origin(since), ..slot };
-        self.lock.dry_run(&slot).await.map(|verdict| (slot, verdict))
     }
 
     fn slot(&self) -> Result<Slot> {
