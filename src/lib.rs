@@ -156,9 +156,12 @@ pub use lock_core::{
 ///
 /// The function must return a `Result` whose error type implements `From<polylock::Error>`, and the return type cannot
 /// contain `impl Trait`. If the lock is lost, the body is cancelled, as with [`Guard::run`], and the function returns
-/// [`ErrorKind::Lost`]. Otherwise the function releases the lock before it returns, waiting up to one
-/// [`request_timeout`](Options::request_timeout) for the server. A failed release is retried in the background, and
-/// does not change the function's result.
+/// [`ErrorKind::Lost`]. A body that blocks its thread cannot be cancelled, so if it finishes after a loss, the function
+/// returns its result.
+///
+/// The function releases the lock before it returns, waiting up to one [`request_timeout`](Options::request_timeout)
+/// for the server. The release does not change the function's result: a failed release is retried in the background,
+/// and a loss that only the release finds is logged as a warning.
 ///
 /// If the returned value or error is not known to be `Send`, such as a `Box<dyn Error>`, the function does not wait, so that
 /// its future can still be spawned. The lock is released in the background then.
@@ -166,7 +169,8 @@ pub use lock_core::{
 /// The attribute also works on methods under `#[async_trait]`. There, the name cannot use a variable from a parameter's
 /// pattern, such as the `id` of `Path(id): Path<u64>`.
 ///
-/// The lock is not reentrant, so calling another function that takes the same lock waits forever.
+/// The lock is not reentrant, so calling another function that takes the same lock logs a warning and waits forever.
+/// Give the inner function a `&Guard` instead of the attribute.
 ///
 /// A function that is not `async`, or an invalid argument, is an error at compile time:
 ///

@@ -7,6 +7,8 @@
 
 use std::{convert::Infallible, marker::PhantomData};
 
+pub use lock_core::__private::{acquire_or_busy, release_quietly, run_enclosed};
+
 /// The value or the error that a function has returned.
 #[derive(Debug)]
 pub struct Returned<T>(pub T);

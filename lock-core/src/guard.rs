@@ -14,6 +14,7 @@ use crate::{
     Ended, Error, ErrorKind, FencingToken, Loss, Name, Result,
     backend::Owner,
     engine::{HeldLock, LockState, Stopwatch},
+    nesting,
     state::RecordVersion,
 };
 
@@ -143,6 +144,8 @@ impl Guard {
 
     /// Returns how long the lock will stay held if no further renewal succeeds, or zero if it is already lost.
     ///
+    /// The result is never more than what is left of [`max_hold`](crate::Options::max_hold).
+    ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> lock_core::Result<()> {
@@ -170,7 +173,8 @@ impl Guard {
         self.lock.renewal_error()
     }
 
-    /// Returns an error if the lock could expire within `min_remaining`.
+    /// Returns an error if the lock could expire or reach its [`max_hold`](crate::Options::max_hold) within
+    /// `min_remaining`.
     ///
     /// Call it before a step that must not be interrupted. A step can still take longer than expected; only
     /// the [fencing token](Self::fencing_token) protects against that.
@@ -265,6 +269,9 @@ impl Guard {
     /// Dropping the future does not undo its side effects, such as a request that it has already sent. To reject such
     /// late requests, make their receiver check the [fencing token](Self::fencing_token).
     ///
+    /// It does not stop a thread either, such as one from `spawn_blocking`. Move the guard into that thread instead, so
+    /// that the lock is held until the thread has finished.
+    ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> lock_core::Result<()> {
@@ -315,6 +322,11 @@ impl Guard {
             })
             .await
         }
+    }
+
+    /// Like [`run`](Self::run), but warns if `work` waits for this lock again.
+    pub(crate) fn run_enclosed<F: Future>(&self, work: F) -> impl Future<Output = Result<F::Output, Loss>> {
+        self.run(nesting::enclose(self.lock.state(), work))
     }
 
     /// Writes the record of the lock: a small value that stays on the server when the lock is released.
@@ -400,7 +412,9 @@ impl Guard {
 
     /// Releases the lock and waits for the server's answer.
     ///
-    /// Returns [`Ended::Lost`] if the lock was lost before.
+    /// Returns [`Ended::Lost`] if the lock was lost before. After [`Loss::MaxHold`] or [`Loss::Evicted`], this method
+    /// still waits for the server, and returns the loss even if the release fails. After any other loss, it returns
+    /// immediately, and the lock is released in the background.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

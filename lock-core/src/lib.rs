@@ -52,6 +52,7 @@ mod lock;
 mod locks;
 mod loss;
 mod name;
+mod nesting;
 mod options;
 mod outcome;
 mod shell;

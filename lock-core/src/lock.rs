@@ -9,6 +9,7 @@ use crate::{
     engine::{HeldLock, Settings, Stopwatch},
     engine_selector::EngineSelector,
     events::EventKind,
+    nesting,
     state::{ClaimStatus, LockStatus, Record},
 };
 
@@ -104,7 +105,7 @@ impl Lock {
     /// but never together with a writer. Writers use the original handle.
     ///
     /// A writer waits until the readers before it have released the lock. Readers that come later wait behind the
-    /// writer. A reader cannot become a writer: release the guard first. Readers cannot write
+    /// writer. A reader that asks to write waits for itself, so release the guard first. Readers cannot write
     /// [records](Guard::write_record).
     ///
     /// Each guard has a lease of its own on the server. If many tasks of one process read, share one guard in an `Arc`.
@@ -160,7 +161,8 @@ impl Lock {
 
     /// Waits up to `timeout` for the lock, runs `work` while holding it, and releases it.
     ///
-    /// If the lock is lost, the work is cancelled at its current `await`.
+    /// If the lock is lost, the work is cancelled at its current `await`. Work that blocks its thread cannot be
+    /// cancelled, so if it finishes after a loss, you still get its result.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -178,9 +180,10 @@ impl Lock {
     /// # Errors
     ///
     /// Returns the error of `work` or of [`acquire_within`](Self::acquire_within). Returns [`Error::busy`] if the lock
-    /// stays busy, and [`ErrorKind::Lost`] if it is lost during the work.
+    /// stays busy, and [`ErrorKind::Lost`] if a loss has cancelled the work.
     ///
-    /// A failed release is not an error, because the caller would then repeat finished work.
+    /// A failed release is not an error, because the caller would then repeat finished work. For the same reason, a
+    /// loss that only the release finds is logged as a warning.
     ///
     /// # Cancel safety
     ///
@@ -191,10 +194,15 @@ impl Lock {
         timeout: Duration,
         work: impl AsyncFnOnce(&Guard) -> Result<T, E>,
     ) -> Result<T, E> {
-        let guard = self.acquire_within(timeout).await?.ok_or_else(Error::busy)?;
-        let result = guard.run(work(&guard)).await.map_err(Error::from)?;
+        let guard = self.acquire_or_busy(timeout).await?;
+        let result = guard.run_enclosed(work(&guard)).await.map_err(Error::from)?;
         guard.release_quietly().await;
         result
+    }
+
+    /// Like [`acquire_within`](Self::acquire_within), but returns an error if the lock stays busy.
+    pub(crate) async fn acquire_or_busy(&self, timeout: Duration) -> Result<Guard> {
+        self.acquire_within(timeout).await?.ok_or_else(|| Error::busy().during("acquiring", &self.name))
     }
 
     /// Waits until the lock is acquired.
@@ -219,13 +227,17 @@ impl Lock {
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future gives up its place in the queue. If the lock was granted in the meantime, polylock releases
-    /// it in the background.
+    /// Dropping the future gives up its place in the queue, even if the task then blocks its thread. If the lock was
+    /// granted in the meantime, polylock releases it in the background.
+    ///
+    /// If a request is in flight, its release must follow on the same connection, which needs a free thread of the
+    /// runtime that opened the locks. While there is none, the lock can stay taken for up to one lease.
     ///
     /// Do not keep the future without polling it, because other tasks of this process wait behind it. If such a future
     /// is granted the lock, polylock releases the lock after one lease, and the future starts waiting again at its next
     /// poll.
     pub async fn acquire(&self) -> Result<Guard> {
+        nesting::warn_if_enclosed(&self.engine, &self.name, self.settings.shares);
         let stopwatch = self.stopwatch();
         loop {
             // `None` means that the server has not answered since it said that the lock is busy. Ask again.
@@ -262,13 +274,17 @@ impl Lock {
     ///
     /// Fails like [`acquire`](Self::acquire), but retries an unreachable server until the timeout. `None` always means
     /// that the lock is busy. If a request is still in flight at the timeout, this method therefore waits for the
-    /// answer, which can add one [`request_timeout`](crate::Options::request_timeout) per request.
+    /// answer, which can add one [`request_timeout`](crate::Options::request_timeout) per request. A reader
+    /// also waits for the requests of the readers ahead of it in this process.
     ///
     /// # Cancel safety
     ///
     /// Cancellation has the same effect as for [`acquire`](Self::acquire). If the lock is granted and lost between two
     /// polls, and the timeout has passed by then, the future returns [`ErrorKind::Timeout`].
     pub async fn acquire_within(&self, timeout: Duration) -> Result<Option<Guard>> {
+        if !timeout.is_zero() {
+            nesting::warn_if_enclosed(&self.engine, &self.name, self.settings.shares);
+        }
         let (stopwatch, deadline) = (self.stopwatch(), self.engine.now() + timeout);
         let lock = self.engine.acquire(&self.name, &self.settings, Some(deadline)).await?;
         Ok(Self::answer(lock, stopwatch))

@@ -114,7 +114,7 @@ fn under_lock(arguments: Arguments, output: &Type, block: &TokenStream) -> Token
     let ttl = ttl.map(|ttl| quote!(.with_ttl(#ttl)?));
     let acquire = match wait {
         Some(wait) => {
-            quote_spanned!(hidden=> lock.acquire_within(#wait).await?.ok_or_else(::polylock::Error::busy)?)
+            quote_spanned!(hidden=> ::polylock::__locked::acquire_or_busy(&lock, #wait).await?)
         }
         None => quote_spanned!(hidden=> lock.acquire().await?),
     };
@@ -138,7 +138,8 @@ fn under_lock(arguments: Arguments, output: &Type, block: &TokenStream) -> Token
             let kept = {
                 #[allow(unused_imports)]
                 use ::polylock::__locked::NotSend as _;
-                let output: #output = guard.run(work).await.map_err(::polylock::Error::from)?;
+                let output: #output =
+                    ::polylock::__locked::run_enclosed(&guard, work).await.map_err(::polylock::Error::from)?;
                 match output {
                     #ok(value) => match ::polylock::__locked::Returned(value).keep() {
                         #ok(kept) => #ok(kept),
@@ -150,9 +151,8 @@ fn under_lock(arguments: Arguments, output: &Type, block: &TokenStream) -> Token
                     },
                 }
             };
-            // Ignore a failed release, which must not change the result of the finished work. The release is retried in
-            // the background.
-            let _ = guard.release().await;
+            // The release must not change the result of the finished work.
+            ::polylock::__locked::release_quietly(guard).await;
             match kept {
                 #ok(value) => #ok(value.into_inner()),
                 #err(error) => #err(error.into_inner()),

@@ -110,6 +110,6 @@ impl Holder for recipes::Leadership {
     }
 
     async fn end(self) {
-        let _ = self.resign().await;
+        lock_core::__private::resign_quietly(self).await;
     }
 }

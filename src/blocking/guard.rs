@@ -103,7 +103,7 @@ impl Holder for crate::Guard {
     }
 
     async fn end(self) {
-        let _ = self.release().await;
+        lock_core::__private::release_quietly(self).await;
     }
 }
 

@@ -7,7 +7,7 @@ pub(super) trait Holder: Send + 'static {
     /// Returns how long the server keeps the locks at most.
     fn lease(&self) -> Duration;
 
-    /// Releases the locks. A failed release is retried in the background.
+    /// Releases the locks, and logs a loss. A failed release is retried in the background.
     fn end(self) -> impl Future<Output = ()> + Send;
 }
 

@@ -97,6 +97,6 @@ impl Holder for recipes::GuardSet {
     }
 
     async fn end(self) {
-        let _ = self.release().await;
+        lock_core::__private::release_all_quietly(self).await;
     }
 }

@@ -3,7 +3,11 @@
 use std::{env, error::Error, future::pending, process::Command, sync::OnceLock, time::Duration};
 
 use lock_conformance::{Distance, Server, servers::Redis};
-use polylock::{Locks, blocking, recipes::Election};
+use polylock::{
+    Locks,
+    blocking::{self, GuardExt},
+    recipes::Election,
+};
 use tokio::{runtime::Builder, sync::oneshot};
 
 type Outcome = Result<(), Box<dyn Error>>;
@@ -11,7 +15,7 @@ type Outcome = Result<(), Box<dyn Error>>;
 /// The name of a program, and its `main` function, which takes the server's URL.
 type Program = (&'static str, fn(&str) -> Outcome);
 
-const PROGRAMS: [Program; 6] = [
+const PROGRAMS: [Program; 7] = [
     ("blocking", |url| {
         let _guard = blocking::connect(url)?.lock("job")?.acquire()?;
         Ok(())
@@ -21,6 +25,12 @@ const PROGRAMS: [Program; 6] = [
         let locks = blocking::connect(url)?;
         let _guard = LOCKS.get_or_init(|| locks).lock("job")?.acquire()?;
         Ok(())
+    }),
+    ("max-hold", |url| {
+        let locks = Box::leak(Box::new(blocking::connect(url)?.with_max_hold(Duration::from_secs(1))?));
+        let guard = locks.lock("job")?.acquire()?;
+        guard.blocking_ended()?;
+        Ok(guard.release().map(drop)?)
     }),
     ("guard", |url| Builder::new_multi_thread().enable_all().build()?.block_on(hold(url))),
     ("attribute", |url| {

@@ -15,7 +15,7 @@ use polylock::{
     blocking::GuardExt,
     recipes::{Election, Once, Slot},
 };
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::child;
 
@@ -103,8 +103,9 @@ impl Holder {
     /// Starts a holder for each way, and returns when all of them work.
     fn start_all(options: &Options) -> [Self; WAYS.len()] {
         WAYS.map(|(way, hold)| {
-            let (store, runtime) = (Memory::new(), Builder::new_current_thread().enable_all().build().unwrap());
-            let locks = runtime.block_on(async { Locks::with_options(store.clone(), options.clone()) }).unwrap();
+            let (store, runtime) = (Memory::new(), current_thread());
+            let locks =
+                runtime.block_on(async { Locks::with_options(store.clone(), options.clone()) }).unwrap();
             let ((sender, work), own) = (mpsc::channel(), locks.clone());
             thread::spawn(move || runtime.block_on(hold(own, way, Work(sender))).unwrap());
             let runtime = work.recv_timeout(TIMEOUT).expect(way);
@@ -118,6 +119,10 @@ impl Holder {
     }
 }
 
+fn current_thread() -> Runtime {
+    Builder::new_current_thread().enable_all().build().unwrap()
+}
+
 fn wait_until(what: &str, condition: impl Fn() -> bool) {
     let began = std::time::Instant::now();
     while !condition() {
@@ -128,6 +133,10 @@ fn wait_until(what: &str, condition: impl Fn() -> bool) {
 
 /// The output of the global subscriber. Every event blocks while a test holds this mutex.
 static LOG: Mutex<String> = Mutex::new(String::new());
+
+fn warnings(way: &str) -> usize {
+    LOG.lock().unwrap().matches(&format!("lost the lock name={way} ")).count()
+}
 
 struct Writer;
 
@@ -168,9 +177,31 @@ fn work_stops_although_the_log_blocks_the_background_thread() {
 
     drop(blocked);
     wait_until("a lost lock stays taken", || holders().all(|holder| holder.store.lock_count() == 0));
-    let warnings = |way: &str| LOG.lock().unwrap().matches(&format!("lost the lock name={way} ")).count();
     wait_until("a warning is missing", || WAYS.iter().all(|(way, _)| warnings(way) >= 4));
     assert_eq!(WAYS.map(|(way, _)| warnings(way)), [4; WAYS.len()]);
+}
+
+#[test]
+fn a_loss_is_logged_before_the_runtime_has_shut_down() {
+    // This test needs the global subscriber.
+    if child::task().is_none() {
+        let test = "holders::a_loss_is_logged_before_the_runtime_has_shut_down";
+        return assert!(child::start(test, "", "".as_ref()).wait().unwrap().success());
+    }
+    let slow_writer = || {
+        thread::sleep(Duration::from_millis(50));
+        Writer
+    };
+    tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_writer(slow_writer).init();
+    for (way, hold) in WAYS {
+        let (runtime, (sender, _work)) = (current_thread(), mpsc::channel());
+        let options = Options::default().with_max_hold(Duration::from_millis(200));
+        // The result does not matter, because a loaded machine may reach `max_hold` before the work begins.
+        let _ = runtime
+            .block_on(async { hold(Locks::with_options(Memory::new(), options)?, way, Work(sender)).await });
+        drop(runtime);
+        assert_eq!(warnings(way), 1, "{way}");
+    }
 }
 
 #[test]
@@ -192,9 +223,10 @@ fn a_lock_is_renewed_and_its_loss_is_noticed_although_the_worker_is_blocked() {
 
 #[test]
 fn close_stops_the_work_and_frees_the_lock() {
-    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = current_thread();
     for holder in Holder::start_all(&Options::default().with_ttl(HOUR)) {
-        let closed = runtime.block_on(async { tokio::time::timeout(TIMEOUT, holder.locks.close(HOUR)).await });
+        let closed =
+            runtime.block_on(async { tokio::time::timeout(TIMEOUT, holder.locks.close(HOUR)).await });
         assert_eq!((closed.expect(holder.way), holder.store.lock_count()), (vec![], 0));
         holder.assert_stops();
     }

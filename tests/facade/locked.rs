@@ -58,6 +58,7 @@ async fn a_busy_or_lost_lock_is_the_functions_error() {
     let guard = shop.locks.lock("stock").unwrap().acquire().await.unwrap();
     let error = shop.count().await.unwrap_err();
     assert!(error.to_string().contains("the lock is busy"), "{error}");
+    assert_eq!(error.downcast_ref::<polylock::Error>().unwrap().lock_name(), Some("stock"));
     drop(guard);
 }
 
@@ -178,4 +179,34 @@ async fn a_wait_in_months_causes_a_warning() {
     let (log, _logging) = lock_conformance::logs::Log::start();
     work(&polylock::connect("memory:").await.unwrap()).await.unwrap();
     assert!(log.text().contains("means months"), "{}", log.text());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_function_that_calls_another_with_the_same_lock_causes_a_warning() {
+    #[polylock::locked("number")]
+    async fn outer(locks: &Locks) -> Result<()> {
+        make(locks).await
+    }
+
+    let (log, _logging) = lock_conformance::logs::Log::start();
+    let locks = polylock::connect("memory:").await.unwrap();
+    assert!(tokio::time::timeout(Duration::from_secs(300), outer(&locks)).await.is_err());
+    assert_eq!(log.text().matches("not reentrant").count(), 1, "{}", log.text());
+}
+
+#[tokio::test]
+async fn a_loss_that_only_the_release_finds_causes_a_warning() {
+    #[polylock::locked("order")]
+    async fn lose(locks: &Locks, folder: &std::path::Path) -> Result<u8> {
+        std::fs::remove_file(folder.join("order.lock")).unwrap();
+        Ok(7)
+    }
+
+    let (log, _logging) = lock_conformance::logs::Log::start();
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path().join("locks");
+    let locks =
+        polylock::connect(&format!("file://{}?ttl=1h&request_timeout=1h", folder.display())).await.unwrap();
+    assert_eq!(lose(&locks, &folder).await.unwrap(), 7);
+    assert_eq!(log.text().matches("lost the lock").count(), 1, "{}", log.text());
 }

@@ -186,7 +186,7 @@ impl Observer {
 #[derive(Debug)]
 #[must_use = "dropping it resigns immediately"]
 pub struct Leadership {
-    guard: Guard,
+    pub(crate) guard: Guard,
     /// The most recently published address.
     address: Arc<Mutex<String>>,
 }

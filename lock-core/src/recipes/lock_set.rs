@@ -25,6 +25,9 @@ impl Locks {
     /// still possible if a caller acquires the same locks individually in another order, or acquires a set while
     /// holding another lock.
     ///
+    /// [`max_hold`](crate::Options::max_hold) counts from the moment that each lock is acquired, so the wait for the
+    /// later locks uses up the time of the earlier ones.
+    ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -116,7 +119,7 @@ impl LockSet {
         }
         // Wait for each release, because a background release could make the caller's next attempt find these locks
         // busy.
-        concurrently(guards.into_iter().map(Guard::release_quietly).collect()).collect::<()>().await;
+        GuardSet { guards }.release_quietly().await;
         Ok(None)
     }
 
@@ -146,7 +149,7 @@ impl LockSet {
 #[derive(Debug)]
 #[must_use = "dropping the guards releases their locks immediately"]
 pub struct GuardSet {
-    /// The guards, sorted by name. There is always at least one.
+    /// The guards, sorted by name. A set that the application sees has at least one.
     guards: Vec<Guard>,
 }
 
@@ -212,6 +215,11 @@ impl GuardSet {
         };
         let results: Vec<_> = concurrently(self.guards.into_iter().map(release).collect()).collect().await;
         results.into_iter().collect()
+    }
+
+    /// Releases all locks, and logs losses and failures instead of returning them.
+    pub(crate) async fn release_quietly(self) {
+        concurrently(self.guards.into_iter().map(Guard::release_quietly).collect()).collect::<()>().await;
     }
 
     /// Returns the earliest deadline of the locks, or the reason why one of them was lost.

@@ -4,6 +4,7 @@ use std::{future::pending, rc::Rc};
 
 use lock_core::{Error, ErrorKind, Result};
 
+use crate::logging::Log;
 use crate::support::{
     World,
     faulty::{Injection, RequestKind},
@@ -30,7 +31,9 @@ async fn a_busy_lock_and_a_loss_are_errors() {
     let lock = locks.lock("a").unwrap();
     let guard = lock.acquire().await.unwrap();
     let busy: Result<()> = lock.run_within(secs(1), async |_| panic!("the lock is busy")).await;
-    assert!(busy.unwrap_err().is_busy());
+    let busy = busy.unwrap_err();
+    assert_eq!((busy.is_busy(), busy.lock_name()), (true, Some("a")));
+    assert_eq!(busy.to_string(), r#"acquiring "a": the lock is busy"#);
     drop(guard);
     script.always(RequestKind::Renew, Injection::Refuse);
     let lost: Result<()> = lock.run_within(secs(1), async |_| pending().await).await;
@@ -47,4 +50,34 @@ async fn a_failed_release_does_not_turn_finished_work_into_an_error() {
             7
         );
     }
+}
+
+const WAITS_FOR_ITSELF: &str = "not reentrant";
+
+#[tokio::test(start_paused = true)]
+async fn work_that_waits_for_its_own_lock_warns_once() {
+    let (log, _default) = Log::start(tracing::Level::WARN);
+    let (locks, _) = World::new().client();
+    let [outer, between] = ["a", "b"].map(|name| locks.lock(name).unwrap());
+    let inner = async |_: &_| outer.run_within(secs(60), async |_| Ok::<_, Error>(())).await;
+    let nested = outer.run_within(secs(1), async |_| between.run_within(secs(1), inner).await).await;
+    assert!(nested.unwrap_err().is_busy());
+    assert_eq!(log.text().matches(WAITS_FOR_ITSELF).count(), 1, "{}", log.text());
+}
+
+#[tokio::test(start_paused = true)]
+async fn waits_that_can_end_cause_no_warning() {
+    let (log, _default) = Log::start(tracing::Level::WARN);
+    let (locks, _) = World::new().client();
+    let lock = locks.lock("a").unwrap();
+    let work = async |_: &_| {
+        tokio::time::sleep(secs(1)).await;
+        assert!(lock.try_acquire().await?.is_none() && lock.acquire_within(secs(0)).await?.is_none());
+        drop(locks.lock_any(["a", "b"])?.acquire().await?);
+        World::new().client().0.lock("a")?.acquire().await.map(drop)
+    };
+    tokio::try_join!(lock.run_within(secs(9), work), lock.run_within(secs(9), work)).unwrap();
+    let reader = lock.shared();
+    reader.run_within(secs(1), async |_| reader.acquire().await.map(drop)).await.unwrap();
+    assert_eq!(log.text(), "");
 }
