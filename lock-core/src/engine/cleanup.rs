@@ -28,7 +28,10 @@
 //! - A release counts as pending as soon as the destructor has run, so `try_acquire`, `Locks::close` and an exiting
 //!   program can wait for it.
 
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::{
+    mem,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use tokio::{
     runtime::Handle,
@@ -66,8 +69,6 @@ pub(crate) struct ReleaseOnDrop {
     pub(crate) delivery: Delivery,
     /// This is `None` until the lock is granted.
     tenure: Option<Arc<Tenure>>,
-    /// How the lock ended, if its guard was dropped. The release then logs a loss, because nobody else may learn of it.
-    guard_end: Option<GuardEnd>,
     cleanup: Arc<Cleanup>,
     /// A token that makes `Locks::close` wait for this claim.
     token: TaskTrackerToken,
@@ -80,6 +81,7 @@ struct ToRelease {
     claim: Claim,
     in_doubt: bool,
     tenure: Option<Arc<Tenure>>,
+    /// How the lock ended, if its guard was dropped. The release then logs a loss, because nobody else may learn of it.
     guard_end: Option<GuardEnd>,
     pending: BackgroundRelease,
     /// A guard that counts the claim towards the limit on cancelled claims, or `None` if the claim has held the lock.
@@ -112,7 +114,7 @@ impl Cleanup {
 impl ReleaseOnDrop {
     pub(crate) fn new(claim: Claim, cleanup: Arc<Cleanup>) -> Self {
         let (token, _live) = (cleanup.tasks.token(), LiveClaim::new(&cleanup.shutdown));
-        Self { claim, delivery: Delivery::default(), tenure: None, guard_end: None, cleanup, token, _live }
+        Self { claim, delivery: Delivery::default(), tenure: None, cleanup, token, _live }
     }
 
     /// Records that the claim holds the lock.
@@ -122,7 +124,7 @@ impl ReleaseOnDrop {
 
     /// Releases the claim of a dropped guard in the background.
     pub(crate) fn guard_dropped(mut self, end: GuardEnd) {
-        self.guard_end = Some(end);
+        self.queue_release(Some(end));
     }
 
     /// Discards a claim that the server has reported as absent. The claim is still released if one of its acquires went
@@ -150,11 +152,10 @@ impl ReleaseOnDrop {
         }
         answer
     }
-}
 
-impl Drop for ReleaseOnDrop {
-    fn drop(&mut self) {
-        if !self.delivery.is_sent {
+    /// Passes the claim to the cleanup task, unless that has been done or the claim needs no release.
+    fn queue_release(&mut self, guard_end: Option<GuardEnd>) {
+        if !mem::take(&mut self.delivery.is_sent) {
             return;
         }
         // Sending fails only if the background runtime has shut down. The server then removes the claim when its lease
@@ -164,10 +165,16 @@ impl Drop for ReleaseOnDrop {
             in_doubt: self.delivery.is_in_doubt,
             given_up: self.tenure.is_none().then(|| self.cleanup.flow.give_up(&self.claim.name)),
             tenure: self.tenure.take(),
-            guard_end: self.guard_end,
+            guard_end,
             pending: BackgroundRelease::new(&self.cleanup.pending, &self.claim.name),
             _token: self.token.clone(),
         });
+    }
+}
+
+impl Drop for ReleaseOnDrop {
+    fn drop(&mut self) {
+        self.queue_release(None);
     }
 }
 

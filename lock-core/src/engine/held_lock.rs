@@ -51,7 +51,9 @@ impl Deref for HeldLock {
 
 impl Drop for HeldLock {
     fn drop(&mut self) {
-        if let (end, Some(claim)) = self.leave() {
+        if !self.is_released()
+            && let (end, Some(claim)) = self.leave()
+        {
             claim.guard_dropped(end);
         }
     }

@@ -29,7 +29,10 @@
 //!   the state, so only one of them releases it.
 
 use std::{
-    sync::{Arc, MutexGuard, atomic::Ordering::Relaxed},
+    sync::{
+        Arc, MutexGuard,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     task::Wake,
     time::Duration,
 };
@@ -60,6 +63,8 @@ pub(crate) struct LockState {
     /// When the lock reaches `max_hold`.
     pub(crate) hold_until: Option<Moment>,
     changing: Mutex<Changing>,
+    /// Whether the guard has left while the lock was held. This spares the mutex for the last steps of a short hold.
+    is_released: AtomicBool,
     /// A token that is cancelled when the holder must stop, for any reason.
     end: CancellationToken,
     /// A signal that fires when renewals stop. After [`close`](Self::close), it fires later than `end` is cancelled.
@@ -130,6 +135,7 @@ impl LockState {
             settings,
             requests,
             changing: Mutex::new(changing),
+            is_released: AtomicBool::new(false),
             end: CancellationToken::new(),
             lease_end: Notify::new(),
             guard_dropped: Notify::new(),
@@ -148,13 +154,19 @@ impl LockState {
             changing.ended = Some(ended);
             (GuardEnd { ended, lease_end: changing.lease.end() }, changing.claim.take())
         });
-        // The renewal task waits for this notification only after a loss.
-        if end.ended != Ended::Released {
-            self.guard_dropped.notify_one();
-        } else if claim.is_some() {
+        if end.ended == Ended::Released {
+            self.is_released.store(true, Relaxed);
             debug!(name = %self.claim.name, owner = ?self.claim.owner, token = %self.token, "released the lock");
+        } else {
+            // The renewal task waits for this notification only after a loss.
+            self.guard_dropped.notify_one();
         }
         (end, claim)
+    }
+
+    /// Returns `true` if the guard was released or dropped before any loss.
+    pub(super) fn is_released(&self) -> bool {
+        self.is_released.load(Relaxed)
     }
 
     /// Takes the stopwatch, so that the end of the lock does not stop it.

@@ -88,7 +88,9 @@ struct Renewer {
 /// Marks the lock as lost if the runtime drops the renewal task, even before the task's first poll.
 impl Drop for Renewer {
     fn drop(&mut self) {
-        self.lock.warn_if_lost(self.lock.end(Ended::Lost(Loss::RuntimeGone)));
+        if !self.lock.is_released() {
+            self.lock.warn_if_lost(self.lock.end(Ended::Lost(Loss::RuntimeGone)));
+        }
     }
 }
 
@@ -117,7 +119,7 @@ impl Renewals {
         if let Some(renewers) = &mut *new {
             // If the previous lock was released, drop its renewer here, because freeing the memory on the background
             // thread is slower.
-            renewers.pop_if(|last| last.is_released());
+            renewers.pop_if(|last| last.lock.is_released());
             renewers.push(renewer);
             return;
         }
@@ -142,7 +144,7 @@ impl DelayedStart {
             _ = close_called(&mut closing) => {}
             () = clock.sleep_until(start) => {}
         }
-        for renewer in self.take().into_iter().filter(|renewer| !renewer.is_released()) {
+        for renewer in self.take().into_iter().filter(|renewer| !renewer.lock.is_released()) {
             tasks.spawn(renewer.run());
         }
     }
@@ -161,10 +163,6 @@ impl Drop for DelayedStart {
 }
 
 impl Renewer {
-    fn is_released(&self) -> bool {
-        self.lock.lease_ended() == Some(Ended::Released)
-    }
-
     async fn run(mut self) {
         let Self { lock, closing, renew_signal } = &mut self;
         let lock = &*lock;
