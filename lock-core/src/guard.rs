@@ -204,7 +204,7 @@ impl Guard {
             return Err(loss.into());
         }
         if remaining < min_remaining {
-            let text = format!("the lock may expire in {remaining:?}, but is needed for {min_remaining:?}");
+            let text = format!("the lock may end in {remaining:?}, but is needed for {min_remaining:?}");
             return Err(Error::new(ErrorKind::NotGuaranteed, text));
         }
         Ok(())
@@ -269,8 +269,8 @@ impl Guard {
     /// Dropping the future does not undo its side effects, such as a request that it has already sent. To reject such
     /// late requests, make their receiver check the [fencing token](Self::fencing_token).
     ///
-    /// It does not stop a thread either, such as one from `spawn_blocking`. Move the guard into that thread instead, so
-    /// that the lock is held until the thread has finished.
+    /// Dropping the future does not stop a thread from `spawn_blocking`. For such work, move the guard into the thread
+    /// instead, and call [`ensure`](Self::ensure) between the steps.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -444,7 +444,7 @@ impl Guard {
 
     /// Releases the lock, and logs a loss or a failure instead of returning it. This method waits for the server's
     /// answer, so that the next machine does not find the lock busy. A failed release is retried in the background.
-    pub(crate) async fn release_quietly(self) {
+    pub(crate) async fn release_or_warn(self) {
         let lock = self.lock.state().clone();
         match self.release().await {
             Ok(ended) => lock.warn_if_lost(ended),

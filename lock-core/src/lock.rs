@@ -196,7 +196,7 @@ impl Lock {
     ) -> Result<T, E> {
         let guard = self.acquire_or_busy(timeout).await?;
         let result = guard.run_enclosed(work(&guard)).await.map_err(Error::from)?;
-        guard.release_quietly().await;
+        guard.release_or_warn().await;
         result
     }
 
@@ -230,8 +230,8 @@ impl Lock {
     /// Dropping the future gives up its place in the queue, even if the task then blocks its thread. If the lock was
     /// granted in the meantime, polylock releases it in the background.
     ///
-    /// If a request is in flight, its release must follow on the same connection, which needs a free thread of the
-    /// runtime that opened the locks. While there is none, the lock can stay taken for up to one lease.
+    /// The exception is a wait whose last request is unanswered or has failed. Its release needs a free thread of the
+    /// runtime that opened the locks. Without one, the lock can stay taken for one lease.
     ///
     /// Do not keep the future without polling it, because other tasks of this process wait behind it. If such a future
     /// is granted the lock, polylock releases the lock after one lease, and the future starts waiting again at its next

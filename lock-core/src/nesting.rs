@@ -33,7 +33,7 @@ pub(crate) fn warn_if_enclosed(engine: &Engine, name: &Name, shares: Shares) {
         warn!(
             %name,
             "this work waits for a lock that it already holds, and locks are not reentrant; pass the `&Guard` to the \
-             inner function, or acquire the lock through a `LockScope`"
+             inner function, or make both functions acquire the lock through one `LockScope`"
         );
     }
 }

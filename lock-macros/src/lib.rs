@@ -152,7 +152,7 @@ fn under_lock(arguments: Arguments, output: &Type, block: &TokenStream) -> Token
                 }
             };
             // The release must not change the result of the finished work.
-            ::polylock::__locked::release_quietly(guard).await;
+            ::polylock::__locked::release_or_warn(guard).await;
             match kept {
                 #ok(value) => #ok(value.into_inner()),
                 #err(error) => #err(error.into_inner()),

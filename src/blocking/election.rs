@@ -110,6 +110,6 @@ impl Holder for recipes::Leadership {
     }
 
     async fn end(self) {
-        lock_core::__private::resign_quietly(self).await;
+        lock_core::__private::resign_or_warn(self).await;
     }
 }

@@ -103,7 +103,7 @@ impl Holder for crate::Guard {
     }
 
     async fn end(self) {
-        lock_core::__private::release_quietly(self).await;
+        lock_core::__private::release_or_warn(self).await;
     }
 }
 

@@ -97,6 +97,6 @@ impl Holder for recipes::GuardSet {
     }
 
     async fn end(self) {
-        lock_core::__private::release_all_quietly(self).await;
+        lock_core::__private::release_all_or_warn(self).await;
     }
 }

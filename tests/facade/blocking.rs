@@ -120,3 +120,24 @@ fn a_guard_tells_why_it_was_not_renewed() {
     assert_eq!(guard.blocking_ended().unwrap(), Ended::Lost(Loss::Expired));
     assert!(guard.renewal_error().unwrap().is_transient());
 }
+
+#[test]
+fn a_dropped_holder_warns_of_a_loss_that_its_release_finds() {
+    // The release runs on the background thread, so this test needs the global subscriber.
+    let Some((url, folder)) = crate::child::task() else {
+        let folder = tempfile::tempdir().unwrap();
+        let url = format!("file://{}/locks?ttl=1h&request_timeout=1h", folder.path().display());
+        let test = "blocking::a_dropped_holder_warns_of_a_loss_that_its_release_finds";
+        assert!(crate::child::start(test, &url, folder.path()).wait().unwrap().success());
+        let log = std::fs::read_to_string(folder.path().join("log")).unwrap();
+        return assert_eq!(log.matches("lost the lock").count(), 3, "{log}");
+    };
+    tracing_subscriber::fmt().with_writer(std::fs::File::create(folder.join("log")).unwrap()).init();
+    let locks = polylock::blocking::connect(&url).unwrap();
+    let _guard = locks.lock("guard").unwrap().acquire().unwrap();
+    let _set = locks.lock_all(["set"]).unwrap().acquire().unwrap();
+    let _leader = polylock::blocking::Election::new(locks.lock("leader").unwrap()).campaign("here").unwrap();
+    for name in ["guard", "set", "leader"] {
+        std::fs::remove_file(folder.join(format!("locks/{name}.lock"))).unwrap();
+    }
+}

@@ -97,6 +97,8 @@ struct Holder {
     locks: Locks,
     runtime: Handle,
     work: mpsc::Receiver<Handle>,
+    /// Receives a message if the thread ends without an error or a panic.
+    finished: mpsc::Receiver<()>,
 }
 
 impl Holder {
@@ -107,15 +109,19 @@ impl Holder {
             let locks =
                 runtime.block_on(async { Locks::with_options(store.clone(), options.clone()) }).unwrap();
             let ((sender, work), own) = (mpsc::channel(), locks.clone());
-            thread::spawn(move || runtime.block_on(hold(own, way, Work(sender))).unwrap());
+            let (finish, finished) = mpsc::channel();
+            thread::spawn(move || {
+                runtime.block_on(hold(own, way, Work(sender))).map(|()| finish.send(())).unwrap()
+            });
             let runtime = work.recv_timeout(TIMEOUT).expect(way);
-            Self { way, store, locks, runtime, work }
+            Self { way, store, locks, runtime, work, finished }
         })
     }
 
     fn assert_stops(&self) {
         let stopped = self.work.recv_timeout(TIMEOUT).unwrap_err();
         assert_eq!(stopped, mpsc::RecvTimeoutError::Disconnected, "the holder with `{}` goes on", self.way);
+        self.finished.recv_timeout(TIMEOUT).expect(self.way);
     }
 }
 
@@ -162,6 +168,9 @@ fn work_stops_although_the_log_blocks_the_background_thread() {
     let (short, long) = (Duration::from_secs(4), Options::default().with_ttl(HOUR));
     let limits = [Options::default().with_ttl(short), long.with_max_hold(short)];
     let before = limits.each_ref().map(Holder::start_all);
+    let is_renewed =
+        |holder: &Holder| holder.locks.statistics().renewals + holder.locks.statistics().lost > 0;
+    wait_until("a lock is not renewed", || before[0].iter().all(is_renewed));
 
     let blocked = LOG.lock().unwrap();
     let (thread, (logging, logs)) = (BackgroundThread::shared().unwrap(), mpsc::channel());

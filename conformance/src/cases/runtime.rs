@@ -20,7 +20,7 @@ use tokio::{
 
 use super::support::{
     current_thread, lasting_client, medium_lease_options, medium_ttl, next_request, on_a_thread,
-    renewals_reach, until,
+    renewals_reach, successful_answers, until,
 };
 use crate::{
     Need, Test,
@@ -237,7 +237,7 @@ async fn a_dropped_wait_leaves_the_queue_though_its_thread_blocks(test: Test) ->
     let client = block_in_place(|| {
         runtime.block_on(async {
             let client = test.long_lease_client().await?;
-            let is_between_requests = || client.locks.statistics().acquire.answers > 0;
+            let is_between_requests = || successful_answers(&client) > 0;
             let lock = client.lock(&name);
             let mut wait = pin!(lock.acquire());
             // Check after each poll, because a backend that polls soon sends its next request.

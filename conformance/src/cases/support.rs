@@ -76,6 +76,12 @@ pub(super) async fn lasting_client(test: &Test) -> Result<Client, Failure> {
     test.client_with(test.options().with_ttl(test.ttls(10.0))).await
 }
 
+/// Returns the number of acquire requests that were answered without an error.
+pub(super) fn successful_answers(client: &Client) -> u64 {
+    let acquire = client.locks.statistics().acquire;
+    acquire.answers - acquire.errors
+}
+
 /// Waits for the first request that the client sends after this call.
 pub(super) fn next_request(client: &Client) -> impl Future<Output = ()> {
     let before = client.link.requests().total;

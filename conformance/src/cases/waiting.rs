@@ -17,7 +17,7 @@ use lock_core::{
 };
 use tokio::{sync::oneshot, task::JoinSet};
 
-use super::support::{medium_lease_options, until};
+use super::support::{medium_lease_options, successful_answers, until};
 use crate::{
     Need, Test,
     case::{Case, Failure, Outcome, case},
@@ -63,12 +63,6 @@ async fn wait(test: &Test, client: &Arc<Client>, name: &Name, waiting: &mut Join
     let before = successful_answers(client);
     start(client, name, waiting);
     until(test, "the reply that the lock is busy", || successful_answers(client) > before).await
-}
-
-/// Returns the number of acquire requests that were answered without an error.
-fn successful_answers(client: &Client) -> u64 {
-    let acquire = client.locks.statistics().acquire;
-    acquire.answers - acquire.errors
 }
 
 fn start(client: &Arc<Client>, name: &Name, waiting: &mut JoinSet<Waited>) -> tokio::task::AbortHandle {

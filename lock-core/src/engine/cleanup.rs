@@ -12,7 +12,7 @@
 //! - **Sent.** The server has answered the latest acquire, and may have the claim as a holder or a waiter. The release
 //!   is sent from the background runtime.
 //! - **In doubt.** The latest acquire has failed or is unanswered, and may still take effect. The release is sent from
-//!   the application's runtime, as the acquire was, so that the backend can keep the two requests in order (law 7 of
+//!   the application's runtime, so that it uses the same connection as the acquire and cannot overtake it (law 7 of
 //!   `Backend`). If that runtime shuts down, the background runtime takes over.
 //!
 //! A failed release is retried until the claim's lease has ended, when the server removes the claim anyway. A permanent
@@ -123,7 +123,7 @@ impl ReleaseOnDrop {
     }
 
     /// Releases the claim of a dropped guard in the background.
-    pub(crate) fn guard_dropped(mut self, end: GuardEnd) {
+    pub(crate) fn release_in_background(mut self, end: GuardEnd) {
         self.queue_release(Some(end));
     }
 

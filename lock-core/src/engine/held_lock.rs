@@ -54,7 +54,7 @@ impl Drop for HeldLock {
         if !self.is_released()
             && let (end, Some(claim)) = self.leave()
         {
-            claim.guard_dropped(end);
+            claim.release_in_background(end);
         }
     }
 }

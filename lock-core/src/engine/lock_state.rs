@@ -1,8 +1,8 @@
 //! The state of a lock that this process has acquired.
 //!
-//! A guard owns a [`HeldLock`](super::HeldLock), and shares its [`LockState`] with the renewal task. The lock's *deadline*,
-//! `valid_until`, is the end of the last confirmed lease minus the grace period, the clock drift and the margin. With
-//! `max_hold`, the lock can end sooner.
+//! A guard owns a [`HeldLock`](super::HeldLock), and shares its [`LockState`] with the renewal task. `valid_until` is
+//! the end of the last confirmed lease minus the grace period, the clock drift and the margin. The lock's *deadline* is
+//! `valid_until` or the end of `max_hold`, whichever comes first.
 //!
 //! # States
 //!
@@ -23,8 +23,8 @@
 //! - A lock ends on time even if nobody checks it and the background thread is stuck, because the backstop thread then
 //!   checks it.
 //! - The end of a lock is counted exactly once, by the thread that ends it.
-//! - Checking or ending a lock never logs, because a blocked log would keep the holder from stopping. The renewal task
-//!   or the release logs a loss instead.
+//! - Checking a lock or marking it as lost never logs, because a blocked log would keep the holder from stopping. The
+//!   renewal task or the release logs a loss instead.
 //! - Ending a lock is separate from releasing its claim. Either the guard or a background task takes the claim out of
 //!   the state, so only one of them releases it.
 
@@ -63,7 +63,7 @@ pub(crate) struct LockState {
     /// When the lock reaches `max_hold`.
     pub(crate) hold_until: Option<Moment>,
     changing: Mutex<Changing>,
-    /// Whether the guard has left while the lock was held. This spares the mutex for the last steps of a short hold.
+    /// Whether the guard was released or dropped before any loss. Destructors read this instead of locking the mutex.
     is_released: AtomicBool,
     /// A token that is cancelled when the holder must stop, for any reason.
     end: CancellationToken,

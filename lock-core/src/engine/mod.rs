@@ -108,7 +108,8 @@ impl Engine {
     /// Returns the runtime for a task that works for the caller. This is the caller's own runtime if possible, because
     /// the runtime that opened the locks may be idle.
     ///
-    /// The background runtime is the exception, because requests on its thread use the connection for renewals.
+    /// If the caller is on the background runtime, this returns the application's runtime, so that waits stay off the
+    /// connection for renewals.
     pub(crate) fn callers_runtime(&self) -> Handle {
         let current = Handle::try_current().ok().filter(|current| current.id() != self.background.id());
         current.unwrap_or_else(|| self.application.clone())
@@ -143,12 +144,15 @@ impl Engine {
         let clock = &self.requests.clock;
         let deadline = clock.now() + timeout;
         self.cleanup.pending.record_unconfirmed();
-        self.closing.send_modify(|first| *first = Some(first.map_or(deadline, |first| first.min(deadline))));
+        self.closing.send_modify(|soonest| *soonest = Some(soonest.map_or(deadline, |at| at.min(deadline))));
         self.requests.flow.close();
         self.tasks.close();
         tokio::select! {
             () = self.tasks.wait() => {}
-            () = clock.sleep_until(deadline + self.requests.timeout) => {}
+            () = async {
+                close_timed_out(&mut self.closing.subscribe(), &**clock).await;
+                self.requests.sleep(self.requests.timeout).await;
+            } => {}
         }
         self.requests.close().await;
         self.cleanup.shutdown.complete();

@@ -2,15 +2,12 @@ use std::{
     future::poll_fn,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll, ready},
+    task::{Context, Poll},
 };
 
 use tokio::{runtime::Handle, task::JoinHandle};
 
-use crate::{
-    Result,
-    backend::{Mutex, runtime_shut_down},
-};
+use crate::{Error, ErrorKind, Result, backend::Mutex};
 
 /// A task whose future is dropped together with this handle.
 ///
@@ -38,7 +35,8 @@ impl<F: Future> Future for OwnedTask<F> {
     type Output = Result<F::Output>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        Poll::Ready(ready!(Pin::new(&mut self.task).poll(context)).map_err(|_| runtime_shut_down()))
+        let gone = |_| Error::new(ErrorKind::NoRuntime, "the runtime on which the wait began has shut down");
+        Pin::new(&mut self.task).poll(context).map_err(gone)
     }
 }
 

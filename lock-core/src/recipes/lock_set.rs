@@ -119,7 +119,7 @@ impl LockSet {
         }
         // Wait for each release, because a background release could make the caller's next attempt find these locks
         // busy.
-        GuardSet { guards }.release_quietly().await;
+        GuardSet { guards }.release_or_warn().await;
         Ok(None)
     }
 
@@ -183,12 +183,12 @@ impl GuardSet {
             let _ = end.as_mut().poll(&mut Context::from_waker(&waker));
         }
         let mut any_ended = pin!(any.0.cancelled());
-        let mut valid_until = self.valid_until()?;
+        let mut deadline = self.deadline()?;
         let clock = &self.guards[0].lock.requests.clock;
         poll_fn(|context| {
             // After a suspend, timers may fire late, so check the clock too.
-            if any_ended.as_mut().poll(context).is_ready() || clock.now() >= valid_until {
-                valid_until = self.valid_until()?;
+            if any_ended.as_mut().poll(context).is_ready() || clock.now() >= deadline {
+                deadline = self.deadline()?;
             }
             work.as_mut().poll(context).map(Ok)
         })
@@ -218,12 +218,12 @@ impl GuardSet {
     }
 
     /// Releases all locks, and logs losses and failures instead of returning them.
-    pub(crate) async fn release_quietly(self) {
-        concurrently(self.guards.into_iter().map(Guard::release_quietly).collect()).collect::<()>().await;
+    pub(crate) async fn release_or_warn(self) {
+        concurrently(self.guards.into_iter().map(Guard::release_or_warn).collect()).collect::<()>().await;
     }
 
     /// Returns the earliest deadline of the locks, or the reason why one of them was lost.
-    fn valid_until(&self) -> Result<Moment, Loss> {
+    fn deadline(&self) -> Result<Moment, Loss> {
         self.guards.iter().try_fold(Moment::from_start(Duration::MAX), |until, guard| {
             match guard.lock.ended() {
                 Some(Ended::Lost(loss)) => Err(loss),

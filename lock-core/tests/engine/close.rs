@@ -185,3 +185,13 @@ mod repeat {
         assert!(next.unwrap().is_none());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_second_call_also_shortens_the_wait_for_a_silent_server() {
+    let (locks, script) = World::new().client_with(World::options().with_request_timeout(secs(1)));
+    script.always(RequestKind::Release, Injection::HangBefore);
+    let _guard = locks.lock("x").unwrap().acquire().await.unwrap();
+    let (began, name) = (Instant::now(), Name::new("x").unwrap());
+    let (first, second) = tokio::join!(locks.close(secs(30)), locks.close(secs(2)));
+    assert_eq!((first, second, began.elapsed()), (vec![name.clone()], vec![name], secs(3)));
+}

@@ -113,19 +113,18 @@ mod tests {
         let stuck = Builder::new_current_thread().build().unwrap();
         let backstop = Backstop::start(stuck.handle().clone()).unwrap();
         let (sender, called) = mpsc::channel();
-        let set = |millis, number| {
-            let waker = Arc::new(Reporter(sender.clone(), number));
-            backstop.set(Moment::now() + Duration::from_millis(millis), waker.into())
-        };
-        let distant = set(3_600_000, 1);
-        set(10, 2);
-        assert_eq!(called.recv(), Ok(2));
-        backstop.cancel(distant);
-        drop(sender);
+        let [distant, soon] = [1, 2].map(|number| Arc::new(Reporter(sender.clone(), number)));
+        let key = backstop.set(Moment::now() + Duration::from_secs(3600), distant.clone().into());
+        backstop.set(Moment::now() + Duration::from_millis(10), soon.into());
+        assert_eq!(called.recv_timeout(Duration::from_secs(60)), Ok(2));
+        backstop.cancel(key);
+        assert_eq!(Arc::strong_count(&distant), 1);
+        drop((sender, distant));
 
-        let thread = Arc::downgrade(&backstop.0);
+        let (thread, limit) = (Arc::downgrade(&backstop.0), Moment::now() + Duration::from_secs(60));
         drop(backstop);
         while thread.strong_count() > 0 {
+            assert!(Moment::now() < limit, "the thread has not exited");
             thread::yield_now();
         }
         assert_eq!(called.try_recv(), Err(mpsc::TryRecvError::Empty));

@@ -65,7 +65,7 @@ pub(super) async fn record_end(
         journal.end(token, outcome, ended_at);
         journal.is_done = is_done;
         let is_written = journal.write(&guard).await;
-        guard.release_quietly().await;
+        guard.release_or_warn().await;
         Some(is_written)
     };
     tokio::select! {

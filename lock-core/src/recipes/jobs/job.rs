@@ -100,7 +100,7 @@ impl Job {
             journal.end(guard.fencing_token(), Outcome::Done, now(&guard.lock.requests));
             journal.write(&guard).await;
         }
-        guard.release_quietly().await;
+        guard.release_or_warn().await;
         listed.await;
         Ok(())
     }
@@ -125,7 +125,7 @@ impl Job {
             journal.write(&guard).await;
         }
         let token = guard.fencing_token();
-        guard.release_quietly().await;
+        guard.release_or_warn().await;
         Ok(DetachedJob { lock: state.lock, token, stopwatch: state.stopwatch })
     }
 

@@ -267,7 +267,7 @@ async fn begin(guard: Guard, slot: &Slot, lock: Option<&Lock>) -> Result<Once> {
             Once::Skipped(skip)
         }
     };
-    guard.release_quietly().await;
+    guard.release_or_warn().await;
     Ok(answer)
 }
 

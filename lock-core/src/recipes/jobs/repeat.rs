@@ -64,6 +64,8 @@ impl Lock {
     /// the job at startup, for example because of a wrong password. Other errors, including the errors and panics of
     /// the work, are logged with `tracing`, and the job continues. The job waits out an outage of any length.
     ///
+    /// If the locks are closed and `stop` has resolved too, this method returns `Ok`.
+    ///
     /// # Cancel safety
     ///
     /// Dropping the future drops the work, and releases the lock in the background. Another replica takes over.

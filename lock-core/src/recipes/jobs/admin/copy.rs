@@ -75,8 +75,8 @@ impl Lock {
             }
             copied.records += self.copy_own_record(&to).await?;
         }
-        to.release_quietly().await;
-        from.release_quietly().await;
+        to.release_or_warn().await;
+        from.release_or_warn().await;
         Ok(Some(copied))
     }
 
@@ -87,7 +87,7 @@ impl Lock {
         // lock.
         for _ in 0..3 {
             match self.acquire_within(timeout).await? {
-                Some(guard) if guard.fencing_token() <= floor => guard.release_quietly().await,
+                Some(guard) if guard.fencing_token() <= floor => guard.release_or_warn().await,
                 other => return Ok(other),
             }
             let request = requests.backend().raise_token(self.name(), floor);

@@ -48,7 +48,7 @@ impl Lock {
         let now = now(&self.engine.requests);
         let record = PauseRecord::read_locked(&guard).await?;
         let Some(pause) = record.and_then(|record| record.at(now)) else {
-            guard.release_quietly().await;
+            guard.release_or_warn().await;
             return Ok(None);
         };
         let ended = Pause { until: Some(now.system_time()), ..pause.clone() };

@@ -120,7 +120,7 @@ pub(crate) async fn add(job: &Lock, kind: Kind, now: WallTime) -> Result<()> {
     if !since.is_some_and(|since| is_fresh(since, now)) {
         let guard = first.acquire().await?;
         guard.write_record_of(MORE, now.to_string()).await?;
-        guard.release_quietly().await;
+        guard.release_or_warn().await;
     }
     let most = match kind {
         Kind::Scheduled => SHARD_PAGES + RESERVED_PAGES,
@@ -162,7 +162,7 @@ async fn add_to(index: &Lock, most: usize, name: &Name, now: WallTime) -> Result
             guard.write_record_of(&key(number), encode(page)).await?;
         }
     }
-    guard.release_quietly().await;
+    guard.release_or_warn().await;
     Ok(changed.is_some())
 }
 
@@ -176,7 +176,7 @@ async fn remove_from(index: &Lock, name: &Name) -> Result<bool> {
             was_listed = true;
         }
     }
-    guard.release_quietly().await;
+    guard.release_or_warn().await;
     Ok(was_listed)
 }
 

@@ -129,7 +129,7 @@ impl PauseRecord {
         let until = until.map(|until| format!("\nuntil {}", WallTime::from(until))).unwrap_or_default();
         let text = format!("{FORMAT}\nstate {state}\nby {by}\nsince {since}\nwritten {written}{until}");
         guard.write_record_of(KEY, text).await?;
-        guard.release_quietly().await;
+        guard.release_or_warn().await;
         Ok(())
     }
 

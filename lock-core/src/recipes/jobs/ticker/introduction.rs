@@ -44,7 +44,7 @@ impl Ticker {
                 journal.keep_listed(&self.lock, slot, self.since).await;
                 guard.write_record_of(Journal::KEY, journal.encode()).await?;
             }
-            guard.release_quietly().await;
+            guard.release_or_warn().await;
             return Ok(since);
         }
     }
