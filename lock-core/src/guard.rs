@@ -1,7 +1,7 @@
 use std::{
     fmt,
     future::{Future, poll_fn},
-    pin::pin,
+    pin::{Pin, pin},
     sync::Arc,
     task::Poll,
     time::Duration,
@@ -14,7 +14,8 @@ use crate::{
     Ended, Error, ErrorKind, FencingToken, Loss, Name, Result,
     backend::Owner,
     engine::{HeldLock, LockState, Stopwatch},
-    nesting,
+    guarded::Guarded,
+    nesting::Enclosing,
     state::RecordVersion,
 };
 
@@ -310,23 +311,13 @@ impl Guard {
     ///
     /// Dropping the returned future drops `work`. The lock stays held.
     pub fn run<F: Future>(&self, work: F) -> impl Future<Output = Result<F::Output, Loss>> {
-        // Box `work` outside the async block. An `async fn` would reserve room for `work` twice, and each wrapper
-        // around it would double that size again.
-        let mut work = Box::pin(work);
-        async move {
-            let mut ended = pin!(self.ended());
-            poll_fn(|context| match ended.as_mut().poll(context) {
-                Poll::Ready(Ended::Lost(loss)) => Poll::Ready(Err(loss)),
-                // `Released` cannot occur, because nobody can release the guard while it is borrowed.
-                Poll::Ready(Ended::Released) | Poll::Pending => work.as_mut().poll(context).map(Ok),
-            })
-            .await
-        }
+        // Box `work`, because each wrapper around this future would otherwise reserve room for it again.
+        Guarded::new(Box::pin(work), Box::pin(self.ended()), None)
     }
 
     /// Like [`run`](Self::run), but warns if `work` waits for this lock again.
-    pub(crate) fn run_enclosed<F: Future>(&self, work: F) -> impl Future<Output = Result<F::Output, Loss>> {
-        self.run(nesting::enclose(self.lock.state(), work))
+    pub(crate) fn run_enclosed<F>(&self, work: Pin<Box<F>>) -> Guarded<F> {
+        Guarded::new(work, Box::pin(self.ended()), Some(Enclosing::and(self.lock.state())))
     }
 
     /// Writes the record of the lock: a small value that stays on the server when the lock is released.

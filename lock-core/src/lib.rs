@@ -48,6 +48,7 @@ mod engine_selector;
 mod error;
 mod fencing;
 mod guard;
+mod guarded;
 mod lock;
 mod locks;
 mod loss;

@@ -194,15 +194,15 @@ impl Lock {
         timeout: Duration,
         work: impl AsyncFnOnce(&Guard) -> Result<T, E>,
     ) -> Result<T, E> {
-        let guard = self.acquire_or_busy(timeout).await?;
-        let result = guard.run_enclosed(work(&guard)).await.map_err(Error::from)?;
+        let guard = self.acquire_within(timeout).await?.ok_or_else(|| self.busy())?;
+        let result = guard.run_enclosed(Box::pin(work(&guard))).await.map_err(Error::from)?;
         guard.release_or_warn().await;
         result
     }
 
-    /// Like [`acquire_within`](Self::acquire_within), but returns an error if the lock stays busy.
-    pub(crate) async fn acquire_or_busy(&self, timeout: Duration) -> Result<Guard> {
-        self.acquire_within(timeout).await?.ok_or_else(|| Error::busy().during("acquiring", &self.name))
+    /// Returns the error for a wait that found this lock busy.
+    pub(crate) fn busy(&self) -> Error {
+        Error::busy().during("acquiring", &self.name)
     }
 
     /// Waits until the lock is acquired.

@@ -11,15 +11,24 @@ use crate::{
 };
 
 tokio::task_local! {
-    /// The locks under which the current future runs. Unlike a task's ID, this tells the branches of a `join!` apart.
-    static ENCLOSING: Vec<Arc<LockState>>;
+    /// Unlike a task's ID, a task-local value tells the branches of a `join!` apart.
+    static ENCLOSING: Enclosing;
 }
 
-/// Marks `work` as running under `lock`, and under the locks that enclose the caller.
-pub(crate) fn enclose<F: Future>(lock: &Arc<LockState>, work: F) -> impl Future<Output = F::Output> + use<F> {
-    let mut locks = ENCLOSING.try_with(Vec::clone).unwrap_or_default();
-    locks.push(lock.clone());
-    ENCLOSING.scope(locks, work)
+/// The locks under which some work runs.
+#[derive(Clone, Default)]
+pub(crate) struct Enclosing(Arc<[Arc<LockState>]>);
+
+impl Enclosing {
+    /// Returns the locks that enclose the caller, together with `lock`.
+    pub(crate) fn and(lock: &Arc<LockState>) -> Self {
+        let outer = ENCLOSING.try_with(Self::clone).unwrap_or_default();
+        Self(outer.0.iter().chain([lock]).cloned().collect())
+    }
+
+    pub(crate) fn enter<T>(&self, poll: impl FnOnce() -> T) -> T {
+        ENCLOSING.sync_scope(self.clone(), poll)
+    }
 }
 
 /// Logs a warning if a wait for this lock cannot succeed until the caller's own work has ended.
@@ -29,7 +38,7 @@ pub(crate) fn warn_if_enclosed(engine: &Engine, name: &Name, shares: Shares) {
             && Arc::ptr_eq(&held.requests, &engine.requests)
             && [held.claim.shares, shares].contains(&Shares::ALL)
     };
-    if ENCLOSING.try_with(|locks| locks.iter().any(blocks)).unwrap_or(false) {
+    if ENCLOSING.try_with(|locks| locks.0.iter().any(blocks)).unwrap_or(false) {
         warn!(
             %name,
             "this work waits for a lock that it already holds, and locks are not reentrant; pass the `&Guard` to the \

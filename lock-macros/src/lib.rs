@@ -114,7 +114,7 @@ fn under_lock(arguments: Arguments, output: &Type, block: &TokenStream) -> Token
     let ttl = ttl.map(|ttl| quote!(.with_ttl(#ttl)?));
     let acquire = match wait {
         Some(wait) => {
-            quote_spanned!(hidden=> ::polylock::__locked::acquire_or_busy(&lock, #wait).await?)
+            quote_spanned!(hidden=> lock.acquire_within(#wait).await?.ok_or_else(|| ::polylock::__locked::busy(&lock))?)
         }
         None => quote_spanned!(hidden=> lock.acquire().await?),
     };

@@ -210,3 +210,22 @@ async fn a_loss_that_only_the_release_finds_causes_a_warning() {
     assert_eq!(lose(&locks, &folder).await.unwrap(), 7);
     assert_eq!(log.text().matches("lost the lock").count(), 1, "{}", log.text());
 }
+
+/// Each wrapper around the body counts against the compiler's recursion limit when it proves that a future is `Send`.
+#[tokio::test]
+async fn nine_nested_functions_can_be_spawned() {
+    macro_rules! nest {
+        ($locks:ident, $($function:ident $name:literal $body:expr;)*) => {$(
+            #[polylock::locked($name, locks = $locks)]
+            async fn $function($locks: &Locks) -> Result<()> {
+                $body.await
+            }
+        )*};
+    }
+    nest! { locks,
+        f1 "1" f2(locks); f2 "2" f3(locks); f3 "3" f4(locks); f4 "4" f5(locks); f5 "5" f6(locks);
+        f6 "6" f7(locks); f7 "7" f8(locks); f8 "8" f9(locks); f9 "9" std::future::ready(Ok(()));
+    }
+    let locks = polylock::connect("memory:").await.unwrap();
+    tokio::spawn(async move { f1(&locks).await }).await.unwrap().unwrap();
+}

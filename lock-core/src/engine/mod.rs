@@ -33,7 +33,11 @@ mod waiting;
 
 use std::{any::Any, sync::Arc, time::Duration};
 
-use tokio::{runtime::Handle, sync::watch};
+use futures_util::future::BoxFuture;
+use tokio::{
+    runtime::{Handle, RuntimeFlavor},
+    sync::watch,
+};
 use tokio_util::task::TaskTracker;
 
 use self::{cleanup::Cleanup, flow::Flow, local_queue::LocalQueues, renewal::Renewals};
@@ -105,13 +109,15 @@ impl Engine {
         self.requests.clock.now()
     }
 
-    /// Returns the runtime for a task that works for the caller. This is the caller's own runtime if possible, because
-    /// the runtime that opened the locks may be idle.
+    /// Returns the runtime for a task that works for the caller, which is normally the application's runtime.
     ///
-    /// If the caller is on the background runtime, this returns the application's runtime, so that waits stay off the
-    /// connection for renewals.
+    /// A `current_thread` runtime may be idle, so the caller's own runtime replaces it. The background runtime never
+    /// does, because waits must stay off the connection for renewals.
     pub(crate) fn callers_runtime(&self) -> Handle {
-        let current = Handle::try_current().ok().filter(|current| current.id() != self.background.id());
+        let is_background = |runtime: &Handle| runtime.id() == self.background.id();
+        let may_be_idle = self.application.runtime_flavor() == RuntimeFlavor::CurrentThread
+            && !is_background(&self.application);
+        let current = Handle::try_current().ok().filter(|current| may_be_idle && !is_background(current));
         current.unwrap_or_else(|| self.application.clone())
     }
 
@@ -164,7 +170,7 @@ impl Engine {
     }
 
     /// Runs a future, but fails as soon as [`close`](Self::close) is called.
-    pub(crate) async fn unless_closed<T>(&self, future: impl Future<Output = Result<T>> + Send) -> Result<T> {
+    pub(crate) async fn unless_closed<T>(&self, future: BoxFuture<'_, Result<T>>) -> Result<T> {
         let mut closing = self.closing.subscribe();
         tokio::select! {
             biased;

@@ -5,7 +5,11 @@ use std::{
     task::{Context, Poll},
 };
 
-use tokio::{runtime::Handle, task::JoinHandle};
+use futures_util::future::BoxFuture;
+use tokio::{
+    runtime::{Handle, TryCurrentError},
+    task::JoinHandle,
+};
 
 use crate::{Error, ErrorKind, Result, backend::Mutex};
 
@@ -13,26 +17,26 @@ use crate::{Error, ErrorKind, Result, backend::Mutex};
 ///
 /// Aborting an ordinary task leaves the drop to its runtime. That can take arbitrarily long, because Tokio schedules the
 /// aborted task on the current worker, which the caller may block next.
-pub(super) struct OwnedTask<F: Future> {
-    task: JoinHandle<F::Output>,
-    future: Slot<F>,
+pub(super) struct OwnedTask<T> {
+    task: JoinHandle<T>,
+    future: Slot<T>,
     runtime: Handle,
 }
 
 /// The place where the future rests between two polls. The handle and the task each have a reference, and whichever is
 /// dropped first drops the future.
-struct Slot<F>(Arc<Mutex<Option<Pin<Box<F>>>>>);
+struct Slot<T>(Arc<Mutex<Option<BoxFuture<'static, T>>>>);
 
-impl<F: Future<Output: Send> + Send + 'static> OwnedTask<F> {
-    pub(super) fn spawn(future: F, runtime: Handle) -> Self {
+impl<T: Send + 'static> OwnedTask<T> {
+    pub(super) fn spawn(future: impl Future<Output = T> + Send + 'static, runtime: Handle) -> Self {
         let future = Slot(Arc::new(Mutex::new(Some(Box::pin(future)))));
         let slot = Slot(future.0.clone());
         Self { task: runtime.spawn(poll_fn(move |context| slot.poll(context))), future, runtime }
     }
 }
 
-impl<F: Future> Future for OwnedTask<F> {
-    type Output = Result<F::Output>;
+impl<T> Future for OwnedTask<T> {
+    type Output = Result<T>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let gone = |_| Error::new(ErrorKind::NoRuntime, "the runtime on which the wait began has shut down");
@@ -40,26 +44,31 @@ impl<F: Future> Future for OwnedTask<F> {
     }
 }
 
-impl<F: Future> Drop for OwnedTask<F> {
+impl<T> Drop for OwnedTask<T> {
     fn drop(&mut self) {
         // If another thread is polling the future, that thread drops the aborted task right after the poll.
         self.task.abort();
+        let Some(future) = self.future.take() else { return };
         // A backend's destructors may need a runtime.
-        let has_no_runtime = Handle::try_current().is_err_and(|error| error.is_missing_context());
-        let _inside = has_no_runtime.then(|| self.runtime.enter());
-        drop(self.future.take());
+        let current = Handle::try_current();
+        let _inside =
+            current.as_ref().is_err_and(TryCurrentError::is_missing_context).then(|| self.runtime.enter());
+        drop(future);
+        // That drop has woken the next task in the local queue. Tokio keeps the task that was woken last for this
+        // worker alone, so give that place to an empty task.
+        if let Ok(current) = current {
+            current.spawn(async {});
+        }
     }
 }
 
-impl<F> Slot<F> {
-    fn take(&self) -> Option<Pin<Box<F>>> {
+impl<T> Slot<T> {
+    fn take(&self) -> Option<BoxFuture<'static, T>> {
         self.0.lock().take()
     }
-}
 
-impl<F: Future> Slot<F> {
     /// Polls the future without holding the mutex, so that dropping the handle never blocks.
-    fn poll(&self, context: &mut Context<'_>) -> Poll<F::Output> {
+    fn poll(&self, context: &mut Context<'_>) -> Poll<T> {
         let Some(mut future) = self.take() else { return Poll::Pending };
         let poll = future.as_mut().poll(context);
         if poll.is_pending() {
@@ -69,7 +78,7 @@ impl<F: Future> Slot<F> {
     }
 }
 
-impl<F> Drop for Slot<F> {
+impl<T> Drop for Slot<T> {
     fn drop(&mut self) {
         drop(self.take());
     }

@@ -1,4 +1,7 @@
-use std::sync::OnceLock;
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::OnceLock,
+};
 
 use tracing::warn;
 
@@ -34,7 +37,9 @@ impl Tenure {
     pub(crate) fn warn_if_lost(&self, claim: &Claim, ended: Ended) {
         if let Ended::Lost(reason) = ended {
             let (name, owner, token) = (&claim.name, &claim.owner, self.token);
-            self.warned.get_or_init(|| warn!(%name, ?owner, %token, %reason, "lost the lock"));
+            let warn = || warn!(%name, ?owner, %token, %reason, "lost the lock");
+            // A subscriber can panic on a closed pipe, which must neither prevent the release nor leave a destructor.
+            self.warned.get_or_init(|| drop(catch_unwind(AssertUnwindSafe(warn))));
         }
     }
 }

@@ -186,7 +186,9 @@ impl Waiter {
             },
             () = requests.sleep_until(deadline) => return Next::Return(not_sent().map(|()| None)),
             () = requests.no_answer_for(self.settings.lease(), began), if self.deadline.is_none() => {
-                return Next::Return(not_sent().map(|()| None));
+                // The tasks behind have waited for the silent server too, so let them give up.
+                let result = not_sent().inspect_err(|error| _ = self.head.failed(error.clone(), began));
+                return Next::Return(result.map(|()| None));
             }
         };
         let answer = tokio::select! {

@@ -145,7 +145,7 @@ impl Observer {
     /// If the future is dropped, no change is lost.
     pub async fn next(&mut self) -> Result<Option<Leader>> {
         let engine = Arc::clone(&self.election.lock.engine);
-        engine.unless_closed(self.watch()).await
+        engine.unless_closed(Box::pin(self.watch())).await
     }
 
     async fn watch(&mut self) -> Result<Option<Leader>> {

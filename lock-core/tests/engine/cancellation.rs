@@ -3,10 +3,12 @@
 use std::{
     future::Future,
     pin::Pin,
+    sync::mpsc,
     task::{Context, Poll},
 };
 
 use lock_core::{Guard, Lock, Locks, Result, memory::Memory};
+use tokio::runtime::Builder;
 
 use crate::support::faulty::{Injection, RequestKind};
 use crate::support::{World, millis, secs};
@@ -161,7 +163,7 @@ async fn a_dropped_wait_leaves_before_its_task_runs_again() {
 
 #[test]
 fn a_wait_does_not_need_the_runtime_that_opened_the_locks() {
-    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = || Builder::new_current_thread().enable_all().build().unwrap();
     let idle = runtime();
     let lock = idle.block_on(async { Locks::new(Memory::new()) }).unwrap().lock("x").unwrap();
     runtime().block_on(async {
@@ -169,4 +171,40 @@ fn a_wait_does_not_need_the_runtime_that_opened_the_locks() {
         let waited = tokio::time::timeout(secs(30), lock.acquire_within(millis(20))).await;
         assert!(waited.expect("the wait has outlasted its timeout").unwrap().is_none());
     });
+}
+
+#[test]
+fn a_wait_stays_on_a_runtime_with_workers_because_the_callers_runtime_may_be_idle() {
+    let opener = tokio::runtime::Runtime::new().unwrap();
+    let lock = opener.block_on(async { Locks::new(Memory::new()) }).unwrap().lock("x").unwrap();
+    let _held = opener.block_on(lock.acquire()).unwrap();
+    let (idle, (sender, waited)) = (Builder::new_current_thread().build().unwrap(), mpsc::channel());
+    let caller = idle.handle().clone();
+    std::thread::spawn(move || sender.send(caller.block_on(lock.acquire_within(millis(20)))));
+    assert!(waited.recv_timeout(secs(30)).expect("the wait has outlasted its timeout").unwrap().is_none());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_task_behind_a_dropped_wait_goes_on_although_the_worker_blocks() {
+    let locks = Locks::new(Memory::new()).unwrap();
+    let lock = locks.lock("x").unwrap();
+    let held = lock.acquire().await.unwrap();
+    let first = tokio::spawn(async move {
+        let ((acquired, has_acquired), behind) = (mpsc::channel(), lock.clone());
+        let queue_behind = async {
+            tokio::spawn(async move { acquired.send(behind.acquire().await) });
+            while locks.statistics().waiting < 2 || locks.statistics().acquire.answers < 2 {
+                tokio::time::sleep(millis(10)).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            _ = lock.acquire() => panic!("the lock is held"),
+            () = queue_behind => {}
+        }
+        // Release the lock from another thread, which wakes no task on this worker.
+        std::thread::spawn(move || drop(held));
+        has_acquired.recv_timeout(secs(30)).expect("the next task is stuck").map(drop)
+    });
+    first.await.unwrap().unwrap();
 }

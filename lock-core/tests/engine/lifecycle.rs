@@ -173,10 +173,11 @@ fn a_guard_may_be_dropped_without_a_runtime_and_after_its_shutdown() {
     });
     let lost = guard.ended();
     runtime.shutdown_timeout(Duration::from_secs(1));
+    let told = second.block_on(waiting).unwrap().map(drop);
+    assert!(told.is_err(), "a waiter hangs on a runtime that is gone");
     assert!(guard.is_held(), "it is renewed by the background thread");
     assert_eq!(second.block_on(guard.release()).unwrap(), Ended::Released);
     assert_eq!(second.block_on(lost), Ended::Released);
-    assert!(second.block_on(waiting).unwrap().unwrap().is_held(), "the wait runs on its caller's runtime");
 }
 
 /// With a custom clock, everything runs on the caller's runtime.

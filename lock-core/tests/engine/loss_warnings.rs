@@ -87,3 +87,19 @@ async fn checking_a_guard_leaves_the_warning_to_the_renewal_task() {
     sleep(secs(1)).await;
     assert_eq!(warnings(&log), 1);
 }
+
+/// The usual subscriber panics if both its output and stderr are closed pipes.
+#[tokio::test(start_paused = true)]
+async fn a_lost_lock_is_released_although_the_log_panics() {
+    // Register the second subscriber that `Log` explains.
+    drop(Log::start(Level::WARN));
+    let broken = || -> std::io::Sink { std::panic::resume_unwind(Box::new("the log is broken")) };
+    let _default = tracing::subscriber::set_default(tracing_subscriber::fmt().with_writer(broken).finish());
+    let world = World::new();
+    let (locks, _) = world.client_with(World::options().with_max_hold(secs(1)));
+    let guard = locks.lock("x").unwrap().acquire().await.unwrap();
+    sleep(secs(2)).await;
+    drop(guard);
+    sleep(secs(1)).await;
+    assert_eq!(world.store.lock_count(), 0);
+}

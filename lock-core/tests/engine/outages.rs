@@ -79,3 +79,15 @@ async fn the_time_before_the_last_answer_does_not_count() {
         assert_fails_after(wait, 8 * TTL + secs(6) + LEASE).await;
     }
 }
+
+/// Flow control holds most heads back, so they give up without a failed request of their own.
+#[tokio::test(start_paused = true)]
+async fn the_tasks_behind_a_head_that_cannot_send_give_up_with_it() {
+    let (locks, script) = World::new().client();
+    script.always(RequestKind::Acquire, Injection::HangBefore);
+    let waits: Vec<_> = (0..1000).map(|task| wait(&locks.lock((task % 200).to_string()).unwrap())).collect();
+    for wait in waits {
+        let (result, took) = wait.await.unwrap();
+        assert!(result.is_err() && (LEASE..2 * LEASE + RETRY).contains(&took), "it ended after {took:?}");
+    }
+}

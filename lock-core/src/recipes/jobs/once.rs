@@ -171,7 +171,7 @@ impl Lock {
                 return Ok(Some(once));
             }
             info!(name = %self.name(), "waiting: {skip}");
-            self.engine.unless_closed(requests.sleep(delay.min(LOOK_AGAIN)).map(Ok)).await?;
+            self.engine.unless_closed(requests.sleep(delay.min(LOOK_AGAIN)).map(Ok).boxed()).await?;
         }
     }
 

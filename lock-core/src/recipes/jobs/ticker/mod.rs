@@ -128,7 +128,7 @@ impl Ticker {
         let acquired = tokio::select! {
             biased;
             () = stop.cancelled() => Ok(None),
-            acquired = engine.unless_closed(self.acquire_unless_done(slot)) => acquired,
+            acquired = engine.unless_closed(Box::pin(self.acquire_unless_done(slot))) => acquired,
         };
         let stopped = async {
             stop.cancelled().await;
@@ -179,7 +179,7 @@ impl Ticker {
     /// No slot is lost if the future is dropped.
     pub async fn next(&mut self) -> Result<Slot> {
         let engine = Arc::clone(&self.lock.engine);
-        engine.unless_closed(self.wait_for_slot()).await
+        engine.unless_closed(Box::pin(self.wait_for_slot())).await
     }
 
     /// Makes [`next`](Self::next) return the latest slot after a short pause, even if it was returned before.

@@ -1,0 +1,57 @@
+use std::{
+    fmt,
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use futures_util::future::BoxFuture;
+
+use crate::{Ended, Loss, nesting::Enclosing};
+
+/// A future that runs some work, and drops it if its lock is lost.
+///
+/// This is written by hand, because each `async` block around the work would count against the compiler's recursion
+/// limit, and so reduce how deeply an application can nest its locks.
+pub struct Guarded<F> {
+    /// The work, until it has finished or was cancelled.
+    work: Option<Pin<Box<F>>>,
+    ended: BoxFuture<'static, Ended>,
+    enclosing: Option<Enclosing>,
+}
+
+impl<F> Guarded<F> {
+    /// With `enclosing`, a warning is logged if the work waits for one of those locks.
+    pub(crate) fn new(
+        work: Pin<Box<F>>,
+        ended: BoxFuture<'static, Ended>,
+        enclosing: Option<Enclosing>,
+    ) -> Self {
+        Self { work: Some(work), ended, enclosing }
+    }
+}
+
+impl<F: Future> Future for Guarded<F> {
+    type Output = Result<F::Output, Loss>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let Self { work: Some(work), ended, enclosing } = &mut *self else {
+            panic!("polled after completion")
+        };
+        let poll = match (ended.as_mut().poll(context), enclosing) {
+            (Poll::Ready(Ended::Lost(loss)), _) => Poll::Ready(Err(loss)),
+            // `Released` cannot occur, because nobody releases the guard during the work.
+            (_, Some(enclosing)) => enclosing.enter(|| work.as_mut().poll(context)).map(Ok),
+            (_, None) => work.as_mut().poll(context).map(Ok),
+        };
+        if poll.is_ready() {
+            self.work = None;
+        }
+        poll
+    }
+}
+
+impl<F> fmt::Debug for Guarded<F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Guarded").finish_non_exhaustive()
+    }
+}
