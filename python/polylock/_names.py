@@ -203,8 +203,11 @@ def _is_exact(value: object, text_of: Callable[[object], str] = format) -> bool:
         return not value.utcoffset()  # equal times have different texts in different zones
     if isinstance(value, tuple | list):
         return all(_is_exact(it, repr) for it in value)
-    if isinstance(value, enum.Enum) and value == value.value:
-        return text_of(value) == text_of(value.value)  # `Region.EU` can equal "eu", and yet print its name
+    if isinstance(value, enum.Enum):
+        with contextlib.suppress(Exception):  # the value's `__eq__` may expect its own type
+            # `Region.EU` can equal "eu", and yet print its name.
+            if value == value.value:
+                return text_of(value) == text_of(value.value)
     return isinstance(value, _EXACT)
 
 

@@ -123,6 +123,21 @@ def test_an_enum_warns_if_an_equal_value_gives_another_name(decorator, kind, cap
 
 
 @both
+def test_an_enum_works_even_if_its_value_cannot_be_compared_with_it(decorator, caplog):
+    class Limits:
+        seats = 1
+
+        def __eq__(self, other):
+            return self.seats == other.seats
+
+        def __hash__(self):
+            return self.seats
+
+    assert name_of(decorator, "{a}", enum.Enum("Plan", {"FREE": Limits()}).FREE) == "Plan.FREE"
+    assert caplog.messages == []
+
+
+@both
 @pytest.mark.parametrize("template", ["{a}", "{a!s}"])
 def test_a_name_that_differs_by_process_is_refused(decorator: Decorator, template: str) -> None:
     for value in [object(), [object()], Order(name_of), {"x", "y"}, {"tags": {"x", "y"}}]:
