@@ -7,8 +7,9 @@ from collections.abc import Callable, Iterable
 from typing import Any, Protocol, TypeVar, cast
 
 from . import _logs, _names, _native, _reports, _work
-from ._calls import ask, run, run_async
+from ._calls import run, run_async
 from ._election import Election
+from ._errors import Stale
 from ._guard import Duration
 from ._hold import all_holds, within_jobs
 from ._lock import Lock
@@ -278,7 +279,11 @@ class Locks:
         Returns the names of the locks whose release the server did not confirm. They stay taken until their
         leases expire.
         """
-        return ask(lambda: self._close(wait, lambda owner: owner.is_on_this_thread)) or []
+        call = self._close(wait, lambda owner: owner.is_on_this_thread)
+        try:
+            return run(call) if call else []
+        except Stale:
+            return []  # This is a greenlet's copy in a forked child, whose own client must stay open.
 
     async def close_async(self, wait: Duration = 0) -> list[str]:
         """The asyncio version of `close`."""

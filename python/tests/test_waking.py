@@ -111,6 +111,12 @@ def test_a_release_that_is_under_way_during_a_fork_does_not_fail_in_the_child(re
     assert fork_during(redis, name, library, work) == {"child": "ok", "parent": "ok"}
 
 
+@pytest.mark.parametrize("library", PATCHES)
+def test_a_close_that_is_under_way_during_a_fork_leaves_the_child_open(redis, name, library):
+    work = "locks.status(name); ready.set(); locks.close(); locks.lock(name).acquire().release()"
+    assert fork_during(redis, name, library, work) == {"child": "ok", "parent": "Closed"}
+
+
 @pytest.mark.parametrize("call", ["sleep(0.1)", "proclaim('new')"])
 def test_a_guard_that_is_in_use_during_a_fork_reports_a_loss_in_the_child(redis, name, call):
     work = f"with locks.election(name).campaign('old') as guard: ready.set(); guard.{call}"
