@@ -142,6 +142,13 @@ async fn tokens_are_above_a_raised_floor(test: Test) -> Outcome {
     expect_eq!(other.held(&holder).await?.token, token);
     other.release(&holder).await?;
 
+    // A floor just above the last token meets the next token that the backend would choose anyway.
+    for gap in 1..=3 {
+        let floor = next_token(&test, &other, &name, Shares::ALL).await? + gap;
+        expect!(client.raise_token(&name, floor).await?);
+        expect_above!(next_token(&test, &other, &name, Shares::ALL).await?, floor);
+    }
+
     let unused = test.name();
     expect!(client.raise_token(&unused, floor).await?);
     expect_above!(next_token(&test, &other, &unused, Shares::ALL).await?, floor);
