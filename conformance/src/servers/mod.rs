@@ -19,6 +19,7 @@ mod resp;
 mod scratch;
 mod sentinel;
 mod server_process;
+mod untuned;
 mod zookeeper;
 
 use std::{
@@ -49,6 +50,8 @@ use scratch::template;
 pub(crate) use scratch::{Scratch, scratch};
 pub use sentinel::SentinelGroup;
 use server_process::ServerProcess;
+#[doc(hidden)]
+pub use untuned::Untuned;
 pub use zookeeper::ZooKeeper;
 
 /// The timeout for any operation on a server, which is long enough for the slowest machine.

@@ -10,7 +10,8 @@ use super::{
 };
 use crate::{Need, Server, ServerAction, process::guarded};
 
-const JARS: [&str; 2] = ["/usr/share/java/zookeeper.jar", "/usr/share/java/slf4j-simple.jar"];
+pub(super) const MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
+pub(super) const JARS: [&str; 2] = ["/usr/share/java/zookeeper.jar", "/usr/share/java/slf4j-simple.jar"];
 /// TLS needs this part of Netty, which is missing from the class path of Debian's `zookeeper.jar`.
 const NETTY_CODEC: &str = "/usr/share/java/netty-codec.jar";
 
@@ -160,7 +161,7 @@ impl Member {
         command.args(["-Djava.net.preferIPv4Stack=true", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]);
         command.args(&self.java_options);
         let jars = format!("{}:{NETTY_CODEC}", JARS.join(":"));
-        command.args(["-cp", &jars, "org.apache.zookeeper.server.quorum.QuorumPeerMain"]);
+        command.args(["-cp", &jars, MAIN_CLASS]);
         command.arg(self.process.folder().join("zoo.cfg"));
         self.process.spawn(command)
     }

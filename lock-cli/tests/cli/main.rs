@@ -13,6 +13,8 @@ mod conformance;
 mod copy;
 mod cron;
 mod death;
+#[cfg(all(feature = "all", feature = "bench", feature = "conformance"))]
+mod default_settings;
 #[cfg(target_os = "linux")]
 mod deploy;
 #[cfg(all(target_os = "linux", not(polylock_portable)))]

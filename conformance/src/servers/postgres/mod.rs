@@ -1,5 +1,5 @@
 mod pgbouncer;
-mod programs;
+pub(super) mod programs;
 
 use std::{
     env,

@@ -15,7 +15,7 @@ use crate::process::guarded;
 const NOBODY: u32 = 65534;
 
 /// The folder of a server's programs, or `None` to use the system's installation.
-pub(super) type Programs = Option<PathBuf>;
+pub(in crate::servers) type Programs = Option<PathBuf>;
 
 /// Finds a program. Debian installs the server's programs in a folder per version, and PgBouncer outside an
 /// ordinary user's PATH.
@@ -33,7 +33,7 @@ pub(super) fn program(programs: &Programs, name: &str) -> String {
 }
 
 /// Returns a command that runs as the server's user, in a process group of its own, and does not outlive this process.
-pub(super) fn server(programs: &Programs, name: &str) -> Command {
+pub(in crate::servers) fn server(programs: &Programs, name: &str) -> Command {
     let program = program(programs, name);
     if !getuid().is_root() {
         return guarded(program);
@@ -46,7 +46,7 @@ pub(super) fn server(programs: &Programs, name: &str) -> Command {
 }
 
 /// Returns a command that runs as the server's user.
-pub(super) fn as_server(programs: &Programs, name: &str) -> Command {
+pub(in crate::servers) fn as_server(programs: &Programs, name: &str) -> Command {
     let program = program(programs, name);
     if !getuid().is_root() {
         return Command::new(program);
@@ -60,6 +60,6 @@ fn drop_privileges() -> [String; 3] {
     [format!("--reuid={NOBODY}"), format!("--regid={NOBODY}"), "--clear-groups".into()]
 }
 
-pub(super) fn give_to_server(folder: &Path) -> io::Result<()> {
+pub(in crate::servers) fn give_to_server(folder: &Path) -> io::Result<()> {
     if getuid().is_root() { chown(folder, Some(NOBODY), Some(NOBODY)) } else { Ok(()) }
 }
