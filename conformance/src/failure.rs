@@ -2,28 +2,51 @@ use std::{any::Any, error::Error, fmt, panic::Location};
 
 use tokio::task::JoinError;
 
+use crate::verdict::Verdict;
+
 /// An error that a case did not expect, and the source location at which the case returned it.
 pub(crate) struct Failure {
     text: String,
     at: &'static Location<'static>,
-    is_untested: bool,
+    kind: Kind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Failed,
+    Untested,
+    Stalled,
 }
 
 impl Failure {
     /// Creates a failure with a custom message.
     #[track_caller]
     pub(crate) fn new(text: impl Into<String>) -> Self {
-        Self { text: text.into(), at: Location::caller(), is_untested: false }
+        Self { text: text.into(), at: Location::caller(), kind: Kind::Failed }
     }
 
-    /// Creates the result of a case that cannot reach a verdict. The case is reported as not tested, with this reason.
+    /// Creates the result of a case that can never reach a verdict on this backend or server.
     #[track_caller]
     pub(crate) fn untested(reason: &str) -> Self {
-        Self { is_untested: true, ..Self::new(reason) }
+        Self { kind: Kind::Untested, ..Self::new(reason) }
     }
 
-    pub(crate) fn why_untested(&self) -> Option<&str> {
-        self.is_untested.then_some(&self.text)
+    /// Creates the result of a case that proves nothing this time, because the machine or the server has stalled.
+    #[track_caller]
+    pub(crate) fn stalled(reason: impl Into<String>) -> Self {
+        Self { kind: Kind::Stalled, ..Self::new(reason) }
+    }
+
+    pub(crate) fn is_stall(&self) -> bool {
+        self.kind == Kind::Stalled
+    }
+
+    pub(crate) fn into_verdict(self) -> Verdict {
+        match self.kind {
+            Kind::Failed => Verdict::Failed(format!("{self:?}")),
+            Kind::Untested => Verdict::Untested(self.text),
+            Kind::Stalled => Verdict::Stalled(self.text),
+        }
     }
 
     /// Prefixes the message with where the case was.
@@ -57,7 +80,7 @@ impl<E: Into<Box<dyn Error + Send + Sync>>> From<E> for Failure {
             text = format!("{text}: {error}");
             cause = error.source();
         }
-        Self { text, at: Location::caller(), is_untested: false }
+        Self { text, at: Location::caller(), kind: Kind::Failed }
     }
 }
 

@@ -17,12 +17,17 @@ use crate::{
     history::History,
     law::Law,
     logs, mutants,
-    play::{Verdict, explain, play},
+    play::{explain, play},
     soak::{self, Settings},
+    verdict::Verdict,
 };
 
 /// The environment variable that chooses the full tier, as `--full` does.
 pub(crate) const FULL: &str = "POLYLOCK_FULL";
+
+/// The variable with which `cargo xtask test` runs a case again that has stalled. The case then gets longer leases, and
+/// fails if it stalls again.
+const AFTER_STALL: &str = "POLYLOCK_AFTER_STALL";
 
 /// The groups whose cases run a second time with added latency. The full tier adds the groups in `FAR_IN_FULL`.
 const FAR: &[&str] = &["exclusion", "laws"];
@@ -58,6 +63,7 @@ pub(crate) fn run(fixture: Arc<dyn Fixture>, default_threads: Option<usize>) -> 
         fixture,
         full,
         exact: arguments.exact,
+        is_after_stall: env::var_os(AFTER_STALL).is_some(),
         shared: Mutex::default(),
         first_failure: Once::new(),
     });
@@ -118,6 +124,7 @@ struct Harness {
     full: bool,
     /// Whether this process runs one case only.
     exact: bool,
+    is_after_stall: bool,
     /// The server that is shared by all cases that cannot disturb each other.
     shared: Mutex<Option<Arc<dyn Server>>>,
     first_failure: Once,
@@ -165,6 +172,8 @@ impl Harness {
         match self.play(case, round_trip)? {
             Verdict::Passed => Ok(Completion::Completed),
             Verdict::Untested(reason) => Ok(Completion::ignored_with(reason)),
+            Verdict::Stalled(reason) if self.is_after_stall => Err(format!("stalled again: {reason}").into()),
+            Verdict::Stalled(reason) => Ok(Completion::ignored_with(format!("stalled: {reason}"))),
             Verdict::Failed(failure) => Err(explain(law, &failure).into()),
         }
     }
@@ -188,6 +197,7 @@ impl Harness {
         let server = if alone { self.fixture.serve()?.into() } else { self.shared_server()? };
         let history = Arc::new(History::default());
         let test = Test::new(self.fixture.clone(), server, case.name, self.full, history);
+        let test = if self.is_after_stall { test.with_longer_leases() } else { test };
         Ok(play(case, test.at_distance(round_trip), &CancellationToken::new()))
     }
 

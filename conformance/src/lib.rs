@@ -61,6 +61,7 @@ mod raw_store;
 mod register;
 pub mod relay;
 mod running;
+mod sent_claims;
 pub mod servers;
 mod soak;
 mod suite;
@@ -68,6 +69,7 @@ pub mod support;
 #[doc(hidden)]
 pub mod switch;
 mod test;
+mod verdict;
 
 use std::process::ExitCode;
 

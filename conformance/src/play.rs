@@ -14,23 +14,8 @@ use crate::{
     failure::message_of,
     history::History,
     law::Law,
+    verdict::Verdict,
 };
-
-/// The result of a case.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    Passed,
-    /// The case failed. The text says what was expected and what was seen.
-    Failed(String),
-    /// The case could not reach a verdict, for this reason.
-    Untested(String),
-}
-
-impl Verdict {
-    pub(crate) fn stopped() -> Self {
-        Self::Untested("the run was stopped".into())
-    }
-}
 
 /// Runs the case until it ends or `stop` is cancelled, and checks its history.
 pub(crate) fn play(case: &Case, test: Test, stop: &CancellationToken) -> Verdict {
@@ -39,21 +24,27 @@ pub(crate) fn play(case: &Case, test: Test, stop: &CancellationToken) -> Verdict
         Err(error) => return Verdict::Failed(format!("cannot start a runtime: {error}")),
     };
     let (history, pool, backends) = (test.history().clone(), test.pool(), test.backends.clone());
+    let sent = test.sent.clone();
     let running = stop.run_until_cancelled(fail_if_stuck((case.run)(test), &history, STUCK));
     let ended = catch_unwind(AssertUnwindSafe(|| runtime.block_on(running)));
+    let outlived_limit = sent.outlived_limit();
     if let Some(pool) = pool {
         runtime.block_on(pool.close());
     }
     runtime.block_on(async { backends.end() });
     runtime.shutdown_timeout(Duration::from_secs(1));
-    match ended {
-        Ok(Some(Ok(()))) => history.check().map_or_else(Verdict::Failed, |()| Verdict::Passed),
-        Ok(Some(Err(failure))) => match failure.why_untested() {
-            Some(reason) => Verdict::Untested(reason.into()),
-            None => Verdict::Failed(format!("{failure:?}")),
-        },
+    let verdict = match ended {
+        Ok(Some(Ok(()))) => return history.check().map_or_else(Verdict::Failed, |()| Verdict::Passed),
+        Ok(Some(Err(failure))) => failure.into_verdict(),
         Ok(None) => Verdict::stopped(),
         Err(panic) => Verdict::Failed(message_of(&*panic).into()),
+    };
+    match (verdict, outlived_limit) {
+        // The case has relied on a claim that the server was not willing to keep for that long.
+        (Verdict::Failed(_) | Verdict::Stalled(_), Some(limit)) => Verdict::Untested(format!(
+            "needs a longer lease than the server's limit of {limit:.1?} (for ZooKeeper, raise `maxSessionTimeout`)"
+        )),
+        (verdict, _) => verdict,
     }
 }
 

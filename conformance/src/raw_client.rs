@@ -1,5 +1,4 @@
 use std::{
-    collections::HashSet,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -7,18 +6,14 @@ use std::{
 use lock_core::{
     ErrorKind, FencingToken, Name,
     backend::{
-        Attempt, Backend, Busy, Claim, Grant, Mutex, Notification, Owner, RecordWrite, Release, Renewal,
-        Written,
+        Attempt, Backend, Busy, Claim, Grant, Notification, Owner, RecordWrite, Release, Renewal, Written,
     },
 };
 
-use crate::{Fixture, failure::Failure, history::History, link::Link};
+use crate::{Fixture, failure::Failure, history::History, link::Link, sent_claims::SentClaims};
 
 /// How much longer than expected anything may take on a busy machine.
 pub(crate) const SLACK: Duration = Duration::from_secs(30);
-
-/// The owners for which any client of a case has sent an acquire.
-pub(crate) type SentClaims = Arc<Mutex<HashSet<Owner>>>;
 
 /// A client that calls a backend directly, bypassing the engine. It has its own link, and helpers that check for
 /// expected answers.
@@ -27,7 +22,7 @@ pub(crate) struct RawClient {
     pub(crate) backend: Arc<dyn Backend>,
     pub(crate) link: Link,
     pub(crate) history: Arc<History>,
-    pub(crate) sent: SentClaims,
+    pub(crate) sent: Arc<SentClaims>,
 }
 
 impl RawClient {
@@ -43,8 +38,11 @@ impl RawClient {
 
     /// Sends one acquire. As in the engine, only the first request of a claim is [fresh](Claim::fresh).
     pub(crate) async fn acquire(&self, claim: &Claim) -> lock_core::Result<Attempt> {
-        let is_first = self.sent.lock().insert(claim.owner);
-        self.backend.acquire(&claim.clone().fresh(is_first)).await
+        let attempt = self.backend.acquire(&claim.clone().fresh(self.sent.note_request(claim))).await?;
+        if let Attempt::Held(grant) = &attempt {
+            self.sent.note_grant(claim.lease, grant.lease.length);
+        }
+        Ok(attempt)
     }
 
     /// Returns the notification for a claim that must wait. A backend may subscribe only on the second request.
@@ -59,7 +57,7 @@ impl RawClient {
 
     /// Pretends that the claim's first request was lost on its way, so that the next one is a retry.
     pub(crate) fn lose_first_request(&self, claim: &Claim) {
-        self.sent.lock().insert(claim.owner);
+        self.sent.note_request(claim);
     }
 
     /// Reads the lock's status, if the backend supports that. On a store without timestamps, a client starts to count
@@ -142,6 +140,9 @@ impl RawClient {
     /// Renews the claim, and retries after transient errors.
     pub(crate) async fn renew(&self, claim: &Claim) -> Result<Renewal, Failure> {
         let answer = self.answer(|| self.backend.renew(claim)).await?;
+        if matches!(answer, Renewal::Kept(_)) {
+            self.sent.note_request(claim);
+        }
         self.history.step();
         Ok(answer)
     }
@@ -169,11 +170,13 @@ impl RawClient {
 
     /// Releases the claim, and retries after transient errors.
     pub(crate) async fn release_with_retries(&self, claim: &Claim) -> Result<Release, Failure> {
+        self.sent.note_release(claim);
         self.answer(|| self.backend.release(claim)).await
     }
 
     /// Releases the claim without retrying, because a retry could turn `Removed` into `Absent`.
     pub(crate) async fn release(&self, claim: &Claim) -> Result<Release, Failure> {
+        self.sent.note_release(claim);
         let answer = self.backend.release(claim).await?;
         self.history.step();
         Ok(answer)

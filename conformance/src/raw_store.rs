@@ -86,7 +86,7 @@ impl RawStore {
 pub(crate) fn decided<T>(answer: lock_core::Result<T>) -> Result<T, Failure> {
     match answer {
         Err(error) if error.is_transient() => {
-            Err(Failure::untested(&format!("a write got no answer: {error}")))
+            Err(Failure::stalled(format!("a write got no answer: {error}")))
         }
         answer => Ok(answer?),
     }

@@ -23,8 +23,9 @@ use crate::{
     holder::Holder,
     link::{Gate, Link},
     mutants,
-    raw_client::{RawClient, SLACK, SentClaims, connect},
+    raw_client::{RawClient, SLACK, connect},
     raw_store::RawStore,
+    sent_claims::SentClaims,
 };
 
 /// The context of a case. It provides the server, clients that each have their own link, and unique lock names.
@@ -41,9 +42,11 @@ pub(crate) struct Test {
     round_trip: Duration,
     names: AtomicU64,
     long: Duration,
+    /// The factor by which short leases are lengthened.
+    stretch: u32,
     pool: Option<Arc<ClientPool>>,
     history: Arc<History>,
-    sent: SentClaims,
+    pub(crate) sent: Arc<SentClaims>,
     pub(crate) backends: CaseBackends,
 }
 
@@ -66,9 +69,10 @@ impl Test {
             round_trip: Duration::ZERO,
             names: AtomicU64::new(0),
             long: Self::LONG,
+            stretch: 1,
             pool: None,
             history,
-            sent: SentClaims::default(),
+            sent: Arc::default(),
             backends: CaseBackends::default(),
         }
     }
@@ -76,6 +80,11 @@ impl Test {
     /// Adds this latency to each round trip through the clients' proxies.
     pub(crate) fn at_distance(self, round_trip: Duration) -> Self {
         Self { round_trip, ..self }
+    }
+
+    /// Lengthens the short leases, for a case that has stalled before.
+    pub(crate) fn with_longer_leases(self) -> Self {
+        Self { stretch: 3, ..self }
     }
 
     /// Limits the number of connected backends and the length of leases, for a server that the suite has not started.
@@ -95,7 +104,12 @@ impl Test {
 
     /// Returns the default ttl of this case's clients and claims.
     pub(crate) fn ttl(&self) -> Duration {
-        self.fixture.ttl()
+        self.stretched(self.fixture.ttl())
+    }
+
+    /// Returns a lease of this length, or a longer one if the case has stalled before.
+    pub(crate) fn stretched(&self, lease: Duration) -> Duration {
+        lease * self.stretch
     }
 
     /// Returns `of_ttl` times the ttl.

@@ -3,18 +3,18 @@
 //! A lease has ended too early if a rival's grant *arrives* before its end, and too late if requests that were *sent* after
 //! its end find the lock busy. A slow client can cause neither.
 
-use std::{pin::pin, time::Duration};
+use std::{iter, mem, pin::pin, time::Duration};
 
 use futures_util::future::try_join_all;
 use lock_core::{
     ErrorKind, FencingToken, Name,
-    backend::{Attempt, Claim, Grant, Lease, Moment, Release, Renewal, Written},
+    backend::{Attempt, Claim, Grant, Lease, Moment, Release, Renewal, Shares, Written},
     guarantees::Promise,
     state::LockStatus,
 };
 use tokio::time::sleep;
 
-use super::support::{allowance, counts_from_first_look, sleep_past, write};
+use super::support::{allowance, counts_from_first_look, sleep_past, write, writer_and_reader};
 use crate::{
     Need, Test,
     case::{Case, Failure, Outcome, case},
@@ -50,16 +50,16 @@ const REPEATS: u32 = 10;
 /// Returns a claim whose lease outlasts a few requests, and is not a whole number of seconds.
 fn short_claim(test: &Test, name: &Name) -> Claim {
     let mut claim = test.claim(name);
-    claim.lease = claim.lease.max(Duration::from_millis(1700));
+    claim.lease = claim.lease.max(test.stretched(Duration::from_millis(1700)));
     claim
 }
 
-/// Ends the case without a verdict if the lease has run out before the case was done with it.
+/// Ends the case as stalled if the lease has run out before the case was done with it.
 fn still_running(lease: Lease) -> Outcome {
     if Moment::now() < lease.end() {
         return Ok(());
     }
-    Err(Failure::untested("the machine or the server stalled until a lease had ended"))
+    Err(Failure::stalled("a lease ended before the case was done with it"))
 }
 
 /// Pauses a request at each of its first `await`s, for at most half of the lease in total.
@@ -142,9 +142,9 @@ impl Scene {
     }
 
     /// Waits until the lease has ended, without another claim taking its place.
-    async fn expire(&self) {
+    async fn expire(&self) -> Outcome {
         self.holder.look_at(&self.claim.name).await;
-        sleep_past(&self.test, self.lease.length).await;
+        sleep_past(&self.test, self.lease.length).await
     }
 
     async fn write(&self, number: u32, value: &str) -> Result<Written, Failure> {
@@ -217,22 +217,34 @@ async fn a_reply_that_is_read_late_adds_nothing_to_the_lease(test: Test) -> Outc
     scene.ends_on_time().await
 }
 
-/// The first waiter keeps polling for longer than its lease. It must stay ahead of the second waiter, and of a newcomer
-/// that does not queue.
+/// The first waiter asks again early, is silent for most of a lease, and then keeps polling. It must stay ahead of the
+/// second waiter, and of a newcomer that does not queue.
 async fn a_waiter_that_asks_again_keeps_its_place(test: Test) -> Outcome {
-    let (client, name) = (test.raw_client().await?, test.name());
+    let client = test.raw_client().await?;
+    let waiters = writer_and_reader(&test).into_iter().map(|shares| keeps_its_place(&test, &client, shares));
+    try_join_all(waiters).await.map(drop)
+}
+
+async fn keeps_its_place(test: &Test, client: &RawClient, shares: Shares) -> Outcome {
+    let (name, lag) = (test.name(), test.fixture().guarantees().expiry_lag);
     let [holder, second, newcomer] = [false, true, false].map(|queue| test.long_claim(&name).queued(queue));
-    let first = short_claim(&test, &name).queued(true);
+    let mut first = short_claim(test, &name).sharing(shares).queued(true);
+    // The silence ends a fifth of a lease after the first lease, which must be enough for the server to expire that one.
+    first.lease =
+        first.lease.max(test.stretched((6 * lag).clamp(Duration::from_secs(3), Duration::from_secs(6))));
     client.held(&holder).await?;
     let mut place = Lease::new(Moment::now(), first.lease);
-    let end = place.end() + test.fixture().guarantees().expiry_lag + first.lease / 4;
+    let end = place.end() + lag + first.lease / 4;
     client.busy(&first).await?;
-    while Moment::now() < end {
+    for pause in [0.4, 0.8].into_iter().chain(iter::repeat(0.125)) {
+        if Moment::now() >= end {
+            break;
+        }
+        sleep((place.since + first.lease.mul_f64(pause)).saturating_since(Moment::now())).await;
         client.busy(&second).await?;
-        sleep(first.lease / 8).await;
         let renewed = Lease::new(Moment::now(), first.lease);
         client.busy(&first).await?;
-        still_running(std::mem::replace(&mut place, renewed))?;
+        still_running(mem::replace(&mut place, renewed))?;
     }
     client.release(&holder).await?;
     let single_try = client.attempt(&newcomer).await?;
@@ -278,7 +290,7 @@ async fn a_busy_attempt_does_not_shorten_the_holders_lease(test: Test) -> Outcom
 
 async fn an_owner_whose_lease_has_ended_gets_a_larger_token(test: Test) -> Outcome {
     let scene = Scene::new(test).await?;
-    scene.expire().await;
+    scene.expire().await?;
     let grant = scene.holder.held(&scene.claim).await?;
     expect_above!(grant.token, scene.token, "the same owner acquired the lock after its lease had ended");
     Ok(())
@@ -287,7 +299,7 @@ async fn an_owner_whose_lease_has_ended_gets_a_larger_token(test: Test) -> Outco
 async fn an_owner_whose_lease_has_ended_writes_no_record(test: Test) -> Outcome {
     let scene = Scene::new(test).await?;
     scene.write_in_time("in time").await?;
-    scene.expire().await;
+    scene.expire().await?;
     expect_eq!(scene.write(2, "too late").await?, Written::NotHeld, "after the end of the lease");
     scene.has_left_record("in time").await
 }
@@ -318,7 +330,7 @@ async fn an_eviction_moves_no_deadline(test: Test) -> Outcome {
 
 async fn an_owner_whose_lease_has_ended_is_not_shown(test: Test) -> Outcome {
     let scene = Scene::new(test).await?;
-    scene.expire().await;
+    scene.expire().await?;
     let Scene { holder, claim: Claim { name, owner, .. }, .. } = &scene;
     match holder.backend.names(name.as_str()).await {
         Err(error) if error.kind() == ErrorKind::Unsupported => {}
@@ -352,7 +364,7 @@ async fn simultaneous_requests_keep_their_own_leases_and_labels(test: Test) -> O
             expect_eq!(*holder.label, *claim.label);
         }
     }
-    sleep_past(&test, grants[0].lease.length).await;
+    sleep_past(&test, grants[0].lease.length).await?;
     for (claim, grant) in claims.iter().zip(grants) {
         let renewal = client.renew(claim).await?;
         if claim.lease == test.long() {

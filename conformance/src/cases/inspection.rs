@@ -128,7 +128,7 @@ async fn a_lock_is_listed_while_it_has_a_live_claim(test: Test) -> Outcome {
         expected.extend([waiting, held]);
     }
     // The server may hand a lock to a dead waiter for another lease.
-    sleep_past(&test, 2 * lease).await;
+    sleep_past(&test, 2 * lease).await?;
     let names = listed(client.backend.names(prefix.as_str()).await)?;
     expect_eq!(BTreeSet::from_iter(names), BTreeSet::from_iter(expected));
     Ok(())

@@ -11,7 +11,7 @@ use tokio::{
 use super::support::until;
 use crate::{
     Need, Test,
-    case::{Case, Outcome, case},
+    case::{Case, Failure, Outcome, case},
     soak::stalls::Stalls,
 };
 
@@ -22,7 +22,7 @@ pub(crate) const CASES: &[Case] = &[
 
 /// Every granted lock adds renewals to the load, so the client must acquire fewer locks if the server cannot keep up.
 async fn a_burst_of_locks_that_are_kept_loses_none(test: Test) -> Outcome {
-    let ttl = Duration::from_secs(4);
+    let ttl = test.stretched(Duration::from_secs(4));
     // Keep the default request timeout. With a longer timeout, a grant could arrive when its lease is nearly over.
     let client = test.client_with(Options::default().with_ttl(ttl)).await?;
     let _older = client.acquire(&test.name()).await?;
@@ -38,10 +38,14 @@ async fn a_burst_of_locks_that_are_kept_loses_none(test: Test) -> Outcome {
     while Moment::now() < end {
         sleep(ttl / 20).await;
         test.history().step();
-        // Excuse lost locks if the machine has stalled for longer than the timeout of a renewal.
         stood_still |= stalls.worst() > ttl / 6;
         let statistics = client.locks.statistics();
-        expect!(stood_still || statistics.lost == 0, "{statistics:?}");
+        if stood_still && statistics.lost > 0 {
+            return Err(Failure::stalled(
+                "locks were lost after a stall that outlasted the timeout of a renewal",
+            ));
+        }
+        expect!(statistics.lost == 0, "{statistics:?}");
     }
     Ok(())
 }

@@ -72,11 +72,11 @@ async fn a_burst_of_acquires_costs_no_lock(test: Test) -> Outcome {
     while let Some(ended) = burst.join_next().await {
         ended??;
         test.history().step();
-        // Excuse lost locks if the machine has stalled for a whole ttl.
         stood_still |= stalls.worst() > test.ttl();
-        if !stood_still {
-            all_held(&held, &client, "during the burst");
+        if stood_still && !held.iter().all(Held::check_held) {
+            return Err(Failure::stalled("locks were lost after a stall that outlasted a ttl"));
         }
+        all_held(&held, &client, "during the burst");
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use std::{
 
 use lock_core::{
     ErrorKind, FencingToken, Name, Options,
-    backend::{Moment, RecordWrite, Shares},
+    backend::{Attempt, Moment, RecordWrite, Shares},
     state::RecordVersion,
 };
 use rustix::time::{ClockId, clock_gettime};
@@ -115,18 +115,43 @@ pub(super) fn token_in(ahead: Duration) -> Result<u64, Failure> {
     Ok((SystemTime::UNIX_EPOCH.elapsed()? + ahead).as_micros().try_into()?)
 }
 
-/// Returns how long a lock may stay taken after its lease has ended. This includes a margin, because a server's expiry
-/// timer fires late under load.
+/// Returns how long a lock may stay taken after its lease has ended.
 pub(super) fn allowance(test: &Test) -> Duration {
-    let lag = test.fixture().guarantees().expiry_lag;
-    lag + (3 * lag).min(Duration::from_secs(3)) + Duration::from_millis(200)
+    test.fixture().guarantees().expiry_lag + margin(test)
+}
+
+/// Returns how late a server's expiry timer may fire under load.
+fn margin(test: &Test) -> Duration {
+    (3 * test.fixture().guarantees().expiry_lag).min(Duration::from_secs(3)) + Duration::from_millis(200)
 }
 
 /// Sleeps until a lease that begins now has certainly ended on the server.
-pub(super) async fn sleep_past(test: &Test, lease: Duration) {
+///
+/// A backend declares the lag of its longest lease. If the server limits leases, waiting for that lag could use up the
+/// case's long claims, so this function then watches a lease of the same length on another lock.
+pub(super) async fn sleep_past(test: &Test, lease: Duration) -> Outcome {
     let stalls = Stalls::start();
-    tokio::time::sleep(lease + allowance(test)).await;
+    tokio::select! {
+        () = tokio::time::sleep(lease + allowance(test)) => {}
+        watched = watch_a_lease_end(test, lease), if test.sent.limit().is_some() => watched?,
+    }
     tokio::time::sleep(stalls.worst()).await;
+    Ok(())
+}
+
+async fn watch_a_lease_end(test: &Test, lease: Duration) -> Outcome {
+    let client = test.raw_client().await?;
+    let mut watched = test.claim(&test.name());
+    let rival = test.claim(&watched.name);
+    watched.lease = lease;
+    client.held(&watched).await?;
+    tokio::time::sleep(lease).await;
+    while matches!(client.attempt(&rival).await?, Attempt::Busy(_)) {
+        tokio::time::sleep(margin(test) / 10).await;
+    }
+    client.release_with_retries(&rival).await?;
+    tokio::time::sleep(margin(test)).await;
+    Ok(())
 }
 
 /// Returns `true` if the lock is in a store without timestamps, whose leases count from a client's first read.

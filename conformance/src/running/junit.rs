@@ -11,7 +11,7 @@ use quick_xml::{
 };
 
 use super::report::{Counts, Report, printable};
-use crate::play::{Verdict, explain};
+use crate::{play::explain, verdict::Verdict};
 
 impl Report {
     /// Writes the report as JUnit XML, which most CI systems can show.
@@ -50,6 +50,7 @@ impl Report {
                     Verdict::Passed => None,
                     Verdict::Failed(failure) => Some(("failure", explain(case.law, failure))),
                     Verdict::Untested(reason) => Some(("skipped", reason.clone())),
+                    Verdict::Stalled(reason) => Some(("skipped", format!("stalled: {reason}"))),
                 };
                 write_case(xml, case.law.title(), &case.name, case.time, result)?;
             }

@@ -31,10 +31,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::report::Report;
 use self::{budget::Budget, namespaces::Namespaces, report::CaseResult, selection::Selected, target::Target};
-use crate::{
-    Need, Test,
-    play::{Verdict, play},
-};
+use crate::{Need, Test, play::play, verdict::Verdict};
 
 /// Runs the conformance suite on a server that you already run, as `polylock conformance URL` does.
 ///
@@ -207,7 +204,11 @@ impl Run<'_> {
         } else if self.was_denied.load(Relaxed) {
             report.errors.push(report::DENIED.into());
             report.notes.extend_from_slice(&target.missing_permissions);
-        } else if report.cases.iter().all(|case| matches!(case.verdict, Verdict::Untested(_))) {
+        } else if report
+            .cases
+            .iter()
+            .all(|case| matches!(case.verdict, Verdict::Untested(_) | Verdict::Stalled(_)))
+        {
             report.errors.push("none of the cases could be tested".into());
         }
         Ok(report)
@@ -228,6 +229,7 @@ impl Run<'_> {
         };
         let target = Arc::new(target.for_one_case());
         let test = Test::new(target.clone(), Arc::new(namespace), case.name, false, Arc::default());
+        test.sent.note_grant(target.long_lease, target.granted_long_lease);
         let verdict = play(case, test.limited(budget::BACKENDS_PER_CASE, target.long_lease), &self.stop);
         if let (Verdict::Failed(failure), Some(error)) = (&verdict, target.denial.error()) {
             self.was_denied.store(true, Relaxed);

@@ -1,9 +1,6 @@
 use std::{collections::BTreeMap, fmt, time::Duration};
 
-use crate::{
-    law::Law,
-    play::{Verdict, explain},
-};
+use crate::{law::Law, play::explain, verdict::Verdict};
 
 pub(super) const DENIED: &str = "some cases could not be tested, because the user lacks a permission";
 
@@ -64,7 +61,7 @@ impl fmt::Display for Report {
         writeln!(f)?;
         self.notes.iter().try_for_each(|note| writeln!(f, "note: {}", printable(note)))?;
         self.errors.iter().try_for_each(|error| writeln!(f, "error: {}", printable(error)))?;
-        let Counts { passed, failed, untested } = Counts::of(&self.cases);
+        let Counts { passed, failed, untested, stalled } = Counts::of(&self.cases);
         let server = printable(&self.server);
         let result = if self.is_ok() {
             "passed"
@@ -73,7 +70,14 @@ impl fmt::Display for Report {
         } else {
             "did not pass"
         };
-        write!(f, "{server} {result}. Cases: {passed} passed, {failed} failed, {untested} not tested.")
+        write!(f, "{server} {result}. Cases: {passed} passed, {failed} failed, {untested} not tested.")?;
+        if stalled > 0 {
+            write!(
+                f,
+                " A stall left {stalled} of them untested; repeat those on a quieter machine, or with a longer ttl (--ttl)."
+            )?;
+        }
+        Ok(())
     }
 }
 
@@ -92,8 +96,10 @@ fn write_law(f: &mut fmt::Formatter<'_>, cases: &[CaseResult]) -> fmt::Result {
     }
     let mut reasons = BTreeMap::<&str, usize>::new();
     for case in cases {
-        if let Verdict::Untested(reason) = &case.verdict {
-            *reasons.entry(reason).or_default() += 1;
+        match &case.verdict {
+            Verdict::Untested(reason) => *reasons.entry(reason).or_default() += 1,
+            Verdict::Stalled(_) => writeln!(f, "{:>15} stalled: {}", 1, case.name)?,
+            Verdict::Passed | Verdict::Failed(_) => {}
         }
     }
     reasons
@@ -111,6 +117,8 @@ pub(super) struct Counts {
     pub(super) passed: usize,
     pub(super) failed: usize,
     pub(super) untested: usize,
+    /// How many of the untested cases have stalled.
+    stalled: usize,
 }
 
 impl Counts {
@@ -121,6 +129,9 @@ impl Counts {
                 Verdict::Passed => counts.passed += 1,
                 Verdict::Failed(_) => counts.failed += 1,
                 Verdict::Untested(_) => counts.untested += 1,
+                Verdict::Stalled(_) => {
+                    (counts.untested, counts.stalled) = (counts.untested + 1, counts.stalled + 1)
+                }
             }
         }
         counts

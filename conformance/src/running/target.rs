@@ -9,7 +9,7 @@ use std::{
 use async_trait::async_trait;
 use lock_core::{
     Error, ErrorKind, Name, Result,
-    backend::{Backend, Claim, Owner},
+    backend::{Attempt, Backend, Claim, Owner},
     guarantees::Guarantees,
 };
 use lock_document::testing::find_store;
@@ -38,6 +38,8 @@ pub(super) struct Target {
     pub(super) shared: Namespace,
     pub(super) ttl: Duration,
     pub(super) long_lease: Duration,
+    /// What the server grants for a long lease, which may be less.
+    pub(super) granted_long_lease: Duration,
     pub(super) has_store: bool,
     pub(super) missing_permissions: Vec<String>,
     pub(super) denial: Denial,
@@ -74,10 +76,12 @@ impl Target {
         };
         // Time a few locks, and stop if one fails. If locks do not work at all, one error is clearer than a failure of
         // every case.
-        let mut times = [Duration::ZERO; 5];
+        let (mut times, mut granted_long_lease) = ([Duration::ZERO; 5], long_lease);
         for time in &mut times {
             let (claim, start) = (claim()?, Instant::now());
-            backend.acquire(&claim).await.map_err(explain)?;
+            if let Attempt::Held(grant) = backend.acquire(&claim).await.map_err(explain)? {
+                granted_long_lease = grant.lease.length;
+            }
             backend.release(&claim).await.map_err(explain)?;
             *time = start.elapsed();
         }
@@ -92,6 +96,7 @@ impl Target {
             shared,
             ttl,
             long_lease,
+            granted_long_lease,
             has_store,
             missing_permissions,
             denial: Denial::default(),

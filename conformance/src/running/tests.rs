@@ -74,3 +74,17 @@ fn a_run_that_tests_nothing_does_not_pass() {
     assert!(!report.is_ok() && report.to_string().contains("would break connections"), "{report}");
     assert_eq!(run(memory::scratch, "mistyped").unwrap_err().kind(), ErrorKind::InvalidInput);
 }
+
+#[test]
+fn the_last_line_counts_the_stalled_cases() {
+    let mut report = run(memory::scratch, "laws::named_by").unwrap();
+    assert!(report.to_string().ends_with("0 not tested."), "{report}");
+    let stalled = Verdict::Stalled("a lease ended".into());
+    report.cases.push(CaseResult { name: "laws::alive".into(), verdict: stalled, ..report.cases[0].clone() });
+    let text = report.to_string();
+    assert!(text.contains("stalled: laws::alive"), "{text}");
+    assert!(
+        text.lines().last().unwrap().contains("1 not tested. A stall left 1 of them untested; repeat"),
+        "{text}"
+    );
+}

@@ -22,6 +22,8 @@ use crate::{
 pub(crate) enum Part {
     /// other server versions, ensembles and other slow tests
     Servers,
+    /// servers with default settings
+    Defaults,
     /// the full tier
     Tier,
     /// soaks
@@ -84,7 +86,13 @@ impl Part {
     fn has_backends(self) -> bool {
         matches!(
             self,
-            Self::Servers | Self::Tier | Self::Soaks | Self::Upgrades | Self::Backups | Self::PowerCuts
+            Self::Servers
+                | Self::Defaults
+                | Self::Tier
+                | Self::Soaks
+                | Self::Upgrades
+                | Self::Backups
+                | Self::PowerCuts
         )
     }
 
@@ -92,6 +100,10 @@ impl Part {
         let jobs = |tests| job::list(&programs::build()?, tests, backends);
         match self {
             Self::Servers => runner::run(jobs(Tests::Slow)?, &setup::unpack(backends)?, count),
+            Self::Defaults => {
+                let places = setup::install_from_conda(&[crate::backends::MYSQL_LTS])?;
+                runner::run(jobs(Tests::Defaults)?, &places, count)
+            }
             Self::Tier => {
                 let places = match backends {
                     [] => setup::install_from_conda(&crate::backends::from_conda_forge()),

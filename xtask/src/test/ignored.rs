@@ -64,7 +64,7 @@ impl Ignored {
 /// Returns the tests that libtest's output reports as ignored, with their reasons.
 pub(super) fn skipped(output: &str) -> impl Iterator<Item = (&str, &str)> {
     let tests = output.lines().filter_map(|line| line.strip_prefix("test ")?.split_once(" ... ignored"));
-    tests.map(|(name, reason)| (name, reason.trim_start_matches(", ")))
+    tests.map(|(name, reason)| (name.trim_end(), reason.trim_matches([',', ' ', '(', ')'])))
 }
 
 fn is_known(reason: &str) -> bool {

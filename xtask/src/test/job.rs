@@ -3,7 +3,7 @@
 //! The conformance cases for one server form a single job, so that they share the server. The server tests of
 //! `lock-kubernetes` also form a single job. Every other test is a job of its own.
 
-use std::process::Command;
+use std::{ffi::OsStr, process::Command};
 
 use super::ignored::Ignored;
 use crate::{
@@ -48,6 +48,7 @@ const DEMANDING: &[(&str, usize)] = &[
     ("cron::alerts::full::", 2),
     ("cron::load::full::", PLACES),
     ("conformance::full::", PLACES / 2),
+    ("default_settings::", PLACES / 2),
     ("power_cuts::", PLACES / 2),
     ("storm::", ONE_AT_A_TIME),
     ("awkward_commands", PLACES / 2),
@@ -79,6 +80,8 @@ pub(super) enum Tests {
     Usual,
     /// The conformance suites on servers that are reserved for full runs, and the tests in a module `full`.
     Slow,
+    /// The tests in `default_settings::full` of the command.
+    Defaults,
     /// The conformance suite at full length, on the default server of each backend.
     FullTier,
     /// The tests in a module `full` of the program `upgrade`. They get the commands of earlier releases.
@@ -104,6 +107,9 @@ pub(super) struct Job {
     pub(super) is_example: bool,
 }
 
+/// The variable that gives a conformance case longer leases, and makes it fail if it stalls.
+const AFTER_STALL: &str = "POLYLOCK_AFTER_STALL";
+
 /// Returns the jobs for these backends. If no backend is named, returns all jobs, except that [`Tests::Usual`] leaves
 /// out the servers from conda-forge.
 pub(super) fn list(programs: &[Program], tests: Tests, backends: &[String]) -> Result<Vec<Job>> {
@@ -120,9 +126,12 @@ pub(super) fn list(programs: &[Program], tests: Tests, backends: &[String]) -> R
                     Tests::Usual => !server.only_in_full,
                     Tests::Slow => server.only_in_full,
                     Tests::FullTier => number == 0 && program.is_suite_of_the_product(),
-                    Tests::Upgrades | Tests::Backups | Tests::PowerCuts | Tests::Alerts | Tests::Forks => {
-                        false
-                    }
+                    Tests::Defaults
+                    | Tests::Upgrades
+                    | Tests::Backups
+                    | Tests::PowerCuts
+                    | Tests::Alerts
+                    | Tests::Forks => false,
                 };
                 if is_in_tier && is_wanted("") || server.only_in_full && backends.contains(&server.name) {
                     jobs.extend(suite(program, &server.name, tests)?);
@@ -163,6 +172,20 @@ pub(super) fn list(programs: &[Program], tests: Tests, backends: &[String]) -> R
 impl Job {
     fn single(title: String, command: Command) -> Self {
         Self { places: demand(&title).unwrap_or(1), title, command, is_suite: false, is_example: false }
+    }
+
+    /// Returns a job that runs one of this job's conformance cases alone, because a stall has left it untested.
+    pub(super) fn after_stall(&self, case: &str) -> Self {
+        let mut command = Command::new(self.command.get_program());
+        // Keep the program behind `.cargo/isolate` and the tier, but not the choice of cases.
+        let is_selection = |word: &&OsStr| ["--skip", "--exact"].map(OsStr::new).contains(word);
+        command.args(self.command.get_args().take_while(|word| !is_selection(word))).args(["--exact", case]);
+        command.envs(self.command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        command
+            .env(AFTER_STALL, "1")
+            .current_dir(self.command.get_current_dir().unwrap_or_else(|| ".".as_ref()));
+        let title = format!("{} {case}, after a stall", self.title.trim_end_matches(case).trim_end());
+        Self { title, command, places: PLACES, is_suite: true, is_example: false }
     }
 }
 
@@ -208,6 +231,7 @@ fn kind(program: &Program, test: &str) -> Tests {
     match (is_in_module(test, "full"), &*program.target) {
         (false, _) => Tests::Usual,
         (true, "upgrade") => Tests::Upgrades,
+        (true, "cli") if is_in_module(test, "default_settings") => Tests::Defaults,
         (true, "cli") if is_in_module(test, "backups") => Tests::Backups,
         (true, "cli") if is_in_module(test, "power_cuts") => Tests::PowerCuts,
         (true, "cli") if is_in_module(test, "alerts") => Tests::Alerts,

@@ -32,14 +32,35 @@ struct Running {
     start: Instant,
 }
 
+/// What the jobs that have ended leave to be done or reported.
+#[derive(Default)]
+struct Results {
+    /// The titles of the jobs that have failed.
+    failed: Vec<String>,
+    /// A job for each conformance case that a stall has left untested.
+    stalled: Vec<Job>,
+}
+
 /// Runs all jobs with these environment variables, and continues if a job fails.
-pub(super) fn run(mut waiting: Vec<Job>, variables: &[(&str, PathBuf)], count: &mut Count) -> Result {
+///
+/// Cases that have stalled run again at the end. A case that has failed is never repeated.
+pub(super) fn run(jobs: Vec<Job>, variables: &[(&str, PathBuf)], count: &mut Count) -> Result {
+    let Results { mut failed, stalled } = run_once(jobs, variables, count)?;
+    if !stalled.is_empty() {
+        count.skipped = count.skipped.saturating_sub(stalled.len());
+        failed.extend(run_once(stalled, variables, count)?.failed);
+    }
+    if failed.is_empty() { Ok(()) } else { Err(format!("failed:\n    {}", failed.join("\n    ")).into()) }
+}
+
+fn run_once(mut waiting: Vec<Job>, variables: &[(&str, PathBuf)], count: &mut Count) -> Result<Results> {
     eprintln!("\n=== {} jobs", waiting.len());
-    let logs = workspace::output()?.join(format!("../tmp/logs-{}", std::process::id()));
+    let logs =
+        workspace::output()?.join(format!("../tmp/logs-{}-{:?}", std::process::id(), thread::current().id()));
     fs::create_dir_all(&logs)?;
     // Start the largest jobs first, because small jobs would otherwise take every place that becomes free.
     waiting.sort_by_key(|job| Reverse(job.places));
-    let (mut running, mut failed) = (Vec::<Running>::new(), Vec::new());
+    let (mut running, mut results) = (Vec::<Running>::new(), Results::default());
     while !(waiting.is_empty() && running.is_empty()) {
         let taken: usize = running.iter().map(|running| running.job.places).sum();
         if let Some(index) = waiting.iter().position(|job| taken + job.places <= PLACES) {
@@ -51,12 +72,12 @@ pub(super) fn run(mut waiting: Vec<Job>, variables: &[(&str, PathBuf)], count: &
         thread::sleep(Duration::from_millis(10));
         for index in (0..running.len()).rev() {
             if let Some(status) = running[index].status()? {
-                failed.extend(running.swap_remove(index).end(status, count)?);
+                running.swap_remove(index).end(status, count, &mut results)?;
             }
         }
     }
     fs::remove_dir_all(logs)?;
-    if failed.is_empty() { Ok(()) } else { Err(format!("failed:\n    {}", failed.join("\n    ")).into()) }
+    Ok(results)
 }
 
 impl Running {
@@ -75,10 +96,10 @@ impl Running {
         Ok(self.child.try_wait()?)
     }
 
-    /// Adds the job's tests to `total`. Returns the job's title if it has failed.
-    fn end(self, status: ExitStatus, total: &mut Count) -> Result<Option<String>> {
+    /// Adds the job's tests to `total`, and its failure or its stalled cases to `results`.
+    fn end(self, status: ExitStatus, total: &mut Count, results: &mut Results) -> Result {
         let output = String::from_utf8_lossy(&fs::read(&self.log)?).into_owned();
-        let (title, time) = (self.job.title, self.start.elapsed());
+        let (title, time) = (&self.job.title, self.start.elapsed());
         // Use the last result line, because any earlier ones come from the program's child processes.
         let result = output.rfind("test result: ").map_or("", |start| &output[start..]);
         let mut count = Count::read(result);
@@ -87,6 +108,9 @@ impl Running {
         let has_passed = status.success() && count != Count::default();
         for (test, reason) in skipped(&output) {
             eprintln!("skipped     {test}: {reason}");
+            if reason.starts_with("stalled: ") {
+                results.stalled.push(self.job.after_stall(test));
+            }
         }
         if has_passed {
             if self.job.is_suite || time > LONG {
@@ -94,6 +118,7 @@ impl Running {
             }
         } else {
             count.failed = count.failed.max(1);
+            results.failed.push(title.clone());
             let lines: Vec<_> = output.lines().filter(|line| !line.ends_with(" ... ok")).collect();
             eprintln!(
                 "\nFAILED {title} ({status})\n    {}\n{}\n",
@@ -102,7 +127,7 @@ impl Running {
             );
         }
         *total += count;
-        Ok((!has_passed).then_some(title))
+        Ok(())
     }
 }
 
@@ -136,5 +161,24 @@ mod tests {
         let error = run(jobs, &[("PLACE", "here".into())], &mut count).unwrap_err();
         assert!(["crashes", "runs nothing"].iter().all(|job| error.to_string().contains(job)), "{error}");
         assert_eq!(count, Count { passed: 8, failed: 2, skipped: 1 });
+    }
+
+    #[test]
+    fn only_a_stalled_case_runs_again() {
+        let script = r#"
+            if [ -z "$POLYLOCK_AFTER_STALL" ]; then
+                echo 'test quiet   ... ignored (stalled: a lease ended)'
+                echo 'test noisy   ... ignored (stalled: a lease ended)'
+                echo 'test limited ... ignored (needs a longer lease)'
+                echo 'test broken  ... FAILED'
+                echo 'test result: FAILED. 0 passed; 1 failed; 3 ignored'
+                exit 1
+            fi
+            [ "$0 $1" = '--exact quiet' ] && echo 'test result: ok. 1 passed; 0 failed; 0 ignored'
+        "#;
+        let mut count = Count::default();
+        let error = run(vec![job("suite", script)], &[], &mut count).unwrap_err();
+        assert_eq!(error.to_string(), "failed:\n    suite\n    suite noisy, after a stall");
+        assert_eq!(count, Count { passed: 1, failed: 2, skipped: 1 });
     }
 }

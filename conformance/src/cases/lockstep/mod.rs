@@ -19,7 +19,6 @@ use self::{
     stage::{Leases, Stage},
     variant::{VARIANTS, Variant},
 };
-use super::support::allowance;
 use crate::{
     Test,
     case::{Failure, Outcome},
@@ -32,14 +31,12 @@ const SHORT_LEASE: Duration = Duration::from_millis(1700);
 /// Fails at the first step that gets a wrong answer on any lock.
 ///
 /// An answer proves nothing if a stall has used up a lease that the step relies on. The scenario then starts over with
-/// longer leases, and ends without a verdict if those are used up too.
+/// longer leases, and counts as stalled if those are used up too.
 pub(super) async fn play(test: &Test, steps: &[Step]) -> Outcome {
     let clients = [test.raw_client().await?, test.raw_client().await?];
-    let short_lease = test.lease().max(SHORT_LEASE);
+    let short_lease = test.lease().max(test.stretched(SHORT_LEASE));
     match play_with(test, &clients, short_lease, steps).await {
-        Err(failure) if failure.why_untested().is_some() => {
-            play_with(test, &clients, 4 * short_lease, steps).await
-        }
+        Err(failure) if failure.is_stall() => play_with(test, &clients, 4 * short_lease, steps).await,
         outcome => outcome,
     }
 }
@@ -49,10 +46,6 @@ async fn play_with(test: &Test, clients: &[RawClient; 2], short_lease: Duration,
     let rounded = granted_length(test, &clients[0], short_lease.min(test.long())).await?;
     let long = granted_length(test, &clients[1], test.long()).await?;
     let leases = Leases { short: short_lease.min(test.long()), rounded, long };
-    let expiries = steps.iter().filter(|step| matches!(step, Step::Expires(_)));
-    if expiries.map(|_| rounded + allowance(test)).sum::<Duration>() >= long {
-        return Err(Failure::untested("the server's longest lease would not outlast the scenario"));
-    }
     let stage = |variant: &Variant| Stage::new(test, clients, *variant, leases);
     let mut stages = try_join_all(VARIANTS.iter().map(stage)).await?;
     for (number, step) in (1..).zip(steps) {

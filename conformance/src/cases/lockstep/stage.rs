@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use lock_core::{
     FencingToken, Name,
     backend::{Attempt, Claim, Lease, Moment, Release, Renewal},
@@ -109,7 +108,7 @@ impl<'a> Stage<'a> {
         if !self.has_stalled {
             return failure;
         }
-        Failure::untested(&format!("a stall may have used up a lease, so this proves nothing: {failure:?}"))
+        Failure::stalled(format!("a lease may have been used up, so this proves nothing: {failure:?}"))
     }
 
     /// Releases the remaining claims, so that the server need not keep them during other cases.
@@ -172,7 +171,7 @@ impl<'a> Stage<'a> {
 
     async fn ask(&mut self, index: usize) -> Result<Attempt, Failure> {
         let Entry { client, claim, .. } = &mut self.ledger.entries[index];
-        let is_first = !client.sent.lock().contains(&claim.owner);
+        let is_first = !client.sent.contains(claim);
         let attempt = client.attempt(claim).await?;
         // In the engine, a claim that gets the lock with its first request is still fresh when it renews and releases.
         claim.fresh = is_first && matches!(attempt, Attempt::Held(_));
@@ -268,6 +267,7 @@ impl<'a> Stage<'a> {
             State::Absent => Some(Release::Absent),
             State::Lapsed => None,
         };
+        client.sent.note_release(claim);
         match (client.backend.release(claim).await, expected) {
             (Ok(release), Some(expected)) => {
                 ensure!(release == expected, release, "{expected:?} from `release` for {party:?}")
@@ -300,7 +300,7 @@ impl<'a> Stage<'a> {
         let rival = async {
             if held { try_near_the_end(lease, client, &test.long_claim(name)).await } else { Ok(()) }
         };
-        tokio::try_join!(sleep_past(test, self.leases.rounded).map(Ok), rival).map(drop)
+        tokio::try_join!(sleep_past(test, self.leases.rounded), rival).map(drop)
     }
 
     fn note_stalls(&mut self) {

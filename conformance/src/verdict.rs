@@ -1,0 +1,17 @@
+/// The result of a case.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Passed,
+    /// The case failed. The text says what was expected and what was seen.
+    Failed(String),
+    /// The case cannot reach a verdict here, for this reason.
+    Untested(String),
+    /// A stall of the machine or the server has kept the case from reaching a verdict. Another run may succeed.
+    Stalled(String),
+}
+
+impl Verdict {
+    pub(crate) fn stopped() -> Self {
+        Self::Untested("the run was stopped".into())
+    }
+}
