@@ -1,4 +1,4 @@
-use std::{error::Error as StdError, fmt, io, iter, sync::Arc};
+use std::{error::Error as StdError, fmt, io, iter, sync::Arc, time::Duration};
 
 use crate::Loss;
 
@@ -21,6 +21,8 @@ struct Inner {
     kind: ErrorKind,
     is_busy: bool,
     is_worth_retrying: bool,
+    /// How long the server wants its clients to wait, if it has throttled the request.
+    retry_after: Option<Duration>,
     message: String,
     lock_name: Option<Box<str>>,
     source: Option<Arc<dyn StdError + Send + Sync>>,
@@ -64,6 +66,7 @@ impl Error {
             kind,
             is_busy: false,
             is_worth_retrying: false,
+            retry_after: None,
             message: message.into(),
             lock_name: None,
             source: None,
@@ -95,6 +98,7 @@ impl Error {
             kind: ErrorKind::Timeout,
             is_busy: true,
             is_worth_retrying: false,
+            retry_after: None,
             message,
             lock_name: None,
             source: None,
@@ -155,6 +159,20 @@ impl Error {
     pub(crate) fn worth_retrying(mut self) -> Self {
         Arc::make_mut(&mut self.0).is_worth_retrying = true;
         self
+    }
+
+    pub(crate) fn retry_after(&self) -> Option<Duration> {
+        self.0.retry_after
+    }
+
+    pub(crate) fn with_retry_after(mut self, delay: Duration) -> Self {
+        Arc::make_mut(&mut self.0).retry_after = Some(delay);
+        self
+    }
+
+    /// Returns the caller's usual pause before a retry, or the server's delay if that is longer.
+    pub(crate) fn pause(&self, usual: Duration) -> Duration {
+        usual.max(self.0.retry_after.unwrap_or_default())
     }
 
     /// Returns `true` if nothing accepted the connection to the server.

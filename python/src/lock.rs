@@ -1,5 +1,6 @@
 use std::{mem, slice, sync::Arc, time::Duration};
 
+use lock_core::__private::retry_after;
 use polylock::{
     Name,
     backend::{Moment, Shares},
@@ -298,7 +299,7 @@ impl Request {
             if !mem::replace(&mut has_warned, true) {
                 warn!(name = %self.name, %error, "could not connect; trying again");
             }
-            tokio::time::sleep(RECONNECT.min(time_left)).await;
+            tokio::time::sleep(retry_after(&error).unwrap_or_default().max(RECONNECT).min(time_left)).await;
         }
     }
 

@@ -109,7 +109,8 @@ async fn open_with_retries(
                     };
                     tracing::info!(error = failure.to_string(), "{problem}; trying again");
                 }
-                sleep(PAUSE).await;
+                let time_left = options.retry_for.saturating_sub(start.elapsed());
+                sleep(failure.retry_after.min(time_left).max(PAUSE)).await;
             }
             outcome => return outcome.map_err(|failure| failure.for_backend(location.driver)),
         }

@@ -5,9 +5,10 @@ use std::{
     ffi::OsStr,
     fmt::{self, Write},
     io,
+    time::Duration,
 };
 
-use lock_core::__private::is_worth_retrying;
+use lock_core::__private::{is_worth_retrying, retry_after};
 use polylock::{ErrorKind, backend::Driver, recipes::Outcome};
 use tracing::Level;
 
@@ -115,13 +116,22 @@ pub(crate) struct Failure {
     /// Troubleshooting advice, which is printed on a separate line.
     advice: Option<Advice>,
     is_worth_retrying: bool,
+    /// The delay that a throttling server has asked for, or zero.
+    pub(crate) retry_after: Duration,
     /// The lock that the text names, if any.
     lock_name: Option<String>,
 }
 
 impl Failure {
     pub(crate) fn new(code: u8, text: impl Into<String>) -> Self {
-        Self { code, text: text.into(), advice: None, is_worth_retrying: false, lock_name: None }
+        Self {
+            code,
+            text: text.into(),
+            advice: None,
+            is_worth_retrying: false,
+            retry_after: Duration::ZERO,
+            lock_name: None,
+        }
     }
 
     pub(crate) fn usage(text: impl Into<String>) -> Self {
@@ -206,6 +216,7 @@ impl From<polylock::Error> for Failure {
         Self {
             advice: Advice::of(&error),
             is_worth_retrying: is_worth_retrying(&error),
+            retry_after: retry_after(&error).unwrap_or_default(),
             lock_name: error.lock_name().map(str::to_owned),
             ..Self::new(code, chain(&error))
         }

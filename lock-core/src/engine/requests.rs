@@ -165,14 +165,19 @@ impl Requests {
     ) -> Result<T> {
         let (mut request, mut timer, mut round_trips) = (pin!(request), None, 1);
         let answer = poll_fn(|context| {
-            let (answer, is_round_trip_done) = watch_round_trips(|| request.as_mut().poll(context));
+            let timeout_at = timer.as_ref().map(|(at, _)| *at);
+            let (answer, is_round_trip_done) =
+                watch_round_trips(timeout_at, || request.as_mut().poll(context));
             if answer.is_ready() {
                 return answer;
             }
             if is_round_trip_done && round_trips < MAX_ROUND_TRIPS {
                 (timer, round_trips) = (None, round_trips + 1);
             }
-            let timer = timer.get_or_insert_with(|| self.clock.sleep_until(timeout.end(self.clock.now())));
+            let (_, timer) = timer.get_or_insert_with(|| {
+                let at = timeout.end(self.clock.now());
+                (at, self.clock.sleep_until(at))
+            });
             ready!(timer.as_mut().poll(context));
             Poll::Ready(Err(timeout.error()))
         });

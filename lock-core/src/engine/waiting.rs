@@ -13,6 +13,7 @@
 //!   the notification is lost. If the backend has no notifications, the waiter polls with backoff. A notification can
 //!   also carry the grant itself, which saves the next request.
 //! - **Failing.** The last request had a transient error. The waiter retries with backoff.
+//! - **Throttled.** The server has asked for a delay. The waiter retries after it, and does not count it as an outage.
 //!
 //! The wait ends with a grant, a permanent error, the caller's deadline or cancellation, or `Locks::close`. A wait
 //! without a deadline also ends once the server has answered no acquire for a whole lease.
@@ -278,18 +279,26 @@ impl Waiter {
             return Next::Return(Err(error));
         }
         let (requests, now) = (&self.engine.requests, self.engine.now());
-        let first_failure = self.head.failed(error.clone(), now);
-        let gives_up_at =
-            requests.gives_up_at(&self.settings, *self.head.began.get_or_insert(now), first_failure);
-        let deadline = self.deadline.unwrap_or(gives_up_at);
-        if now >= deadline {
+        let deadline = if error.retry_after().is_some() {
+            self.head.answered(Err(error.clone()));
+            self.deadline
+        } else {
+            let (first_failure, began) =
+                (self.head.failed(error.clone(), now), self.head.began.get_or_insert(now));
+            self.deadline.or_else(|| Some(requests.gives_up_at(&self.settings, *began, first_failure)))
+        };
+        if deadline.is_some_and(|deadline| now >= deadline) {
             return Next::Return(Err(error));
         }
         debug!(name = %self.name(), %error, "retrying to acquire the lock");
         let doubles = should_double(&error, self.doubled_until.is_some(), &self.settings.options);
-        self.doubled_until = doubles.then_some(deadline);
+        self.doubled_until = deadline.filter(|_| doubles);
         self.mark_not_fresh();
-        Next::Retry(Pause { notification: None, at_most: self.retries.pause(), last_answer: Err(error) })
+        Next::Retry(Pause {
+            notification: None,
+            at_most: error.pause(self.retries.pause()),
+            last_answer: Err(error),
+        })
     }
 
     fn is_past_deadline(&self) -> bool {

@@ -252,7 +252,11 @@ async fn try_each(locks: &[&Lock]) -> Result<Option<HeldLock>> {
 async fn keep_trying(locks: &[&Lock], pause: Duration) -> Result<HeldLock> {
     for lock in locks.iter().cycle() {
         lock.engine.requests.sleep(pause).await;
-        if let Some(lock) = unless_transient(try_each(&[lock]).await)? {
+        let tried = try_each(&[lock]).await;
+        if let Some(delay) = tried.as_ref().err().and_then(Error::retry_after) {
+            lock.engine.requests.sleep(delay).await;
+        }
+        if let Some(lock) = unless_transient(tried)? {
             return Ok(lock);
         }
     }

@@ -162,6 +162,7 @@ impl Observer {
                 Err(error) if error.is_worth_retrying() => {
                     debug!(%error, "could not look up the leader");
                     notification = None;
+                    self.election.lock.engine.requests.sleep(error.pause(Duration::ZERO)).await;
                 }
                 Err(error) => return Err(error),
             }

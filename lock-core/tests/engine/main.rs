@@ -29,4 +29,5 @@ mod recipes;
 mod run_within;
 mod shutdown;
 mod support;
+mod throttling;
 mod waiting;

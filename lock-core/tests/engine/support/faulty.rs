@@ -1,12 +1,14 @@
 use std::{
     collections::VecDeque,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use async_trait::async_trait;
 use tokio::sync::watch;
 
 use lock_core::{
+    __private::with_retry_after,
     Error, ErrorKind, FencingToken, Name, Result,
     backend::{Attempt, Backend, Claim, Owner, RecordNotification, RecordWrite, Release, Renewal, Written},
     guarantees::Guarantees,
@@ -48,6 +50,8 @@ pub(crate) enum Injection {
     Refuse,
     /// The request fails immediately with `Denied`.
     Deny,
+    /// The request fails immediately with `Unavailable`, and asks for a delay of this many seconds.
+    Throttle(u64),
     /// The request takes effect, but then fails with `Unavailable`.
     LoseReply,
     /// The request hangs until [`Script::heal`], and then takes effect.
@@ -139,6 +143,10 @@ impl Script {
     async fn before(&self, injection: Injection) -> Result<()> {
         match injection {
             Injection::Refuse => Err(Error::new(ErrorKind::Unavailable, "injected: the request was lost")),
+            Injection::Throttle(seconds) => {
+                let error = Error::new(ErrorKind::Unavailable, "injected: too many requests");
+                Err(with_retry_after(error, Duration::from_secs(seconds)))
+            }
             Injection::Deny => Err(Error::new(ErrorKind::Denied, "injected: permission denied")),
             Injection::HangBefore => {
                 self.hang().await;

@@ -225,7 +225,7 @@ impl Ticker {
                         (self.since, self.state) = (self.since.min(since), State::After(None));
                         continue;
                     }
-                    Err(error) if self.note_outage(&error) => RETRY,
+                    Err(error) if self.note_outage(&error) => error.pause(RETRY),
                     Err(error) if self.after_refusal.is_some() && is_refusal(&error) => {
                         self.note_refusal(&error, &slot)
                     }
@@ -344,7 +344,7 @@ impl Ticker {
             return Err(error);
         }
         if self.note_outage(&error) {
-            self.retry();
+            self.retry_after(error.pause(RETRY));
         } else if is_refusal(&error) {
             let pause = self.note_refusal(&error, slot);
             self.retry_after(pause);
