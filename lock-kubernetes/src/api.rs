@@ -1,22 +1,31 @@
-use std::{error::Error as StdError, fmt, sync::Arc, time::SystemTime};
+use std::{fmt, sync::Arc, time::Duration};
 
 use hyper::{
     Method, Request, Response, StatusCode,
-    header::{ACCEPT, CONTENT_TYPE, DATE, USER_AGENT},
+    header::{ACCEPT, CONTENT_TYPE, USER_AGENT},
 };
-use jiff::fmt::rfc2822::DateTimeParser;
-use kube::client::{AuthError, Body};
-use lock_core::{__private::Logins, Error, ErrorKind, Result, backend::round_trip_done};
+use kube::client::Body;
+use lock_core::{
+    __private::{Logins, round_trip_time_left, with_retry_after},
+    Error, ErrorKind, Result,
+    backend::round_trip_done,
+};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 
 use crate::{
     access::Access,
-    client::{Pool, causes},
+    answer::{Answer, unanswered},
+    client::Pool,
+    lease::labels,
 };
 
 /// The name of the server in the log.
 const SERVER: &str = "Kubernetes";
+
+/// How many times a throttled request is repeated, as in client-go.
+const MAX_RETRIES: u32 = 10;
 
 /// Sends requests to the API server, and turns its refusals into errors with advice.
 pub(crate) struct Api {
@@ -28,16 +37,8 @@ pub(crate) struct Api {
     /// The state of this client's login. Clients do not share it, because another client's connections may still have a
     /// valid certificate.
     logins: Logins,
-}
-
-/// A complete answer of the server.
-pub(crate) struct Answer {
-    pub(crate) status: StatusCode,
-    /// The server's time.
-    pub(crate) date: Option<SystemTime>,
-    body: Vec<u8>,
-    /// Whether this refusal certainly comes from the user's role, and not from a server that has just started.
-    is_final: bool,
+    /// How long a throttled request may be repeated if the engine sets no timeout, as while connecting.
+    patience: Duration,
 }
 
 impl Api {
@@ -46,8 +47,9 @@ impl Api {
         pool: Option<Arc<Pool>>,
         namespace: String,
         access: Arc<Access>,
+        patience: Duration,
     ) -> Self {
-        Self { client, pool, namespace, access, logins: Logins::default() }
+        Self { client, pool, namespace, access, logins: Logins::default(), patience }
     }
 
     /// Records that the server has accepted the credentials, so that a later refusal is not final.
@@ -70,12 +72,25 @@ impl Api {
         format!("/apis/coordination.k8s.io/v1/namespaces/{}/leases", self.namespace)
     }
 
-    /// Sends a request once. An error means that there is no answer.
+    /// Sends a request, and repeats it if the server throttles it and the delay fits into the timeout. An error means
+    /// that there is no answer.
     pub(crate) async fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Answer> {
-        Answer::read(self.send(method, path, body).await?).await
+        let (began, mut retries) = (Instant::now(), 0);
+        loop {
+            let sent = Instant::now();
+            let answer = Answer::read(self.send(method.clone(), path, body).await?).await?;
+            let Some(delay) = answer.retry_after.filter(|_| retries < MAX_RETRIES) else { return Ok(answer) };
+            let time_left =
+                round_trip_time_left().unwrap_or_else(|| self.patience.saturating_sub(began.elapsed()));
+            if delay + sent.elapsed() >= time_left {
+                return Ok(answer);
+            }
+            sleep(delay).await;
+            retries += 1;
+        }
     }
 
-    /// Like [`request`](Self::request), but returns before the body has arrived.
+    /// Sends a request once, and returns before the body has arrived.
     pub(crate) async fn send(
         &self,
         method: Method,
@@ -145,7 +160,7 @@ impl Api {
 
     /// Creates a Lease as a dry run, which stores nothing, and returns the server's answer.
     pub(crate) async fn try_creating(&self) -> Result<Answer> {
-        let lease = json!({ "metadata": { "generateName": "polylock-check-" } });
+        let lease = json!({ "metadata": { "generateName": "polylock-check-", "labels": labels() } });
         self.request(Method::POST, &format!("{}?dryRun=All", self.leases()), Some(&lease)).await
     }
 
@@ -210,7 +225,7 @@ impl Api {
             }
             _ => (ErrorKind::Unsupported, format!("Kubernetes has refused the request: {said}")),
         };
-        Error::new(kind, text)
+        answer.retry_after.into_iter().fold(Error::new(kind, text), with_retry_after)
     }
 
     pub(crate) fn advice_to_grant(&self, verb: &str) -> String {
@@ -222,60 +237,8 @@ impl Api {
     }
 }
 
-impl Answer {
-    pub(crate) async fn read(response: Response<Body>) -> Result<Self> {
-        let (head, body) = response.into_parts();
-        let date = head.headers.get(DATE).and_then(|date| DateTimeParser::new().parse_timestamp(date).ok());
-        let body = body.collect_bytes().await.map_err(unanswered)?.into();
-        Ok(Self {
-            status: head.status,
-            date: date.and_then(|date| date.try_into().ok()),
-            body,
-            is_final: false,
-        })
-    }
-
-    /// Returns `true` if the API server says that an object of this kind does not exist. A proxy's 404 does not count.
-    pub(crate) fn lacks(&self, kind: &str) -> bool {
-        self.status == StatusCode::NOT_FOUND && self.details()["details"]["kind"] == kind
-    }
-
-    /// Returns `true` if the server says that the user lacks a permission on Leases.
-    pub(crate) fn lacks_permission(&self) -> bool {
-        self.status == StatusCode::FORBIDDEN && self.message().contains("resource \"leases\"")
-    }
-
-    /// Returns `true` if the server cannot serve requests now.
-    pub(crate) fn is_outage(&self) -> bool {
-        matches!(self.status.as_u16(), 408 | 429 | 500..)
-    }
-
-    /// Returns the reason that the server gives for a refusal.
-    pub(crate) fn message(&self) -> String {
-        self.details()["message"].as_str().map_or_else(|| self.status.to_string(), str::to_owned)
-    }
-
-    /// Parses the `Status` object in the body of a refusal.
-    fn details(&self) -> Value {
-        serde_json::from_slice(&self.body).unwrap_or_default()
-    }
-}
-
 impl fmt::Debug for Api {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Api").field("namespace", &self.namespace).finish_non_exhaustive()
     }
-}
-
-/// Converts the error of a request that got no complete answer.
-pub(crate) fn unanswered(error: kube::Error) -> Error {
-    // Do not pass on `kube`'s error for a failed refresh. It quotes the plugin's arguments, environment and output,
-    // which may be secret.
-    if let Some(error) = causes(&error).find_map(<dyn StdError>::downcast_ref::<AuthError>) {
-        return Error::new(ErrorKind::Unavailable, crate::client::login_failure(error));
-    }
-    let own = causes(&error).find_map(<dyn StdError>::downcast_ref::<Error>).cloned();
-    own.unwrap_or_else(|| {
-        Error::new(ErrorKind::Unavailable, "Kubernetes has not answered").with_source(error)
-    })
 }

@@ -1,7 +1,9 @@
 use std::sync::Arc;
 
+use hyper::{Method, StatusCode};
 use lock_core::{Error, ErrorKind, Result, backend::current_runtime};
 use lock_document::DocumentBackend;
+use serde_json::Value;
 
 use crate::{
     KubernetesOptions,
@@ -9,7 +11,6 @@ use crate::{
     api::Api,
     client::{Cluster, LegacyLogin},
     options::Given,
-    server_info,
     store::Leases,
 };
 
@@ -54,8 +55,8 @@ impl KubernetesBackend {
         // Grants and renewals use different clients, and both need to know which verbs the server has allowed.
         let access = Arc::new(Access::default());
         if let Some(Given::Client(client)) = &options.given {
-            let api =
-                Api::new(client.clone(), None, options.namespace_or(client.default_namespace())?, access);
+            let namespace = options.namespace_or(client.default_namespace())?;
+            let api = Api::new(client.clone(), None, namespace, access, options.timeout());
             greet(&api, &options).await?;
             return Ok(Self(DocumentBackend::new(store(api), options.store)));
         }
@@ -65,7 +66,7 @@ impl KubernetesBackend {
         let (login, background_login) = (cluster.legacy_login().await?, cluster.legacy_login().await?);
         let open = |login: &LegacyLogin| -> Result<Api> {
             let (client, pool) = cluster.open(login)?;
-            Ok(Api::new(client, Some(pool), cluster.namespace.clone(), access.clone()))
+            Ok(Api::new(client, Some(pool), cluster.namespace.clone(), access.clone(), options.timeout()))
         };
         let mut first = Some(open(&login)?);
         if let Some(api) = &first {
@@ -83,8 +84,8 @@ async fn greet(api: &Api, options: &KubernetesOptions) -> Result<()> {
         pool.ready().await?;
     }
     let timeout = options.timeout();
-    let answer = tokio::time::timeout(timeout, server_info::version(api)).await;
-    answer.map_err(|_| {
+    let answer = tokio::time::timeout(timeout, api.request(Method::GET, "/version", None)).await;
+    let answer = answer.map_err(|_| {
         Error::new(
             ErrorKind::Timeout,
             format!(
@@ -92,7 +93,12 @@ async fn greet(api: &Api, options: &KubernetesOptions) -> Result<()> {
             ),
         )
     })??;
-    Ok(())
+    // Every API server has this path, so a 404 means that the address is wrong. Later, it would count as an outage.
+    if answer.status == StatusCode::NOT_FOUND {
+        let text = format!("Kubernetes has refused the request: {}", answer.message());
+        return Err(Error::new(ErrorKind::Unsupported, text));
+    }
+    api.parse::<Value>(&answer, "get").map(drop)
 }
 
 lock_core::forward_backend!(impl for KubernetesBackend, self => self.0);

@@ -136,11 +136,15 @@ impl Manager {
     }
 }
 
+/// Returns the labels of a Lease that polylock creates.
+pub(crate) fn labels() -> Value {
+    json!({ "app.kubernetes.io/managed-by": "polylock" })
+}
+
 impl Write {
     /// Builds a request that creates a Lease without a holder.
     pub(crate) fn create(lease: &str, document: &Document) -> Self {
-        let labels = json!({ "app.kubernetes.io/managed-by": "polylock" });
-        let metadata = json!({ "name": lease, "labels": labels, "annotations": annotations(document) });
+        let metadata = json!({ "name": lease, "labels": labels(), "annotations": annotations(document) });
         Self { manager: ANNOTATOR, body: json!({ "metadata": metadata }) }
     }
 

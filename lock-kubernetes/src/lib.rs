@@ -26,6 +26,7 @@
 //! repository describes the setup, the permissions and the guarantees.
 
 mod access;
+mod answer;
 mod api;
 mod backend;
 mod client;

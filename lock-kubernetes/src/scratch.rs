@@ -39,7 +39,7 @@ impl Namespace for PrefixedLeases {
     async fn remove(&self) -> Result<Option<String>> {
         let cluster = Cluster::find(&self.0).await?;
         let (client, pool) = cluster.open(&cluster.legacy_login().await?)?;
-        let api = Api::new(client, Some(pool), cluster.namespace.clone(), Arc::default());
+        let api = Api::new(client, Some(pool), cluster.namespace.clone(), Arc::default(), self.0.timeout());
         let (leases, mut next) = (api.leases(), String::new());
         loop {
             let answer =

@@ -43,7 +43,7 @@ pub(crate) async fn read(api: &Api) -> Result<ServerInfo> {
 }
 
 /// Returns the server's version. The request needs no special permission.
-pub(crate) async fn version(api: &Api) -> Result<Option<String>> {
+async fn version(api: &Api) -> Result<Option<String>> {
     let version: Value = api.parse(&api.request(Method::GET, "/version", None).await?, "get")?;
     Ok(version["gitVersion"]
         .as_str()

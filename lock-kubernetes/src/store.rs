@@ -7,7 +7,8 @@ use lock_core::{
 use lock_document::{Change, Document, Outcome, Snapshot, Store, Version, Watch};
 
 use crate::{
-    api::{Answer, Api},
+    answer::Answer,
+    api::Api,
     lease::{Lease, Write},
     page::{PAGE, Page},
     prefix::Prefix,

@@ -6,7 +6,7 @@ use lock_document::{Snapshot, Watch};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::{api::unanswered, lease::Lease};
+use crate::{answer::unanswered, lease::Lease};
 
 /// The answer to a watch: a line of JSON for each change of a Lease.
 pub(crate) struct Events {

@@ -11,6 +11,12 @@ pub(super) struct Credential {
     pub(super) expires: Option<Timestamp>,
 }
 
+impl Credential {
+    pub(super) fn is_set(&self) -> bool {
+        self.token.is_some() || self.identity.is_some()
+    }
+}
+
 /// A client certificate and its key, in PEM format.
 #[derive(Clone)]
 pub(super) struct Identity {

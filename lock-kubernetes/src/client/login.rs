@@ -167,7 +167,12 @@ impl Login {
         } else {
             Some(self.connect_timeout.max(REFRESH_TIMEOUT))
         };
-        plugin::run(plugin, timeout)
+        // client-go never runs the plugin of a user with a client certificate, so such a plugin may be missing. A plugin
+        // that has logged in before is still needed, because the certificate may belong to another user.
+        let user = &config.auth_info;
+        let has_certificate = user.client_certificate.is_some() || user.client_certificate_data.is_some();
+        let has_logged_in = self.state.lock().current.as_deref().is_some_and(Credential::is_set);
+        plugin::run(plugin, timeout, has_certificate && !has_logged_in)
     }
 
     /// Loads the user's token. As in client-go, `tokenFile` takes precedence over `token`.

@@ -43,14 +43,21 @@ pub(super) fn may_ask(plugin: &ExecConfig) -> bool {
 }
 
 /// Runs the plugin and blocks until it exits, or kills it after `timeout`. Without a timeout, the plugin is interactive
-/// and inherits the standard input.
+/// and inherits the standard input. An optional plugin that is not installed yields an empty credential.
 ///
 /// Errors never contain the plugin's arguments, environment or output, which may be secret.
-pub(super) fn run(plugin: &ExecConfig, timeout: Option<Duration>) -> Result<Credential> {
-    let mut child = command(plugin, timeout.is_none())?.spawn().map_err(|error| {
-        let hint = plugin.install_hint.as_ref().map(|hint| format!("; {}", hint.trim())).unwrap_or_default();
-        failure(&format!("cannot be started: {error}{hint}"))
-    })?;
+pub(super) fn run(plugin: &ExecConfig, timeout: Option<Duration>, is_optional: bool) -> Result<Credential> {
+    let mut child = match command(plugin, timeout.is_none())?.spawn() {
+        Ok(child) => child,
+        Err(error) if is_optional && error.kind() == io::ErrorKind::NotFound => {
+            return Ok(Credential::default());
+        }
+        Err(error) => {
+            let hint =
+                plugin.install_hint.as_ref().map(|hint| format!("; {}", hint.trim())).unwrap_or_default();
+            return Err(failure(&format!("cannot be started: {error}{hint}")));
+        }
+    };
     let ended = wait(&mut child, timeout.and_then(|timeout| Instant::now().checked_add(timeout)));
     if ended.is_err() && child.kill().is_ok() {
         let _ = child.wait();

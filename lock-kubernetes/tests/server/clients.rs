@@ -3,36 +3,22 @@
 use std::sync::{Arc, Mutex};
 
 use hyper::Request;
-use lock_conformance::{
-    servers::Kubernetes,
-    support::{TIMEOUT, busy, held},
-};
+use lock_conformance::support::{TIMEOUT, busy, held};
 use lock_core::{Locks, Options, backend::Backend};
 use lock_kubernetes::{
     KubernetesOptions,
     kube::{
-        Config,
+        Client,
         client::{Body, ClientBuilder},
-        config::Kubeconfig,
     },
 };
-use tower::util::MapRequestLayer;
+use serde_json::Value;
+use tower::{service_fn, util::MapRequestLayer};
 
-use crate::support::{admin, claim, connect, namespace};
-
-fn config(server: &Kubernetes) -> Config {
-    let kubeconfig =
-        Kubeconfig::read_from(server.kubeconfig(Kubernetes::ADMIN_TOKEN, None).unwrap()).unwrap();
-    let mut config = Config::try_from(kubeconfig).unwrap();
-    (config.default_retry, config.proxy_url) = (false, None);
-    config
-}
+use crate::support::{admin, claim, config, connect, lease, namespace};
 
 #[tokio::test]
 async fn a_second_acquire_and_release_send_two_requests_through_the_applications_client() {
-    // An application with two rustls providers must choose one. Ignore the error if another test has already done so.
-    #[allow(deprecated, reason = "rustls prefers aws-lc-rs, but polylock uses ring")]
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let (server, methods) = (namespace(), Arc::new(Mutex::new(Vec::new())));
     let seen = methods.clone();
     let note = MapRequestLayer::new(move |request: Request<Body>| {
@@ -60,4 +46,25 @@ async fn a_configuration_takes_the_place_of_the_kubeconfig() {
     let options = KubernetesOptions::new().config(config(&server)).connect_timeout(TIMEOUT);
     held(&connect(options).await, &claim("a")).await;
     busy(&admin(&server).await, &claim("a")).await;
+}
+
+#[tokio::test]
+async fn the_dry_run_of_a_check_has_the_label_of_a_real_lease() {
+    let (server, bodies) = (namespace(), Arc::new(Mutex::new(Vec::new())));
+    let (real, seen) = (Client::try_from(config(&server)).unwrap(), bodies.clone());
+    let service = service_fn(move |request: Request<Body>| {
+        let (real, seen, (head, body)) = (real.clone(), seen.clone(), request.into_parts());
+        async move {
+            let body = body.collect_bytes().await?;
+            if head.uri.query() == Some("dryRun=All") {
+                seen.lock().unwrap().push(serde_json::from_slice::<Value>(&body).unwrap());
+            }
+            real.send(Request::from_parts(head, body.into())).await
+        }
+    });
+    let options = KubernetesOptions::new().client(Client::new(service, server.namespace()));
+    let backend = connect(options.connect_timeout(TIMEOUT)).await;
+    backend.server_info().await.unwrap();
+    held(&backend, &claim("a")).await;
+    assert_eq!(bodies.lock().unwrap()[0]["metadata"]["labels"], lease(&server, "a")["metadata"]["labels"]);
 }

@@ -111,13 +111,25 @@ async fn every_login_works_and_installs_no_provider_of_rustls() {
         (["client.pem", "client.key"].map(|file| server.certificate(file)), Kubernetes::ADMIN_TOKEN);
     let [certificate, key] = files.clone().map(|file| fs::read_to_string(file).unwrap());
     let data = [&certificate, &key].map(|pem| BASE64_STANDARD.encode(pem));
+    let missing = json!({ "apiVersion": "client.authentication.k8s.io/v1", "command": "no-such-plugin" });
     for (lock, user) in [
         ("files", json!({ "client-certificate": files[0], "client-key": files[1] })),
         ("data", json!({ "client-certificate-data": data[0], "client-key-data": data[1] })),
         ("plugin", plugin(&json!({ "token": token }), 0)),
+        (
+            "missing-plugin",
+            json!({ "client-certificate": files[0], "client-key": files[1], "exec": missing }),
+        ),
     ] {
         held(&connect(as_user(&server, user)).await, &claim(lock)).await;
     }
+
+    let folder = tempfile::tempdir().unwrap();
+    let mut both = scripted_plugin(folder.path(), "touch ran; year=2999");
+    both["client-certificate"] = json!(files[0]);
+    both["client-key"] = json!(files[1]);
+    held(&connect(as_user(&server, both)).await, &claim("both")).await;
+    assert!(folder.path().join("ran").exists(), "an installed plugin runs although there is a certificate");
 
     let user = plugin(&json!({ "clientCertificateData": certificate, "clientKeyData": key }), 0);
     held(&connect(as_user(&server, user)).await, &claim("certificate-of-a-plugin")).await;

@@ -10,6 +10,7 @@ mod kubeconfig;
 mod leases;
 mod recovery;
 mod support;
+mod throttling;
 
 mod full {
     mod many;

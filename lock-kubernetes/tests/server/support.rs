@@ -5,7 +5,10 @@ use lock_core::{
     Error, ErrorKind, Name,
     backend::{Claim, Owner},
 };
-use lock_kubernetes::{KubernetesBackend, KubernetesOptions};
+use lock_kubernetes::{
+    KubernetesBackend, KubernetesOptions,
+    kube::{Config, config::Kubeconfig},
+};
 use serde_json::{Value, json};
 
 pub(crate) fn namespace() -> Kubernetes {
@@ -18,6 +21,18 @@ pub(crate) fn with_kubeconfig(path: &Path) -> KubernetesOptions {
 
 pub(crate) fn options(server: &Kubernetes, token: &str) -> KubernetesOptions {
     with_kubeconfig(&server.kubeconfig(token, None).unwrap())
+}
+
+/// Returns the configuration for an application's own client.
+pub(crate) fn config(server: &Kubernetes) -> Config {
+    // An application with two rustls providers must choose one. Ignore the error if another test has already done so.
+    #[allow(deprecated, reason = "rustls prefers aws-lc-rs, but polylock uses ring")]
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let kubeconfig =
+        Kubeconfig::read_from(server.kubeconfig(Kubernetes::ADMIN_TOKEN, None).unwrap()).unwrap();
+    let mut config = Config::try_from(kubeconfig).unwrap();
+    (config.default_retry, config.proxy_url) = (false, None);
+    config
 }
 
 pub(crate) async fn connect(options: KubernetesOptions) -> KubernetesBackend {

@@ -1,0 +1,95 @@
+//! Answers which say that a request had no effect, and may be repeated. A middleware gives them instead of the server.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use hyper::{Request, Response};
+use lock_conformance::{servers::Kubernetes, support::TIMEOUT};
+use lock_core::{
+    __private::retry_after,
+    ErrorKind::{Unavailable, Unsupported},
+    Lock, Locks, Options, Result,
+    recipes::{Once, Slot},
+};
+use lock_kubernetes::{
+    KubernetesBackend, KubernetesOptions,
+    kube::{Client, client::Body},
+};
+use tower::service_fn;
+
+use crate::support::{assert_error, config, namespace};
+
+/// Connects through a client for which `rule` may answer instead of the server. `rule` gets the request's path.
+async fn lock(
+    server: &Kubernetes,
+    rule: impl Fn(&str) -> Option<Response<Body>> + Send + 'static,
+) -> Result<Lock> {
+    let real = Client::try_from(config(server)).unwrap();
+    let service = service_fn(move |request: Request<Body>| {
+        let (real, answer) = (real.clone(), rule(request.uri().path()));
+        async move { if let Some(answer) = answer { Ok(answer) } else { real.send(request).await } }
+    });
+    let options = KubernetesOptions::new().client(Client::new(service, server.namespace()));
+    let backend = KubernetesBackend::connect(options.connect_timeout(TIMEOUT)).await?;
+    Locks::with_options(backend, Options::default().with_request_timeout(TIMEOUT).with_ttl(10 * TIMEOUT))?
+        .lock("a")
+}
+
+fn too_many_requests(seconds: u64) -> Response<Body> {
+    Response::builder().status(429).header("retry-after", seconds).body(Body::empty()).unwrap()
+}
+
+fn no_route() -> Response<Body> {
+    Response::builder().status(404).body(b"404 page not found".to_vec().into()).unwrap()
+}
+
+#[tokio::test]
+async fn connecting_and_a_try_succeed_although_every_other_request_is_throttled() {
+    let (server, requests) = (namespace(), AtomicUsize::new(0));
+    let rule = move |_: &str| requests.fetch_add(1, SeqCst).is_multiple_of(2).then(|| too_many_requests(1));
+    let lock = lock(&server, rule).await.unwrap();
+    let _guard = lock.try_acquire().await.unwrap().unwrap();
+    assert_eq!(lock.status().await.unwrap().holders.len(), 1);
+}
+
+#[tokio::test]
+async fn retries_are_bounded_and_a_waiter_keeps_to_a_long_delay() {
+    for (seconds, expected) in [(1, 11), (300, 1)] {
+        let (server, requests) = (namespace(), Arc::new(AtomicUsize::new(0)));
+        let counted = requests.clone();
+        let rule = move |path: &str| {
+            path.contains("/leases")
+                .then(|| too_many_requests(seconds))
+                .inspect(|_| _ = counted.fetch_add(1, SeqCst))
+        };
+        let lock = lock(&server, rule).await.unwrap();
+        let error = match seconds {
+            1 => lock.status().await.unwrap_err(),
+            _ => lock.acquire_within(Duration::from_secs(2)).await.unwrap_err(),
+        };
+        // This runtime has one thread, so the release that follows a failed acquire has not been sent yet.
+        assert_eq!((error.kind(), requests.load(SeqCst)), (Unavailable, expected));
+        assert!(retry_after(&error) >= Some(Duration::from_secs(seconds)));
+    }
+}
+
+#[tokio::test]
+async fn a_proxys_404_ends_neither_a_wait_nor_a_job_but_is_final_when_connecting() {
+    let (server, to_refuse) = (namespace(), Arc::new(AtomicUsize::new(0)));
+    assert_error(&lock(&server, |_| Some(no_route())).await.unwrap_err(), Unsupported, "404");
+
+    let left = to_refuse.clone();
+    let rule =
+        move |_: &str| left.fetch_update(SeqCst, SeqCst, |left| left.checked_sub(1)).ok().map(|_| no_route());
+    let (lock, slot) = (lock(&server, rule).await.unwrap(), Slot::key("v1").unwrap().unlisted());
+    to_refuse.store(3, SeqCst);
+    let Once::Due(job) = lock.once(&slot).await.unwrap() else { panic!("not due") };
+    to_refuse.store(3, SeqCst);
+    job.complete().await.unwrap();
+    assert!(lock.completion(&slot).await.unwrap().is_some());
+}
